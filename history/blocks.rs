@@ -26,14 +26,13 @@ const FIRST_BLOCK: usize = 18;
 const HEADER_LENS: [usize; 2] = [28, 14];
 
 /// An error at byte offset `at`.
-pub(crate) fn binary_error(at: usize, message: impl Into<String>) -> Error {
+pub(crate) fn byte_error(at: usize, message: impl Into<String>) -> Error {
     Error::Binary {
         at: at as u64,
         message: message.into(),
     }
 }
 
-/// The type of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BlockKind {
     Index,
@@ -55,7 +54,6 @@ pub(crate) struct Block {
     pub(crate) end: usize,
 }
 
-/// The blocks of a file.
 pub(crate) struct Blocks<'t> {
     text: &'t [u8],
     /// The length of a block header in this file.
@@ -66,18 +64,18 @@ pub(crate) struct Blocks<'t> {
 }
 
 impl<'t> Blocks<'t> {
-    /// Reads the index.
+    /// Parses the block index.
     pub(crate) fn of(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
         let version = integer(text, 6, 4)?;
         if version > 1 {
-            return Err(binary_error(
+            return Err(byte_error(
                 6,
                 format!("expected format version 0 or 1, found {version}"),
             ));
         }
         let index = read_offset(text, 10)?;
         if index == 0 {
-            return Err(binary_error(
+            return Err(byte_error(
                 10,
                 "the file has no block index: the run was killed before it started",
             ));
@@ -91,7 +89,7 @@ impl<'t> Blocks<'t> {
         let (header_len, index) = found.swap_remove(at);
         let index = index?;
         if index.kind != BlockKind::Index {
-            return Err(binary_error(
+            return Err(byte_error(
                 index.start - header_len,
                 "expected the block index",
             ));
@@ -115,7 +113,7 @@ impl<'t> Blocks<'t> {
     pub(crate) fn get(&self, number: u32) -> Result<Block, Error> {
         match self.offsets.get(&number) {
             Some(&offset) => self.block_at(offset),
-            None => Err(binary_error(
+            None => Err(byte_error(
                 FIRST_BLOCK,
                 format!("block {number} is not in the index"),
             )),
@@ -154,7 +152,7 @@ impl<'t> Blocks<'t> {
 
 /// Converts a Fressian error to a history error.
 pub(crate) fn decode_error(error: DecodeError) -> Error {
-    binary_error(error.at, error.message)
+    byte_error(error.at, error.message)
 }
 
 /// Reads a big-endian integer of `bytes` bytes at offset `at`.
@@ -163,7 +161,7 @@ pub(crate) fn integer(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error
         Some(bytes) => Ok(bytes
             .iter()
             .fold(0, |all, &byte| all << 8 | u64::from(byte))),
-        None => Err(binary_error(
+        None => Err(byte_error(
             text.len(),
             format!("the file ends before byte {at}"),
         )),
@@ -175,7 +173,7 @@ fn read_offset(text: &[u8], at: usize) -> Result<usize, Error> {
     let offset = integer(text, at, 8)?;
     match usize::try_from(offset) {
         Ok(offset) if offset <= text.len() => Ok(offset),
-        _ => Err(binary_error(
+        _ => Err(byte_error(
             at,
             format!(
                 "offset {offset} is beyond the end of the file ({} bytes)",
@@ -193,7 +191,7 @@ fn block_end(text: &[u8], at: usize) -> Result<usize, Error> {
         .and_then(|length| at.checked_add(length));
     match end {
         Some(end) if end <= text.len() => Ok(end),
-        _ => Err(binary_error(
+        _ => Err(byte_error(
             at,
             format!(
                 "truncated block: expected {length} bytes, found {}",
@@ -208,7 +206,7 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
     let end = block_end(text, at)?;
     let start = at + header_len;
     if end < start {
-        return Err(binary_error(
+        return Err(byte_error(
             at,
             format!("a block of {} bytes is shorter than its header", end - at),
         ));
@@ -220,7 +218,7 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
     sum.update(&text[at + 12..start]);
     let written = integer(text, at + 8, 4)?;
     if u64::from(sum.finalize()) != written {
-        return Err(binary_error(at, "block checksum mismatch"));
+        return Err(byte_error(at, "block checksum mismatch"));
     }
     let kind = match integer(text, at + 12, 2)? {
         1 => BlockKind::Index,
@@ -229,7 +227,7 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
         4 => BlockKind::Values,
         5 => BlockKind::List,
         other => {
-            return Err(binary_error(
+            return Err(byte_error(
                 at + 12,
                 format!("unknown block type {other}; expected 1 to 5"),
             ));

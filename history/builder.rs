@@ -113,9 +113,6 @@ impl HistoryBuilder {
     }
 
     /// Appends an event whose names are already interned.
-    ///
-    /// # Errors
-    /// As [`HistoryBuilder::push`].
     pub(crate) fn append(&mut self, row: Row) -> Result<(), Error> {
         let index = self.history.len();
         let inconsistent = |message: String| Error::Inconsistent { index, message };
@@ -147,9 +144,6 @@ impl HistoryBuilder {
 
     /// Appends an invocation and a completion for a transaction that was recorded only by its
     /// completion. Both get the time of the previous event.
-    ///
-    /// # Errors
-    /// As [`HistoryBuilder::push`].
     pub(crate) fn append_completed(
         &mut self,
         process: u32,

@@ -21,7 +21,6 @@ const DEPTH_MAX: usize = 128;
 /// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, DecodeError>;
 
-/// An error in decoding a Fressian value.
 #[derive(Debug)]
 pub(crate) struct DecodeError {
     /// The byte offset of the error.

@@ -159,12 +159,12 @@ impl Importer {
         if self.has_invocations != Some(true)
             && let Some(txn) = self.completion_only_txn(draft, kind)?
         {
-            return self.push_completion_only(draft, kind, txn);
+            return self.push_uninvoked(draft, kind, txn);
         }
         let (process, kind) = match draft.process {
             Some(label) => self.resolve_process(label, kind),
             None if kind == Kind::Invoke => (self.new_anonymous_process(draft), kind),
-            None => match self.match_anonymous_completion(draft, kind)? {
+            None => match self.match_anonymous(draft, kind)? {
                 Some(process) => (process, kind),
                 None => return Ok(()),
             },
@@ -230,12 +230,7 @@ impl Importer {
     }
 
     /// Appends a transaction that was recorded only by its completion.
-    fn push_completion_only(
-        &mut self,
-        draft: &Draft,
-        kind: Kind,
-        txn: Packed,
-    ) -> Result<(), String> {
+    fn push_uninvoked(&mut self, draft: &Draft, kind: Kind, txn: Packed) -> Result<(), String> {
         let process = match draft.process {
             Some(label) => self.resolve_process(label, Kind::Invoke).0,
             None => {
@@ -341,11 +336,7 @@ impl Importer {
 
     /// Finds the process of the only open anonymous invocation that matches a completion; `None`
     /// for an unmatched `info`.
-    fn match_anonymous_completion(
-        &mut self,
-        draft: &Draft,
-        kind: Kind,
-    ) -> Result<Option<u32>, String> {
+    fn match_anonymous(&mut self, draft: &Draft, kind: Kind) -> Result<Option<u32>, String> {
         let call_key = self.call_key(draft);
         let open = self.anonymous.entry(call_key).or_default();
         match (open.pop(), open.is_empty()) {

@@ -10,7 +10,7 @@ use crate::symbols::Symbols;
 use crate::txn::{Mop, MopKind, MopValue, Word};
 use crate::values::{Packed, Values};
 
-/// Deeper values are left to `serde_json`.
+/// The nesting limit; deeper values are left to `serde_json`.
 const DEPTH_MAX: usize = 16;
 
 /// Parses lines, and caches the ids of the names in them.

@@ -89,7 +89,7 @@ pub struct Mapping {
 struct FieldRule {
     /// The function that the rule is limited to; empty for all.
     function: String,
-    /// Starts with a dot.
+    /// The field's path, which starts with a dot.
     path: String,
     role: &'static str,
 }

@@ -226,7 +226,7 @@ fn parse_kind(cursor: &mut Cursor<'_>) -> Parsed<Kind> {
     const EXPECTED: &str = "invoke, ok, fail or info";
     cursor.peek(EXPECTED)?;
     let start = cursor.at();
-    Kind::parse(&cursor.name(EXPECTED)?).ok_or_else(|| cursor.syntax_error_at(start, EXPECTED))
+    Kind::parse(&cursor.name(EXPECTED)?).ok_or_else(|| cursor.error_at(start, EXPECTED))
 }
 
 /// Parses the value of an operation, as a transaction if it is one.

@@ -37,9 +37,6 @@ pub(crate) struct Source<'r> {
 
 impl<'r> Source<'r> {
     /// Opens a file.
-    ///
-    /// # Errors
-    /// [`Error::Io`] if the file cannot be read.
     pub(crate) fn open(path: &Path) -> Result<Source<'static>, Error> {
         let name = path.display().to_string();
         match std::fs::File::open(path) {
@@ -182,9 +179,6 @@ impl<'r> Source<'r> {
     }
 
     /// Buffers the next line without consuming it; `None` at the end of the input.
-    ///
-    /// # Errors
-    /// As [`Source::read_more`].
     pub(crate) fn line(&mut self) -> Result<Option<Line>, Error> {
         let mut searched = 0;
         loop {

@@ -18,7 +18,6 @@ pub(crate) enum Dialect {
     Json,
 }
 
-/// An error in parsing an EDN or JSON value.
 #[derive(Debug)]
 pub(crate) enum SyntaxError {
     /// The input ended while this was expected; more input may complete it.
@@ -77,11 +76,11 @@ impl<'t> Cursor<'t> {
     /// An error at the current position, with an excerpt of the input.
     #[cold]
     pub(crate) fn syntax_error(&self, expected: &str) -> SyntaxError {
-        self.syntax_error_at(self.at, expected)
+        self.error_at(self.at, expected)
     }
 
     #[cold]
-    pub(crate) fn syntax_error_at(&self, at: usize, expected: &str) -> SyntaxError {
+    pub(crate) fn error_at(&self, at: usize, expected: &str) -> SyntaxError {
         let message = format!("expected {expected}, found {}", excerpt(&self.text[at..]));
         SyntaxError::Invalid(Box::new((at, message)))
     }
@@ -193,7 +192,7 @@ impl<'t> Cursor<'t> {
             byte if self.dialect == Dialect::Edn && !byte.is_ascii_digit() && !ends_atom(byte) => {
                 self.word(expected)
             }
-            _ => Err(self.syntax_error_at(start, expected)),
+            _ => Err(self.error_at(start, expected)),
         }
     }
 
@@ -202,7 +201,7 @@ impl<'t> Cursor<'t> {
         let atom = self.atom()?;
         match std::str::from_utf8(atom) {
             Ok(word) if !word.is_empty() => Ok(Cow::Borrowed(word)),
-            _ => Err(self.syntax_error_at(start, expected)),
+            _ => Err(self.error_at(start, expected)),
         }
     }
 
@@ -216,7 +215,7 @@ impl<'t> Cursor<'t> {
                 self.at = start + len + 1;
                 match std::str::from_utf8(&self.text[start..start + len]) {
                     Ok(text) => Ok(Cow::Borrowed(text)),
-                    Err(_) => Err(self.syntax_error_at(open, "a string in UTF-8")),
+                    Err(_) => Err(self.error_at(open, "a string in UTF-8")),
                 }
             }
             Some(len) => self.escaped_string(start, start + len).map(Cow::Owned),
@@ -237,7 +236,7 @@ impl<'t> Cursor<'t> {
             if self.text[self.at] == b'"' {
                 self.at += 1;
                 return String::from_utf8(bytes)
-                    .map_err(|_| self.syntax_error_at(start - 1, "a string in UTF-8"));
+                    .map_err(|_| self.error_at(start - 1, "a string in UTF-8"));
             }
             let character = self.escape()?;
             bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
@@ -261,7 +260,7 @@ impl<'t> Cursor<'t> {
             b'/' if self.dialect == Dialect::Json => '/',
             b'u' => return self.unicode_escape(start),
             b'0'..=b'7' if self.dialect == Dialect::Edn => return self.octal_escape(start),
-            _ => return Err(self.syntax_error_at(start, "an escape")),
+            _ => return Err(self.error_at(start, "an escape")),
         };
         Ok(character)
     }
@@ -277,20 +276,20 @@ impl<'t> Cursor<'t> {
             self.at += 1;
         }
         let character = char::from_u32(value).filter(|_| value < 256);
-        character.ok_or_else(|| self.syntax_error_at(start, "an escape up to \\377"))
+        character.ok_or_else(|| self.error_at(start, "an escape up to \\377"))
     }
 
     fn unicode_escape(&mut self, start: usize) -> Parsed<char> {
         let high = self.hex_digits(start)?;
         if !(0xd800..0xe000).contains(&high) {
-            return char::from_u32(high).ok_or_else(|| self.syntax_error_at(start, "an escape"));
+            return char::from_u32(high).ok_or_else(|| self.error_at(start, "an escape"));
         }
         let next = self.text.get(self.at..self.at + 2);
         let next = next.ok_or(SyntaxError::Incomplete(
             "the second half of a surrogate pair",
         ))?;
         if high >= 0xdc00 || next != b"\\u" {
-            return Err(self.syntax_error_at(start, "a surrogate pair"));
+            return Err(self.error_at(start, "a surrogate pair"));
         }
         self.at += 2;
         let low = self.hex_digits(start)?;
@@ -298,7 +297,7 @@ impl<'t> Cursor<'t> {
             .checked_sub(0xdc00)
             .filter(|&low| low < 0x400)
             .and_then(|low| char::from_u32(0x10000 + ((high - 0xd800) << 10) + low));
-        pair.ok_or_else(|| self.syntax_error_at(start, "a surrogate pair"))
+        pair.ok_or_else(|| self.error_at(start, "a surrogate pair"))
     }
 
     fn hex_digits(&mut self, start: usize) -> Parsed<u32> {
@@ -308,7 +307,7 @@ impl<'t> Cursor<'t> {
         for &digit in digits {
             let digit = char::from(digit).to_digit(16);
             value = value * 16
-                + digit.ok_or_else(|| self.syntax_error_at(start, "four hexadecimal digits"))?;
+                + digit.ok_or_else(|| self.error_at(start, "four hexadecimal digits"))?;
         }
         self.at += 4;
         Ok(value)
@@ -363,7 +362,7 @@ impl<'t> Cursor<'t> {
         }
         match text.parse() {
             Ok(integer) => Ok(Some(integer)),
-            Err(_) => Err(self.syntax_error_at(start, expected)),
+            Err(_) => Err(self.error_at(start, expected)),
         }
     }
 
@@ -483,7 +482,7 @@ impl<'t> Cursor<'t> {
         let first = match chunk.and_then(|chunk| chunk.valid().chars().next()) {
             Some(first) => first,
             None if rest.len() < 4 => return Err(SyntaxError::Incomplete("a character")),
-            None => return Err(self.syntax_error_at(start, "a character in UTF-8")),
+            None => return Err(self.error_at(start, "a character in UTF-8")),
         };
         self.at += first.len_utf8();
         let more = self.atom()?;
@@ -501,10 +500,10 @@ impl<'t> Cursor<'t> {
                 let code = self.hex_digits(start)?;
                 let character = char::from_u32(code);
                 character
-                    .ok_or_else(|| self.syntax_error_at(start, "a character"))?
+                    .ok_or_else(|| self.error_at(start, "a character"))?
                     .to_string()
             }
-            _ => return Err(self.syntax_error_at(start, "a character")),
+            _ => return Err(self.error_at(start, "a character")),
         };
         Ok(text)
     }

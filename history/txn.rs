@@ -17,7 +17,8 @@ use serde_json::Value;
 
 use crate::values::{Packed, ValueRef, Values};
 
-/// A key or value of a transaction in four bytes. Equal words mean equal values within a history.
+/// A key or value of a transaction, encoded in four bytes. Within a history, equal words mean equal
+/// values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Word(u32);
 
@@ -288,7 +289,6 @@ impl Values {
         self.txns.elements.len()
     }
 
-    /// Adds an element to the list that is being built.
     pub(crate) fn push_element(&mut self, word: Word) {
         self.txns.elements.push(word);
     }

@@ -40,8 +40,8 @@ const INT_MIN: i64 = -(1 << 60);
 
 /// A value packed into one word, which only the [`Values`] that created it can decode.
 ///
-/// Two packed values of one arena that are equal as words are equal as values. The reverse holds
-/// for everything but lists, maps and numbers that are not 61-bit integers.
+/// Within one arena, equal bits imply equal values. The converse holds except for lists, maps and
+/// numbers that are not 61-bit integers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Packed(u64);
 
@@ -49,7 +49,7 @@ impl Packed {
     /// The value `null`.
     pub const NULL: Packed = Packed(NULL);
 
-    /// The integer itself, if this is one of up to 61 bits.
+    /// The integer, if this is an inline integer of up to 61 bits.
     #[inline]
     pub fn as_int(self) -> Option<i64> {
         (self.tag() == INT).then_some((self.0 as i64) >> 3)
@@ -119,7 +119,8 @@ impl Packed {
         self.0 == NULL
     }
 
-    /// Whether equal values of this kind are always equal words.
+    /// Whether the value is null, a boolean, an inline integer or a string, so that equal values
+    /// have equal bits.
     pub(crate) fn is_scalar(self) -> bool {
         matches!(self.tag(), NULL | BOOL | INT | STRING)
     }
@@ -194,7 +195,6 @@ impl Values {
         }
     }
 
-    /// Packs a string.
     pub(crate) fn pack_str(&mut self, text: &str) -> Packed {
         Packed(u64::from(self.strings.intern(text)) << 3 | STRING)
     }
@@ -263,13 +263,11 @@ impl Values {
         }
     }
 
-    /// The items of a packed list.
     pub(crate) fn items(&self, list: Packed) -> &[Packed] {
         debug_assert!(list.is_list());
         &self.arena[list.range()]
     }
 
-    /// The micro-operations of a packed transaction.
     pub(crate) fn mops_of(&self, txn: Packed) -> &[crate::txn::Mop] {
         debug_assert!(txn.is_txn());
         &self.txns.mops[txn.range()]
@@ -422,7 +420,7 @@ impl<'a> ValueRef<'a> {
         (self.packed.tag() == TXN).then(|| self.packed.range())
     }
 
-    /// The value as a tree of JSON.
+    /// Converts the value to JSON.
     pub fn to_json(self) -> Value {
         match self.packed.tag() {
             NULL => Value::Null,

@@ -143,7 +143,6 @@ impl Checker for Append {
     }
 }
 
-/// An error that prevents a verdict.
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
     #[error(transparent)]

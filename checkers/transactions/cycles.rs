@@ -177,7 +177,7 @@ fn extract_component<'d>(
     }
     let graph = Graph::build(members.len(), |edges| {
         for (at, &member) in (0..).zip(members) {
-            for edge in subgraph.graph.edges_from(member) {
+            for edge in subgraph.graph.outgoing(member) {
                 let to = local_ids[edge.target() as usize];
                 if to != NONE && deps.has(edge.dep()) {
                     edges.add(at, to, edge.dep());

@@ -39,9 +39,6 @@ impl Dsg {
 
     /// Repeatedly removes vertices without predecessors, including real-time ones (Kahn 1962).
     /// Returns the rest: the vertices on or reachable from a cycle. Empty if the graph is acyclic.
-    ///
-    /// # Errors
-    /// If the budget is exhausted.
     pub(crate) fn residual_vertices(&self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
         let mut kahn = Kahn::new(self);
         kahn.release_suffix(0, true);
@@ -85,7 +82,7 @@ impl Dsg {
         suffixes.dedup();
         // One session suffix for each member that has a session predecessor.
         let is_session = |edge: &&Edge| edge.dep() == Dep::Session;
-        let next = |member: u32| self.graph.edges_from(member).iter().find(is_session);
+        let next = |member: u32| self.graph.outgoing(member).iter().find(is_session);
         let first_rest = members.len() + suffixes.len();
         let mut rests = vec![NONE; members.len()];
         let mut rest_count = 0;
@@ -98,7 +95,7 @@ impl Dsg {
         }
         let graph = Graph::build(first_rest + rest_count, |edges| {
             for (at, &member) in (0..).zip(&members) {
-                for edge in self.graph.edges_from(member) {
+                for edge in self.graph.outgoing(member) {
                     let to = local[edge.target() as usize];
                     if to == NONE {
                         continue;
@@ -203,7 +200,7 @@ impl<'d> Kahn<'d> {
 
     fn remove(&mut self, vertex: u32) {
         self.in_degree[vertex as usize] = NONE;
-        for edge in self.dsg.graph.edges_from(vertex) {
+        for edge in self.dsg.graph.outgoing(vertex) {
             let target = edge.target() as usize;
             self.in_degree[target] -= 1;
             if target < self.limit || target >= self.dsg.txns() {

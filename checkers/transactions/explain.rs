@@ -138,7 +138,7 @@ fn describe_cycle(found: &CycleAnomaly) -> String {
 }
 
 /// Formats the last write of `txn` to `key`: `x = 3` for a register, `3 in x` for a list.
-pub(crate) fn last_write_text(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
+pub(crate) fn write_text(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
     let (word, mut mops) = (txns.keys.word(key), txns.mops(txn).iter());
     let last = mops.rfind(|mop| mop.kind() != MopKind::Read && mop.key() == word);
     let value = match last.map(|mop| mop.value()) {

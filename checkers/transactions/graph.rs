@@ -85,7 +85,6 @@ impl Edge {
     }
 }
 
-/// A directed graph.
 #[derive(Debug)]
 pub(crate) struct Graph {
     starts: Vec<u32>,
@@ -150,7 +149,7 @@ impl Graph {
     }
 
     /// The outgoing edges of a vertex.
-    pub(crate) fn edges_from(&self, vertex: u32) -> &[Edge] {
+    pub(crate) fn outgoing(&self, vertex: u32) -> &[Edge] {
         let vertex = vertex as usize;
         &self.edges[self.starts[vertex] as usize..self.starts[vertex + 1] as usize]
     }
@@ -388,12 +387,12 @@ mod tests {
             for vertex in 0..9 {
                 let added = edges.iter().filter(|&&(from, to, _)| from == vertex && to != vertex);
                 let added: Vec<Edge> = added.map(|&(_, to, dep)| Edge::new(to, Dep::ALL[dep])).collect();
-                prop_assert_eq!(built.edges_from(vertex), &added);
+                prop_assert_eq!(built.outgoing(vertex), &added);
             }
         }
     }
 
-    /// One component can hold every transaction; a recursive search would overflow.
+    /// A component can hold every transaction; a recursive search would overflow the stack.
     #[test]
     fn a_long_cycle_is_one_component() {
         let count = 1_000_000;

@@ -108,7 +108,6 @@ impl<'h> Transactions<'h> {
         self.invoke.len()
     }
 
-    /// The micro-operations of a transaction.
     pub(crate) fn mops(&self, txn: u32) -> &'h [Mop] {
         let (start, len) = self.mops[txn as usize];
         &self.history.mops()[start as usize..(start + len) as usize]

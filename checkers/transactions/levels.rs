@@ -10,7 +10,6 @@ use verdict::params::{Param, Takes};
 
 use super::anomalies::{Anomaly, Base, Needs};
 
-/// An isolation level.
 pub(crate) struct Level {
     pub(crate) name: &'static str,
     pub(crate) aliases: &'static [&'static str],
@@ -23,16 +22,12 @@ pub(crate) struct Level {
 /// The level to check if the header names none.
 pub(crate) const DEFAULT: &str = "strict-serializable";
 
-const fn data_anomaly(base: Base) -> Anomaly {
+const fn data(base: Base) -> Anomaly {
     base.with(Needs::Data)
 }
 
 /// The three parts of Adya's G1.
-const G1: [Anomaly; 3] = [
-    data_anomaly(Base::G1a),
-    data_anomaly(Base::G1b),
-    data_anomaly(Base::G1c),
-];
+const G1: [Anomaly; 3] = [data(Base::G1a), data(Base::G1b), data(Base::G1c)];
 
 /// All levels, weaker ones before stronger ones.
 pub(crate) static LEVELS: &[Level] = &[
@@ -41,9 +36,9 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &["PL-1"],
         implies: &[],
         forbids: &[
-            data_anomaly(Base::G0),
-            data_anomaly(Base::DuplicateElements),
-            data_anomaly(Base::CyclicVersions),
+            data(Base::G0),
+            data(Base::DuplicateElements),
+            data(Base::CyclicVersions),
         ],
     },
     Level {
@@ -80,31 +75,31 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "monotonic-view",
         aliases: &["PL-2L"],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(Base::GMonotonic)],
+        forbids: &[data(Base::GMonotonic)],
     },
     Level {
         name: "monotonic-snapshot-read",
         aliases: &["PL-MSR"],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(Base::GMsr)],
+        forbids: &[data(Base::GMsr)],
     },
     Level {
         name: "monotonic-atomic-view",
         aliases: &[],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(Base::ObservedVanishes)],
+        forbids: &[data(Base::ObservedVanishes)],
     },
     Level {
         name: "cursor-stability",
         aliases: &["PL-CS"],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(Base::LostUpdate)],
+        forbids: &[data(Base::LostUpdate)],
     },
     Level {
         name: "consistent-view",
         aliases: &["PL-2+"],
         implies: &["cursor-stability", "monotonic-view"],
-        forbids: &[data_anomaly(Base::GSingle)],
+        forbids: &[data(Base::GSingle)],
     },
     // PL-FCV forbids G-SIb: cycles with one anti-dependency that may include start dependencies.
     // Start points are not observable, and if all precede every commit, G-SIb is G-single.
@@ -118,48 +113,48 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "update-serializable",
         aliases: &["PL-3U"],
         implies: &["forward-consistent-view"],
-        forbids: &[data_anomaly(Base::GUpdate)],
+        forbids: &[data(Base::GUpdate)],
     },
     Level {
         name: "read-atomic",
         aliases: &[],
         implies: &["monotonic-atomic-view"],
         forbids: &[
-            data_anomaly(Base::Internal),
-            data_anomaly(Base::FutureRead),
-            data_anomaly(Base::FracturedRead),
+            data(Base::Internal),
+            data(Base::FutureRead),
+            data(Base::FracturedRead),
         ],
     },
     Level {
         name: "causal-cerone",
         aliases: &["causal"],
         implies: &["read-atomic"],
-        forbids: &[data_anomaly(Base::CausalityViolation)],
+        forbids: &[data(Base::CausalityViolation)],
     },
     Level {
         name: "ROLA",
         aliases: &[],
         implies: &["read-atomic"],
-        forbids: &[data_anomaly(Base::LostUpdate)],
+        forbids: &[data(Base::LostUpdate)],
     },
     // Without session order, PSI forbids exactly G1 and G-single (Cerone and Gotsman 2018).
     Level {
         name: "parallel-snapshot-isolation",
         aliases: &[],
         implies: &["causal-cerone", "ROLA"],
-        forbids: &[data_anomaly(Base::GSingle)],
+        forbids: &[data(Base::GSingle)],
     },
     Level {
         name: "prefix",
         aliases: &[],
         implies: &["causal-cerone"],
-        forbids: &[data_anomaly(Base::PrefixViolation)],
+        forbids: &[data(Base::PrefixViolation)],
     },
     Level {
         name: "repeatable-read",
         aliases: &["PL-2.99"],
         implies: &["cursor-stability", "monotonic-atomic-view"],
-        forbids: &[data_anomaly(Base::G2Item)],
+        forbids: &[data(Base::G2Item)],
     },
     Level {
         name: "snapshot-isolation",
@@ -170,7 +165,7 @@ pub(crate) static LEVELS: &[Level] = &[
             "parallel-snapshot-isolation",
             "prefix",
         ],
-        forbids: &[data_anomaly(Base::GNonadjacent)],
+        forbids: &[data(Base::GNonadjacent)],
     },
     Level {
         name: "strong-session-snapshot-isolation",
@@ -198,7 +193,7 @@ pub(crate) static LEVELS: &[Level] = &[
             "snapshot-isolation",
             "update-serializable",
         ],
-        forbids: &[data_anomaly(Base::G2), data_anomaly(Base::NoSerialOrder)],
+        forbids: &[data(Base::G2), data(Base::NoSerialOrder)],
     },
     Level {
         name: "strong-session-serializable",
@@ -257,7 +252,6 @@ pub(crate) const LEVEL: Param = Param {
             levels and `strict-serializable` also add real-time order",
 };
 
-/// The level with this name or alias.
 pub(crate) fn find(name: &str) -> Option<&'static Level> {
     LEVELS
         .iter()
@@ -299,7 +293,7 @@ pub(crate) fn weakest_ruled_out(anomalies: &[Anomaly]) -> Vec<&'static Level> {
 mod tests {
     use super::*;
 
-    fn weakest_forbidding(anomaly: Anomaly) -> Vec<&'static str> {
+    fn ruled_out(anomaly: Anomaly) -> Vec<&'static str> {
         let levels = weakest_ruled_out(&[anomaly]);
         levels.iter().map(|level| level.name).collect()
     }
@@ -321,7 +315,6 @@ mod tests {
         assert_eq!(names.len(), count);
     }
 
-    /// The strictest level implies all others.
     #[test]
     fn strict_serializability_is_the_strongest() {
         let strict = find(DEFAULT).unwrap();
@@ -333,14 +326,11 @@ mod tests {
 
     #[test]
     fn anomalies_rule_out_the_levels_of_the_literature() {
-        assert_eq!(weakest_forbidding(Base::G0.into()), ["read-uncommitted"]);
-        assert_eq!(weakest_forbidding(Base::G1c.into()), ["read-committed"]);
+        assert_eq!(ruled_out(Base::G0.into()), ["read-uncommitted"]);
+        assert_eq!(ruled_out(Base::G1c.into()), ["read-committed"]);
+        assert_eq!(ruled_out(Base::DirtyUpdate.into()), ["read-committed"]);
         assert_eq!(
-            weakest_forbidding(Base::DirtyUpdate.into()),
-            ["read-committed"]
-        );
-        assert_eq!(
-            weakest_forbidding(Base::GSingle.into()),
+            ruled_out(Base::GSingle.into()),
             [
                 "consistent-view",
                 "parallel-snapshot-isolation",
@@ -348,24 +338,24 @@ mod tests {
             ]
         );
         assert_eq!(
-            weakest_forbidding(Base::GNonadjacent.into()),
+            ruled_out(Base::GNonadjacent.into()),
             ["repeatable-read", "snapshot-isolation"]
         );
-        assert_eq!(weakest_forbidding(Base::G2Item.into()), ["repeatable-read"]);
-        assert_eq!(weakest_forbidding(Base::G2.into()), ["serializable"]);
+        assert_eq!(ruled_out(Base::G2Item.into()), ["repeatable-read"]);
+        assert_eq!(ruled_out(Base::G2.into()), ["serializable"]);
         assert_eq!(
-            weakest_forbidding(Base::LostUpdate.into()),
+            ruled_out(Base::LostUpdate.into()),
             ["cursor-stability", "ROLA"]
         );
         assert_eq!(
-            weakest_forbidding(Base::G2Item.with(Needs::Process)),
+            ruled_out(Base::G2Item.with(Needs::Process)),
             ["strong-session-serializable"]
         );
         assert_eq!(
-            weakest_forbidding(Base::GSingle.with(Needs::Realtime)),
+            ruled_out(Base::GSingle.with(Needs::Realtime)),
             ["strong-snapshot-isolation"]
         );
-        assert_eq!(weakest_forbidding(Base::Internal.into()), ["read-atomic"]);
+        assert_eq!(ruled_out(Base::Internal.into()), ["read-atomic"]);
     }
 
     #[test]

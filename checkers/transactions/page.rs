@@ -179,14 +179,10 @@ mod tests {
     /// The table covers every forbidden anomaly and every anomaly that one implies.
     #[test]
     fn every_anomaly_is_explained() {
-        let is_described = |base: Base| ANOMALIES.iter().any(|&(other, ..)| other == base);
+        let is_listed = |base: Base| ANOMALIES.iter().any(|&(other, ..)| other == base);
         let forbidden = LEVELS.iter().flat_map(|level| level.forbids);
-        assert!(
-            forbidden
-                .into_iter()
-                .all(|anomaly| is_described(anomaly.base))
-        );
+        assert!(forbidden.into_iter().all(|anomaly| is_listed(anomaly.base)));
         let implied = ANOMALIES.iter().flat_map(|&(base, ..)| base.implied());
-        assert!(implied.into_iter().all(|&base| is_described(base)));
+        assert!(implied.into_iter().all(|&base| is_listed(base)));
     }
 }

@@ -17,7 +17,6 @@ use super::levels::{self, LEVEL, Level};
 pub(crate) struct Case {
     /// The transaction that exhibits the anomaly.
     pub(crate) txn: u32,
-    /// The other transaction, if there is one.
     pub(crate) other: Option<u32>,
     pub(crate) key: u32,
     /// The offending element or value, if there is one.
@@ -100,7 +99,7 @@ impl Criterion {
 
 struct Entry {
     count: u64,
-    counterexample: Counterexample,
+    example: Counterexample,
 }
 
 /// All anomalies of a history.
@@ -114,14 +113,8 @@ pub(crate) struct Report {
 
 impl Report {
     /// Adds an anomaly with its number of instances and one counterexample.
-    pub(crate) fn add(&mut self, anomaly: Anomaly, count: u64, counterexample: Counterexample) {
-        self.entries.insert(
-            anomaly,
-            Entry {
-                count,
-                counterexample,
-            },
-        );
+    pub(crate) fn add(&mut self, anomaly: Anomaly, count: u64, example: Counterexample) {
+        self.entries.insert(anomaly, Entry { count, example });
     }
 
     /// Adds the result of a cycle search; `explain` renders each counterexample.
@@ -150,12 +143,8 @@ impl Report {
     }
 
     /// Whether a forbidden anomaly was found or the budget is exhausted.
-    pub(crate) fn is_conclusive(&self, criterion: Criterion) -> bool {
-        self.exhausted.is_some()
-            || self
-                .entries
-                .keys()
-                .any(|&anomaly| criterion.forbids(anomaly))
+    pub(crate) fn is_conclusive(&self, spec: Criterion) -> bool {
+        self.exhausted.is_some() || self.entries.keys().any(|&anomaly| spec.forbids(anomaly))
     }
 
     /// Clears the undecided anomalies, after another check has proved that the level holds.
@@ -164,32 +153,30 @@ impl Report {
     }
 
     /// One counterexample for each anomaly that the level forbids.
-    pub(crate) fn violations(&self, criterion: Criterion) -> Vec<Counterexample> {
+    pub(crate) fn violations(&self, spec: Criterion) -> Vec<Counterexample> {
         let entries = self.entries.iter();
-        let forbidden = entries.filter(|(anomaly, _)| criterion.forbids(**anomaly));
-        forbidden
-            .map(|(_, entry)| entry.counterexample.clone())
-            .collect()
+        let forbidden = entries.filter(|(anomaly, _)| spec.forbids(**anomaly));
+        forbidden.map(|(_, entry)| entry.example.clone()).collect()
     }
 
     /// Derives the verdict, counts and notes.
-    pub(crate) fn into_checked(self, criterion: Criterion) -> Checked {
-        let broken = |anomaly: &Anomaly| criterion.forbids(*anomaly);
+    pub(crate) fn into_checked(self, spec: Criterion) -> Checked {
+        let broken = |anomaly: &Anomaly| spec.forbids(*anomaly);
         let worst = self.entries.keys().copied().find(broken);
         let mut result = match worst {
-            Some(worst) => Checked::invalid(self.entries[&worst].counterexample.clone()),
-            None => self.verdict_without_violation(criterion),
+            Some(worst) => Checked::invalid(self.entries[&worst].example.clone()),
+            None => self.verdict_without_violation(spec),
         };
         for (anomaly, entry) in &self.entries {
             result = result.with(Count::number("anomalies", entry.count).of(&anomaly.to_string()));
             if Some(*anomaly) != worst {
-                result = result.note(entry.counterexample.summary.clone());
+                result = result.note(entry.example.summary.clone());
             }
         }
         let normalized: Vec<Anomaly> = self
             .entries
             .keys()
-            .map(|&anomaly| criterion.normalize(anomaly))
+            .map(|&anomaly| spec.normalize(anomaly))
             .collect();
         let out = levels::weakest_ruled_out(&normalized);
         if !out.is_empty() {
@@ -205,7 +192,7 @@ impl Report {
         self.notes.into_iter().fold(result, Checked::note)
     }
 
-    fn verdict_without_violation(&self, criterion: Criterion) -> Checked {
+    fn verdict_without_violation(&self, spec: Criterion) -> Checked {
         match self.exhausted {
             Some(limit @ Exhausted::Memory(_)) => {
                 return Checked::unknown(Reason::Memory(limit.to_string()));
@@ -216,7 +203,7 @@ impl Report {
             }
             None => {}
         }
-        let open = self.undecided.iter().find(|open| criterion.forbids(**open));
+        let open = self.undecided.iter().find(|open| spec.forbids(**open));
         match open {
             Some(open) => Checked::unknown(Reason::Budget(format!(
                 "the search for {open} was abandoned"

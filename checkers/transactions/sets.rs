@@ -28,7 +28,7 @@ pub(crate) fn vertex_count(writers: usize) -> usize {
 }
 
 /// Adds the outgoing edges of the writers' set vertices, which are numbered from `first`.
-pub(crate) fn add_set_edges(
+pub(crate) fn add_pass_edges(
     writers: impl ExactSizeIterator<Item = u32>,
     first: u32,
     edges: &mut Edges,
@@ -47,7 +47,7 @@ pub(crate) fn add_set_edges(
 
 /// Adds the rw edges from a reader to the set vertices. `own` is its index among the writers, if it
 /// is one.
-pub(crate) fn add_reader_edges(
+pub(crate) fn add_rw_edges(
     reader: u32,
     own: Option<usize>,
     writers: usize,

@@ -65,7 +65,7 @@ impl Class {
     }
 
     /// A dependency that every such cycle has; the search begins with it.
-    fn start_dep(self) -> Dep {
+    fn first_dep(self) -> Dep {
         match self {
             Class::G0 => Dep::Ww,
             Class::G1c => Dep::Wr,
@@ -122,7 +122,6 @@ impl Class {
     }
 }
 
-/// The outcome of a cycle search.
 #[derive(Debug)]
 pub(crate) enum SearchOutcome {
     Found { cycle: Cycle, is_shortest: bool },
@@ -174,9 +173,6 @@ pub(crate) struct Component<'d> {
 
 impl Component<'_> {
     /// Finds a shortest cycle of `class`.
-    ///
-    /// # Errors
-    /// If the budget is exhausted.
     pub(crate) fn shortest_cycle(
         &self,
         class: Class,
@@ -184,7 +180,7 @@ impl Component<'_> {
         limits: &mut Limits<'_>,
     ) -> Result<SearchOutcome, Exhausted> {
         if needs == Needs::Realtime
-            && let Some(cycle) = self.short_realtime_cycle(class, limits)?
+            && let Some(cycle) = self.short_cycle(class, limits)?
         {
             return Ok(SearchOutcome::Found {
                 cycle,
@@ -202,7 +198,7 @@ impl Component<'_> {
         let vertices = (0..).zip(&self.txns).filter(|(_, txn)| **txn != NONE);
         vertices.flat_map(|(from, _)| {
             self.graph
-                .edges_from(from)
+                .outgoing(from)
                 .iter()
                 .map(move |&edge| (from, edge))
         })
@@ -212,13 +208,13 @@ impl Component<'_> {
     fn start_edges(&self, class: Class) -> Vec<(u32, Edge)> {
         let starts = self
             .edges()
-            .filter(|(_, edge)| edge.dep() == class.start_dep());
+            .filter(|(_, edge)| edge.dep() == class.first_dep());
         match class {
             // A cycle may also leave a read-only transaction by a session edge.
             Class::GUpdate => {
                 let only_reads = |from: u32| self.only_reads[from as usize];
                 let begins = |(from, edge): &(u32, Edge)| {
-                    edge.dep() == class.start_dep() || only_reads(*from)
+                    edge.dep() == class.first_dep() || only_reads(*from)
                 };
                 self.edges().filter(begins).collect()
             }
@@ -239,7 +235,7 @@ impl Component<'_> {
     fn nonadjacent_components(&self) -> Vec<u32> {
         let product = Graph::build(2 * self.graph.len(), |edges| {
             for from in (0..).take(self.graph.len()) {
-                for edge in self.graph.edges_from(from) {
+                for edge in self.graph.outgoing(from) {
                     let (to, dep) = (2 * edge.target(), edge.dep());
                     match dep {
                         Dep::Rw => edges.add(2 * from, to + 1, dep),
@@ -261,7 +257,7 @@ impl Component<'_> {
 
     /// Finds a cycle of two or three transactions with one real-time edge. Nearly all real-time
     /// anomalies are this short, and this search avoids traversing the dense real-time order.
-    fn short_realtime_cycle(
+    fn short_cycle(
         &self,
         class: Class,
         limits: &mut Limits<'_>,
@@ -273,7 +269,7 @@ impl Component<'_> {
         let is_data = |edge: &Edge| edge.dep() <= Dep::Rw;
         for (a, edge) in self
             .edges()
-            .filter(|(_, edge)| edge.dep() == class.start_dep())
+            .filter(|(_, edge)| edge.dep() == class.first_dep())
         {
             limits.charge(1)?;
             if class.accepts(0) && before(edge.target(), a) {
@@ -282,7 +278,7 @@ impl Component<'_> {
             }
         }
         for (a, first) in self.edges().filter(|(_, edge)| is_data(edge)) {
-            let next = self.graph.edges_from(first.target());
+            let next = self.graph.outgoing(first.target());
             limits.charge(next.len())?;
             if limits.is_exceeded() {
                 return Ok(None);
@@ -468,7 +464,7 @@ impl<'c> CycleSearch<'c> {
             if self.component.txns[vertex as usize] != NONE {
                 continue;
             }
-            let edges = self.component.graph.edges_from(vertex);
+            let edges = self.component.graph.outgoing(vertex);
             limits.charge(edges.len())?;
             for edge in edges {
                 let target = edge.target();
@@ -503,7 +499,7 @@ impl<'c> CycleSearch<'c> {
             if component.txns[vertex as usize] == NONE {
                 continue;
             }
-            let edges = component.graph.edges_from(vertex);
+            let edges = component.graph.outgoing(vertex);
             limits.charge(edges.len())?;
             for edge in edges {
                 let Some(mode) = self.class.next_mode(mode, edge.dep()) else {

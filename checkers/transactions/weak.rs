@@ -89,7 +89,7 @@ pub(crate) fn report_violation(
 /// Checks the history under exactly the order `query.needs`.
 fn check(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
     if (query.sees, query.needs) == (Visibility::Past, Needs::Data) {
-        return check_causal_without_sessions(query, budget);
+        return check_sessionless(query, budget);
     }
     let in_sessions = query.needs > Needs::Data;
     let Some(positions) = ready::topological_positions(query.registers, in_sessions, budget)?
@@ -108,10 +108,7 @@ fn check(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhaust
 
 /// Checks causality without session order. Tries the faster check with session order first, because
 /// success there implies success here.
-fn check_causal_without_sessions(
-    query: VisibilityQuery<'_>,
-    budget: &Budget,
-) -> Result<Outcome, Exhausted> {
+fn check_sessionless(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
     let needs = Needs::Process;
     let keeps_sessions = query.order.is_none_or(|order| order.keeps_sessions);
     if keeps_sessions && check(VisibilityQuery { needs, ..query }, budget)? == Outcome::Satisfied {
@@ -120,7 +117,7 @@ fn check_causal_without_sessions(
     match ready::topological_positions(query.registers, false, budget)? {
         None => Ok(Outcome::Cyclic),
         Some(positions) => {
-            let found = causal::derive_without_sessions(query.registers, budget)?;
+            let found = causal::derive_sessionless(query.registers, budget)?;
             check_constraints(query, &positions, found, budget)
         }
     }
@@ -133,7 +130,7 @@ fn check_constraints(
     budget: &Budget,
 ) -> Result<Outcome, Exhausted> {
     if let Some(order) = query.order {
-        return Ok(check_against_version_order(query.registers, order, &found));
+        return Ok(check_version_order(query.registers, order, &found));
     }
     if let Some(initial) = found.iter().find(|before| before.second == INIT) {
         return Ok(Outcome::Violated(vec![Step {
@@ -154,11 +151,7 @@ fn check_constraints(
 
 /// Finds a constraint that contradicts the known version order, preferring one that comes from a
 /// direct read.
-fn check_against_version_order(
-    registers: &Registers,
-    order: Order<'_>,
-    found: &[Constraint],
-) -> Outcome {
+fn check_version_order(registers: &Registers, order: Order<'_>, found: &[Constraint]) -> Outcome {
     let missed = |before: &Constraint| {
         let reads = registers.reads(before.reader).iter();
         let mut reads = reads.filter(|read| read.writer == before.second);

@@ -156,7 +156,6 @@ impl Checker for Wr {
     }
 }
 
-/// An error that prevents a verdict.
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
     #[error(transparent)]
@@ -292,18 +291,18 @@ impl Check<'_, '_> {
             versions: versions.as_ref(),
         };
         for (&base, cases) in &self.registers.cases {
-            let counterexample = explainer.explain_case(base, &cases.first);
-            self.report.add(base.into(), cases.count, counterexample);
+            let example = explainer.explain_case(base, &cases.first);
+            self.report.add(base.into(), cases.count, example);
         }
         if let Some(versions) = &versions {
-            for (base, count, counterexample) in explainer.version_anomalies(versions, sources) {
-                self.report.add(base.into(), count, counterexample);
+            for (base, count, example) in explainer.version_anomalies(versions, sources) {
+                self.report.add(base.into(), count, example);
             }
         }
         let txns = self.txns;
         self.report.add_cycles(&cycles, |found| {
             crate::explain::explain_cycle(txns, found, |names, from, to, dep| {
-                explainer.explain_dependency(names, from, to, dep)
+                explainer.explain_edge(names, from, to, dep)
             })
         });
         Ok(dsg.graph.edge_count() as u64)
@@ -355,8 +354,8 @@ impl Check<'_, '_> {
         {
             let (subset, needs) = witness::minimal_subset(query, txns, self.budget);
             let query = subset.query(OrderQuery { needs, ..query });
-            let counterexample = explain::explain_no_order(self.txns, &subset, query);
-            self.report.add(base.with(needs), 1, counterexample);
+            let example = explain::explain_no_order(self.txns, &subset, query);
+            self.report.add(base.with(needs), 1, example);
             return None;
         }
         Some(self.undecided_reason(&found, points, limit))
@@ -411,7 +410,7 @@ impl Check<'_, '_> {
     /// The reason for `unknown` if a read matches several writes.
     fn ambiguity_reason(&self) -> Option<Reason> {
         let ambiguous = self.registers.ambiguous.as_ref()?;
-        Some(Reason::Coverage(explain::explain_ambiguous_read(
+        Some(Reason::Coverage(explain::explain_ambiguity(
             self.txns, ambiguous,
         )))
     }

@@ -31,7 +31,6 @@ impl Format for Awdit {
     }
 }
 
-/// The content of one line.
 enum ParsedLine {
     Mop(MopKind, i64, i64),
     EndOfTxn,

@@ -222,7 +222,6 @@ struct Entry {
     version: i64,
 }
 
-/// The result of a transaction.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct TxnResult {
@@ -440,33 +439,27 @@ impl Response {
 
 /// Builds a history from the operations, with events in time order.
 fn build_history(mut operations: Vec<ImportedOp>) -> Result<History, Error> {
-    operations.sort_by_key(|operation| operation.time);
+    operations.sort_by_key(|op| op.time);
     let mut lanes: FxHashMap<u64, Vec<u64>> = FxHashMap::default();
     let mut events: Vec<(u64, bool, Event)> = Vec::with_capacity(2 * operations.len());
-    for operation in operations {
-        let (call, end) = operation.time;
+    for op in operations {
+        let (call, end) = op.time;
         // Concurrent operations of one client become separate processes.
-        let lanes = lanes.entry(operation.client).or_default();
+        let lanes = lanes.entry(op.client).or_default();
         let free = lanes.iter().position(|&until| until < call);
         let lane = free.unwrap_or(lanes.len());
         lanes.resize(lanes.len().max(lane + 1), end);
         lanes[lane] = end;
         let process = match lane {
-            0 => Process::Number(operation.client),
-            _ => Process::Name(format!("{}/{}", operation.client, lane + 1)),
+            0 => Process::Number(op.client),
+            _ => Process::Name(format!("{}/{}", op.client, lane + 1)),
         };
-        let (kind, value, error) = match operation.result {
+        let (kind, value, error) = match op.result {
             Ok(result) => (Kind::Ok, result, None),
             Err(error) => (Kind::Info, Value::Null, Some(error)),
         };
-        let invoked = Event::new(
-            call,
-            process.clone(),
-            Kind::Invoke,
-            operation.f,
-            operation.input,
-        );
-        let mut completed = Event::new(end, process, kind, operation.f, value);
+        let invoked = Event::new(call, process.clone(), Kind::Invoke, op.f, op.input);
+        let mut completed = Event::new(end, process, kind, op.f, value);
         completed.error = error;
         // At equal timestamps invocations come first, so the operations are concurrent.
         events.push((call, false, invoked));

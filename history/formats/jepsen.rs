@@ -6,7 +6,7 @@
 
 use rustc_hash::FxHashSet;
 
-use crate::blocks::{BlockKind, Blocks, MAGIC, binary_error, decode_error, integer};
+use crate::blocks::{BlockKind, Blocks, MAGIC, byte_error, decode_error, integer};
 use crate::damage::Damage;
 use crate::error::Error;
 use crate::event::Kind;
@@ -52,7 +52,7 @@ impl Reader for Jepsen {
         let end = text.len();
         importer
             .finish(options.independent)
-            .map_err(|message| binary_error(end, message))
+            .map_err(|message| byte_error(end, message))
     }
 }
 
@@ -127,13 +127,13 @@ impl<'t> OpReader<'t, '_, '_> {
                     let part = integer(text, at + 8, 4)? as u32;
                     let of_part = blocks.get(part)?;
                     if !matches!(of_part.kind, BlockKind::Value | BlockKind::Values) {
-                        return Err(binary_error(
+                        return Err(byte_error(
                             at + 8,
                             format!("block {part} contains no operations"),
                         ));
                     }
                     if !known.insert(of_part.start) {
-                        return Err(binary_error(
+                        return Err(byte_error(
                             at + 8,
                             format!("block {part} is referenced twice"),
                         ));
@@ -143,7 +143,7 @@ impl<'t> OpReader<'t, '_, '_> {
                 }
                 Ok(count.saturating_sub((self.importer.len() - before) as u64))
             }
-            BlockKind::Index | BlockKind::PartOfMap => Err(binary_error(
+            BlockKind::Index | BlockKind::PartOfMap => Err(byte_error(
                 block.start,
                 format!("block {number} contains no operations"),
             )),
@@ -157,7 +157,7 @@ impl<'t> OpReader<'t, '_, '_> {
             let value = data.value(self.importer.values()).map_err(decode_error)?;
             return match value.is_null() {
                 true => Ok(()),
-                false => Err(binary_error(start, "expected a list of operations")),
+                false => Err(byte_error(start, "expected a list of operations")),
             };
         };
         let mut done = 0;

@@ -96,7 +96,7 @@ fn parse_draft(
         b':' => importer.process_label(&cursor.name("a process")?),
         _ => match cursor.integer_or_nil("a process")?.map(u64::try_from) {
             Some(Ok(number)) => ProcessLabel::Number(number),
-            _ => return Err(cursor.syntax_error_at(0, "a process")),
+            _ => return Err(cursor.error_at(0, "a process")),
         },
     };
     let kind = Kind::parse(&cursor.name("a type")?).unwrap_or(Kind::Info);

@@ -12,7 +12,6 @@ pub(crate) struct ValueReader {
 }
 
 impl ValueReader {
-    /// Reads one value.
     pub(crate) fn read(&mut self, cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
         self.items.clear();
         self.parse_value(cursor, values, 0)
@@ -134,7 +133,7 @@ fn parse_symbol(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> 
         "false" => Ok(Packed::bool(false)),
         word if word == cursor.nil_name() => Ok(Packed::NULL),
         word if cursor.dialect == Dialect::Edn => Ok(values.pack_str(word)),
-        _ => Err(cursor.syntax_error_at(start, "a value")),
+        _ => Err(cursor.error_at(start, "a value")),
     }
 }
 
@@ -151,7 +150,7 @@ fn parse_number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> 
     if is_edn && !digits.starts_with(|first: char| first.is_ascii_digit()) {
         return Ok(values.pack_str(&atom));
     }
-    let invalid = || cursor.syntax_error_at(start, "a number");
+    let invalid = || cursor.error_at(start, "a number");
     if !is_edn && atom.starts_with('+') {
         return Err(invalid());
     }

@@ -29,10 +29,10 @@ pub(crate) fn dependency_graph(
     lists: &Lists,
     incompatible: &[Incompatible],
 ) -> Graph {
-    let unobserved_edges = UnobservedEdges::of(txns, lists, incompatible, txns.len());
-    Graph::build(txns.len() + unobserved_edges.sets, |edges| {
+    let rw_edges = UnobservedEdges::of(txns, lists, incompatible, txns.len());
+    Graph::build(txns.len() + rw_edges.sets, |edges| {
         add_ww_edges(lists, edges);
-        unobserved_edges.add_set_edges(lists, edges);
+        rw_edges.add_pass_edges(lists, edges);
         add_session_edges(txns, lists, edges);
         for read in incompatible {
             if let Some(writer) = read.last {
@@ -45,7 +45,7 @@ pub(crate) fn dependency_graph(
             }
             match lists.next_writer(key, len) {
                 Some(writer) => edges.add(txn, writer, Dep::Rw),
-                None => unobserved_edges.add_reader_edges(lists, (txn, txn), key, edges),
+                None => rw_edges.add_rw_edges(lists, (txn, txn), key, edges),
             }
         });
     })
@@ -56,7 +56,7 @@ pub(crate) fn dependency_graph(
 pub(super) fn lost_update_graph(graph: &Graph, lists: &Lists) -> Graph {
     Graph::build(graph.len(), |edges| {
         for from in (0..).take(graph.len()) {
-            for edge in graph.edges_from(from) {
+            for edge in graph.outgoing(from) {
                 if edge.dep() != Dep::Rw {
                     edges.add(from, edge.target(), edge.dep());
                 }
@@ -183,7 +183,7 @@ impl UnobservedEdges {
                 }
             });
         }
-        let mut unobserved_edges = UnobservedEdges {
+        let mut rw_edges = UnobservedEdges {
             first_set: FxHashMap::default(),
             sets: 0,
         };
@@ -191,17 +191,17 @@ impl UnobservedEdges {
             let (after, before) = (lists.unobserved(key).len(), readers[&key]);
             // Ordered appends form a chain, so readers need only an edge to the first.
             let is_large = !lists.has_order && sets::are_worthwhile(before, after);
-            let set = is_large.then(|| number(first + unobserved_edges.sets));
-            unobserved_edges.first_set.insert(key, set);
+            let set = is_large.then(|| number(first + rw_edges.sets));
+            rw_edges.first_set.insert(key, set);
             if is_large {
-                unobserved_edges.sets += sets::vertex_count(after);
+                rw_edges.sets += sets::vertex_count(after);
             }
         }
-        unobserved_edges
+        rw_edges
     }
 
     /// Adds the outgoing edges of the set vertices.
-    pub(super) fn add_set_edges(&self, lists: &Lists, edges: &mut Edges) {
+    pub(super) fn add_pass_edges(&self, lists: &Lists, edges: &mut Edges) {
         let mut keys: Vec<(u32, u32)> = self
             .first_set
             .iter()
@@ -210,12 +210,12 @@ impl UnobservedEdges {
         keys.sort_unstable();
         for (key, first) in keys {
             let unobserved = lists.unobserved(key);
-            sets::add_set_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
+            sets::add_pass_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
         }
     }
 
     /// Adds the rw edges of `txn`, which read the whole list of `key`, starting at vertex `from`.
-    pub(super) fn add_reader_edges(
+    pub(super) fn add_rw_edges(
         &self,
         lists: &Lists,
         (txn, from): (u32, u32),
@@ -235,6 +235,6 @@ impl UnobservedEdges {
             return;
         };
         let own = unobserved.binary_search(&(key, txn)).ok();
-        sets::add_reader_edges(from, own, unobserved.len(), first, edges);
+        sets::add_rw_edges(from, own, unobserved.len(), first, edges);
     }
 }

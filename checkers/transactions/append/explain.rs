@@ -29,7 +29,7 @@ impl<'h> Explainer<'_, 'h> {
         let element = case
             .element
             .map_or_else(|| "nothing".to_owned(), |word| txns.value(word));
-        let (description, of_other) = match base {
+        let (text, of_other) = match base {
             Base::DuplicateElements => (
                 format!("read {element} in {key} more than once, though it was appended once"),
                 String::new(),
@@ -82,16 +82,13 @@ impl<'h> Explainer<'_, 'h> {
         };
         let mut story = Story::default();
         let event = txns.event(case.txn);
-        story.add(
-            event,
-            format!("{txn} ({}) {description}", words::who(event)),
-        );
+        story.add(event, format!("{txn} ({}) {text}", words::who(event)));
         if let Some(second) = case.other {
             let event = txns.event(second);
             story.add(event, format!("{other} ({}) {of_other}", words::who(event)));
         }
         let anomaly = crate::anomalies::Anomaly::from(base);
-        story.finish(format!("{anomaly}: {txn} {description}"))
+        story.finish(format!("{anomaly}: {txn} {text}"))
     }
 
     /// Whether the other transaction of `case` read the same version.
@@ -101,13 +98,7 @@ impl<'h> Explainer<'_, 'h> {
     }
 
     /// Explains the dependency of `to` on `from`.
-    pub(crate) fn explain_dependency(
-        self,
-        names: &mut Names,
-        from: u32,
-        to: u32,
-        dep: Dep,
-    ) -> String {
+    pub(crate) fn explain_edge(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
         let (a, b) = (names.of(from), names.of(to));
         let txns = self.txns;
         match dep {
@@ -190,12 +181,12 @@ impl<'h> Explainer<'_, 'h> {
         self.lists_read(to).find(|&(key, list)| {
             let last = list.last().map(|&word| (key, word));
             let fits = self.longest(key).starts_with(list);
-            let by_position = fits
+            let ends_there = fits
                 && self
                     .lists
                     .last_writer(key, u32::try_from(list.len()).unwrap_or(0))
                     == Some(from);
-            by_position || last.is_some_and(|last| self.appends(from).any(|other| other == last))
+            ends_there || last.is_some_and(|last| self.appends(from).any(|other| other == last))
         })
     }
 

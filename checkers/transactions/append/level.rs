@@ -18,7 +18,6 @@ use crate::report::{Criterion, Report};
 use crate::walk::Class;
 use crate::weak::{self, Visibility};
 
-/// One requirement of an isolation level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Requirement {
     /// No read misses a write that is visible to its transaction.
@@ -72,7 +71,7 @@ impl Check<'_, '_> {
         let explainer = Explainer { txns, lists };
         self.report.add_cycles(cycles, |found| {
             explain::explain_cycle(txns, found, |names, from, to, dep| {
-                explainer.explain_dependency(names, from, to, dep)
+                explainer.explain_edge(names, from, to, dep)
             })
         });
     }

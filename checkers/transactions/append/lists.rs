@@ -45,7 +45,6 @@ impl Writer {
     }
 }
 
-/// All lists of a history.
 #[derive(Debug, Clone)]
 pub(crate) struct Lists {
     /// The longest read of each key, as a range of the elements of the history.
@@ -89,7 +88,7 @@ impl Pair {
     }
 }
 
-/// Why a history cannot be checked.
+/// Input that prevents a verdict.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
     /// A micro-operation that is not valid on a list.

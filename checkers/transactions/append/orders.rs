@@ -143,7 +143,7 @@ mod tests {
     use testing::script;
     use verdict::{Budget, Checked, Checker, Verdict};
 
-    fn check_at_level(level: &str, text: &str) -> Checked {
+    fn check_at(level: &str, text: &str) -> Checked {
         let text = format!("param level \"{level}\"\n{text}");
         super::super::Append.check(&script::history("append", &text), &Budget::unlimited())
     }
@@ -174,29 +174,18 @@ mod tests {
             ("parallel-snapshot-isolation", "G-single"),
             ("update-serializable", "G-single"),
         ] {
-            let found = check_at_level(level, &both);
+            let found = check_at(level, &both);
             let summary = found.counterexample.expect("a counterexample").summary;
             assert!(summary.starts_with(name), "{level}: {summary}");
-            assert_eq!(
-                check_at_level(level, &apart).verdict,
-                Verdict::Valid,
-                "{level}"
-            );
+            assert_eq!(check_at(level, &apart).verdict, Verdict::Valid, "{level}");
             // Either reader alone is consistent with one order of A and B.
             for reader in ["C txn", "D txn"] {
                 let lines = both.lines().filter(|line| !line.contains(reader));
                 let one: String = lines.map(|line| format!("{line}\n")).collect();
-                assert_eq!(
-                    check_at_level(level, &one).verdict,
-                    Verdict::Valid,
-                    "{level}"
-                );
+                assert_eq!(check_at(level, &one).verdict, Verdict::Valid, "{level}");
             }
         }
-        assert_eq!(
-            check_at_level("causal-cerone", &both).verdict,
-            Verdict::Valid
-        );
+        assert_eq!(check_at("causal-cerone", &both).verdict, Verdict::Valid);
     }
 
     /// An update is lost if another constraint, here session order, puts another append first.
@@ -205,12 +194,9 @@ mod tests {
         let text = r#"
             0-1 A txn - [["append","x",1]] -> [["append","x",1]]
             2-3 A txn - [["r","x",null],["append","x",2]] -> [["r","x",[]],["append","x",2]]"#;
-        assert_eq!(
-            check_at_level("cursor-stability", text).verdict,
-            Verdict::Valid
-        );
+        assert_eq!(check_at("cursor-stability", text).verdict, Verdict::Valid);
         let counting = format!("param session_order \"always\"\n{text}");
-        let found = check_at_level("cursor-stability", &counting);
+        let found = check_at("cursor-stability", &counting);
         let summary = found.counterexample.expect("a counterexample").summary;
         assert!(summary.starts_with("lost-update-process"), "{summary}");
     }

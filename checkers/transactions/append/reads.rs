@@ -246,19 +246,12 @@ impl<'h> Scan<'_, 'h> {
         }
         if let Some(&last) = list.last() {
             let writer = self.lists.writers(key)[list.len() - 1];
-            self.check_last_element(txn, mops, at, case(writer.txn(), Some(last)), writer);
+            self.check_tail(txn, mops, at, case(writer.txn(), Some(last)), writer);
         }
     }
 
     /// Checks the last element of a read for future reads and intermediate reads (G1b).
-    fn check_last_element(
-        &mut self,
-        txn: u32,
-        mops: &[Mop],
-        at: usize,
-        case: Case,
-        writer: Writer,
-    ) {
+    fn check_tail(&mut self, txn: u32, mops: &[Mop], at: usize, case: Case, writer: Writer) {
         if writer.txn() == Some(txn) {
             let append = case.element.map(MopValue::One);
             let appends_it = |mop: &Mop| {

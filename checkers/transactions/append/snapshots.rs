@@ -94,10 +94,10 @@ impl<'a, 'h> Points<'a, 'h> {
 
     fn dsg(&self, needs: Needs) -> Dsg {
         let vertices = self.txns.len() + self.of.len();
-        let unobserved_edges = UnobservedEdges::of(self.txns, self.lists, &[], vertices);
-        let graph = Graph::build(vertices + unobserved_edges.sets, |edges| {
+        let rw_edges = UnobservedEdges::of(self.txns, self.lists, &[], vertices);
+        let graph = Graph::build(vertices + rw_edges.sets, |edges| {
             edges::add_ww_edges(self.lists, edges);
-            unobserved_edges.add_set_edges(self.lists, edges);
+            rw_edges.add_pass_edges(self.lists, edges);
             let mut last = vec![NEVER; self.txns.session_count as usize];
             let mut next = number(self.txns.len());
             for txn in (0..).take(self.txns.len()) {
@@ -118,7 +118,7 @@ impl<'a, 'h> Points<'a, 'h> {
                         before = next;
                         next += 1;
                     }
-                    self.add_dependencies((txn, next - 1), mop, &unobserved_edges, edges);
+                    self.add_edges((txn, next - 1), mop, &rw_edges, edges);
                 }
                 if before != NEVER {
                     edges.add(before, txn, Dep::Session);
@@ -130,11 +130,11 @@ impl<'a, 'h> Points<'a, 'h> {
     }
 
     /// Adds the dependency edges of a micro-operation at its point.
-    fn add_dependencies(
+    fn add_edges(
         &self,
         (txn, point): (u32, u32),
         mop: Mop,
-        unobserved_edges: &UnobservedEdges,
+        rw_edges: &UnobservedEdges,
         edges: &mut Edges,
     ) {
         let lists = self.lists;
@@ -158,7 +158,7 @@ impl<'a, 'h> Points<'a, 'h> {
         match lists.next_writer(key, len) {
             Some(writer) if writer == txn => {}
             Some(writer) => edges.add(point, writer, Dep::Rw),
-            None => unobserved_edges.add_reader_edges(lists, (txn, point), key, edges),
+            None => rw_edges.add_rw_edges(lists, (txn, point), key, edges),
         }
     }
 

@@ -78,11 +78,8 @@ impl Scan<'_> {
             steps += self.constrain_writer(reads, other, since);
         }
         // Two versions of one key must be ordered as they were read.
-        for constrain_writer in 1..self.by_key.len() {
-            let ((key, first), (other, second)) = (
-                self.by_key[constrain_writer - 1],
-                self.by_key[constrain_writer],
-            );
+        for pair in 1..self.by_key.len() {
+            let ((key, first), (other, second)) = (self.by_key[pair - 1], self.by_key[pair]);
             let first = reads[first as usize].writer;
             if key == other && first != INIT {
                 self.add(first, reads[second as usize].writer);

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Sessions and reads form chains of at most k sessions. Without session order there are no such
-//! chains, so [`derive_without_sessions`] searches backwards from each reader. That is superlinear,
+//! chains, so [`derive_sessionless`] searches backwards from each reader. That is superlinear,
 //! but needed only if the history is not causal with session order.
 
 use verdict::{Budget, Exhausted};
@@ -317,7 +317,7 @@ struct Clocks {
     width: usize,
     numbers: Vec<u32>,
     free: Vec<u32>,
-    /// The row of each transaction.
+    /// The row of each transaction's clock in `numbers`.
     row: Vec<u32>,
     /// The number of remaining references to each transaction's clock.
     uses: Vec<u32>,
@@ -386,7 +386,7 @@ impl Clocks {
 const STEPS_MAX: u64 = 1 << 30;
 
 /// Derives the constraints without session order, by searching backwards from each reader.
-pub(super) fn derive_without_sessions(
+pub(super) fn derive_sessionless(
     registers: &Registers,
     budget: &Budget,
 ) -> Result<Vec<Constraint>, Exhausted> {

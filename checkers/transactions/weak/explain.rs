@@ -37,32 +37,27 @@ impl Explainer<'_, '_> {
             let StepReason::VisibleTo(reader) = step.why else {
                 unreachable!("only a read of the initial value needs no other transaction");
             };
-            let description = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
+            let text = self.explain_read(&mut names, needs, step.txn, INIT, reader);
             self.add_row(&mut story, &mut names, step.txn, "wrote first");
-            let note = self.add_row(&mut story, &mut names, reader, &description);
+            let note = self.add_row(&mut story, &mut names, reader, &text);
             return story.finish(format!("{anomaly}: {note}"));
         }
         let order: Vec<String> = steps.iter().map(|step| names.of(step.txn)).collect();
         for (at, step) in steps.iter().enumerate() {
             let next = steps[(at + 1) % steps.len()].txn;
             let (a, b) = (names.of(step.txn), names.of(next));
-            let (txn, description) = match step.why {
+            let (txn, text) = match step.why {
                 StepReason::VisibleTo(reader) => {
-                    let description =
-                        self.explain_stale_read(&mut names, needs, step.txn, next, reader);
-                    (reader, format!("{description}, so {a} commits before {b}"))
+                    let text = self.explain_read(&mut names, needs, step.txn, next, reader);
+                    (reader, format!("{text}, so {a} commits before {b}"))
                 }
-                StepReason::Dep(dep) => (
-                    step.txn,
-                    self.explain_dependency(dep, &a, &b, step.txn, next),
-                ),
-                StepReason::Earlier(key) => (
-                    step.txn,
-                    self.explain_version_order(key, &a, &b, step.txn, next),
-                ),
+                StepReason::Dep(dep) => (step.txn, self.explain_edge(dep, &a, &b, step.txn, next)),
+                StepReason::Earlier(key) => {
+                    (step.txn, self.explain_ww(key, &a, &b, step.txn, next))
+                }
             };
             if at + 1 < ROWS_MAX || at + 1 == steps.len() {
-                self.add_row(&mut story, &mut names, txn, &description);
+                self.add_row(&mut story, &mut names, txn, &text);
             }
         }
         story.finish(format!(
@@ -72,38 +67,34 @@ impl Explainer<'_, '_> {
     }
 
     /// Adds a row that describes `txn`, and returns its text.
-    fn add_row(self, story: &mut Story, names: &mut Names, txn: u32, description: &str) -> String {
+    fn add_row(self, story: &mut Story, names: &mut Names, txn: u32, text: &str) -> String {
         let event = self.txns.event(txn);
-        let note = format!("{} ({}) {description}", names.of(txn), words::who(event));
+        let note = format!("{} ({}) {text}", names.of(txn), words::who(event));
         story.add(event, note.clone());
         note
     }
 
-    fn explain_dependency(self, dep: Dep, a: &str, b: &str, from: u32, to: u32) -> String {
+    fn explain_edge(self, dep: Dep, a: &str, b: &str, from: u32, to: u32) -> String {
         match dep {
             Dep::Session => format!("is earlier than {b} in the same session, so {a} < {b}"),
             Dep::Realtime => format!("completed before {b} began, so {a} < {b}"),
             _ => {
                 let mut reads = self.registers.reads(to).iter();
                 let read = reads.find(|read| read.writer == from);
-                let what =
-                    read.map_or_else(String::new, |read| self.last_write_text(from, read.key));
+                let what = read.map_or_else(String::new, |read| self.write_text(from, read.key));
                 format!("wrote {what}, which {b} read, so {a} < {b}")
             }
         }
     }
 
-    fn explain_version_order(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
-        let (first, second) = (
-            self.last_write_text(from, key),
-            self.last_write_text(to, key),
-        );
+    fn explain_ww(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
+        let (first, second) = (self.write_text(from, key), self.write_text(to, key));
         format!("wrote {first}, which precedes {second} of {b}, so {a} commits before {b}")
     }
 
     /// Explains that `reader` read a key from `second` although it saw `first`, which also wrote
     /// that key.
-    fn explain_stale_read(
+    fn explain_read(
         self,
         names: &mut Names,
         needs: Needs,
@@ -125,29 +116,23 @@ impl Explainer<'_, '_> {
             INIT => format!("the initial value of {}", self.txns.key(read.key)),
             _ => format!(
                 "{} of {}",
-                self.last_write_text(second, read.key),
+                self.write_text(second, read.key),
                 names.of(second)
             ),
         };
-        let visibility = self.explain_visibility(names, needs, first, reader);
+        let visibility = self.explain_path(names, needs, first, reader);
         format!(
             "read {what}, though {visibility} {}, which wrote {}",
             names.of(first),
-            self.last_write_text(first, read.key)
+            self.write_text(first, read.key)
         )
     }
 
     /// Explains why `first` is visible to `reader`.
-    fn explain_visibility(
-        self,
-        names: &mut Names,
-        needs: Needs,
-        first: u32,
-        reader: u32,
-    ) -> String {
+    fn explain_path(self, names: &mut Names, needs: Needs, first: u32, reader: u32) -> String {
         let mut reads = self.registers.reads(reader).iter();
         if let Some(read) = reads.find(|read| read.writer == first) {
-            return format!("it read {} of", self.last_write_text(first, read.key));
+            return format!("it read {} of", self.write_text(first, read.key));
         }
         let path = self.causal_path(needs, first, reader);
         match path.as_deref() {
@@ -194,7 +179,7 @@ impl Explainer<'_, '_> {
     }
 
     /// Formats the last write of `txn` to `key`.
-    fn last_write_text(self, txn: u32, key: u32) -> String {
-        crate::explain::last_write_text(self.txns, txn, key)
+    fn write_text(self, txn: u32, key: u32) -> String {
+        crate::explain::write_text(self.txns, txn, key)
     }
 }

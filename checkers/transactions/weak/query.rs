@@ -79,7 +79,6 @@ pub(crate) struct Step {
     pub(crate) why: StepReason,
 }
 
-/// The reason why one transaction must commit before another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StepReason {
     Dep(Dep),

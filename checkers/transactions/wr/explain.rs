@@ -11,7 +11,7 @@ use super::proof::{self, Proof, Step, StepReason};
 use super::versions::{Sources, Versions};
 use super::witness::Subset;
 use crate::anomalies::{Anomaly, Base, Needs};
-use crate::explain::{Names, last_write_text};
+use crate::explain::{Names, write_text};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{Ambiguous, INIT, Registers};
@@ -105,12 +105,12 @@ impl Explainer<'_, '_> {
             .iter()
             .find(|read| read.key == key)
         {
-            Some(read) if read.writer != INIT => last_write_text(self.txns, read.writer, key),
+            Some(read) if read.writer != INIT => write_text(self.txns, read.writer, key),
             _ => format!("the initial value of {}", self.txns.key(key)),
         };
         for (txn, name, other) in [(first, &a, &b), (second, &b, &a)] {
             let event = self.txns.event(txn);
-            let wrote = last_write_text(self.txns, txn, key);
+            let wrote = write_text(self.txns, txn, key);
             let who = words::who(event);
             let description =
                 format!("{name} ({who}) read {what}, as {other} did, and wrote {wrote}");
@@ -137,7 +137,7 @@ impl Explainer<'_, '_> {
                 continue;
             };
             let event = self.txns.event(writer);
-            let wrote = last_write_text(self.txns, writer, key);
+            let wrote = write_text(self.txns, writer, key);
             story.add(event, format!("{} wrote {wrote}", words::who(event)));
             rendered.push(wrote);
         }
@@ -154,13 +154,7 @@ impl Explainer<'_, '_> {
     }
 
     /// Explains the dependency of `to` on `from`.
-    pub(super) fn explain_dependency(
-        self,
-        names: &mut Names,
-        from: u32,
-        to: u32,
-        dep: Dep,
-    ) -> String {
+    pub(super) fn explain_edge(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
         let (a, b) = (names.of(from), names.of(to));
         match dep {
             Dep::Wr => {
@@ -168,7 +162,7 @@ impl Explainer<'_, '_> {
                 match reads.find(|read| read.writer == from) {
                     Some(read) => format!(
                         "{a} wrote {}, which {b} read",
-                        last_write_text(self.txns, from, read.key)
+                        write_text(self.txns, from, read.key)
                     ),
                     None => format!("{b} read what {a} wrote"),
                 }
@@ -176,8 +170,8 @@ impl Explainer<'_, '_> {
             Dep::Ww => match self.find_ww(from, to) {
                 Some(key) => format!(
                     "{a} wrote {}, {b} wrote {} after it",
-                    last_write_text(self.txns, from, key),
-                    last_write_text(self.txns, to, key)
+                    write_text(self.txns, from, key),
+                    write_text(self.txns, to, key)
                 ),
                 None => format!("{b} overwrote what {a} wrote"),
             },
@@ -185,12 +179,12 @@ impl Explainer<'_, '_> {
                 Some((key, INIT)) => format!(
                     "{a} read the initial value of {}, not {} of {b}",
                     self.txns.key(key),
-                    last_write_text(self.txns, to, key)
+                    write_text(self.txns, to, key)
                 ),
                 Some((key, writer)) => format!(
                     "{a} read {}, which {b} overwrote with {}",
-                    last_write_text(self.txns, writer, key),
-                    last_write_text(self.txns, to, key)
+                    write_text(self.txns, writer, key),
+                    write_text(self.txns, to, key)
                 ),
                 None => format!("{b} overwrote what {a} read"),
             },
@@ -206,7 +200,7 @@ impl Explainer<'_, '_> {
             self.registers.version(second, key),
         ) {
             (Some(first), Some(second)) => {
-                let mut later = versions.order.edges_from(first).iter();
+                let mut later = versions.order.outgoing(first).iter();
                 later.any(|edge| edge.target() == second)
             }
             _ => false,
@@ -345,7 +339,7 @@ impl ProofExplainer<'_, '_> {
     fn describe_step(&self, names: &mut Names, step: &Step) -> (u32, String) {
         let key = |key: u32| self.subset.keys[key as usize];
         let wrote = |txn: u32, written_key: u32| {
-            last_write_text(self.txns, self.subset.txns[txn as usize], key(written_key))
+            write_text(self.txns, self.subset.txns[txn as usize], key(written_key))
         };
         let ends = [step.pair.0, step.pair.1].map(|point| self.query.decode_point(point).0);
         let [from, to] = ends;
@@ -400,7 +394,7 @@ impl ProofExplainer<'_, '_> {
 }
 
 /// Explains that a read matches two writes.
-pub(super) fn explain_ambiguous_read(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
+pub(super) fn explain_ambiguity(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
     let value = match ambiguous.mop.value() {
         MopValue::One(word) => txns.value(word),
         _ => "null".to_owned(),

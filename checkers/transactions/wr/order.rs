@@ -26,7 +26,6 @@ use crate::input::NEVER;
 use crate::registers::{INIT, Read};
 use crate::weak::Ready;
 
-/// The outcome of the search for an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OrderOutcome {
     /// A valid order of the points, numbered as in [`Schedule`].

@@ -61,10 +61,10 @@ pub(super) fn find(query: OrderQuery<'_>) -> Option<Proof> {
     let (mut steps, choices) = (initial_steps(query), all_alternatives(query));
     let mut known = 0;
     loop {
-        let cycle = |position: usize| {
-            let (from, to) = steps[position].pair;
+        let cycle = |index: usize| {
+            let (from, to) = steps[index].pair;
             let mut cycle = shortest_path(&steps, to, from)?;
-            cycle.insert(0, position);
+            cycle.insert(0, index);
             Some(extract_proof(&steps, &cycle))
         };
         let circles = (known..steps.len()).filter_map(cycle);
@@ -185,11 +185,11 @@ fn shortest_path(steps: &[Step], from: u32, to: u32) -> Option<Vec<usize>> {
             }
             return Some(path);
         }
-        for (position, step) in steps.iter().enumerate() {
+        for (index, step) in steps.iter().enumerate() {
             let (before, next) = step.pair;
             let is_new = next != from && by.iter().all(|(reached, _)| *reached != next);
             if before == point && is_new {
-                by.push((next, position));
+                by.push((next, index));
                 open.push_back(next);
             }
         }
@@ -201,19 +201,13 @@ fn shortest_path(steps: &[Step], from: u32, to: u32) -> Option<Vec<usize>> {
 fn extract_proof(steps: &[Step], cycle: &[usize]) -> Proof {
     let mut open = cycle.to_vec();
     let mut needed = BTreeSet::new();
-    while let Some(position) = open.pop() {
-        if needed.insert(position) {
-            open.extend(&steps[position].because);
+    while let Some(index) = open.pop() {
+        if needed.insert(index) {
+            open.extend(&steps[index].because);
         }
     }
     Proof {
-        steps: needed
-            .iter()
-            .map(|&position| steps[position].clone())
-            .collect(),
-        cycle: cycle
-            .iter()
-            .map(|&position| steps[position].pair.0)
-            .collect(),
+        steps: needed.iter().map(|&index| steps[index].clone()).collect(),
+        cycle: cycle.iter().map(|&index| steps[index].pair.0).collect(),
     }
 }

@@ -318,7 +318,7 @@ impl<'r> Versions<'r> {
         }
         let order = Graph::build(self.len(), |edges| {
             for from in (0..).take(self.len()).filter(|&version| kept(version)) {
-                for edge in all.edges_from(from) {
+                for edge in all.outgoing(from) {
                     edges.add(from, edge.target(), Dep::Ww);
                 }
             }
@@ -333,7 +333,6 @@ impl<'r> Versions<'r> {
         self.order = order.without_parallels();
     }
 
-    /// The key of a version.
     pub(super) fn key(&self, version: u32) -> u32 {
         match self.writer(version) {
             None => version - number(self.writers.len()),
@@ -352,7 +351,7 @@ impl<'r> Versions<'r> {
         for version in (0..).take(self.len()) {
             let (before, after) = (
                 self.readers(version).len(),
-                self.order.edges_from(version).len(),
+                self.order.outgoing(version).len(),
             );
             if sets::are_worthwhile(before, after) {
                 first_set.push((version, number(self.registers.len() + count)));
@@ -368,7 +367,7 @@ impl<'r> Versions<'r> {
         (count, move |edges: &mut Edges| {
             let mut large = first_set.iter().peekable();
             for version in (0..).take(self.len()) {
-                let later = self.order.edges_from(version);
+                let later = self.order.outgoing(version);
                 let later = || later.iter().filter_map(|edge| self.writer(edge.target()));
                 if let Some(writer) = self.writer(version).filter(|_| self.has_ww) {
                     later().for_each(|other| edges.add(writer, other, Dep::Ww));
@@ -377,10 +376,10 @@ impl<'r> Versions<'r> {
                     Some(&(_, first)) => {
                         let mut later: Vec<u32> = later().collect();
                         later.sort_unstable();
-                        sets::add_set_edges(later.iter().copied(), first, edges);
+                        sets::add_pass_edges(later.iter().copied(), first, edges);
                         for &reader in self.readers(version) {
                             let own = later.binary_search(&reader).ok();
-                            sets::add_reader_edges(reader, own, later.len(), first, edges);
+                            sets::add_rw_edges(reader, own, later.len(), first, edges);
                         }
                     }
                     None => {

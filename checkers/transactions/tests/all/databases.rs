@@ -36,11 +36,8 @@ fn assert_levels(database: Database, satisfied: Option<&str>, violated: &str, an
             "{database:?} {anomaly} {found:?}"
         );
     }
-    let counterexample = found.counterexample.expect("a counterexample");
-    assert!(
-        (1..=10).contains(&counterexample.rows.len()),
-        "{counterexample:?}"
-    );
+    let example = found.counterexample.expect("a counterexample");
+    assert!((1..=10).contains(&example.rows.len()), "{example:?}");
 }
 
 #[test]

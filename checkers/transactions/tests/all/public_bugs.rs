@@ -4,7 +4,7 @@ use verdict::{Budget, Checked, Verdict};
 
 use crate::{find, script};
 
-fn check_append(level: &str, text: &str) -> Checked {
+fn check(level: &str, text: &str) -> Checked {
     let text = format!("param level \"{level}\"\n{text}");
     let checker = find("append").expect("the checker");
     verdict::run(
@@ -28,15 +28,11 @@ fn session_order_applies_only_where_required() {
         ("strong-session-serializable", Verdict::Invalid),
         ("strict-serializable", Verdict::Invalid),
     ] {
-        assert_eq!(check_append(level, text).verdict, verdict, "{level}");
+        assert_eq!(check(level, text).verdict, verdict, "{level}");
     }
     for level in ["read-committed", "read-atomic", "causal-cerone"] {
         let counting = format!("param session_order \"always\"\n{text}");
-        assert_eq!(
-            check_append(level, &counting).verdict,
-            Verdict::Invalid,
-            "{level}"
-        );
+        assert_eq!(check(level, &counting).verdict, Verdict::Invalid, "{level}");
     }
 }
 
@@ -72,13 +68,9 @@ fn serializable_history_may_violate_session_order() {
         2-3 P2 txn - [["append","x",2]] -> [["append","x",2]]
         4-5 P1 txn - [["r","x",null]] -> [["r","x",[2]]]
         6-7 P2 txn - [["r","x",null]] -> [["r","x",[2,1]]]"#;
-    assert_eq!(check_append("serializable", text).verdict, Verdict::Valid);
+    assert_eq!(check("serializable", text).verdict, Verdict::Valid);
     for level in ["strong-session-serializable", "strict-serializable"] {
-        assert_eq!(
-            check_append(level, text).verdict,
-            Verdict::Invalid,
-            "{level}"
-        );
+        assert_eq!(check(level, text).verdict, Verdict::Invalid, "{level}");
     }
 }
 
@@ -88,18 +80,13 @@ fn garbage_read_is_reported() {
     let text = r#"
         0-1 A txn - [["append","x",1]] -> [["append","x",1]]
         2-3 A txn - [["r","x",null]] -> [["r","x",[1,2]]]"#;
-    assert_eq!(
-        check_append("read-committed", text).verdict,
-        Verdict::Invalid
-    );
-    let found = check_append("strict-serializable", text);
-    let counterexample = found.counterexample.expect("a counterexample");
+    assert_eq!(check("read-committed", text).verdict, Verdict::Invalid);
+    let found = check("strict-serializable", text);
+    let example = found.counterexample.expect("a counterexample");
     assert!(
-        counterexample
-            .summary
-            .contains("which no transaction appended"),
+        example.summary.contains("which no transaction appended"),
         "{}",
-        counterexample.summary
+        example.summary
     );
 }
 
@@ -107,7 +94,7 @@ fn garbage_read_is_reported() {
 #[test]
 fn completion_with_missing_micro_operations_is_rejected() {
     let text = r#"0-1 A txn - [["r","a",null],["append","b",1]] -> [["r","a",null]]"#;
-    match check_append("strict-serializable", text).verdict {
+    match check("strict-serializable", text).verdict {
         Verdict::Unknown(verdict::Reason::Coverage(text)) => {
             assert!(text.contains("event 0"), "{text}");
         }
@@ -119,15 +106,9 @@ fn completion_with_missing_micro_operations_is_rejected() {
 #[test]
 fn own_appends_are_read_in_program_order() {
     let text = r#"0-1 A txn - [["r","x",null],["append","x",1],["append","x",2],["r","x",null]] -> [["r","x",null],["append","x",1],["append","x",2],["r","x",[1,2]]]"#;
-    assert_eq!(
-        check_append("strict-serializable", text).verdict,
-        Verdict::Valid
-    );
+    assert_eq!(check("strict-serializable", text).verdict, Verdict::Valid);
     let reversed = text.replace("[1,2]", "[2,1]");
-    assert_eq!(
-        check_append("read-atomic", &reversed).verdict,
-        Verdict::Invalid
-    );
+    assert_eq!(check("read-atomic", &reversed).verdict, Verdict::Invalid);
 }
 
 /// dbcop: a transaction may append again after reading its own append.
@@ -145,7 +126,7 @@ fn append_after_reading_own_append_is_valid() {
         "snapshot-isolation",
         "strict-serializable",
     ] {
-        assert_eq!(check_append(level, text).verdict, Verdict::Valid, "{level}");
+        assert_eq!(check(level, text).verdict, Verdict::Valid, "{level}");
     }
 }
 
@@ -156,7 +137,7 @@ fn elements_must_be_distinct() {
         0-1 A txn - [["append","x",1]] -> [["append","x",1]]
         2-3 A txn - [["append","x",1]] -> [["append","x",1]]
         4-5 A txn - [["r","x",null]] -> [["r","x",[1,1]]]"#;
-    match check_append("strict-serializable", text).verdict {
+    match check("strict-serializable", text).verdict {
         Verdict::Unknown(verdict::Reason::Coverage(text)) => {
             assert!(text.contains("events 0 and 2"), "{text}");
         }
@@ -167,7 +148,7 @@ fn elements_must_be_distinct() {
         "[[\"append\",\"x\",1]] -> [[\"append\",\"x\",1]]\n        4",
         "[] -> []\n        4",
     );
-    let found = check_append("read-uncommitted", &once);
+    let found = check("read-uncommitted", &once);
     assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(found.counted_of("duplicate-elements", "anomalies"), Some(1));
 }

@@ -51,11 +51,8 @@ fn assert_levels(database: Database, satisfied: &[&str], violated: &[&str]) {
                 Verdict::Invalid,
                 "{load:?} {level} {found:?}"
             );
-            let counterexample = found.counterexample.expect("a counterexample");
-            assert!(
-                (1..=10).contains(&counterexample.rows.len()),
-                "{counterexample:?}"
-            );
+            let example = found.counterexample.expect("a counterexample");
+            assert!((1..=10).contains(&example.rows.len()), "{example:?}");
         }
     }
 }
@@ -110,18 +107,10 @@ fn missing_order_is_explained_step_by_step() {
         ("strict-serializable", "no-serial-order"),
     ] {
         let found = check(&script::history("wr", text), level);
-        let counterexample = found.counterexample.expect("a counterexample");
+        let example = found.counterexample.expect("a counterexample");
         let cycle = "each would have to be before the next: T1 < T2 < T3 < T4 < T1";
-        assert_eq!(
-            counterexample.summary,
-            format!("{anomaly}: {cycle}"),
-            "{level}"
-        );
-        let notes: Vec<&str> = counterexample
-            .rows
-            .iter()
-            .map(|row| row.note.as_str())
-            .collect();
+        assert_eq!(example.summary, format!("{anomaly}: {cycle}"), "{level}");
+        let notes: Vec<&str> = example.rows.iter().map(|row| row.note.as_str()).collect();
         let steps = [
             "T5 (A) wrote y = 1, which T1 read, so T5 < T1; it wrote x = 1, which T3 read, so T5 < T3",
             "T4 (B) wrote x = 2, which T1 read, so T4 < T1",

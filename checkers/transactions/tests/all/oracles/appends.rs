@@ -443,10 +443,7 @@ fn reported_anomalies(history: &History) -> Anomalies {
         "garbage-read",
     ];
     let found = check("append", history);
-    let summary = found
-        .counterexample
-        .iter()
-        .map(|messages| &messages.summary);
+    let summary = found.counterexample.iter().map(|example| &example.summary);
     let messages: Vec<&String> = summary.chain(&found.notes).collect();
     let mut reported = Anomalies::new();
     for count in &found.counts {

@@ -194,16 +194,16 @@ impl Case<'_> {
     }
 
     /// The causal order: the transitive closure of read dependencies and session order.
-    fn causal_order(&self) -> BTreeSet<(usize, usize)> {
+    fn causal_pairs(&self) -> BTreeSet<(usize, usize)> {
         let members = self.committed_txns();
-        let mut causal_order = BTreeSet::new();
+        let mut causal_pairs = BTreeSet::new();
         for &b in &members {
-            causal_order.extend(
+            causal_pairs.extend(
                 self.external_reads(b)
                     .iter()
                     .filter_map(|&(_, _, writer)| Some((writer?, b))),
             );
-            causal_order.extend(
+            causal_pairs.extend(
                 members
                     .iter()
                     .filter(|&&a| self.sessions && self.in_session(a, b))
@@ -213,13 +213,13 @@ impl Case<'_> {
         for &by in &members {
             for &a in &members {
                 for &b in &members {
-                    if causal_order.contains(&(a, by)) && causal_order.contains(&(by, b)) {
-                        causal_order.insert((a, b));
+                    if causal_pairs.contains(&(a, by)) && causal_pairs.contains(&(by, b)) {
+                        causal_pairs.insert((a, b));
                     }
                 }
             }
         }
-        causal_order
+        causal_pairs
     }
 
     /// Whether `good` accepts some order that respects read dependencies and the applicable orders.
@@ -283,10 +283,10 @@ impl Case<'_> {
                 })
             }),
             Level::Causal => {
-                let causal_order = self.causal_order();
+                let causal_pairs = self.causal_pairs();
                 self.any_order(|order| {
                     self.respects_visibility(order, |other, reader, _| {
-                        causal_order.contains(&(other, reader))
+                        causal_pairs.contains(&(other, reader))
                     })
                 })
             }
