@@ -157,15 +157,10 @@ pub(crate) fn decode_error(error: DecodeError) -> Error {
 
 /// Reads a big-endian integer of `bytes` bytes at offset `at`.
 pub(crate) fn integer(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error> {
-    match text.get(at..at.saturating_add(bytes)) {
-        Some(bytes) => Ok(bytes
-            .iter()
-            .fold(0, |all, &byte| all << 8 | u64::from(byte))),
-        None => Err(byte_error(
-            text.len(),
-            format!("the file ends before byte {at}"),
-        )),
-    }
+    let bytes = text.get(at..at.saturating_add(bytes));
+    let short = || byte_error(text.len(), format!("the file ends before byte {at}"));
+    let bytes = bytes.ok_or_else(short)?.iter();
+    Ok(bytes.fold(0, |all, &byte| all << 8 | u64::from(byte)))
 }
 
 /// Reads the file offset stored at `at`, and checks that it is in bounds.

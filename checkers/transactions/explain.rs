@@ -4,10 +4,11 @@ use history::{EventRef, MopKind, MopValue, Outcome, Word};
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
-use super::anomalies::{Base, Needs};
+use super::anomalies::{Anomaly, Base, Needs};
 use super::cycles::CycleAnomaly;
 use super::graph::Dep;
 use super::input::{NEVER, Transactions};
+use super::report::Case;
 
 /// The number of trailing elements shown of a list.
 const ELEMENTS_MAX: usize = 6;
@@ -60,6 +61,22 @@ impl<'h> Transactions<'h> {
         let last: Vec<String> = list[first..].iter().map(|&word| self.value(word)).collect();
         format!("[{dots}{}]", last.join(" "))
     }
+}
+
+/// The counterexample for `case`, in which its transaction did `action` and the other `other`.
+pub(crate) fn case_example(
+    txns: &Transactions<'_>,
+    base: Base,
+    case: &Case,
+    action: &str,
+    other: &str,
+) -> Counterexample {
+    let (mut names, mut story) = (Names::default(), Story::default());
+    for (txn, text) in std::iter::once((case.txn, action)).chain(case.other.zip(Some(other))) {
+        let (event, name) = (txns.event(txn), names.of(txn));
+        story.add(event, format!("{name} ({}) {text}", words::who(event)));
+    }
+    story.finish(format!("{}: T1 {action}", Anomaly::from(base)))
 }
 
 /// Explains a cycle. `why` describes the data dependency between two transactions.

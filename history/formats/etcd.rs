@@ -564,13 +564,8 @@ mod tests {
             std::fs::create_dir_all(directory.join(client)).unwrap();
             std::fs::write(directory.join(client).join("operations.json"), text).unwrap();
         }
-        let functions: Vec<String> = {
-            let read = read_path(&directory).unwrap();
-            read.history
-                .events()
-                .map(|event| event.f().to_owned())
-                .collect()
-        };
+        let history = read_path(&directory).unwrap().history;
+        let functions: Vec<&str> = history.events().map(|event| event.f()).collect();
         assert_eq!(functions, ["get", "put", "get", "put"]);
         std::fs::write(
             directory.join("client-2/operations.json"),

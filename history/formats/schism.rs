@@ -225,6 +225,7 @@ fn into_event(line: Line) -> Event {
 mod tests {
     use super::*;
     use crate::formats::read_bytes;
+    use crate::pack;
     use crate::writer::HistoryWriter;
     use proptest::prelude::*;
     use serde_json::json;
@@ -285,20 +286,14 @@ mod tests {
         let read = read_bytes(&sample_bytes()).unwrap();
         assert_eq!(read.history.header, header);
         assert!(read.warnings.is_empty());
-        let back: Vec<Event> = read
-            .history
-            .events()
-            .map(|event| event.to_event())
-            .collect();
+        let events_read = read.history.events();
+        let back: Vec<Event> = events_read.map(|event| event.to_event()).collect();
         assert_eq!(back, events);
     }
 
     #[test]
     fn compressed_files_are_read() {
-        let packed = ruzstd::encoding::compress_to_vec(
-            &sample_bytes()[..],
-            ruzstd::encoding::CompressionLevel::Fastest,
-        );
+        let packed = pack(&sample_bytes());
         assert_eq!(read_bytes(&packed).unwrap().history.len(), 4);
         let torn = read_bytes(&packed[..packed.len() - 8]);
         if let Ok(torn) = torn {
@@ -316,9 +311,6 @@ mod tests {
             Some(Damage::Cut(_))
         ));
         // Split the text across two zstd frames.
-        let pack = |text: &[u8]| {
-            ruzstd::encoding::compress_to_vec(text, ruzstd::encoding::CompressionLevel::Fastest)
-        };
         let (first, second) = whole.split_at(whole.len() / 2);
         let packed = [pack(first), pack(second)].concat();
         assert_eq!(damage(&packed), None);

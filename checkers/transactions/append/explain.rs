@@ -2,11 +2,10 @@
 
 use history::{MopKind, MopValue, Word};
 use verdict::Counterexample;
-use verdict::words::{self, Story};
 
 use super::lists::Lists;
 use crate::anomalies::Base;
-use crate::explain::Names;
+use crate::explain::{Names, case_example};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::report::Case;
@@ -80,15 +79,7 @@ impl<'h> Explainer<'_, 'h> {
                 String::new(),
             ),
         };
-        let mut story = Story::default();
-        let event = txns.event(case.txn);
-        story.add(event, format!("{txn} ({}) {text}", words::who(event)));
-        if let Some(second) = case.other {
-            let event = txns.event(second);
-            story.add(event, format!("{other} ({}) {of_other}", words::who(event)));
-        }
-        let anomaly = crate::anomalies::Anomaly::from(base);
-        story.finish(format!("{anomaly}: {txn} {text}"))
+        case_example(txns, base, case, &text, &of_other)
     }
 
     /// Whether the other transaction of `case` read the same version.

@@ -11,7 +11,7 @@ use super::proof::{self, Proof, Step, StepReason};
 use super::versions::{Sources, Versions};
 use super::witness::Subset;
 use crate::anomalies::{Anomaly, Base, Needs};
-use crate::explain::{Names, write_text};
+use crate::explain::{Names, case_example, write_text};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{Ambiguous, INIT, Registers};
@@ -57,19 +57,7 @@ impl Explainer<'_, '_> {
                 String::new(),
             ),
         };
-        let mut story = Story::default();
-        let mut row = |at: u32, text: String| {
-            let event = self.txns.event(at);
-            story.add(
-                event,
-                format!("{} ({}) {text}", names.of(at), words::who(event)),
-            );
-        };
-        row(case.txn, description.clone());
-        if let Some(second) = case.other {
-            row(second, of_other);
-        }
-        story.finish(format!("{}: {txn} {description}", Anomaly::from(base)))
+        case_example(self.txns, base, case, &description, &of_other)
     }
 
     /// Finds lost updates and, if a version order was declared, cyclic versions. Returns each

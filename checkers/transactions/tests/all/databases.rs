@@ -102,7 +102,7 @@ fn dirty_reads_violate_read_committed() {
     );
 }
 
-const ALL: [Database; 5] = [
+pub(crate) const DATABASES: [Database; 5] = [
     Database::StrictSerializable,
     Database::SnapshotIsolation,
     Database::ReadUncommitted,
@@ -122,7 +122,7 @@ const LEVELS: [&str; 6] = [
 fn any_load() -> impl Strategy<Value = Load> {
     (0usize..5, 5u64..80, 1u64..8, 2u64..9, any::<u64>()).prop_map(
         |(database, txns, clients, appends_per_key, seed)| Load {
-            database: ALL[database],
+            database: DATABASES[database],
             txns,
             clients,
             appends_per_key,

@@ -2,16 +2,13 @@
 
 use verdict::{Budget, Checked, Verdict};
 
-use crate::{find, script};
+use crate::oracles::appends::at_level;
+use crate::{Append, script};
 
 fn check(level: &str, text: &str) -> Checked {
     let text = format!("param level \"{level}\"\n{text}");
-    let checker = find("append").expect("the checker");
-    verdict::run(
-        checker,
-        &script::history("append", &text),
-        &Budget::unlimited(),
-    )
+    let history = script::history("append", &text);
+    verdict::run(&Append, &history, &Budget::unlimited())
 }
 
 /// elle#21: a cycle through session order is a violation only if that order applies.
@@ -44,17 +41,9 @@ fn transactions_without_a_process_have_separate_sessions() {
         {:type :invoke, :f :txn, :value [[:r :x nil]]}
         {:type :ok, :f :txn, :value [[:r :x []]]}";
     let verdict = |level: &str| {
-        let mut history = history::read_bytes(text.as_bytes())
-            .expect("a history")
-            .history;
-        let params = &mut history.header.params;
-        params.insert("level".to_owned(), level.into());
-        verdict::run(
-            find("append").expect("the checker"),
-            &history,
-            &Budget::unlimited(),
-        )
-        .verdict
+        let read = history::read_bytes(text.as_bytes()).expect("a history");
+        let history = at_level(&read.history, level);
+        verdict::run(&Append, &history, &Budget::unlimited()).verdict
     };
     assert_eq!(verdict("strong-session-serializable"), Verdict::Valid);
     assert_eq!(verdict("strict-serializable"), Verdict::Invalid);

@@ -5,6 +5,7 @@ use history::History;
 use proptest::prelude::*;
 use verdict::{Budget, Checked, Reason, Verdict};
 
+use crate::databases::DATABASES;
 use crate::find;
 use crate::made::cases;
 use crate::oracles::appends::at_level;
@@ -164,13 +165,7 @@ proptest! {
         appends_per_key in 2u64..40,
         seed in any::<u64>(),
     ) {
-        let database = [
-            Database::StrictSerializable,
-            Database::SnapshotIsolation,
-            Database::ReadUncommitted,
-            Database::StaleReads,
-            Database::LostAppends,
-        ][database];
+        let database = DATABASES[database];
         let simulated = simulator::registers(Load { database, txns, clients, appends_per_key, seed });
         for levels in [&SERIALIZABLE[1..], &SNAPSHOTS[1..], &["snapshot-isolation", "serializable"][..]] {
             let verdicts = levels.iter().map(|level| check(&simulated, level).verdict);

@@ -644,10 +644,8 @@ pub(crate) fn history_of((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)
 
 pub(crate) fn at_level(history: &History, level: &str) -> History {
     let mut other = history.clone();
-    other
-        .header
-        .params
-        .insert("level".to_owned(), Value::from(level));
+    let params = &mut other.header.params;
+    params.insert("level".to_owned(), Value::from(level));
     other
 }
 

@@ -449,14 +449,9 @@ const UNDECIDED_LEVELS: [(&str, Level); 7] = [
 const INTERLEAVED_MAX: usize = 4;
 
 fn at_level(history: &History, level: &str) -> History {
-    let mut other = history.clone();
-    let (level, always) = match level.strip_suffix(" always") {
-        Some(level) => (level, true),
-        None => (level, false),
-    };
-    let params = &mut other.header.params;
-    params.insert("level".to_owned(), Value::from(level));
-    if always {
+    let mut other = super::appends::at_level(history, level.trim_end_matches(" always"));
+    if level.ends_with(" always") {
+        let params = &mut other.header.params;
         params.insert("session_order".to_owned(), Value::from("always"));
     }
     other
