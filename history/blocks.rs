@@ -36,7 +36,6 @@ pub(crate) fn byte_error(at: usize, message: impl Into<String>) -> Error {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BlockKind {
     Index,
-    /// One value.
     Value,
     /// A partial map, and a reference to the block with the rest.
     PartOfMap,
@@ -109,7 +108,6 @@ impl<'t> Blocks<'t> {
         })
     }
 
-    /// The block with this number.
     pub(crate) fn get(&self, number: u32) -> Result<Block, Error> {
         match self.offsets.get(&number) {
             Some(&offset) => self.block_at(offset),

@@ -264,7 +264,6 @@ impl HistoryBuilder {
         self.history.error_names.intern(text)
     }
 
-    /// The open invocation of a process.
     pub(crate) fn open_invocation(&self, process: u32) -> Option<usize> {
         let open = self.open[process as usize];
         (open != NONE).then_some(open as usize)

@@ -24,7 +24,6 @@ pub(crate) const OPERATIONS: &str = "operations.json";
 /// The location of a history.
 #[derive(Debug)]
 pub(crate) enum Location {
-    /// A single file.
     File(PathBuf),
     /// One file per client.
     Clients(Vec<PathBuf>),

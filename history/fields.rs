@@ -40,7 +40,6 @@ impl Fields {
         self.names.iter().position(|kept| kept == name)
     }
 
-    /// Records a field of the latest event.
     pub(crate) fn push(&mut self, event: usize, name: usize, value: Value) {
         self.value_bytes += heap_bytes(&value);
         self.entries.push((event, name, value));

@@ -16,9 +16,7 @@ pub trait Format: Sync {
     fn recognises(&self, begin: &[u8]) -> bool;
 }
 
-/// The parser of a format.
 pub(crate) trait Reader: Format {
-    /// Parses a history in this format.
     fn read(&self, source: &mut Source<'_>, options: &Options) -> Result<History, Error>;
 }
 

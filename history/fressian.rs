@@ -18,7 +18,6 @@ use crate::values::{Packed, Values};
 
 const DEPTH_MAX: usize = 128;
 
-/// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, DecodeError>;
 
 #[derive(Debug)]
@@ -35,7 +34,6 @@ pub(crate) struct Tag {
     pub(crate) fields: usize,
 }
 
-/// The length of a list.
 pub(crate) enum Length {
     Known(usize),
     /// The list ends at an end marker.

@@ -60,7 +60,6 @@ struct ProcessSlot {
     is_nemesis: bool,
 }
 
-/// Builds a history from the events of another tool.
 #[derive(Debug)]
 pub(crate) struct Importer {
     builder: HistoryBuilder,
@@ -150,10 +149,7 @@ impl Importer {
         ProcessLabel::Name(self.names.intern(name))
     }
 
-    /// Appends an event.
-    ///
-    /// # Errors
-    /// A message that says why the event is invalid.
+    /// Appends an event. Fails with a message if the event is invalid.
     pub(crate) fn push(&mut self, draft: &Draft) -> Result<(), String> {
         let kind = draft.kind.ok_or("missing type")?;
         if self.has_invocations != Some(true)

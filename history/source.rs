@@ -36,7 +36,6 @@ pub(crate) struct Source<'r> {
 }
 
 impl<'r> Source<'r> {
-    /// Opens a file.
     pub(crate) fn open(path: &Path) -> Result<Source<'static>, Error> {
         let name = path.display().to_string();
         match std::fs::File::open(path) {
@@ -251,7 +250,6 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// The length including the newline.
     pub(crate) fn len_with_newline(self) -> usize {
         self.len + usize::from(self.ended)
     }

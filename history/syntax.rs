@@ -26,7 +26,6 @@ pub(crate) enum SyntaxError {
     Invalid(Box<(usize, String)>),
 }
 
-/// The result of parsing.
 pub(crate) type Parsed<T> = Result<T, SyntaxError>;
 
 /// A position in EDN or JSON text.
@@ -37,7 +36,6 @@ pub(crate) struct Cursor<'t> {
     dialect: Dialect,
 }
 
-/// The bytes that end an atom.
 static ENDS_ATOM: [bool; 256] = {
     let mut ends = [false; 256];
     let list = b" ,\n\t\r\x0b\x0c}])[({\";";
@@ -134,7 +132,6 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Skips a comment up to the end of its line.
     fn skip_comment(&mut self) {
         let end = memchr::memchr2(b'\n', b'\r', &self.text[self.at..]);
         self.at = end.map_or(self.text.len() - 1, |end| self.at + end);

@@ -315,7 +315,6 @@ impl Values {
         self.word_of_packed(packed)
     }
 
-    /// A packed value as a word.
     pub(crate) fn word_of_packed(&mut self, packed: Packed) -> Word {
         if packed.is_scalar() {
             return self.word(packed);

@@ -54,7 +54,6 @@ impl Deps {
         Deps(bits)
     }
 
-    /// The union of both sets.
     pub(crate) const fn union(self, other: Deps) -> Deps {
         Deps(self.0 | other.0)
     }
@@ -199,7 +198,6 @@ impl Graph {
     }
 }
 
-/// Which component each vertex belongs to.
 #[derive(Debug)]
 pub(crate) struct Components {
     /// The component of each vertex. Edges between components lead to the lower number.

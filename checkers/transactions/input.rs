@@ -128,7 +128,6 @@ impl<'h> Transactions<'h> {
         reads.filter(has_value).count() as u64
     }
 
-    /// The elements of a list that was read.
     pub(crate) fn list(&self, start: u32, len: u32) -> &'h [Word] {
         &self.history.elements()[start as usize..(start + len) as usize]
     }

@@ -102,7 +102,6 @@ struct Entry {
     example: Counterexample,
 }
 
-/// All anomalies of a history.
 #[derive(Default)]
 pub(crate) struct Report {
     entries: BTreeMap<Anomaly, Entry>,

@@ -204,7 +204,6 @@ impl Component<'_> {
         })
     }
 
-    /// The edges with which a cycle of this class can begin.
     fn start_edges(&self, class: Class) -> Vec<(u32, Edge)> {
         let starts = self
             .edges()
@@ -304,7 +303,6 @@ impl Component<'_> {
     }
 }
 
-/// A search for the shortest cycle of a class.
 struct CycleSearch<'c> {
     component: &'c Component<'c>,
     class: Class,

@@ -42,7 +42,6 @@ use super::input::{NEVER, Transactions};
 use super::registers::{INIT, Registers};
 use super::report::Report;
 
-/// The outcome of a visibility check.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The history satisfies the level.

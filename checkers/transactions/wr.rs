@@ -164,7 +164,6 @@ enum CheckError {
     Exhausted(#[from] Exhausted),
 }
 
-/// How a level is decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Method {
     /// By dependency cycles alone.

@@ -238,7 +238,6 @@ struct ImportedOp {
     result: Result<Value, String>,
 }
 
-/// The operations read so far.
 #[derive(Default)]
 struct Operations {
     all: Vec<ImportedOp>,

@@ -244,7 +244,6 @@ impl<'t> OpReader<'t, '_, '_> {
         Ok(parsed)
     }
 
-    /// Reads an operation map.
     fn read_map(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
         let start = data.at();
         let Some(length) = data.list()? else {
@@ -314,7 +313,6 @@ impl<'t> OpReader<'t, '_, '_> {
     }
 }
 
-/// The fields of an operation that are imported.
 #[derive(Default)]
 struct OpFields {
     time: Option<i64>,

@@ -5,7 +5,6 @@ use crate::values::{Packed, Values};
 
 const DEPTH_MAX: usize = 128;
 
-/// Reads values into the tables of a history.
 #[derive(Debug, Default)]
 pub(crate) struct ValueReader {
     items: Vec<Packed>,

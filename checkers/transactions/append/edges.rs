@@ -23,7 +23,6 @@ use crate::id::number;
 use crate::input::{NEVER, Transactions};
 use crate::sets;
 
-/// Builds the dependency graph of the transactions.
 pub(crate) fn dependency_graph(
     txns: &Transactions<'_>,
     lists: &Lists,

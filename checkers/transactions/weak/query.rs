@@ -26,7 +26,6 @@ impl Visibility {
     }
 }
 
-/// The input of a visibility check.
 #[derive(Clone, Copy)]
 pub(crate) struct VisibilityQuery<'a> {
     pub(crate) registers: &'a Registers,

@@ -12,7 +12,6 @@ use testing::{made, script, simulator};
 use transactions::{Append, Wr};
 use verdict::Checker;
 
-/// The checker with this name.
 fn find(name: &str) -> Option<&'static dyn Checker> {
     let checkers: [&dyn Checker; 2] = [&Append, &Wr];
     checkers.into_iter().find(|checker| checker.name() == name)

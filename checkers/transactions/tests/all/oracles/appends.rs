@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use super::{check, completion_index};
 use crate::made::{Answer, Step, cases, header, history};
 
-/// A micro-operation: an append of an element, or a read of a list.
 #[derive(Debug, Clone)]
 pub(super) enum Mop {
     Append(u64, u64),
@@ -649,7 +648,6 @@ pub(crate) fn at_level(history: &History, level: &str) -> History {
     other
 }
 
-/// Formats the events, one per line.
 pub(super) fn events_text(history: &History) -> String {
     let line = |event: history::EventRef<'_>| {
         let (kind, value) = (event.kind(), event.value().to_json());
