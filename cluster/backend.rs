@@ -15,7 +15,6 @@ use crate::traffic::Traffic;
 /// A backend's resources for the nodes of one cluster.
 #[async_trait]
 pub(crate) trait Nodes: Debug + Send + Sync {
-    /// The network between `nodes`.
     fn fabric(&self, nodes: &[Node]) -> std::sync::Arc<dyn Fabric>;
 
     /// Called once, when all agents are ready.
@@ -43,10 +42,8 @@ pub(crate) trait Nodes: Debug + Send + Sync {
 /// A backend's network, which enforces a link matrix.
 #[async_trait]
 pub(crate) trait Fabric: Debug + Send + Sync {
-    /// Replaces the whole matrix.
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error>;
 
-    /// Reads all counters.
     async fn counters(&self) -> Result<LinkCounters, Error>;
 
     /// Reads the counts of the system's own frames; `None` if it does not count them.

@@ -32,7 +32,6 @@ const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// The number of bytes that are batched into one socket write.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// The reason that a channel closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChannelError {
     #[error("end of file")]
@@ -319,7 +318,6 @@ struct Pending {
     closed: bool,
 }
 
-/// An unsolicited event from a [`Peer`].
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
     Event(Box<RawValue>),

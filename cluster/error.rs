@@ -189,6 +189,14 @@ impl Refusal {
         }
     }
 
+    pub(crate) fn unsupported(message: impl Into<String>) -> Self {
+        Self::new(RefusalKind::Unsupported, message)
+    }
+
+    pub(crate) fn not_verified(message: impl Into<String>) -> Self {
+        Self::new(RefusalKind::NotVerified, message)
+    }
+
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         move |error| Self::new(RefusalKind::Io, format!("cannot {what}: {error}"))

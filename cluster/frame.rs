@@ -27,7 +27,6 @@ const DATA: u8 = 1;
 const CREDIT: u8 = 2;
 const END: u8 = 3;
 
-/// One frame on a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Frame {
     Message { json: Bytes, blob: Bytes },
@@ -36,7 +35,6 @@ pub(crate) enum Frame {
     End { stream: u32 },
 }
 
-/// An error from decoding a frame.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error("frame too long: {0} bytes")]
@@ -50,7 +48,6 @@ pub(crate) enum FrameError {
 }
 
 impl Frame {
-    /// Appends the frame to `out`.
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         let head = |out: &mut BytesMut, kind: u8, len: usize| {
             out.reserve(HEAD_BYTES + len);

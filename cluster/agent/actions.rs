@@ -20,7 +20,6 @@ use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 use crate::lock::lock;
 
-/// The actions of one agent.
 #[derive(Default)]
 pub(super) struct Actions {
     /// The call that undoes each action that may be in effect.
@@ -31,7 +30,6 @@ pub(super) struct Actions {
 }
 
 impl Actions {
-    /// Runs `call.stage`.
     pub(super) async fn run(
         &self,
         node: &Context<'_>,

@@ -21,15 +21,14 @@ pub(super) use self::tracker::AttachedService;
 use super::Agent;
 use super::blocking::blocking;
 use crate::attachment::{Attachment, Inspection, ServiceControl};
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 
 /// How long an exiting agent waits for a `start` or `stop` command.
 const RELEASE_WITHIN: Duration = Duration::from_secs(15);
 
 fn host_shell() -> Result<Shell, Refusal> {
     if getpid().as_raw() == 1 {
-        return Err(Refusal::new(
-            RefusalKind::Unsupported,
+        return Err(Refusal::unsupported(
             "this node was not created for attaching",
         ));
     }

@@ -2,7 +2,6 @@
 
 use crate::error::{Refusal, RefusalKind};
 
-/// Runs `work` on the blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {

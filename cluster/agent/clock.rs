@@ -56,13 +56,13 @@ pub(super) enum Deviation {
 /// any process fails, the skew is undone in all.
 pub(super) fn skew(
     name: &str,
-    list_processes: ListProcesses<'_>,
+    list: ListProcesses<'_>,
     offset_ns: i64,
 ) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     let clocks = apply_to_tree(
         name,
-        list_processes,
+        list,
         |process| patch::skew(process, offset_ns),
         is_patched,
     );
@@ -73,7 +73,7 @@ pub(super) fn skew(
                 let message = format!("{refusal}; cannot undo the partial clock skew: {also}");
                 Refusal::new(refusal.kind, message)
             };
-            unskew(name, list_processes).map_err(left)?;
+            unskew(name, list).map_err(left)?;
             return Err(refusal);
         }
     };
@@ -85,17 +85,13 @@ pub(super) fn skew(
 }
 
 /// Makes the wall clocks of a process tree run at a percentage of the true rate.
-pub(super) fn drift(
-    name: &str,
-    list_processes: ListProcesses<'_>,
-    percent: u32,
-) -> Result<(), Refusal> {
+pub(super) fn drift(name: &str, list: ListProcesses<'_>, percent: u32) -> Result<(), Refusal> {
     // Patching resets parameter pages, which processes may share, so it must finish first.
-    skew(name, list_processes, 0)?;
+    skew(name, list, 0)?;
     let origin_ns = read_ns(ClockId::CLOCK_REALTIME) + DRIFT_LEAD_NS;
     apply_to_tree(
         name,
-        list_processes,
+        list,
         |process| patch::drift(process, percent, origin_ns),
         is_patched,
     )
@@ -105,14 +101,14 @@ pub(super) fn drift(
 /// A wall clock reading from each process of a tree; `None` for one that is not patched.
 pub(super) type Readings = Vec<(ProcessState, Option<Reading>)>;
 
-pub(super) fn sample(name: &str, list_processes: ListProcesses<'_>) -> Result<Readings, Refusal> {
-    apply_to_tree(name, list_processes, patch::sample, |_| Ok(true))
+pub(super) fn sample(name: &str, list: ListProcesses<'_>) -> Result<Readings, Refusal> {
+    apply_to_tree(name, list, patch::sample, |_| Ok(true))
 }
 
 /// Applies `deviation` to the unpatched processes of a skewed tree, and returns their number.
 pub(super) fn patch_new_processes(
     name: &str,
-    list_processes: ListProcesses<'_>,
+    list: ListProcesses<'_>,
     deviation: Deviation,
 ) -> Result<usize, Refusal> {
     let change = |process: &ProcessState| {
@@ -125,35 +121,29 @@ pub(super) fn patch_new_processes(
         }
         Ok(late)
     };
-    let results = apply_to_tree(name, list_processes, change, is_patched)?;
+    let results = apply_to_tree(name, list, change, is_patched)?;
     Ok(results.iter().filter(|(_, late)| *late).count())
 }
 
 /// Restores the true clock in every process of a tree.
-pub(super) fn unskew(
-    name: &str,
-    list_processes: ListProcesses<'_>,
-) -> Result<ClockEvidence, Refusal> {
+pub(super) fn unskew(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     let is_unpatched = |process: &ProcessState| Ok(!is_patched(process)?);
-    let clocks = apply_to_tree(name, list_processes, patch::unskew, is_unpatched)?;
+    let clocks = apply_to_tree(name, list, patch::unskew, is_unpatched)?;
     Ok(evidence(asked_ns, clocks))
 }
 
 /// Reads the wall clock in every process of a tree.
-pub(super) fn read(
-    name: &str,
-    list_processes: ListProcesses<'_>,
-) -> Result<ClockEvidence, Refusal> {
+pub(super) fn read(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
-    let read = apply_to_tree(name, list_processes, patch::read_clock, |_| Ok(true))?;
+    let read = apply_to_tree(name, list, patch::read_clock, |_| Ok(true))?;
     Ok(evidence(asked_ns, read))
 }
 
 /// Samples every process of a tree without stopping it. Skips processes that are exiting or in the
 /// middle of an `exec`.
-pub(super) fn sample_usage(list_processes: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
-    let samples = list_processes()?.into_iter().filter_map(|process| {
+pub(super) fn sample_usage(list: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
+    let samples = list()?.into_iter().filter_map(|process| {
         let reads = patch::reads(process.pid).ok()?;
         let stat = tree::read_stat(process.pid)?;
         Some(Sample {
@@ -173,12 +163,12 @@ pub(super) fn sample_usage(list_processes: ListProcesses<'_>) -> Result<Vec<Samp
 /// clocks are read. No other thread may wait for children meanwhile.
 pub(crate) fn probe_skew_on_children() -> Result<String, Refusal> {
     const MINUTE_NS: i64 = 60_000_000_000;
-    let list_processes = || {
+    let list = || {
         let own = std::process::id().cast_signed();
         tree::descendants(own).map_err(Refusal::io("read /proc"))
     };
-    skew("child", &list_processes, MINUTE_NS)?;
-    unskew("child", &list_processes)?;
+    skew("child", &list, MINUTE_NS)?;
+    unskew("child", &list)?;
     Ok(format!(
         "verified in the child; {}",
         patch::describe_read_path()
@@ -202,7 +192,7 @@ fn evidence(asked_ns: u64, clocks: Vec<(ProcessState, ProcessClock)>) -> ClockEv
 /// holds for all. Returns the result for each process.
 fn apply_to_tree<T: Send>(
     name: &str,
-    list_processes: ListProcesses<'_>,
+    list: ListProcesses<'_>,
     act: impl Fn(&ProcessState) -> Result<T, ClockError> + Sync,
     is_done: impl Fn(&ProcessState) -> Result<bool, ClockError>,
 ) -> Result<Vec<(ProcessState, T)>, Refusal> {
@@ -211,7 +201,7 @@ fn apply_to_tree<T: Send>(
         |a: &ProcessState, b: &ProcessState| (a.pid, a.start_time) == (b.pid, b.start_time);
     let mut done: Vec<(ProcessState, T)> = Vec::new();
     loop {
-        let processes = list_processes()?;
+        let processes = list()?;
         done.retain(|(known, _)| processes.iter().any(|process| is_same(known, process)));
         let (mut settled, mut waiting, mut permanent_error) = (true, None, None);
         for process in processes {
@@ -234,7 +224,7 @@ fn apply_to_tree<T: Send>(
                         "cannot control the clock of `{name}` ({}): {why}",
                         process.command
                     );
-                    permanent_error.get_or_insert(Refusal::new(RefusalKind::Unsupported, message));
+                    permanent_error.get_or_insert(Refusal::unsupported(message));
                 }
             }
         }
@@ -249,7 +239,7 @@ fn apply_to_tree<T: Send>(
         if monotonic_ns() - began_ns > LIMIT_NS {
             let why = waiting.unwrap_or_else(|| "new processes keep appearing".to_owned());
             let message = format!("cannot verify the clock of `{name}` within 5 s: {why}");
-            return Err(Refusal::new(RefusalKind::NotVerified, message));
+            return Err(Refusal::not_verified(message));
         }
         if waiting.is_some() {
             sleep_briefly();

@@ -65,7 +65,6 @@ pub(super) fn put(
     write().map_err(io_refusal("write", path))
 }
 
-/// Reads up to `len` bytes from `offset`.
 pub(super) fn read(path: &Path, offset: u64, len: u64) -> Result<Bytes, Refusal> {
     let read = || {
         let mut file = File::open(path)?;
@@ -126,7 +125,6 @@ pub(super) fn sizes(dir: &Path, ending: &str) -> Vec<(String, u64)> {
         .collect()
 }
 
-/// The last lines of a file.
 pub(super) fn tail(path: &Path, lines: usize) -> Result<String, Refusal> {
     let len = fs::metadata(path).map_err(io_refusal("read", path))?.len();
     let bytes = read(path, len.saturating_sub(TAIL_BYTES), TAIL_BYTES)?;

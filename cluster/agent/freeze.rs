@@ -23,7 +23,6 @@ const LIMIT_NS: u64 = 5_000_000_000;
 /// How long to wait for an uninterruptible process before assuming that it is in `vfork`.
 const VFORK_WAIT_NS: u64 = 2_000_000;
 
-/// Lists the live processes of a tree.
 pub(super) type ListProcesses<'a> = &'a dyn Fn() -> Result<Vec<ProcessState>, Refusal>;
 
 /// Stops every process of a tree.
@@ -75,7 +74,7 @@ pub(super) fn freeze(
             // Undo the partial pause.
             thaw(name, list_processes)?;
             let message = format!("`{name}` did not stop within 5 s: {processes:?}");
-            return Err(Refusal::new(RefusalKind::NotVerified, message));
+            return Err(Refusal::not_verified(message));
         }
         sleep_briefly();
     }
@@ -105,7 +104,7 @@ pub(super) fn thaw(name: &str, list_processes: ListProcesses<'_>) -> Result<Thaw
         }
         if at_ns - asked_ns > LIMIT_NS {
             let message = format!("`{name}` did not resume within 5 s: {processes:?}");
-            return Err(Refusal::new(RefusalKind::NotVerified, message));
+            return Err(Refusal::not_verified(message));
         }
         sleep_briefly();
     }
@@ -157,7 +156,6 @@ fn any_thread(pid: i32, is: impl Fn(char) -> bool) -> bool {
     tree::thread_states(pid).into_iter().any(is)
 }
 
-/// Sleeps briefly between two polls.
 pub(super) fn sleep_briefly() {
     #[expect(
         clippy::disallowed_methods,

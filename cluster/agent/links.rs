@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 
-use nix::ifaddrs::getifaddrs;
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 
 use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
@@ -123,7 +123,7 @@ fn require_supported(node_links: &NodeLinks) -> Result<(), Refusal> {
         } else {
             continue;
         };
-        return Err(Refusal::new(RefusalKind::Unsupported, message));
+        return Err(Refusal::unsupported(message));
     }
     Ok(())
 }
@@ -226,14 +226,15 @@ fn tc_script(device: &str, node_links: &NodeLinks) -> String {
 /// The device that has this address.
 fn device(own: IpAddr) -> Result<String, Refusal> {
     let addrs = getifaddrs().map_err(|error| Refusal::io("list addresses")(error.into()))?;
-    let has = |addr: &nix::ifaddrs::InterfaceAddress| {
-        let addr = addr.address.as_ref()?;
-        let v4 = addr.as_sockaddr_in().map(|addr| IpAddr::V4(addr.ip()));
-        v4.or_else(|| addr.as_sockaddr_in6().map(|addr| IpAddr::V6(addr.ip())))
-    };
-    let found = addrs.into_iter().find(|addr| has(addr) == Some(own));
+    let found = addrs.into_iter().find(|addr| ip_of(addr) == Some(own));
     let missing = || Refusal::new(RefusalKind::Io, format!("no device has the address {own}"));
     found.map(|addr| addr.interface_name).ok_or_else(missing)
+}
+
+pub(super) fn ip_of(interface: &InterfaceAddress) -> Option<IpAddr> {
+    let addr = interface.address?;
+    let v4 = addr.as_sockaddr_in().map(|addr| addr.ip().into());
+    v4.or_else(|| Some(addr.as_sockaddr_in6()?.ip().into()))
 }
 
 /// Refuses a device with a custom queueing discipline, which schism would destroy.
@@ -245,7 +246,7 @@ fn require_default_qdisc(device: &str) -> Result<(), Refusal> {
         .find(|line| line.split(' ').nth(2) != Some("0:"));
     others.map_or(Ok(()), |line| {
         let message = format!("{device} has a queueing discipline not created by schism: {line}");
-        Err(Refusal::new(RefusalKind::Unsupported, message))
+        Err(Refusal::unsupported(message))
     })
 }
 
@@ -267,9 +268,8 @@ fn run_checked(program: &str, args: &[&str]) -> Result<String, Refusal> {
 
 /// Runs a tool with this input and returns its standard output; fails if the tool does.
 pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Result<String, Refusal> {
-    let unsupported = |why: String| Refusal::new(RefusalKind::Unsupported, why);
     let output = run(program, args, input).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => unsupported(format!(
+        io::ErrorKind::NotFound => Refusal::unsupported(format!(
             "`{program}` is not installed: install the package {}",
             if program == "nft" {
                 "nftables"
@@ -288,7 +288,7 @@ pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Resul
         .lines()
         .next()
         .unwrap_or("failed with no error output");
-    Err(unsupported(format!("{program}: {stderr}")))
+    Err(Refusal::unsupported(format!("{program}: {stderr}")))
 }
 
 fn run(program: &str, args: &[&str], input: &str) -> io::Result<Output> {

@@ -15,7 +15,7 @@ use nix::time::ClockId;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::{self, monotonic_ns, read_ns};
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 use crate::evidence::MachineClock;
 use crate::lock::lock;
 use crate::protocol::ClockSkew;
@@ -81,7 +81,7 @@ impl Machine {
             Machine::Shared => "the node shares its host",
         };
         let message = format!("{why}, so the system clock must not be set");
-        Err(Refusal::new(RefusalKind::Unsupported, message))
+        Err(Refusal::unsupported(message))
     }
 }
 
@@ -90,7 +90,6 @@ impl Machine {
 struct ClockSample {
     raw_ns: i64,
     wall_ns: i64,
-    /// The uncertainty of the wall clock reading.
     within_ns: u64,
 }
 
@@ -103,7 +102,6 @@ struct ClockBaseline {
     frequency: i64,
 }
 
-/// The system clock of the agent's host.
 #[derive(Debug)]
 pub(super) struct SystemClock {
     machine: Machine,
@@ -149,7 +147,7 @@ impl SystemClock {
         let off_ns = measured.ahead_ns - skew.ahead_ns;
         if off_ns.unsigned_abs() > measured.within_ns + TOLERANCE_NS {
             let message = format!("the clock was set but is {off_ns} ns off the requested time");
-            return Err(Refusal::new(RefusalKind::NotVerified, message));
+            return Err(Refusal::not_verified(message));
         }
         Ok(measured)
     }
@@ -246,7 +244,6 @@ impl ClockBaseline {
         })
     }
 
-    /// Writes the baseline to its file atomically.
     fn save(&self) -> io::Result<()> {
         let new = format!("{BASELINE_FILE}.new");
         fs::write(&new, serde_json::to_vec(self)?)?;
@@ -317,6 +314,7 @@ fn adjtimex(change: impl FnOnce(&mut libc::timex)) -> io::Result<libc::timex> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::RefusalKind;
 
     /// Asserts that every way to set this host's clock is refused, and returns the message.
     fn refusal_message(machine: Machine) -> String {

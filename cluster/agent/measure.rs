@@ -16,7 +16,6 @@ use crate::error::Refusal;
 use crate::protocol::{Measurement, MeasurementResult};
 
 const ANY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-/// The timeout for one ping.
 const PONG_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) fn run_measurement(measurement: &Measurement) -> Result<MeasurementResult, Refusal> {

@@ -54,7 +54,6 @@ use crate::error::{Refusal, RefusalKind};
 use crate::journal::{self, Change};
 use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, to_raw_json};
 
-/// The hidden subcommand that runs an agent.
 pub(crate) const SUBCOMMAND: &str = "agent";
 
 /// The pseudo-descriptor that selects standard input and output as the channel.
@@ -225,7 +224,6 @@ async fn connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
     Err(Refusal::new(kind, format!("cannot connect to {to}: {why}")))
 }
 
-/// The state of one node's agent.
 struct Agent {
     name: String,
     dir: PathBuf,

@@ -20,7 +20,6 @@ const BEATS_PER_SAMPLE: u32 = 100;
 /// Held while the run queue delays of threads are sampled.
 static SAMPLING: Mutex<()> = Mutex::new(());
 
-/// Collects the vitals of a node.
 pub(super) struct Pulse {
     services: Arc<Services>,
     since_ns: u64,

@@ -321,7 +321,7 @@ impl Services {
             Ok(result) => result.map(|()| evidence.rechecked(Signal::SIGKILL)),
             Err(_) => {
                 let message = format!("`{name}` is still running {KILL_LIMIT:?} after SIGKILL");
-                Err(Refusal::new(RefusalKind::NotVerified, message))
+                Err(Refusal::not_verified(message))
             }
         }
     }
@@ -369,8 +369,7 @@ impl Service {
 
     fn signal(&self, signal: Signal) -> Result<KillEvidence, Refusal> {
         if self.attached.is_some() {
-            return Err(Refusal::new(
-                RefusalKind::Unsupported,
+            return Err(Refusal::unsupported(
                 "an attached service can only be killed as a whole",
             ));
         }

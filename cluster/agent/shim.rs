@@ -96,7 +96,6 @@ fn find(name: &str) -> Result<CString, Refusal> {
     CString::new(found.as_os_str().as_bytes()).map_err(|_| missing())
 }
 
-/// The standard descriptors of a new process.
 pub(super) struct Stdio {
     pub stdin: OwnedFd,
     pub stdout: OwnedFd,
@@ -107,7 +106,6 @@ pub(super) struct Stdio {
 pub(super) struct ServiceProcess {
     /// The shim's pid: the root of the process tree, but not part of the service.
     pub shim: i32,
-    /// The pid of the main process.
     pub pid: i32,
     /// A pipe that yields the 4-byte wait status of the main process, and end of file when all
     /// processes have exited.

@@ -11,14 +11,13 @@ use super::blocking::blocking;
 use super::clock::usage::UsageTracker;
 use super::clock::{self, Deviation, Readings};
 use super::service::Services;
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 use crate::evidence::{ClockEvidence, ClockUsage};
 use crate::lock::lock;
 
 /// How often skewed services are checked for processes that have called `exec`.
 const REPATCH_PERIOD: Duration = Duration::from_millis(20);
 
-/// The services whose clocks are skewed.
 pub(crate) struct Skews {
     services: Arc<Services>,
     by_service: Arc<Mutex<BTreeMap<String, Skew>>>,
@@ -27,7 +26,6 @@ pub(crate) struct Skews {
     waits: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The clock skew of one service.
 #[derive(Debug, Clone)]
 struct Skew {
     deviation: Deviation,
@@ -138,7 +136,7 @@ impl Skews {
         let usage = self.lock().get(name).map(|skew| skew.usage.usage());
         usage.ok_or_else(|| {
             let message = format!("the clock of `{name}` is not changed");
-            Refusal::new(RefusalKind::NotVerified, message)
+            Refusal::not_verified(message)
         })
     }
 

@@ -66,7 +66,6 @@ pub(crate) fn start_time(pid: i32) -> Option<u64> {
     read_stat(pid).map(|stat| stat.process.start_time)
 }
 
-/// The parent of a process, if it exists.
 pub(super) fn parent(pid: i32) -> Option<i32> {
     read_stat(pid).map(|stat| stat.parent)
 }

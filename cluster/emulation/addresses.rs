@@ -2,10 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-/// An Ethernet address.
 pub(crate) type Mac = [u8; 6];
 
-/// The address of the node with this index.
 pub(crate) fn node_addr(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 0, index as u8 + 1)
 }
@@ -15,7 +13,6 @@ pub(crate) fn direct_addr(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 1, index as u8 + 1)
 }
 
-/// The Ethernet address of a node's `eth0`.
 pub(crate) fn node_mac(index: usize) -> Mac {
     [0x02, 0x5c, 0x68, 0x00, 0x00, index as u8 + 1]
 }

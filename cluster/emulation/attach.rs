@@ -20,7 +20,6 @@ use crate::protocol::FromPeer;
 /// The hidden subcommand that runs a standalone switch.
 pub(crate) const SUBCOMMAND: &str = "switch";
 
-/// Runs the switch until its input ends.
 #[must_use]
 pub(crate) fn main() -> ExitCode {
     match run() {

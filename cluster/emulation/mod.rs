@@ -41,7 +41,6 @@ use crate::error::Error;
 use crate::links::{Applied, LinkCounters, LinkMatrix};
 use crate::traffic::Traffic;
 
-/// The controller's handle to the switch.
 #[derive(Debug)]
 pub(crate) struct Emulated {
     pub peer: Arc<Peer>,

@@ -20,7 +20,6 @@ const VETH_INFO_PEER: u16 = 1;
 /// A neighbour that needs no confirmation (`linux/neighbour.h`).
 const NUD_PERMANENT: u16 = 0x80;
 
-/// One end of a virtual Ethernet pair.
 pub(crate) struct End<'a> {
     pub name: &'a str,
     pub mac: Mac,
@@ -29,7 +28,6 @@ pub(crate) struct End<'a> {
     pub up: bool,
 }
 
-/// Netlink requests to execute in order.
 #[derive(Default)]
 pub(crate) struct Batch {
     bytes: Vec<u8>,
@@ -53,7 +51,6 @@ impl Batch {
         self.bytes[start..start + 4].copy_from_slice(&len.to_ne_bytes());
     }
 
-    /// Appends a `struct ifinfomsg`.
     fn link_header(&mut self, index: u32, up: bool) {
         let flags = if up { libc::IFF_UP as u32 } else { 0 };
         self.bytes
@@ -87,7 +84,6 @@ impl Batch {
         }
     }
 
-    /// Creates a veth pair.
     pub(crate) fn veth(&mut self, near: &End<'_>, far: &End<'_>) {
         self.begin(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
         self.link_header(0, near.up);
@@ -121,7 +117,6 @@ impl Batch {
         self.veth(&near, &far);
     }
 
-    /// Brings a device up.
     pub(crate) fn up(&mut self, index: u32) {
         self.begin(libc::RTM_NEWLINK, 0);
         self.link_header(index, true);

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::links::LinkPolicy;
 
-/// A request to a running switch.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum SwitchRequest {
@@ -26,7 +25,6 @@ pub(crate) struct Attach {
     pub nodes: Vec<AttachNode>,
 }
 
-/// An existing node to connect to the switch.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AttachNode {
     pub name: String,

@@ -6,7 +6,6 @@ use std::fmt::Display;
 /// An error from a step of creating or running a sandbox.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StepError {
-    /// An operation failed.
     #[error("cannot {what}: {why}")]
     Refused { what: String, why: String },
     #[error("the controller exited during sandbox startup")]
@@ -24,7 +23,6 @@ pub(crate) enum StepError {
     Check(String),
 }
 
-/// The result of a setup step.
 pub(crate) type Step<T> = Result<T, StepError>;
 
 /// Adds a description of the step to its error.

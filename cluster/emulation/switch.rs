@@ -53,7 +53,6 @@ struct DelayedFrame {
     frame: Vec<u8>,
 }
 
-/// The switch between the nodes of one cluster.
 pub(crate) struct Switch {
     names: Vec<String>,
     seed: u64,
@@ -92,7 +91,6 @@ impl Switch {
         })
     }
 
-    /// The number of ports.
     pub(crate) fn ports(&self) -> usize {
         self.ports.len()
     }
@@ -188,7 +186,6 @@ impl Switch {
         }
     }
 
-    /// Sends a frame over one link.
     fn send(&mut self, from: usize, to: usize, frame: &[u8]) {
         let link = &mut self.links[from * self.ports.len() + to];
         link.traffic.sent += u64::from(!is_probe(&frame[VNET_HEAD_BYTES..]));

@@ -11,7 +11,7 @@ use super::context::Context;
 use crate::actions::clock_drift::ClockDrift;
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::clock::DRIFT_LEAD_NS;
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 use crate::journal::{self, Change, ServiceState};
 
 /// The waits between readings. A measurement continues until it excludes the true rate.
@@ -110,7 +110,7 @@ impl ClockDrift {
 }
 
 fn unverified(service: &str, why: &str) -> Refusal {
-    Refusal::new(RefusalKind::NotVerified, format!("`{service}`: {why}"))
+    Refusal::not_verified(format!("`{service}`: {why}"))
 }
 
 fn record_in_journal(node: &Context<'_>, service: &str, stage: Stage) {

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use self::snapshot::{Extent, Snapshot};
 use super::context::Context;
-use super::data_dir::{self, not_verified};
+use super::data_dir;
 use crate::actions::damage::{Corruption, Damage, pattern};
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
@@ -24,13 +24,10 @@ use crate::agent::service::Service;
 use crate::error::Refusal;
 use crate::lock::lock;
 
-/// The maximum number of paths in the evidence.
 const PATHS_MAX: usize = 20;
 
-/// The snapshots of each active fault.
 pub(super) type Backups = Arc<Mutex<BTreeMap<u64, Snapshots>>>;
 
-/// The snapshots of one fault.
 #[derive(Default)]
 pub(super) struct Snapshots {
     /// The snapshot that a rollback restores.
@@ -149,7 +146,7 @@ impl DataDir {
     ) -> Result<ActionReport, Refusal> {
         let current = self.copy()?;
         if current.files(|_| true).is_empty() {
-            return Err(not_verified(
+            return Err(Refusal::not_verified(
                 "the data directory holds no data: check `data` in system.toml",
             ));
         }
@@ -182,7 +179,9 @@ impl DataDir {
         };
         let changed = compare(undamaged)?;
         if changed.is_empty() {
-            return Err(not_verified("the data is the same as before the fault"));
+            return Err(Refusal::not_verified(
+                "the data is the same as before the fault",
+            ));
         }
         let (expected, holds) = match damage {
             Damage::Wipe => (
@@ -201,7 +200,9 @@ impl DataDir {
             ),
         };
         if !holds {
-            return Err(not_verified(format!("cannot confirm that {expected}")));
+            return Err(Refusal::not_verified(format!(
+                "cannot confirm that {expected}"
+            )));
         }
         let paths: Vec<_> = changed
             .iter()
@@ -236,7 +237,10 @@ impl DataDir {
             .map_err(Refusal::io("compare the data"))?
             .first()
         {
-            Some(path) => Err(not_verified(format!("{} was not restored", path.display()))),
+            Some(path) => Err(Refusal::not_verified(format!(
+                "{} was not restored",
+                path.display()
+            ))),
             None => Ok(true),
         }
     }
@@ -256,7 +260,7 @@ impl DataDir {
 
 fn require_snapshot(copy: &Option<Snapshot>) -> Result<&Snapshot, Refusal> {
     copy.as_ref()
-        .ok_or_else(|| not_verified("no copy of the data was taken"))
+        .ok_or_else(|| Refusal::not_verified("no copy of the data was taken"))
 }
 
 /// The files that a pattern selects; at least one.
@@ -264,7 +268,7 @@ fn matching_files<'a>(
     data: &'a Snapshot,
     files: &str,
 ) -> Result<BTreeMap<&'a Path, &'a [Extent]>, Refusal> {
-    let pattern = pattern(files).map_err(not_verified)?;
+    let pattern = pattern(files).map_err(Refusal::not_verified)?;
     let found = data.files(|path| {
         pattern.matches_path(path)
             || path
@@ -274,7 +278,7 @@ fn matching_files<'a>(
     if found.is_empty() {
         let all = data.files(|_| true).into_keys().take(PATHS_MAX);
         let all: Vec<_> = all.map(Path::to_string_lossy).collect();
-        return Err(not_verified(format!(
+        return Err(Refusal::not_verified(format!(
             "no file with data matches `{files}`; candidates: {}",
             all.join(", ")
         )));

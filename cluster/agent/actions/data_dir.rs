@@ -7,20 +7,19 @@ use random::{Random, Seed};
 use super::context::Context;
 use crate::actions::ActionCall;
 use crate::agent::files;
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 
 /// The data directory, which need not exist. No symbolic link leads to it from the node's directory.
 pub(super) fn path(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Refusal> {
-    let unsupported = |message: String| Refusal::new(RefusalKind::Unsupported, message);
     let Some(relative) = &call.data_dir else {
-        return Err(unsupported(
+        return Err(Refusal::unsupported(
             "no data directory: set `data` in system.toml".to_owned(),
         ));
     };
     let dir = files::confined_path(node.dir, relative)?;
     let mut parts = dir.ancestors().take_while(|part| *part != node.dir);
     if parts.any(|part| part.is_symlink()) {
-        return Err(unsupported(format!(
+        return Err(Refusal::unsupported(format!(
             "`{relative}` leads through a symbolic link: set `data` to the real directory"
         )));
     }
@@ -31,7 +30,9 @@ pub(super) fn path(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Ref
 pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Result<(), Refusal> {
     for service in &call.services {
         if !node.services.processes(service).await?.is_empty() {
-            return Err(not_verified(format!("`{service}` is still running")));
+            return Err(Refusal::not_verified(format!(
+                "`{service}` is still running"
+            )));
         }
     }
     Ok(())
@@ -40,8 +41,4 @@ pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Re
 /// The random stream of one fault on one node.
 pub(super) fn random(node: &Context<'_>, call: &ActionCall) -> Random {
     Seed::new(call.fault).named(node.name).stream()
-}
-
-pub(super) fn not_verified(message: impl Into<String>) -> Refusal {
-    Refusal::new(RefusalKind::NotVerified, message)
 }

@@ -21,7 +21,7 @@ use tokio::sync::OnceCell;
 pub(super) use self::layer::Layer;
 use self::probe::Probe;
 use super::context::Context;
-use super::data_dir::{self, not_verified};
+use super::data_dir;
 use crate::actions::disk::{Disk, Impairment};
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
@@ -49,11 +49,11 @@ impl Disk {
             let absent = "this node has no disk layer".to_owned();
             return match call.stage {
                 Stage::Heal | Stage::VerifyHealed => Ok(absent.into()),
-                _ => Err(not_verified(absent)),
+                _ => Err(Refusal::not_verified(absent)),
             };
         };
         if call.stage == Stage::Verify && !layer.with_state(|state| state.used).await? {
-            return Err(not_verified(
+            return Err(Refusal::not_verified(
                 "no service has written to the data directory: check `data` in system.toml",
             ));
         }
@@ -151,7 +151,7 @@ async fn impair(
                 .await?
                 .probe
             {
-                0 => Err(not_verified(
+                0 => Err(Refusal::not_verified(
                     "the probe did not pass through the disk layer",
                 )),
                 _ => Ok(observed.into()),
@@ -178,7 +178,7 @@ async fn impair(
             .with_state(move |state| state.rules.has_delayed_calls(fault))
             .await?
         {
-            true => Err(not_verified("calls are still delayed")),
+            true => Err(Refusal::not_verified("calls are still delayed")),
             false => verify_healthy(probe).await,
         },
         Stage::Prepare | Stage::Arm => Ok(ActionReport::default()),

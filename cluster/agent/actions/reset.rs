@@ -34,7 +34,6 @@ use crate::ports::Ports;
 const FIRST_RESET_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between searches for the first connection.
 const SEARCH_PERIOD: Duration = Duration::from_millis(20);
-/// How many connections the evidence lists.
 const EXAMPLES_MAX: usize = 8;
 
 /// The running resets of an agent, by fault.
@@ -79,7 +78,7 @@ impl Reset {
                 let progress = lock(tasks)
                     .get(&call.fault)
                     .map(|task| task.progress.clone());
-                let missing = || Refusal::new(RefusalKind::NotVerified, "no reset was started");
+                let missing = || Refusal::not_verified("no reset was started");
                 return self.verify(progress.ok_or_else(missing)?).await;
             }
             Stage::Heal | Stage::VerifyHealed => {
@@ -137,7 +136,7 @@ impl Reset {
             };
             let message =
                 format!("found no TCP connection{scope} to reset within {FIRST_RESET_TIMEOUT:?}");
-            return Err(Refusal::new(RefusalKind::NotVerified, message));
+            return Err(Refusal::not_verified(message));
         };
         match &progress.failure {
             Some(refusal) => Err(refusal.clone()),
@@ -269,7 +268,7 @@ fn check_support() -> Result<(), Refusal> {
         let message = format!(
             "pidfd_getfd failed: {error}; use Linux 5.6 or later, and give containers SYS_PTRACE"
         );
-        Refusal::new(RefusalKind::Unsupported, message)
+        Refusal::unsupported(message)
     })
 }
 

@@ -3,7 +3,7 @@
 use super::context::Context;
 use crate::actions::script::Script;
 use crate::actions::{ActionCall, ActionReport, Stage};
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 use crate::protocol::ShellCommand;
 
 impl Script {
@@ -31,12 +31,11 @@ impl Script {
         })?;
         let summary = format!("`{name}` {output}");
         match (call.stage, output.succeeded()) {
-            (Stage::VerifyHealed, true) => Err(Refusal::new(
-                RefusalKind::NotVerified,
+            (Stage::VerifyHealed, true) => Err(Refusal::not_verified(
                 "`verify` still succeeds after `heal`; it must fail when the fault is absent",
             )),
             (Stage::VerifyHealed, false) | (_, true) => Ok(summary.into()),
-            (_, false) => Err(Refusal::new(RefusalKind::NotVerified, summary)),
+            (_, false) => Err(Refusal::not_verified(summary)),
         }
     }
 }

@@ -9,7 +9,7 @@ use super::shell::Shell;
 use crate::agent::{freeze, tree};
 use crate::attachment::ServiceControl;
 use crate::clock::monotonic_ns;
-use crate::error::{Refusal, RefusalKind};
+use crate::error::Refusal;
 use crate::evidence::ProcessState;
 use crate::protocol::{CommandOutput, ShellCommand};
 
@@ -113,7 +113,7 @@ impl Control {
     }
 
     pub(super) fn error(&self, what: impl std::fmt::Display) -> Refusal {
-        Refusal::new(RefusalKind::NotVerified, format!("{}: {what}", self.name()))
+        Refusal::not_verified(format!("{}: {what}", self.name()))
     }
 
     fn run(

@@ -6,6 +6,7 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
 use super::control::with_descendants;
+use crate::agent::links::ip_of;
 use crate::attachment::Inspection;
 use crate::error::Refusal;
 use crate::evidence::ProcessState;
@@ -17,13 +18,7 @@ pub(super) fn inspect(main: ProcessState) -> Result<Inspection, Refusal> {
     };
     let interfaces = nix::ifaddrs::getifaddrs()
         .map_err(|error| Refusal::io("list the host's addresses")(error.into()))?;
-    let addresses = interfaces.filter_map(|interface| {
-        let address = interface.address?;
-        let v4 = address
-            .as_sockaddr_in()
-            .map(|address| IpAddr::from(address.ip()));
-        v4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
-    });
+    let addresses = interfaces.filter_map(|interface| ip_of(&interface));
     let sockets = sockets(&main)?;
     let listening = sockets.iter().filter(|socket| socket.is_listening);
     Ok(Inspection {

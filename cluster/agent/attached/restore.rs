@@ -79,10 +79,7 @@ impl RestorePlan {
             let why = last
                 .err()
                 .unwrap_or_else(|| "more keep appearing".to_owned());
-            Refusal::new(
-                RefusalKind::NotVerified,
-                format!("cannot remove the run's keys: {why}"),
-            )
+            Refusal::not_verified(format!("cannot remove the run's keys: {why}"))
         })
     }
 
@@ -176,7 +173,6 @@ impl PlanFile {
     }
 }
 
-/// Runs every step, and combines the errors.
 fn combine_errors(steps: impl IntoIterator<Item = Result<(), Refusal>>) -> Result<(), Refusal> {
     let errors = steps.into_iter().filter_map(Result::err);
     let combined =

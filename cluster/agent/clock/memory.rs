@@ -22,7 +22,6 @@ const SECOND_NS: i64 = 1_000_000_000;
 /// The resolution of the coarse clock that `time` reads: one tick at the lowest `CONFIG_HZ`.
 const TICK_NS: i64 = 10_000_000;
 
-/// The patch state of a process's vDSO.
 pub(super) enum VdsoState {
     /// The vDSO functions are not redirected. If an earlier patch left the stub behind, this holds
     /// the address of the parameter page, or 0 if that page was never mapped.
@@ -37,7 +36,6 @@ pub(super) enum VdsoState {
 pub(super) struct ProcessMemory {
     vdso: &'static Vdso,
     memory: File,
-    /// The base address of the vDSO in the process.
     base: u64,
 }
 
@@ -216,7 +214,6 @@ impl ProcessMemory {
         self.adjust(params, Adjustment::Offset(offset_ns))
     }
 
-    /// The clock reads that the stub has counted.
     pub(super) fn reads(&self, params: u64) -> Result<Reads, ClockError> {
         let mut counts = [[0; 8]; 2];
         self.read(params + READS, counts.as_flattened_mut())?;
@@ -232,7 +229,6 @@ impl ProcessMemory {
         self.write(params + READS, &[0; 16])
     }
 
-    /// Whether the current adjustment is a drift.
     pub(super) fn is_drifting(&self, params: u64) -> Result<bool, ClockError> {
         let (mut sequence, mut rate) = ([0], [0; 8]);
         self.read(params + SEQUENCE, &mut sequence)?;

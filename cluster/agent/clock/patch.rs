@@ -11,7 +11,7 @@ use super::error::ClockError;
 use super::memory::{ProcessMemory, VdsoState, foreign_vdso_error};
 use super::rate::Reading;
 use super::stub;
-use super::tracee::Tracee;
+use super::tracee::{RemoteThread, Tracee};
 use super::usage::Reads;
 use super::vdso::Vdso;
 use crate::clock::monotonic_ns;
@@ -35,19 +35,16 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         }
         VdsoState::Foreign => return Err(foreign_vdso_error()),
     }
-    let stopped = StoppedProcess::stop_all_threads(process)?;
+    let stopped = StoppedProcess::new(process, Tracee::stop)?;
     let Some((memory, VdsoState::Unpatched(params))) = stopped.vdso_state()? else {
         return Err(concurrent_change_error());
     };
     if params.is_none() {
         memory.install_stub()?;
     }
-    stopped
-        .tracee
-        .evacuate(&memory.patch_sites(), |at, stack| {
-            memory.read_partial(at, stack)
-        })?;
-    let remote = stopped.tracee.remote_thread(&memory.remote_call_code())?;
+    let read = |at, stack: &mut [u8]| memory.read_partial(at, stack);
+    stopped.tracee.evacuate(&memory.patch_sites(), read)?;
+    let remote = stopped.remote_thread(&memory)?;
     let params = match params {
         Some(params @ 1..) => params,
         _ => memory.map_parameter_page(&remote)?,
@@ -77,7 +74,7 @@ pub(super) fn drift(
     if !is_patched(process.pid)? {
         skew(process, 0)?;
     }
-    let stopped = StoppedProcess::stop_all_threads(process)?;
+    let stopped = StoppedProcess::new(process, Tracee::stop)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Err(concurrent_change_error());
     };
@@ -90,15 +87,12 @@ pub(super) fn drift(
 
 /// Reads the wall clock in a process; `None` if it is not patched.
 pub(super) fn sample(process: &ProcessState) -> Result<Option<Reading>, ClockError> {
-    let stopped = StoppedProcess::stop_one_thread(process)?;
+    let stopped = StoppedProcess::new(process, Tracee::stop_one)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Ok(None);
     };
     memory
-        .sample(
-            &stopped.tracee.remote_thread(&memory.remote_call_code())?,
-            params,
-        )
+        .sample(&stopped.remote_thread(&memory)?, params)
         .map(Some)
 }
 
@@ -108,17 +102,14 @@ pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError>
     if !is_patched(process.pid)? {
         return Ok(ProcessClock::own(process.clone()));
     }
-    let stopped = StoppedProcess::stop_all_threads(process)?;
+    let stopped = StoppedProcess::new(process, Tracee::stop)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Err(concurrent_change_error());
     };
     memory.set_offset(params, 0)?;
     // A jump is a single instruction, so no thread can be stopped inside it.
     memory.restore()?;
-    let measured = memory.measure_offset(
-        &stopped.tracee.remote_thread(&memory.remote_call_code())?,
-        params,
-    )?;
+    let measured = memory.measure_offset(&stopped.remote_thread(&memory)?, params)?;
     let (ahead_ns, within_ns) = measured;
     if ahead_ns.unsigned_abs() > within_ns + TOLERANCE_NS {
         let why = format!("the clock is still {ahead_ns} ns ahead after the reset");
@@ -151,14 +142,11 @@ pub(super) fn read_clock(process: &ProcessState) -> Result<ProcessClock, ClockEr
     if !is_patched(process.pid)? {
         return Ok(ProcessClock::own(process.clone()));
     }
-    let stopped = StoppedProcess::stop_one_thread(process)?;
+    let stopped = StoppedProcess::new(process, Tracee::stop_one)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Err(concurrent_change_error());
     };
-    let measured = memory.measure_offset(
-        &stopped.tracee.remote_thread(&memory.remote_call_code())?,
-        params,
-    )?;
+    let measured = memory.measure_offset(&stopped.remote_thread(&memory)?, params)?;
     Ok(stopped.release(false, measured))
 }
 
@@ -181,15 +169,7 @@ struct StoppedProcess {
 }
 
 impl StoppedProcess {
-    fn stop_all_threads(process: &ProcessState) -> Result<Self, ClockError> {
-        Self::stop_with(process, Tracee::stop)
-    }
-
-    fn stop_one_thread(process: &ProcessState) -> Result<Self, ClockError> {
-        Self::stop_with(process, Tracee::stop_one)
-    }
-
-    fn stop_with(
+    fn new(
         process: &ProcessState,
         stop: impl Fn(i32) -> Result<Tracee, ClockError>,
     ) -> Result<Self, ClockError> {
@@ -212,6 +192,10 @@ impl StoppedProcess {
         };
         let vdso_state = memory.vdso_state()?;
         Ok(Some((memory, vdso_state)))
+    }
+
+    fn remote_thread(&self, memory: &ProcessMemory) -> Result<RemoteThread, ClockError> {
+        self.tracee.remote_thread(&memory.remote_call_code())
     }
 
     /// Detaches from the process and returns the measurement as evidence.
@@ -281,7 +265,6 @@ mod tests {
     const ROLE: &str = "SCHISM_CLOCK_ROLE";
     const SECOND_NS: i64 = 1_000_000_000;
     const AHEAD_NS: i64 = 1000 * SECOND_NS;
-    /// How many times the tracer is killed.
     const KILLS: u64 = 100;
 
     /// Re-executes this test in the given role, and waits until the child is ready.

@@ -17,16 +17,12 @@ pub(super) const BLOCKED_SIGNALS: u64 = {
 pub(super) struct RemoteCall {
     /// The function's address, or 0 for a system call.
     function: u64,
-    /// The number of the system call.
     number: u64,
-    /// The arguments.
     args: [u64; 6],
-    /// The stack pointer for a function call.
     stack: u64,
 }
 
 impl RemoteCall {
-    /// A system call.
     pub(super) fn system_call(number: libc::c_long, args: [u64; 6]) -> Self {
         Self {
             function: 0,
@@ -48,47 +44,14 @@ impl RemoteCall {
 
     /// Encodes the stub's argument block: the call, and the registers and signal mask with which
     /// the thread resumes.
-    pub(super) fn bytes(&self, resume_registers: &libc::user_regs_struct, mask: u64) -> Vec<u8> {
-        let [rdi, rsi, rdx, r10, r8, r9] = self.args;
-        let words = [
-            [
-                BLOCKED_SIGNALS,
-                self.function,
-                self.stack,
-                self.number,
-                rdi,
-                rsi,
-            ],
-            [rdx, r10, r8, r9, mask, resume_registers.eflags],
-            [
-                resume_registers.rsp,
-                resume_registers.rip,
-                resume_registers.rax,
-                resume_registers.rbx,
-                resume_registers.rcx,
-                resume_registers.rdx,
-            ],
-            [
-                resume_registers.rsi,
-                resume_registers.rdi,
-                resume_registers.rbp,
-                resume_registers.r8,
-                resume_registers.r9,
-                resume_registers.r10,
-            ],
-            [
-                resume_registers.r11,
-                resume_registers.r12,
-                resume_registers.r13,
-                resume_registers.r14,
-                resume_registers.r15,
-                0,
-            ],
+    pub(super) fn bytes(&self, regs: &libc::user_regs_struct, mask: u64) -> Vec<u8> {
+        let call = [BLOCKED_SIGNALS, self.function, self.stack, self.number];
+        let resume = [mask, regs.eflags, regs.rsp, regs.rip];
+        let general = [
+            regs.rax, regs.rbx, regs.rcx, regs.rdx, regs.rsi, regs.rdi, regs.rbp, regs.r8, regs.r9,
+            regs.r10, regs.r11, regs.r12, regs.r13, regs.r14, regs.r15, 0,
         ];
-        words
-            .as_flattened()
-            .iter()
-            .flat_map(|word| word.to_le_bytes())
-            .collect()
+        let words = [&call[..], &self.args, &resume, &general].concat();
+        words.into_iter().flat_map(u64::to_le_bytes).collect()
     }
 }

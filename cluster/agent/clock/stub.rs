@@ -255,7 +255,6 @@ fn offset(label: &'static u8) -> u64 {
 /// The addresses of the stub in a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stub {
-    /// The base address.
     pub(super) base: u64,
 }
 
@@ -264,7 +263,6 @@ pub(super) struct Stub {
 pub(super) struct Prologue<'a> {
     /// The instructions, if they are position-independent.
     pub(super) code: Option<&'a [u8]>,
-    /// The function's address.
     pub(super) at: u64,
 }
 
@@ -278,7 +276,6 @@ impl Stub {
         ]
     }
 
-    /// The entry point of a remote call.
     pub(super) fn remote_call_entry(self) -> u64 {
         self.base + offset(&schism_clock_call)
     }
@@ -338,7 +335,6 @@ impl Stub {
     }
 }
 
-/// Encodes a `jmp rel32` at `from` to `to`.
 pub(super) fn encode_jump(from: u64, to: u64) -> [u8; JUMP] {
     let distance = to.wrapping_sub(from + JUMP as u64) as u32;
     let mut encode_jump = [0xe9, 0, 0, 0, 0];

@@ -31,7 +31,6 @@ const STACK_BYTES: usize = 64 << 10;
 /// The code segment selector of 64-bit programs, which every signal frame contains.
 const USER_CS: u64 = 0x33;
 
-/// Registers of a thread.
 pub(super) type Registers = libc::user_regs_struct;
 
 /// A process some or all of whose threads are stopped.
@@ -39,7 +38,6 @@ pub(super) struct Tracee {
     stopped: Vec<i32>,
 }
 
-/// A state change of a traced thread.
 enum ThreadEvent {
     /// It stopped for `PTRACE_INTERRUPT` or a group-stop.
     Interrupted,
@@ -47,12 +45,10 @@ enum ThreadEvent {
     Syscall,
     /// It is in a signal-delivery-stop for this signal.
     Signal(i32),
-    /// It has exited.
     Exited,
 }
 
 impl Tracee {
-    /// Stops every thread of a process.
     pub(super) fn stop(pid: i32) -> Result<Self, ClockError> {
         let mut tracee = Tracee {
             stopped: Vec::new(),
@@ -84,7 +80,6 @@ impl Tracee {
         }
     }
 
-    /// Stops one thread of a process only.
     pub(super) fn stop_one(pid: i32) -> Result<Self, ClockError> {
         let deadline_ns = monotonic_ns() + STOP_LIMIT_NS;
         for thread in threads(pid)? {
@@ -167,7 +162,6 @@ impl Tracee {
 
 /// A function prologue that a jump will overwrite.
 pub(super) struct PatchSite {
-    /// The addresses to overwrite.
     pub(super) code: Range<u64>,
     /// The trampoline with the relocated instructions, if there is one.
     pub(super) trampoline: Option<u64>,
@@ -189,7 +183,6 @@ impl Drop for Tracee {
     }
 }
 
-/// A traced thread that runs remote calls.
 pub(super) struct RemoteThread {
     thread: i32,
     saved: Registers,
@@ -205,20 +198,19 @@ impl RemoteThread {
         /// `ERESTART_RESTARTBLOCK`.
         const RESTART: [i64; 3] = [-512, -513, -514];
         const RESTART_BLOCK: i64 = -516;
-        /// The length of the `syscall` instruction.
         const INSTRUCTION_BYTES: u64 = 2;
-        let mut resume_registers = self.saved;
-        let restarted_call = match resume_registers.rax.cast_signed() {
-            _ if resume_registers.orig_rax.cast_signed() < 0 => None,
-            code if RESTART.contains(&code) => Some(resume_registers.orig_rax),
+        let mut registers = self.saved;
+        let restarted_call = match registers.rax.cast_signed() {
+            _ if registers.orig_rax.cast_signed() < 0 => None,
+            code if RESTART.contains(&code) => Some(registers.orig_rax),
             RESTART_BLOCK => Some(libc::SYS_restart_syscall.cast_unsigned()),
             _ => None,
         };
         if let Some(number) = restarted_call {
-            resume_registers.rax = number;
-            resume_registers.rip -= INSTRUCTION_BYTES;
+            registers.rax = number;
+            registers.rip -= INSTRUCTION_BYTES;
         }
-        resume_registers
+        registers
     }
 
     /// Runs a remote call to completion and returns its result. The arguments are the addresses of

@@ -22,7 +22,6 @@ pub(crate) struct Reads {
     pub all: u64,
 }
 
-/// The state of one process at one moment.
 #[derive(Debug, Clone)]
 pub(crate) struct Sample {
     pub id: ProcessId,
@@ -45,7 +44,6 @@ struct Process {
     has_forked_workers: bool,
 }
 
-/// The samples of one service so far.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct UsageTracker {
     processes: BTreeMap<ProcessId, Process>,

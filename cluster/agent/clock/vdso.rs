@@ -12,7 +12,6 @@ const FUNCTIONS: [&str; 3] = ["__vdso_clock_gettime", "__vdso_gettimeofday", "__
 /// The unmodified vDSO.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Vdso {
-    /// The whole mapping.
     pub(super) image: Vec<u8>,
     /// The offsets of `clock_gettime`, `gettimeofday` and `time` in the image.
     pub(super) entries: [usize; 3],
@@ -20,7 +19,6 @@ pub(super) struct Vdso {
     pub(super) loaded: usize,
 }
 
-/// A memory mapping from `/proc/PID/maps`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mapping {
     pub(super) start: u64,
@@ -30,7 +28,6 @@ pub(super) struct Mapping {
 }
 
 impl Vdso {
-    /// The vDSO of this process, parsed once.
     pub(super) fn of_this_process() -> Result<&'static Vdso, ClockError> {
         static OWN: OnceLock<Result<Vdso, ClockError>> = OnceLock::new();
         OWN.get_or_init(Self::read).as_ref().map_err(Clone::clone)
@@ -69,7 +66,6 @@ impl Vdso {
     }
 }
 
-/// The vDSO among the mappings of a process.
 pub(super) fn find(maps: &[Mapping]) -> Option<&Mapping> {
     maps.iter().find(|mapping| mapping.name == "[vdso]")
 }

@@ -49,7 +49,6 @@ impl Controller {
         }
     }
 
-    /// The name of a node's container.
     pub(super) fn container(&self, node: &str) -> String {
         format!("schism-{}-{}-{node}", self.process, self.cluster)
     }

@@ -29,7 +29,6 @@ pub struct Image {
 }
 
 impl Image {
-    /// Whether its `USER` is root.
     pub(super) fn runs_as_root(&self) -> bool {
         matches!(self.user.split(':').next(), Some("" | "0" | "root"))
     }

@@ -24,7 +24,6 @@ const TOOLS: &str = "sh awk base64 basename cat chmod chown cp cut date dd dirna
 /// The host's files and settings that containers use.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HostFiles {
-    /// The paths that are mounted.
     pub mounts: Vec<PathBuf>,
     /// Symbolic links into the mounts, such as `/bin`, with their targets.
     pub links: Vec<(PathBuf, PathBuf)>,
@@ -34,7 +33,6 @@ pub(crate) struct HostFiles {
     pub libraries: Vec<PathBuf>,
     /// Utilities, by name.
     pub tools: BTreeMap<String, PathBuf>,
-    /// The Python interpreter.
     pub python: Option<PathBuf>,
     /// The controller's `PATH`.
     pub search_path: String,
@@ -138,7 +136,6 @@ fn system_program(name: &str) -> Option<PathBuf> {
         .find_map(|dir| Path::new(dir).join(name).canonicalize().ok())
 }
 
-/// The mount points below a directory.
 pub(super) fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let escapes = [
         ("\\040", " "),

@@ -50,7 +50,6 @@ use crate::spec::{ClusterSpec, Engine, NodeNeeds};
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
-/// Creates a cluster of containers.
 pub(crate) async fn create(
     spec: &ClusterSpec,
     engine: &Engine,
@@ -220,7 +219,6 @@ impl Containers {
         Ok(pids)
     }
 
-    /// Connects the containers to the switch.
     async fn connect(
         &mut self,
         spec: &ClusterSpec,

@@ -19,8 +19,7 @@ use crate::error::Error;
 use crate::links::LinkPolicy;
 use crate::node::Pipe;
 use crate::protocol::{Measurement, ServiceSpec};
-use crate::spec::Backend;
-use crate::spec::ClusterSpec;
+use crate::spec::{Backend, ClusterSpec};
 
 const UDP_PORT: u16 = 4001;
 const TCP_PORT: u16 = 4002;

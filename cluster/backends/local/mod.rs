@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::fcntl::FdFlag;
 use nix::unistd::setsid;
 use tokio::net::UnixStream;
 use tokio::sync::oneshot;
@@ -75,7 +75,8 @@ pub(crate) async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
 /// Like [`create`]; `direct_pair` adds a veth pair that connects the first two nodes without the
 /// switch.
 async fn create_with_options(spec: &ClusterSpec, direct_pair: bool) -> Result<Cluster, Error> {
-    let (local, made) = Local::create_with_options(spec, direct_pair).await?;
+    let (setup, inherited, made) = prepare_nodes(spec, NodeKind::Namespaces { direct_pair })?;
+    let local = Local::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
     Cluster::assemble(Box::new(local), made).await
 }
 
@@ -91,15 +92,6 @@ pub(super) struct Local {
 }
 
 impl Local {
-    async fn create_with_options(
-        spec: &ClusterSpec,
-        direct_pair: bool,
-    ) -> Result<(Self, Vec<CreatedNode>), Error> {
-        let (setup, inherited, made) = prepare_nodes(spec, NodeKind::Namespaces { direct_pair })?;
-        let local = Self::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
-        Ok((local, made))
-    }
-
     /// Starts a sandbox and waits until it has created its nodes. `inherited` are the agents' ends
     /// of their channels.
     pub(super) async fn start(
@@ -221,9 +213,7 @@ async fn start(
     let fds: Vec<RawFd> = inherited.iter().map(AsRawFd::as_raw_fd).collect();
     let inherit = move || {
         for &fd in &fds {
-            // SAFETY: the descriptor is open, because this child inherited it from its owner.
-            let fd = unsafe { std::os::fd::BorrowedFd::borrow_raw(fd) };
-            fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
+            namespaces::set_fd_flags(fd, FdFlag::empty())?;
         }
         // Ctrl-C must reach only the controller, which heals faults before it exits.
         setsid()?;

@@ -28,9 +28,9 @@ pub(crate) fn adopt(fd: i32) -> io::Result<OwnedFd> {
     Ok(owned)
 }
 
-/// Sets or clears close-on-exec on a channel's descriptor.
-pub(super) fn set_fd_flags(channel: i32, flag: FdFlag) -> io::Result<()> {
-    // SAFETY: the controller passed this descriptor, and it is open until the node has it.
+/// Sets or clears close-on-exec on a descriptor.
+pub(crate) fn set_fd_flags(channel: i32, flag: FdFlag) -> io::Result<()> {
+    // SAFETY: callers pass a descriptor that this process has inherited and keeps open.
     let channel = unsafe { BorrowedFd::borrow_raw(channel) };
     fcntl(channel, FcntlArg::F_SETFD(flag))?;
     Ok(())

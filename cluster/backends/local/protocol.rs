@@ -20,10 +20,8 @@ pub(crate) struct SetupNode {
     pub channel: i32,
 }
 
-/// The kind of nodes in a sandbox.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum NodeKind {
-    /// Namespaces.
     Namespaces {
         /// Whether the first two nodes also get a direct veth pair, as a baseline for benchmarks.
         direct_pair: bool,

@@ -6,13 +6,14 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::time::{ClockId, clock_gettime};
+use nix::time::ClockId;
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
 use super::remote::{self, HOME};
 use super::session::{Login, SshError};
+use crate::clock::read_ns;
 use crate::error::Error;
 use crate::spec::Machine;
 
@@ -96,7 +97,8 @@ pub(super) fn prepare(
             "the host is {arch}, but schism was built for {ours}: use a build for {arch}"
         ));
     }
-    let ahead = |time: &str| time.parse().unwrap_or(0) - wall_clock_s();
+    let now_s = || read_ns(ClockId::CLOCK_REALTIME) / 1_000_000_000;
+    let ahead = |time: &str| time.parse().unwrap_or(0) - now_s();
     let mut ahead_s = ahead(time);
     if is_root == "no" {
         return Err(format!(
@@ -154,11 +156,6 @@ pub(super) fn prepare(
         addr: machine.address.unwrap_or(own),
         port,
     })
-}
-
-fn wall_clock_s() -> i64 {
-    let now = clock_gettime(ClockId::CLOCK_REALTIME);
-    now.map_or(0, |now| now.tv_sec())
 }
 
 /// Runs `work` on the blocking thread pool, and propagates its panic.

@@ -20,7 +20,6 @@ use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 #[derive(Debug)]
 pub(super) struct HostLinks {
     nodes: Vec<Node>,
-    /// The sshd ports, which no fault may affect.
     spared: BTreeSet<u16>,
     overlay: Overlay,
     generation: AtomicU64,

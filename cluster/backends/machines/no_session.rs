@@ -6,7 +6,6 @@ use std::os::unix::net::UnixStream;
 
 use crate::spec::Machine;
 
-/// An error that makes an SSH host unusable.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SshError {
     #[error(

@@ -37,12 +37,9 @@ const NODE_DEVICE: &str = "schism-node";
 const PROBE_PERIOD: Duration = Duration::from_millis(20);
 const PROBE_ATTEMPTS: usize = 150;
 
-/// A node's location in the network.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Endpoint {
-    /// The address of its host.
     pub host: IpAddr,
-    /// Whether it has its own network namespace.
     pub is_isolated: bool,
 }
 

@@ -51,21 +51,14 @@ const WAITS: usize = 56;
 /// archive of the shared files; after that, standard input and output are the agent's channel.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct NodeConfig {
-    /// The node's name.
     pub node: String,
-    /// The node's address in the test network.
     pub addr: IpAddr,
-    /// The node's index in the cluster.
     pub index: usize,
-    /// How the nodes are connected.
     pub overlay: Overlay,
-    /// The names and addresses of all nodes.
     pub hosts: Vec<(String, IpAddr)>,
     /// The id of the controlling cluster. A host serves one at a time.
     pub controller: String,
-    /// The boot id of the controller's host.
     pub controllers_boot: String,
-    /// The length of the archive.
     pub archive_bytes: usize,
     /// The nodes that attach to running services, and so stay in their host's pid namespace.
     pub attached: Vec<String>,
@@ -239,15 +232,12 @@ fn run_node(dir: &Path, config: &NodeConfig, archive: &[u8]) -> Step<()> {
     };
     let _restore = is_attached.then(|| RestoreGuard::new(agent)).transpose()?;
     // Only the agent may hold the channel.
-    let nothing = || File::options().read(true).write(true).open("/dev/null");
-    step(
-        "close the channel",
-        nothing().and_then(|null| Ok(dup2_stdin(null)?)),
-    )?;
-    step(
-        "close the channel",
-        nothing().and_then(|null| Ok(dup2_stdout(null)?)),
-    )?;
+    let redirect = || -> io::Result<()> {
+        let null = File::options().read(true).write(true).open("/dev/null")?;
+        dup2_stdin(&null)?;
+        Ok(dup2_stdout(&null)?)
+    };
+    step("close the channel", redirect())?;
     loop {
         match waitpid(agent, None) {
             Err(Errno::EINTR) => {}

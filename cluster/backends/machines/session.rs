@@ -167,7 +167,6 @@ impl Login {
     }
 }
 
-/// Maps `WouldBlock` to `None`.
 fn nonblocking<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),

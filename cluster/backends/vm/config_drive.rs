@@ -28,14 +28,12 @@ pub(super) const CONFIG: &str = "guest.json";
 /// Space for the file system's metadata.
 const SPARE_BYTES: u64 = 16 << 20;
 
-/// The configuration of all guests.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GuestConfig {
     /// The path of the schism executable, on the controller and in each guest.
     pub program: PathBuf,
     /// The name and directory of each node.
     pub nodes: Vec<(String, String)>,
-    /// The boot id of the controller's host.
     pub controllers_boot: String,
 }
 
@@ -120,7 +118,6 @@ async fn create_disk_image(disk: &Path, packed: &Path, bytes: u64) -> Result<(),
     }
 }
 
-/// Whether this process is the agent of a guest.
 pub(crate) fn is_guest_agent() -> bool {
     std::process::id() == 1 && Path::new(MOUNT_POINT).join(CONFIG).exists()
 }

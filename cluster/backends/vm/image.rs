@@ -11,7 +11,6 @@ use crate::error::Error;
 pub(super) const EMULATOR: &str = "qemu-system-x86_64";
 #[cfg(not(target_arch = "x86_64"))]
 pub(super) const EMULATOR: &str = "qemu-system-aarch64";
-/// The program that creates disk images.
 pub(super) const MKE2FS: &str = "mke2fs";
 /// The Debian packages that provide both programs.
 const PACKAGES: &str = "qemu-system-x86 e2fsprogs";

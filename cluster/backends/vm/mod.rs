@@ -34,7 +34,6 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::ClusterSpec;
 
-/// Creates a cluster of virtual machines.
 pub(crate) async fn create(spec: &ClusterSpec, image: &GuestImage) -> Result<Cluster, Error> {
     image.check()?;
     let commands = Vec::new();

@@ -3,18 +3,18 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::fcntl::FdFlag;
 use nix::net::if_::if_nametoindex;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
 
-use crate::backends::local::namespaces::{adopt, isolate_mounts};
+use crate::backends::local::namespaces::{adopt, isolate_mounts, set_fd_flags};
 use crate::backends::local::protocol::{Setup, SetupNode};
 use crate::emulation::addresses::node_mac;
 use crate::emulation::disable_ipv6;
@@ -102,7 +102,7 @@ fn spawn_qemu(
         .stderr(log);
     let inherit = move || {
         for fd in [channel, tap] {
-            clear_cloexec(fd)?;
+            set_fd_flags(fd, FdFlag::empty())?;
         }
         Ok(SigSet::empty().thread_set_mask()?)
     };
@@ -110,11 +110,4 @@ fn spawn_qemu(
     unsafe { emulator.pre_exec(inherit) };
     // The sandbox reaps its children itself.
     Ok(Pid::from_raw(emulator.spawn()?.id().cast_signed()))
-}
-
-fn clear_cloexec(fd: RawFd) -> io::Result<()> {
-    // SAFETY: the descriptor is open, because this child inherited it from its owner.
-    let fd = unsafe { BorrowedFd::borrow_raw(fd) };
-    fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
-    Ok(())
 }

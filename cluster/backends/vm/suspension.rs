@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use crate::actions::{ActionReport, Stage};
 use crate::clock::monotonic_ns;
-use crate::error::{Error, Refusal, RefusalKind};
+use crate::error::{Error, Refusal};
 use crate::lock::lock;
 use crate::node::Node;
 use crate::rhythm::BEAT;
@@ -183,7 +183,7 @@ impl Guest {
     fn unverified(&self, why: &str) -> Error {
         Error::Refused {
             peer: self.node.name().to_owned(),
-            refusal: Refusal::new(RefusalKind::NotVerified, why),
+            refusal: Refusal::not_verified(why),
         }
     }
 }

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use cluster::{ClockEvidence, Error, Node, Pipe, RefusalKind, ServiceSpec};
+use cluster::{ClockEvidence, Node, Pipe, RefusalKind, ServiceSpec};
 
-use crate::support::{TestCluster, program, shell, wait_until, with_timeout};
+use crate::support::{
+    TestCluster, assert_refused, processes, program, shell, start, wait_for_exit, wait_for_log,
+    wait_until, with_timeout,
+};
 
 const SECOND_NS: i64 = 1_000_000_000;
 const FORWARD_NS: i64 = 1000 * SECOND_NS;
@@ -106,8 +109,8 @@ fn assert_offset(evidence: &ClockEvidence, by_ns: i64) {
 }
 
 pub(crate) async fn busy_program_reads_the_skewed_time() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     let before = counts_after_change(&mut hammer).await;
     assert_eq!((before.forward, before.back), (0, 0), "{before:?}");
@@ -132,12 +135,12 @@ pub(crate) async fn busy_program_reads_the_skewed_time() {
     // Restoring is idempotent.
     let clocks = n1.unskew("hammer").await.expect("nothing to do");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn busy_program_survives_repeated_skews() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     let (mut readings, mut held_ns) = (0, Vec::new());
     for _ in 0..CYCLES {
@@ -157,7 +160,7 @@ pub(crate) async fn busy_program_survives_repeated_skews() {
     );
     let end = counts_after_change(&mut hammer).await;
     assert_eq!((end.forward, end.back), (0, 0), "{end:?}");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 /// Prints its own wall clock time, that of a forked child, or that of an executed program.
@@ -203,8 +206,8 @@ async fn ahead_s(python: &mut LineProcess, process: &str) -> i64 {
 }
 
 pub(crate) async fn forked_and_executed_children_are_skewed() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let spec = ServiceSpec {
         argv: ["python3", "-u", "-c", PYTHON].map(str::to_owned).to_vec(),
         ..shell("python", "")
@@ -235,12 +238,12 @@ pub(crate) async fn forked_and_executed_children_are_skewed() {
     for process in ["own", "forked", "other"] {
         assert_eq!(ahead_s(&mut python, process).await, 0, "{process}");
     }
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn restarted_service_is_skewed_again() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     n1.skew("hammer", FORWARD_NS).await.expect("skewed");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
@@ -266,12 +269,12 @@ pub(crate) async fn restarted_service_is_skewed_again() {
         (0, 0),
         "the skew outlived its heal"
     );
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn paused_service_is_skewed_and_stays_paused() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     n1.freeze("hammer").await.expect("frozen");
     assert_offset(
@@ -279,18 +282,18 @@ pub(crate) async fn paused_service_is_skewed_and_stays_paused() {
         FORWARD_NS,
     );
     wait_until("the pause", || async {
-        n1.processes("hammer").await.expect("a list")[0].state == 'T'
+        processes(n1, "hammer").await[0].state == 'T'
     })
     .await;
     n1.thaw("hammer").await.expect("thawed");
     let seen = counts_after_change(&mut hammer).await;
     assert_eq!((seen.unskewed, seen.back), (0, 0), "{seen:?}");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn threads_inside_a_patched_prologue_survive() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let response = async |process: &mut LineProcess| -> i64 {
         let ns: i64 = process.read_line().await.parse().expect("nanoseconds");
         (ns / SECOND_NS - wall_clock_s() + 10).div_euclid(20) * 20
@@ -321,37 +324,25 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive() {
         FORWARD_NS,
     );
     assert_eq!(response(&mut handler).await, 0);
-    assert_eq!(n1.processes("inside").await.expect("a list").len(), 2);
-    fixture.destroy().await;
+    assert_eq!(processes(n1, "inside").await.len(), 2);
+    env.destroy().await;
 }
 
 pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes() {
-    let kind = |result: Result<ClockEvidence, Error>| {
-        let error = result.expect_err("a refusal");
-        error.refusal().expect("a refusal of the agent").kind
-    };
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
-    assert_eq!(kind(n1.skew("x", 1).await), RefusalKind::NoSuchService);
-    assert_eq!(kind(n1.clocks("x").await), RefusalKind::NoSuchService);
-    n1.start(&shell("x", "exit 0")).await.expect("started");
-    wait_until("the exit", || async {
-        n1.processes("x").await.expect("a list").is_empty()
-    })
-    .await;
-    assert_eq!(kind(n1.skew("x", 1).await), RefusalKind::NotRunning);
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
+    assert_refused(n1.skew("x", 1).await, RefusalKind::NoSuchService);
+    assert_refused(n1.clocks("x").await, RefusalKind::NoSuchService);
+    start(n1, "x", "exit 0").await;
+    wait_for_exit(n1, "x").await;
+    assert_refused(n1.skew("x", 1).await, RefusalKind::NotRunning);
     assert_eq!(n1.unskew("x").await.expect("nothing to do").processes, []);
 
     // One of three processes cannot be patched, so none stays skewed.
     let tamper = program(&["tamper"]).argv.join(" ");
     let command = format!("sleep 1000 | {tamper}; :");
-    n1.start(&shell("three", &command)).await.expect("started");
-    wait_until("the ready line", || async {
-        n1.tail("three.log", 1)
-            .await
-            .is_ok_and(|log| log == "ready")
-    })
-    .await;
+    start(n1, "three", &command).await;
+    wait_for_log(n1, "three.log", "ready").await;
     let error = n1.skew("three", FORWARD_NS).await.expect_err("a refusal");
     let refusal = error.refusal().expect("a refusal of the agent");
     assert_eq!(refusal.kind, RefusalKind::Unsupported);
@@ -361,5 +352,5 @@ pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes() {
         assert_eq!(clocks.len(), 3);
         assert!(clocks.iter().all(|clock| clock.own), "{clocks:?}");
     }
-    fixture.destroy().await;
+    env.destroy().await;
 }

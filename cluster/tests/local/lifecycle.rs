@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cluster::clock::monotonic_ns;
 use cluster::{Error, LinkPolicy, NodeEventKind};
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill, killpg};
@@ -14,7 +15,7 @@ use nix::unistd::Pid;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::support::{TestCluster, program, shell, spec, wait_until, with_timeout};
+use crate::support::{TestCluster, next_event, program, shell, spec, start, tail, wait_until};
 
 /// How often the controller is killed.
 const KILLS: u64 = 100;
@@ -161,18 +162,18 @@ fn foreign_namespaces(pids: &[String]) -> BTreeSet<String> {
 }
 
 pub(crate) async fn nodes_have_separate_namespaces() {
-    let fixture = TestCluster::new(2).await;
-    let n2 = fixture.node("n2");
+    let env = TestCluster::new(2).await;
+    let n2 = env.node("n2");
     let script = "hostname; echo $$; ls -d /proc/[0-9]* | wc -l; cat /proc/net/dev | grep -c :; \
                 grep -c n1 /etc/hosts; cat /proc/sys/net/ipv6/conf/eth0/disable_ipv6";
-    n2.start(&shell("look", script)).await.expect("started");
+    start(n2, "look", script).await;
     wait_until("the last line", || async {
         n2.tail("look.log", 9)
             .await
             .is_ok_and(|output| output.lines().count() == 6)
     })
     .await;
-    let output = n2.tail("look.log", 9).await.expect("a log");
+    let output = tail(n2, "look.log", 9).await;
     let output: Vec<&str> = output.lines().collect();
     assert_eq!(output[0], "n2");
     assert!(
@@ -189,29 +190,21 @@ pub(crate) async fn nodes_have_separate_namespaces() {
         "loopback and eth0, hosts, no IPv6 traffic"
     );
 
-    let cluster_processes = cluster_processes(&marker(fixture.dir.path()));
+    let cluster_processes = cluster_processes(&marker(env.dir.path()));
     let net = |pid: &String| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let nets: BTreeSet<Option<PathBuf>> = cluster_processes.iter().map(net).collect();
     assert!(nets.len() >= 3, "the sandbox and two nodes: {nets:?}");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
     for dropped in [false, true] {
         let before = interfaces();
-        let fixture = TestCluster::new(3).await;
-        let marker = marker(fixture.dir.path());
-        fixture
-            .node("n1")
-            .start(&shell("forever", "sleep 1000"))
-            .await
-            .expect("started");
-        fixture
-            .node("n2")
-            .start(&shell("ice", "sleep 1000"))
-            .await
-            .expect("started");
-        fixture.node("n2").freeze("ice").await.expect("frozen");
+        let env = TestCluster::new(3).await;
+        let marker = marker(env.dir.path());
+        start(env.node("n1"), "forever", "sleep 1000").await;
+        start(env.node("n2"), "ice", "sleep 1000").await;
+        env.node("n2").freeze("ice").await.expect("frozen");
         let pids = cluster_processes(&marker);
         let cluster_namespaces = foreign_namespaces(&pids);
         // Two sandbox processes, three agents, two shims with a shell or more below each.
@@ -222,13 +215,13 @@ pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
         );
         let processes_then = live_processes();
         if dropped {
-            drop(fixture);
+            drop(env);
             wait_until("the exit", || async {
                 find_leaks(&marker, &cluster_namespaces, &processes_then, &before) == NOTHING
             })
             .await;
         } else {
-            let TestCluster { cluster, dir } = fixture;
+            let TestCluster { cluster, dir } = env;
             cluster.destroy().await.expect("a clean shutdown");
             assert_eq!(
                 find_leaks(&marker, &cluster_namespaces, &processes_then, &before),
@@ -240,11 +233,11 @@ pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
 }
 
 /// Signals the processes of a cluster whose command line starts with `args`.
-pub(crate) fn signal_all(fixture: &TestCluster, args: &[u8], signal: Signal) {
+pub(crate) fn signal_all(env: &TestCluster, args: &[u8], signal: Signal) {
     let matches_args = |pid: &String| {
         fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|all| all.starts_with(args))
     };
-    let mut pids = cluster_processes(&marker(fixture.dir.path()));
+    let mut pids = cluster_processes(&marker(env.dir.path()));
     pids.retain(matches_args);
     assert!(!pids.is_empty(), "no such process");
     for pid in pids {
@@ -253,29 +246,26 @@ pub(crate) fn signal_all(fixture: &TestCluster, args: &[u8], signal: Signal) {
 }
 
 pub(crate) async fn an_agent_that_dies_is_reported() {
-    let fixture = TestCluster::new(2).await;
-    let mut events = fixture.cluster.events();
+    let env = TestCluster::new(2).await;
+    let mut events = env.cluster.events();
     // Nothing inside the node can kill its pid 1, so it is done from outside.
-    signal_all(&fixture, b"schism\0agent\0n2\0", Signal::SIGKILL);
-    let event = with_timeout("an event", events.next())
-        .await
-        .expect("an event");
+    signal_all(&env, b"schism\0agent\0n2\0", Signal::SIGKILL);
+    let event = next_event(&mut events).await;
     assert_eq!(event.node, "n2");
     assert!(
         matches!(event.kind, NodeEventKind::AgentLost { .. }),
         "{event:?}"
     );
-    let refused = fixture.node("n2").probe_count(0).await;
+    let refused = env.node("n2").probe_count(0).await;
     assert!(
         matches!(refused, Err(Error::Closed(ref node)) if node == "n2"),
         "{refused:?}"
     );
-    fixture
-        .node("n1")
+    env.node("n1")
         .probe_count(0)
         .await
         .expect("a running second node");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn invalid_sandbox_executable_is_an_error() {
@@ -336,9 +326,7 @@ pub(crate) fn controller() -> bool {
             .expect("spawned");
         println!("{UP}");
         loop {
-            n1.start(&shell("service", "sleep 1000 & sleep 1000"))
-                .await
-                .expect("started");
+            start(n1, "service", "sleep 1000 & sleep 1000").await;
             n1.skew("service", 60_000_000_000).await.expect("skewed");
             n1.freeze("service").await.expect("frozen");
             let mut matrix = cluster.network().clear_matrix();
@@ -369,10 +357,10 @@ fn start_controller(dir: &Path) -> std::process::Child {
 /// Measures the time from the start of a controller until its cluster is up.
 async fn time_until_up() -> Duration {
     let dir = tempfile::tempdir().expect("a directory");
-    let began_ns = cluster::clock::monotonic_ns();
+    let began_ns = monotonic_ns();
     let mut controller = start_controller(dir.path());
     wait_until("the cluster", || async { is_up(dir.path()) }).await;
-    let took = Duration::from_nanos(cluster::clock::monotonic_ns() - began_ns);
+    let took = Duration::from_nanos(monotonic_ns() - began_ns);
     controller.kill().expect("killed");
     controller.wait().expect("the exit");
     took
@@ -432,13 +420,13 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
         let processes_then = live_processes();
         controller.kill().expect("killed");
         controller.wait().expect("the exit");
-        let killed_ns = cluster::clock::monotonic_ns();
+        let killed_ns = monotonic_ns();
         // An exiting process loses its command line before its namespaces.
         wait_until("the exit", || async {
             find_leaks(&marker, &cluster_namespaces, &processes_then, &before) == NOTHING
         })
         .await;
-        let took = Duration::from_nanos(cluster::clock::monotonic_ns() - killed_ns);
+        let took = Duration::from_nanos(monotonic_ns() - killed_ns);
         slowest = slowest.max(took);
         up += u32::from(is_up(dir.path()));
         early += u32::from(scans && cluster_namespaces.is_empty());

@@ -2,25 +2,18 @@
 
 use std::time::Duration;
 
+use cluster::clock::monotonic_ns;
 use cluster::{LinkPolicy, Pipe};
 
-use crate::support::{TestCluster, program, wait_until};
+use crate::support::{TestCluster, program, wait_for_exit, wait_until};
 
 /// Sends probes over a link and returns how many arrived. It waits until the switch has processed
 /// all of them and the agent has counted those that passed.
-async fn probe(fixture: &TestCluster, from: &str, to: &str, count: u64) -> u64 {
-    let (from, to) = (fixture.node(from), fixture.node(to));
-    let counters = || async {
-        let counters = fixture
-            .cluster
-            .network()
-            .counters()
-            .await
-            .expect("counters");
-        *counters.at(from.index(), to.index())
-    };
+async fn probe(env: &TestCluster, from: &str, to: &str, count: u64) -> u64 {
+    let (from, to) = (env.node(from), env.node(to));
+    let counters = || async { *env.counters().await.at(from.index(), to.index()) };
     let before = counters().await;
-    let nonce = cluster::clock::monotonic_ns();
+    let nonce = monotonic_ns();
     from.send_probe(to.addr(), nonce, count as u32)
         .await
         .expect("sent");
@@ -38,6 +31,10 @@ async fn probe(fixture: &TestCluster, from: &str, to: &str, count: u64) -> u64 {
 }
 
 impl TestCluster {
+    async fn counters(&self) -> cluster::LinkCounters {
+        self.cluster.network().counters().await.expect("counters")
+    }
+
     /// Applies a matrix that impairs only these links.
     pub(crate) async fn apply(&self, links: &[(&str, &str, LinkPolicy)]) -> cluster::Applied {
         let mut matrix = self.cluster.network().clear_matrix();
@@ -54,59 +51,45 @@ impl TestCluster {
     /// Waits until the switch has read the frames that were sent, and delays them.
     async fn wait_until_delayed(&self, count: u64) {
         wait_until("the frames", || async {
-            let counters = self.cluster.network().counters().await.expect("counters");
-            counters.at(0, 1).held == count
+            self.counters().await.at(0, 1).held == count
         })
         .await;
     }
 
-    /// How many probes arrive over every link of three nodes.
-    async fn probe_all(&self, count: u64) -> [[u64; 3]; 3] {
+    /// Asserts how many of ten probes arrive over each link of three nodes.
+    async fn assert_arrivals(&self, expected: [[u64; 3]; 3]) {
         let names = ["n1", "n2", "n3"];
         let mut arrived = [[0; 3]; 3];
         for (at, from) in names.iter().enumerate() {
             for (to_at, to) in names.iter().enumerate().filter(|(to_at, _)| *to_at != at) {
-                arrived[at][to_at] = probe(self, from, to, count).await;
+                arrived[at][to_at] = probe(self, from, to, 10).await;
             }
         }
-        arrived
+        assert_eq!(arrived, expected);
     }
 }
 
 pub(crate) async fn partitions_affect_only_their_direction() {
-    let fixture = TestCluster::new(3).await;
-    assert_eq!(
-        fixture.probe_all(10).await,
-        [[0, 10, 10], [10, 0, 10], [10, 10, 0]]
-    );
-    let first = fixture.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
-    assert_eq!(
-        fixture.probe_all(10).await,
-        [[0, 0, 10], [10, 0, 10], [10, 10, 0]]
-    );
+    let env = TestCluster::new(3).await;
+    env.assert_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
+        .await;
+    let first = env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    env.assert_arrivals([[0, 0, 10], [10, 0, 10], [10, 10, 0]])
+        .await;
     let cut = LinkPolicy::CUT;
-    let second = fixture.apply(&[("n1", "n3", cut), ("n3", "n1", cut)]).await;
-    assert_eq!(
-        fixture.probe_all(10).await,
-        [[0, 10, 0], [10, 0, 10], [0, 10, 0]]
-    );
-    let healed = fixture.apply(&[]).await;
-    assert_eq!(
-        fixture.probe_all(10).await,
-        [[0, 10, 10], [10, 0, 10], [10, 10, 0]]
-    );
+    let second = env.apply(&[("n1", "n3", cut), ("n3", "n1", cut)]).await;
+    env.assert_arrivals([[0, 10, 0], [10, 0, 10], [0, 10, 0]])
+        .await;
+    let healed = env.apply(&[]).await;
+    env.assert_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
+        .await;
     assert_eq!(
         (first.generation, second.generation, healed.generation),
         (1, 2, 3)
     );
     assert!(first.at_ns < second.at_ns && second.at_ns < healed.at_ns);
 
-    let counters = fixture
-        .cluster
-        .network()
-        .counters()
-        .await
-        .expect("counters");
+    let counters = env.counters().await;
     let at = |from, to| {
         (
             counters.at(from, to).delivered,
@@ -116,7 +99,7 @@ pub(crate) async fn partitions_affect_only_their_direction() {
     assert_eq!((at(0, 1), at(1, 0)), ((30, 10), (40, 0)));
     assert_eq!((at(0, 2), at(2, 0)), ((30, 10), (30, 10)));
     assert_eq!(counters.overruns, [0, 0, 0]);
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 async fn read_line(pipe: &mut Pipe) -> String {
@@ -129,12 +112,8 @@ async fn read_line(pipe: &mut Pipe) -> String {
 }
 
 /// Spawns a test program and waits until it prints `ready`.
-async fn spawn_ready(fixture: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
-    let mut pipe = fixture
-        .node(node)
-        .spawn(&program(argv))
-        .await
-        .expect("spawned");
+async fn spawn_ready(env: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
+    let mut pipe = env.node(node).spawn(&program(argv)).await.expect("spawned");
     assert_eq!(read_line(&mut pipe).await, "ready");
     pipe
 }
@@ -154,13 +133,13 @@ async fn finish_and_read_count(mut pipe: Pipe) -> u64 {
 }
 
 pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link() {
-    let fixture = TestCluster::new(3).await;
-    fixture.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
-    let reached = spawn_ready(&fixture, "n2", &["count"]).await;
-    let cut_off = spawn_ready(&fixture, "n3", &["count"]).await;
+    let env = TestCluster::new(3).await;
+    env.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
+    let reached = spawn_ready(&env, "n2", &["count"]).await;
+    let cut_off = spawn_ready(&env, "n3", &["count"]).await;
     // Every host is a member of this group.
-    let sender = spawn_ready(&fixture, "n1", &["blast", "224.0.0.1"]).await;
-    let network = fixture.cluster.network();
+    let sender = spawn_ready(&env, "n1", &["blast", "224.0.0.1"]).await;
+    let network = env.cluster.network();
     wait_until("multicast on both links", || async {
         let traffic = network.traffic().await.expect("counts").expect("a switch");
         traffic.at(0, 1).sent() > 1000 && traffic.at(0, 2).affected(&LinkPolicy::CUT) > 1000
@@ -172,24 +151,20 @@ pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link() {
 
     // No node has this address, so n2 broadcasts an ARP request.
     let unused = "10.9.0.200".parse().expect("an address");
-    fixture
-        .node("n2")
-        .send_probe(unused, 1, 1)
-        .await
-        .expect("sent");
+    env.node("n2").send_probe(unused, 1, 1).await.expect("sent");
     wait_until("the ARP request", || async {
         let counters = network.counters().await.expect("counters");
         counters.at(1, 0).delivered > 0 && counters.at(1, 2).delivered > 0
     })
     .await;
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn matrices_are_swapped_atomically() {
-    let fixture = TestCluster::new(3).await;
+    let env = TestCluster::new(3).await;
     let (n2, n3) = (
-        fixture.node("n2").addr().to_string(),
-        fixture.node("n3").addr().to_string(),
+        env.node("n2").addr().to_string(),
+        env.node("n3").addr().to_string(),
     );
     let cut = LinkPolicy::CUT;
     // Both matrices partition n1 > n3; the other listed links change with every swap.
@@ -200,19 +175,19 @@ pub(crate) async fn matrices_are_swapped_atomically() {
         ("n3", "n1", cut),
     ];
     let partial = [("n1", "n3", cut), ("n2", "n1", cut)];
-    fixture.apply(&isolated).await;
-    let leaked = spawn_ready(&fixture, "n3", &["count"]).await;
-    let passed = spawn_ready(&fixture, "n2", &["count"]).await;
-    let into_cut = spawn_ready(&fixture, "n1", &["blast", &n3]).await;
+    env.apply(&isolated).await;
+    let leaked = spawn_ready(&env, "n3", &["count"]).await;
+    let passed = spawn_ready(&env, "n2", &["count"]).await;
+    let into_cut = spawn_ready(&env, "n1", &["blast", &n3]).await;
     let mut other = program(&["blast", &n2]);
     other.name = "other".to_owned();
-    let mut into_flapping = fixture.node("n1").spawn(&other).await.expect("spawned");
+    let mut into_flapping = env.node("n1").spawn(&other).await.expect("spawned");
     assert_eq!(read_line(&mut into_flapping).await, "ready");
-    let began_ns = cluster::clock::monotonic_ns();
+    let began_ns = monotonic_ns();
     let mut swaps = 0;
-    while swaps < 1000 || cluster::clock::monotonic_ns() - began_ns < 1_000_000_000 {
-        fixture.apply(&isolated).await;
-        fixture.apply(&partial).await;
+    while swaps < 1000 || monotonic_ns() - began_ns < 1_000_000_000 {
+        env.apply(&isolated).await;
+        env.apply(&partial).await;
         swaps += 2;
     }
     let (sent, flapped) = (
@@ -229,25 +204,17 @@ pub(crate) async fn matrices_are_swapped_atomically() {
     );
     assert_eq!(leaked, 0, "of {sent}");
     assert!(passed > 0 && passed < flapped, "{passed} of {flapped}");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 /// Round trips as `(number, microseconds)`, in order of arrival.
-async fn measure_round_trips(fixture: &TestCluster, count: u64, gap_ms: u64) -> Vec<(u64, u64)> {
-    let to = fixture.node("n2").addr().to_string();
+async fn measure_round_trips(env: &TestCluster, count: u64, gap_ms: u64) -> Vec<(u64, u64)> {
+    let to = env.node("n2").addr().to_string();
     let spec = program(&["ping", &to, &count.to_string(), &gap_ms.to_string()]);
-    let mut pipe = fixture.node("n1").spawn(&spec).await.expect("spawned");
+    let mut pipe = env.node("n1").spawn(&spec).await.expect("spawned");
     let round_trips = read_line(&mut pipe).await;
     assert!(pipe.stdout.read().await.is_none());
-    wait_until("the exit", || async {
-        fixture
-            .node("n1")
-            .processes(&spec.name)
-            .await
-            .expect("a list")
-            .is_empty()
-    })
-    .await;
+    wait_for_exit(env.node("n1"), &spec.name).await;
     let pair = |word: &str| {
         let (number, rtt_us) = word.split_once(':').expect("a pair");
         (
@@ -259,22 +226,13 @@ async fn measure_round_trips(fixture: &TestCluster, count: u64, gap_ms: u64) -> 
 }
 
 pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
-    let fixture = TestCluster::new(2).await;
-    let _echo = spawn_ready(&fixture, "n2", &["echo"]).await;
-    let delay = LinkPolicy {
-        delay: Duration::from_millis(30),
-        ..LinkPolicy::CLEAR
-    };
-    fixture
-        .apply(&[("n1", "n2", delay), ("n2", "n1", delay)])
-        .await;
-    let round_trips = measure_round_trips(&fixture, 30, 20).await;
+    let env = TestCluster::new(2).await;
+    let _echo = spawn_ready(&env, "n2", &["echo"]).await;
+    let delay = delayed(Duration::from_millis(30));
+    env.apply(&[("n1", "n2", delay), ("n2", "n1", delay)]).await;
+    let round_trips = measure_round_trips(&env, 30, 20).await;
     assert_eq!(round_trips.len(), 30);
-    let least = round_trips
-        .iter()
-        .map(|&(_, rtt_us)| rtt_us)
-        .min()
-        .expect("round trips");
+    let (least, _) = rtt_range_us(&round_trips);
     assert!((60_000..75_000).contains(&least), "{round_trips:?}");
 
     // One-way delay with jitter: at least delay minus jitter, and still in order.
@@ -282,25 +240,14 @@ pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
         jitter: Duration::from_millis(20),
         ..delay
     };
-    fixture.apply(&[("n1", "n2", jitter)]).await;
-    let round_trips = measure_round_trips(&fixture, 200, 0).await;
+    env.apply(&[("n1", "n2", jitter)]).await;
+    let round_trips = measure_round_trips(&env, 200, 0).await;
     assert_eq!(round_trips.len(), 200);
     assert!(
         round_trips.is_sorted_by_key(|&(number, _)| number),
         "out of order: {round_trips:?}"
     );
-    let (least, most) = (
-        round_trips
-            .iter()
-            .map(|&(_, rtt_us)| rtt_us)
-            .min()
-            .expect("round trips"),
-        round_trips
-            .iter()
-            .map(|&(_, rtt_us)| rtt_us)
-            .max()
-            .expect("round trips"),
-    );
+    let (least, most) = rtt_range_us(&round_trips);
     assert!(
         least >= 10_000,
         "{least} us is less than delay minus jitter"
@@ -309,24 +256,24 @@ pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
         most >= 45_000,
         "200 draws of up to 50 ms have a maximum above 45, not {most} us"
     );
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
     let mut lost = Vec::new();
     for _ in 0..2 {
-        let fixture = TestCluster::new(2).await;
+        let env = TestCluster::new(2).await;
         let loss = LinkPolicy {
             loss: 0.2,
             ..LinkPolicy::CLEAR
         };
-        fixture.apply(&[("n1", "n2", loss)]).await;
+        env.apply(&[("n1", "n2", loss)]).await;
         let mut arrived = 0;
         for _ in 0..50 {
-            arrived += probe(&fixture, "n1", "n2", 100).await;
+            arrived += probe(&env, "n1", "n2", 100).await;
         }
         lost.push(5000 - arrived);
-        fixture.destroy().await;
+        env.destroy().await;
     }
     // Five standard deviations of a binomial distribution with n = 5000, p = 0.2.
     assert!(lost[0].abs_diff(1000) < 142, "{lost:?}");
@@ -334,49 +281,37 @@ pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
 }
 
 pub(crate) async fn partition_drops_frames_in_flight() {
-    let fixture = TestCluster::new(2).await;
+    let env = TestCluster::new(2).await;
     let delay = Duration::from_secs(1);
-    let slow = LinkPolicy {
-        delay,
-        ..LinkPolicy::CLEAR
-    };
-    fixture.apply(&[("n1", "n2", slow)]).await;
-    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
-    let sent_ns = cluster::clock::monotonic_ns();
+    let slow = delayed(delay);
+    env.apply(&[("n1", "n2", slow)]).await;
+    let (n1, n2) = (env.node("n1"), env.node("n2"));
+    let sent_ns = monotonic_ns();
     n1.send_probe(n2.addr(), 1, 10).await.expect("sent");
-    fixture.wait_until_delayed(10).await;
-    fixture.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    env.wait_until_delayed(10).await;
+    env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
     wait_until("the drop", || async {
-        let counters = fixture
-            .cluster
-            .network()
-            .counters()
-            .await
-            .expect("counters");
-        counters.at(0, 1).dropped == 10
+        env.counters().await.at(0, 1).dropped == 10
     })
     .await;
-    let took = Duration::from_nanos(cluster::clock::monotonic_ns() - sent_ns);
+    let took = Duration::from_nanos(monotonic_ns() - sent_ns);
     assert!(
         took >= delay,
         "dropped after {took:?}, before they were due"
     );
     assert_eq!(n2.probe_count(1).await.expect("a count"), 0);
 
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn healing_a_delay_releases_frames_in_flight() {
-    let fixture = TestCluster::new(2).await;
-    let slow = LinkPolicy {
-        delay: Duration::from_secs(600),
-        ..LinkPolicy::CLEAR
-    };
-    fixture.apply(&[("n1", "n2", slow)]).await;
-    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
+    let env = TestCluster::new(2).await;
+    let slow = delayed(Duration::from_secs(600));
+    env.apply(&[("n1", "n2", slow)]).await;
+    let (n1, n2) = (env.node("n1"), env.node("n2"));
     n1.send_probe(n2.addr(), 2, 1).await.expect("sent");
-    fixture.wait_until_delayed(1).await;
-    fixture.apply(&[]).await;
+    env.wait_until_delayed(1).await;
+    env.apply(&[]).await;
     n1.send_probe(n2.addr(), 3, 1).await.expect("sent");
     wait_until("the second probe", || async {
         n2.probe_count(3).await.expect("a count") == 1
@@ -387,39 +322,26 @@ pub(crate) async fn healing_a_delay_releases_frames_in_flight() {
         1,
         "order was lost"
     );
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
-async fn assert_tcp_transfer(fixture: &TestCluster, bytes: usize) {
-    let mut receiver = spawn_ready(fixture, "n2", &["receive"]).await;
-    let to = fixture.node("n2").addr().to_string();
+async fn assert_tcp_transfer(env: &TestCluster, bytes: usize) {
+    let mut receiver = spawn_ready(env, "n2", &["receive"]).await;
+    let to = env.node("n2").addr().to_string();
     let spec = program(&["send", &to, &bytes.to_string()]);
-    let mut sender = fixture.node("n1").spawn(&spec).await.expect("spawned");
+    let mut sender = env.node("n1").spawn(&spec).await.expect("spawned");
     let (sent, received) = (read_line(&mut sender).await, read_line(&mut receiver).await);
     assert!(sent.starts_with(&format!("{bytes} ")));
     assert_eq!(sent, received);
     for (node, name) in [("n1", "send"), ("n2", "receive")] {
-        wait_until("the exit", || async {
-            fixture
-                .node(node)
-                .processes(name)
-                .await
-                .expect("a list")
-                .is_empty()
-        })
-        .await;
+        wait_for_exit(env.node(node), name).await;
     }
 }
 
 pub(crate) async fn tcp_arrives_intact() {
-    let fixture = TestCluster::new(2).await;
-    assert_tcp_transfer(&fixture, 100 << 20).await;
-    let counters = fixture
-        .cluster
-        .network()
-        .counters()
-        .await
-        .expect("counters");
+    let env = TestCluster::new(2).await;
+    assert_tcp_transfer(&env, 100 << 20).await;
+    let counters = env.counters().await;
     let there = counters.at(0, 1);
     assert!(there.bytes > 100 << 20);
     let average = there.bytes / there.delivered;
@@ -434,34 +356,27 @@ pub(crate) async fn tcp_arrives_intact() {
         jitter: Duration::from_millis(1),
         ..LinkPolicy::CLEAR
     };
-    fixture
-        .apply(&[("n1", "n2", rough), ("n2", "n1", rough)])
-        .await;
+    env.apply(&[("n1", "n2", rough), ("n2", "n1", rough)]).await;
     // A megabyte is only a few offloaded frames, so it may take several transfers to lose one.
     loop {
-        assert_tcp_transfer(&fixture, 1 << 20).await;
-        let counters = fixture
-            .cluster
-            .network()
-            .counters()
-            .await
-            .expect("counters");
+        assert_tcp_transfer(&env, 1 << 20).await;
+        let counters = env.counters().await;
         if counters.at(0, 1).dropped > 0 {
             break;
         }
     }
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn matrices_of_other_clusters_are_refused() {
-    let fixture = TestCluster::new(2).await;
+    let env = TestCluster::new(2).await;
     let other = cluster::LinkMatrix::clear(&["n1".to_owned(), "n9".to_owned()]);
-    let refused = fixture.cluster.network().apply(&other).await;
+    let refused = env.cluster.network().apply(&other).await;
     assert!(
         matches!(refused, Err(cluster::Error::ForeignMatrix)),
         "{refused:?}"
     );
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn measurements_are_plausible() {
@@ -496,4 +411,17 @@ pub(crate) async fn measurements_are_plausible() {
         "{report}"
     );
     assert!(report.to_string().lines().count() > 10);
+}
+
+fn delayed(delay: Duration) -> LinkPolicy {
+    LinkPolicy {
+        delay,
+        ..LinkPolicy::CLEAR
+    }
+}
+
+/// The shortest and the longest round-trip time.
+fn rtt_range_us(round_trips: &[(u64, u64)]) -> (u64, u64) {
+    let times = || round_trips.iter().map(|&(_, rtt_us)| rtt_us);
+    times().min().zip(times().max()).expect("round trips")
 }

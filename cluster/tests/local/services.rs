@@ -4,24 +4,27 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cluster::{
-    Error, Exit, FreezeMethod, LinkPolicy, NodeEvent, NodeEventKind, Pipe, RefusalKind, ServiceSpec,
+    Exit, FreezeMethod, LinkPolicy, NodeEvent, NodeEventKind, Pipe, RefusalKind, ServiceSpec,
 };
 
-use crate::support::{TestCluster, program, shell, wait_until, with_timeout};
+use crate::support::{
+    TestCluster, assert_refused, next_event, processes, program, shell, start, tail, wait_for_exit,
+    wait_for_log, wait_until, with_timeout,
+};
 
 /// A service that grows a file as fast as it can, and a child that does the same to another.
 const BUSY: &str = "(while :; do echo x >> child; done) & while :; do echo x >> parent; done";
 
-fn file_len(fixture: &TestCluster, file: &str) -> u64 {
-    std::fs::metadata(fixture.dir.path().join("n1").join(file)).map_or(0, |meta| meta.len())
+fn file_len(env: &TestCluster, file: &str) -> u64 {
+    std::fs::metadata(env.dir.path().join("n1").join(file)).map_or(0, |meta| meta.len())
 }
 
 pub(crate) async fn start_freeze_thaw_kill() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
-    let pid = n1.start(&shell("busy", BUSY)).await.expect("started");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
+    let pid = start(n1, "busy", BUSY).await;
     wait_until("progress", || async {
-        file_len(&fixture, "child") > 0 && file_len(&fixture, "parent") > 0
+        file_len(&env, "child") > 0 && file_len(&env, "parent") > 0
     })
     .await;
 
@@ -34,11 +37,11 @@ pub(crate) async fn start_freeze_thaw_kill() {
         frozen.processes.iter().all(|process| process.state == 'T'),
         "{frozen:?}"
     );
-    let before = (file_len(&fixture, "parent"), file_len(&fixture, "child"));
+    let before = (file_len(&env, "parent"), file_len(&env, "child"));
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(
         before,
-        (file_len(&fixture, "parent"), file_len(&fixture, "child")),
+        (file_len(&env, "parent"), file_len(&env, "child")),
         "it ran while frozen"
     );
 
@@ -48,7 +51,7 @@ pub(crate) async fn start_freeze_thaw_kill() {
         "{thawed:?}"
     );
     wait_until("progress", || async {
-        file_len(&fixture, "child") > before.1 && file_len(&fixture, "parent") > before.0
+        file_len(&env, "child") > before.1 && file_len(&env, "parent") > before.0
     })
     .await;
 
@@ -57,201 +60,116 @@ pub(crate) async fn start_freeze_thaw_kill() {
     let killed = n1.kill("busy", libc::SIGKILL).await.expect("killed");
     assert!(killed.gone);
     assert_eq!(killed.processes.len(), 2);
-    assert_eq!(n1.processes("busy").await.expect("a list"), []);
+    assert_eq!(processes(n1, "busy").await, []);
 
     // The name can be reused at once.
-    let again = n1.start(&shell("busy", BUSY)).await.expect("started again");
-    let listed = n1.processes("busy").await.expect("a list");
+    let again = start(n1, "busy", BUSY).await;
+    let listed = processes(n1, "busy").await;
     assert_eq!(listed[0].pid, again);
     assert!(
         !killed.processes.contains(&listed[0]),
         "the old process still runs"
     );
-    fixture.destroy().await;
-}
-
-async fn next_exit(events: &mut cluster::Events) -> (String, Exit) {
-    loop {
-        let NodeEvent { node, kind } = with_timeout("an event", events.next())
-            .await
-            .expect("an event");
-        assert_eq!(node, "n1");
-        if let NodeEventKind::ServiceExit { service, exit, .. } = kind {
-            return (service, exit);
-        }
-    }
+    env.destroy().await;
 }
 
 pub(crate) async fn exits_and_logs_are_reported() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
-    let mut events = fixture.cluster.events();
-    n1.start(&shell(
-        "seven",
-        "echo to stdout; echo to stderr >&2; exit 7",
-    ))
-    .await
-    .expect("started");
-    assert_eq!(
-        next_exit(&mut events).await,
-        ("seven".to_owned(), Exit::Code(7))
-    );
-    assert_eq!(
-        n1.tail("seven.log", 10).await.expect("a log"),
-        "to stdout\nto stderr"
-    );
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
+    let mut events = env.cluster.events();
+    start(n1, "seven", "echo to stdout; echo to stderr >&2; exit 7").await;
+    assert_exit(&mut events, "seven", Exit::Code(7)).await;
+    assert_eq!(tail(n1, "seven.log", 10).await, "to stdout\nto stderr");
 
-    n1.start(&shell("shot", "kill -9 $$"))
-        .await
-        .expect("started");
-    assert_eq!(
-        next_exit(&mut events).await,
-        ("shot".to_owned(), Exit::Signal(9))
-    );
+    start(n1, "shot", "kill -9 $$").await;
+    assert_exit(&mut events, "shot", Exit::Signal(9)).await;
 
     // The log is appended to, so that a restart keeps the cause of the exit.
-    wait_until("the exit", || async {
-        n1.processes("seven").await.expect("a list").is_empty()
-    })
-    .await;
-    n1.start(&shell("seven", "hostname; echo \"$TOLD\"; pwd"))
-        .await
-        .expect("started again");
-    assert_eq!(
-        next_exit(&mut events).await,
-        ("seven".to_owned(), Exit::Code(0))
-    );
+    wait_for_exit(n1, "seven").await;
+    start(n1, "seven", "hostname; echo \"$TOLD\"; pwd").await;
+    assert_exit(&mut events, "seven", Exit::Code(0)).await;
     let mut spec = shell("told", "echo \"$TOLD\"; hostname; pwd");
     spec.env.push(("TOLD".to_owned(), "it was told".to_owned()));
     n1.start(&spec).await.expect("started");
-    assert_eq!(
-        next_exit(&mut events).await,
-        ("told".to_owned(), Exit::Code(0))
-    );
+    assert_exit(&mut events, "told", Exit::Code(0)).await;
     let dir = n1.dir().display();
     assert_eq!(
-        n1.tail("told.log", 10).await.expect("a log"),
+        tail(n1, "told.log", 10).await,
         format!("it was told\nn1\n{dir}")
     );
-    assert_eq!(
-        n1.tail("seven.log", 10)
-            .await
-            .expect("a log")
-            .lines()
-            .count(),
-        5
-    );
-    fixture.destroy().await;
+    assert_eq!(tail(n1, "seven.log", 10).await.lines().count(), 5);
+    env.destroy().await;
 }
 
 pub(crate) async fn orphans_belong_to_their_service() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
-    let mut events = fixture.cluster.events();
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
+    let mut events = env.cluster.events();
     // The grandchild leaves its session, its environment and its parents behind.
     let command = "(setsid env -i sleep 1000 &) ; exit 0";
-    n1.start(&shell("daemon", command)).await.expect("started");
-    assert_eq!(
-        next_exit(&mut events).await,
-        ("daemon".to_owned(), Exit::Code(0))
-    );
+    start(n1, "daemon", command).await;
+    assert_exit(&mut events, "daemon", Exit::Code(0)).await;
     wait_until("the orphan", || async {
-        let left = n1.processes("daemon").await.expect("a list");
+        let left = processes(n1, "daemon").await;
         left.len() == 1 && left[0].command == "sleep"
     })
     .await;
     let again = n1.start(&shell("daemon", "true")).await;
-    assert_eq!(refusal_kind(again), RefusalKind::AlreadyRunning);
+    assert_refused(again, RefusalKind::AlreadyRunning);
     let frozen = n1.freeze("daemon").await.expect("frozen");
     assert_eq!(frozen.processes.len(), 1);
     assert!(n1.kill("daemon", libc::SIGKILL).await.expect("killed").gone);
-    let gone = with_timeout("an event", events.next())
-        .await
-        .expect("an event");
+    let gone = next_event(&mut events).await;
     assert_eq!(
         gone.kind,
         NodeEventKind::ServiceGone {
             service: "daemon".to_owned()
         }
     );
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn stop_sends_sigterm_first() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
-    let mut events = fixture.cluster.events();
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
+    let mut events = env.cluster.events();
     let polite = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.01; done";
-    n1.start(&shell("polite", polite)).await.expect("started");
-    wait_until("the trap", || async {
-        n1.tail("polite.log", 1).await.is_ok_and(|up| up == "up")
-    })
-    .await;
+    start(n1, "polite", polite).await;
+    wait_for_log(n1, "polite.log", "up").await;
     // A paused service also gets to handle SIGTERM.
     n1.freeze("polite").await.expect("frozen");
     assert!(n1.stop("polite").await.expect("stopped").gone);
-    assert_eq!(
-        next_exit(&mut events).await,
-        ("polite".to_owned(), Exit::Code(3))
-    );
-    assert!(
-        n1.tail("polite.log", 1)
-            .await
-            .expect("a log")
-            .contains("bye")
-    );
-    fixture.destroy().await;
-}
-
-fn refusal_kind<T: std::fmt::Debug>(result: Result<T, Error>) -> RefusalKind {
-    result
-        .expect_err("a refusal")
-        .refusal()
-        .expect("a refusal of the agent")
-        .kind
+    assert_exit(&mut events, "polite", Exit::Code(3)).await;
+    assert!(tail(n1, "polite.log", 1).await.contains("bye"));
+    env.destroy().await;
 }
 
 pub(crate) async fn refusals_have_kinds() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let missing = ServiceSpec {
         argv: vec!["/no/such/program".to_owned()],
         ..shell("x", "")
     };
-    assert_eq!(
-        refusal_kind(n1.start(&missing).await),
-        RefusalKind::CannotStart
-    );
+    assert_refused(n1.start(&missing).await, RefusalKind::CannotStart);
     // A failed start releases the name.
-    n1.start(&shell("x", "exit 0")).await.expect("started");
-    assert_eq!(
-        refusal_kind(n1.freeze("y").await),
-        RefusalKind::NoSuchService
+    start(n1, "x", "exit 0").await;
+    assert_refused(n1.freeze("y").await, RefusalKind::NoSuchService);
+    assert_refused(
+        n1.fetch_from("../../etc/passwd", 0).await,
+        RefusalKind::BadRequest,
     );
-    assert_eq!(
-        refusal_kind(n1.fetch_from("../../etc/passwd", 0).await),
-        RefusalKind::BadRequest
-    );
-    assert_eq!(
-        refusal_kind(n1.fetch_from("nothing", 0).await),
-        RefusalKind::Io
-    );
-    wait_until("the exit", || async {
-        n1.processes("x").await.expect("a list").is_empty()
-    })
-    .await;
-    assert_eq!(refusal_kind(n1.freeze("x").await), RefusalKind::NotRunning);
-    assert_eq!(refusal_kind(n1.kill("x", 9).await), RefusalKind::NotRunning);
-    assert_eq!(
-        refusal_kind(n1.kill("x", 4000).await),
-        RefusalKind::BadRequest
-    );
-    fixture.destroy().await;
+    assert_refused(n1.fetch_from("nothing", 0).await, RefusalKind::Io);
+    wait_for_exit(n1, "x").await;
+    assert_refused(n1.freeze("x").await, RefusalKind::NotRunning);
+    assert_refused(n1.kill("x", 9).await, RefusalKind::NotRunning);
+    assert_refused(n1.kill("x", 4000).await, RefusalKind::BadRequest);
+    env.destroy().await;
 }
 
 pub(crate) async fn files_are_uploaded_and_fetched() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let bytes: Vec<u8> = (0..3_000_000_u32).map(|at| (at * 31 % 251) as u8).collect();
     n1.put_file("bin/data", bytes.clone(), 0o644)
         .await
@@ -273,41 +191,32 @@ pub(crate) async fn files_are_uploaded_and_fetched() {
         ..shell("run", "")
     };
     n1.start(&spec).await.expect("started");
-    wait_until("its output", || async {
-        n1.tail("run.log", 1).await.is_ok_and(|out| out == "ran")
-    })
-    .await;
+    wait_for_log(n1, "run.log", "ran").await;
     let content = std::fs::read(n1.dir().join("bin/data")).expect("the same file");
     assert_eq!(content, bytes, "it is where the controller sees it");
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn connect_reports_refusal_success_and_timeout() {
-    let fixture = TestCluster::new(2).await;
-    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
+    let env = TestCluster::new(2).await;
+    let (n1, n2) = (env.node("n1"), env.node("n2"));
     let port = SocketAddr::new(n2.addr(), 80);
     let timeout = Duration::from_secs(5);
-    assert_eq!(
-        refusal_kind(n1.connect(port, timeout).await),
-        RefusalKind::Unreachable
-    );
+    assert_refused(n1.connect(port, timeout).await, RefusalKind::Unreachable);
     n2.start(&program(&["web-server"])).await.expect("started");
     wait_until("the server", || async {
         n1.connect(port, timeout).await.is_ok()
     })
     .await;
-    fixture.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
     let timeout = Duration::from_millis(50);
-    assert_eq!(
-        refusal_kind(n1.connect(port, timeout).await),
-        RefusalKind::Timeout
-    );
-    fixture.destroy().await;
+    assert_refused(n1.connect(port, timeout).await, RefusalKind::Timeout);
+    env.destroy().await;
 }
 
 pub(crate) async fn streams_are_intact() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let Pipe {
         stdin, mut stdout, ..
     } = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
@@ -356,12 +265,12 @@ pub(crate) async fn streams_are_intact() {
     let output = String::from_utf8(output).expect("text");
     assert_eq!(output.lines().count(), count + 1);
     assert_eq!(output.lines().last(), Some("100000"));
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn unread_stream_blocks_only_its_producer() {
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
     let flood = shell("flood", "exec cat /dev/zero");
     let mut unread = n1.spawn(&flood).await.expect("spawned");
     // The window and the pipe fill up and block the process; other requests and streams still work.
@@ -388,5 +297,16 @@ pub(crate) async fn unread_stream_blocks_only_its_producer() {
     }
     drop(unread);
     assert!(n1.kill("flood", libc::SIGKILL).await.expect("killed").gone);
-    fixture.destroy().await;
+    env.destroy().await;
+}
+
+/// Asserts that the next service exit is this one, on `n1`.
+async fn assert_exit(events: &mut cluster::Events, name: &str, expected: Exit) {
+    loop {
+        let NodeEvent { node, kind } = next_event(events).await;
+        assert_eq!(node, "n1");
+        if let NodeEventKind::ServiceExit { service, exit, .. } = kind {
+            return assert_eq!((service.as_str(), exit), (name, expected));
+        }
+    }
 }

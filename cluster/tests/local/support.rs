@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cluster::{Backend, Cluster, ClusterSpec, Node, ServiceSpec};
+use cluster::{
+    Backend, Cluster, ClusterSpec, Error, Events, Node, NodeEvent, ProcessState, RefusalKind,
+    ServiceSpec,
+};
 use libtest_mimic::{Arguments, Failed, Trial};
 use tempfile::TempDir;
 
@@ -163,4 +166,39 @@ pub(crate) async fn wait_until<F: Future<Output = bool>>(
         }
     })
     .await;
+}
+
+/// Starts a shell command as a service, and returns its pid.
+pub(crate) async fn start(node: &Node, name: &str, command: &str) -> i32 {
+    node.start(&shell(name, command)).await.expect("started")
+}
+
+pub(crate) async fn processes(node: &Node, service: &str) -> Vec<ProcessState> {
+    node.processes(service).await.expect("a list")
+}
+
+pub(crate) async fn tail(node: &Node, log: &str, lines: usize) -> String {
+    node.tail(log, lines).await.expect("a log")
+}
+
+pub(crate) async fn next_event(events: &mut Events) -> NodeEvent {
+    let event = with_timeout("an event", events.next()).await;
+    event.expect("an event")
+}
+
+pub(crate) async fn wait_for_exit(node: &Node, service: &str) {
+    let has_exited = || async { processes(node, service).await.is_empty() };
+    wait_until("the exit", has_exited).await;
+}
+
+/// Waits until the last line of a log is `line`.
+pub(crate) async fn wait_for_log(node: &Node, log: &str, line: &str) {
+    let has_line = || async { node.tail(log, 1).await.is_ok_and(|last| last == line) };
+    wait_until(line, has_line).await;
+}
+
+#[track_caller]
+pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, kind: RefusalKind) {
+    let error = result.expect_err("a refusal");
+    assert_eq!(error.refusal().map(|refusal| refusal.kind), Some(kind));
 }

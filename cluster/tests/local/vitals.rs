@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use cluster::clock::monotonic_ns;
 use cluster::{Gap, Node};
 use nix::sys::signal::Signal;
 
 use crate::lifecycle::signal_all;
-use crate::support::{TestCluster, shell, wait_until};
+use crate::support::{TestCluster, start, wait_until};
 
 const STOPPED: Duration = Duration::from_secs(1);
 
@@ -18,19 +19,19 @@ async fn longest_gap(node: &Node, after_ns: u64) -> Option<Gap> {
 }
 
 /// Stops the matching processes of a cluster for a second, and returns the start and end times.
-async fn pause_processes(fixture: &TestCluster, command: &[u8]) -> (u64, u64) {
-    signal_all(fixture, command, Signal::SIGSTOP);
-    let stopped_ns = cluster::clock::monotonic_ns();
+async fn pause_processes(env: &TestCluster, command: &[u8]) -> (u64, u64) {
+    signal_all(env, command, Signal::SIGSTOP);
+    let stopped_ns = monotonic_ns();
     tokio::time::sleep(STOPPED).await;
-    let continued_ns = cluster::clock::monotonic_ns();
-    signal_all(fixture, command, Signal::SIGCONT);
+    let continued_ns = monotonic_ns();
+    signal_all(env, command, Signal::SIGCONT);
     (stopped_ns, continued_ns)
 }
 
 pub(crate) async fn only_stopped_agents_report_a_gap() {
-    let fixture = TestCluster::new(2).await;
-    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
-    let (stopped_ns, continued_ns) = pause_processes(&fixture, b"schism\0agent\0n1\0").await;
+    let env = TestCluster::new(2).await;
+    let (n1, n2) = (env.node("n1"), env.node("n2"));
+    let (stopped_ns, continued_ns) = pause_processes(&env, b"schism\0agent\0n1\0").await;
     let gap = longest_gap(n1, stopped_ns).await.expect("a gap");
     assert!(
         gap.from_ns <= stopped_ns && gap.until_ns >= continued_ns,
@@ -49,7 +50,7 @@ pub(crate) async fn only_stopped_agents_report_a_gap() {
     );
 
     // Earlier gaps are not reported again.
-    let (stopped_ns, continued_ns) = pause_processes(&fixture, b"schism\0").await;
+    let (stopped_ns, continued_ns) = pause_processes(&env, b"schism\0").await;
     for node in [n1, n2] {
         let gap = longest_gap(node, stopped_ns).await.expect("a gap");
         assert!(
@@ -57,18 +58,16 @@ pub(crate) async fn only_stopped_agents_report_a_gap() {
             "{gap:?}"
         );
     }
-    fixture.destroy().await;
+    env.destroy().await;
 }
 
 pub(crate) async fn run_queue_delay_is_counted() {
     /// Starts one more busy loop than the host has CPUs.
     const BUSY: &str = "for i in $(seq $(nproc)) more; do while :; do :; done & done; wait";
-    let fixture = TestCluster::new(1).await;
-    let n1 = fixture.node("n1");
-    n1.start(&shell("idle", "sleep 1000"))
-        .await
-        .expect("started");
-    n1.start(&shell("busy", BUSY)).await.expect("started");
+    let env = TestCluster::new(1).await;
+    let n1 = env.node("n1");
+    start(n1, "idle", "sleep 1000").await;
+    start(n1, "busy", BUSY).await;
     let waited_ns = async |name: &str| n1.vitals(0).await.expect("vitals").waited_ns[name];
     wait_until("a wait", || async { waited_ns("busy").await > 200_000_000 }).await;
     let before_ns = waited_ns("busy").await;
@@ -83,5 +82,5 @@ pub(crate) async fn run_queue_delay_is_counted() {
         vitals.since_ns < vitals.at_ns && vitals.oom_kills.is_some(),
         "{vitals:?}"
     );
-    fixture.destroy().await;
+    env.destroy().await;
 }

@@ -32,7 +32,6 @@ enum Content {
     Special,
 }
 
-/// A copy of a directory tree.
 pub(super) struct Snapshot {
     /// The entries by relative path, which sorts directories before their contents.
     entries: BTreeMap<PathBuf, (Metadata, Content)>,

@@ -43,7 +43,6 @@ impl Passthrough {
         call(&mut lock(&self.state).inodes)
     }
 
-    /// See [`State::submit`].
     fn submit(
         &self,
         thread: Option<u32>,
@@ -74,12 +73,12 @@ impl Passthrough {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        create_entry: impl FnOnce(&Path) -> io::Result<()>,
+        create: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<FileAttr> {
         let State { inodes, rules, .. } = &mut *lock(&self.state);
         rules.admit(Caller::of_thread(request.pid()), Call::Allocate)?;
         let path = inodes.child(parent, name)?;
-        create_entry(&path)?;
+        create(&path)?;
         if (request.uid(), request.gid()) != (geteuid().as_raw(), getegid().as_raw()) {
             let inherits_group = u32::from(inodes.attributes(parent)?.perm) & libc::S_ISGID != 0;
             lchown(
@@ -210,11 +209,8 @@ impl Filesystem for Passthrough {
             SFlag::from_bits_truncate(mode),
             Mode::from_bits_truncate(mode),
         );
-        let create_entry = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
-        reply_entry(
-            reply,
-            self.create_entry(request, parent, name, create_entry),
-        );
+        let create = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
+        reply_entry(reply, self.create_entry(request, parent, name, create));
     }
 
     fn mkdir(
@@ -226,11 +222,8 @@ impl Filesystem for Passthrough {
         _: u32,
         reply: ReplyEntry,
     ) {
-        let create_entry = |path: &Path| DirBuilder::new().mode(mode).create(path);
-        reply_entry(
-            reply,
-            self.create_entry(request, parent, name, create_entry),
-        );
+        let create = |path: &Path| DirBuilder::new().mode(mode).create(path);
+        reply_entry(reply, self.create_entry(request, parent, name, create));
     }
 
     fn symlink(
@@ -241,11 +234,8 @@ impl Filesystem for Passthrough {
         target: &Path,
         reply: ReplyEntry,
     ) {
-        let create_entry = |path: &Path| symlink(target, path);
-        reply_entry(
-            reply,
-            self.create_entry(request, parent, name, create_entry),
-        );
+        let create = |path: &Path| symlink(target, path);
+        reply_entry(reply, self.create_entry(request, parent, name, create));
     }
 
     fn create(

@@ -323,9 +323,7 @@ impl Inodes {
                 continue;
             }
             let log = std::mem::take(&mut inode.unsynced);
-            let from = tear
-                .as_mut()
-                .map_or(0, |random| log.random_tear_offset(random));
+            let from = tear.as_mut().map_or(0, |random| log.tear_offset(random));
             if log.undo(&inode.file, from)? && !inode.is_probe {
                 let path = fs::read_link(inode.path())?;
                 let relative = path.strip_prefix(&root).unwrap_or(&path);

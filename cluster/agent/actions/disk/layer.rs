@@ -30,7 +30,6 @@ use super::state::{Command, State, Submitted};
 use super::sync_calls;
 use super::unsynced::WRITEBACK_AGE;
 use crate::actions::disk::DEVICE;
-use crate::agent::actions::data_dir::not_verified;
 use crate::agent::blocking::blocking;
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
@@ -83,7 +82,7 @@ impl Layer {
             let message = format!(
                 "cannot intercept sync and syncfs with seccomp: {error}; run outside any sandbox that intercepts system calls itself"
             );
-            Err(Refusal::new(RefusalKind::Unsupported, message))
+            Err(Refusal::unsupported( message))
         })
     }
 
@@ -155,7 +154,7 @@ impl Layer {
     pub(super) async fn require_mounted(&self, dir: PathBuf) -> Result<(), Refusal> {
         match device(dir).await? == self.device {
             true => Ok(()),
-            false => Err(not_verified(
+            false => Err(Refusal::not_verified(
                 "the data directory is no longer on the disk layer",
             )),
         }
@@ -184,13 +183,12 @@ fn start_session(
         is_writing_back: false,
         dropped: Vec::new(),
     }));
-    let unsupported = |message| Refusal::new(RefusalKind::Unsupported, message);
     let device = File::options().read(true).write(true).open(DEVICE).map_err(|error| {
         let remedy = match error.kind() {
             io::ErrorKind::PermissionDenied => "run as root or `chmod 666 /dev/fuse`",
             _ => "use the local, docker or ssh backend, and run `modprobe fuse` on the node's host",
         };
-        unsupported(format!(
+        Refusal::unsupported(format!(
             "cannot open {DEVICE}: {error}; {remedy} (a container needs `--device {DEVICE}`)"
         ))
     })?;
@@ -202,7 +200,7 @@ fn start_session(
     );
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOATIME;
     mount(Some("schism"), dir, Some("fuse"), flags, Some(&*options)).map_err(|error| {
-        unsupported(format!(
+        Refusal::unsupported(format!(
             "cannot mount FUSE: {error}; run as root, with CAP_SYS_ADMIN and a security profile that allows mounts"
         ))
     })?;

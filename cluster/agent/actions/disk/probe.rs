@@ -12,7 +12,6 @@ use std::time::Duration;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use crate::actions::disk::Impairment;
-use crate::agent::actions::data_dir::not_verified;
 use crate::clock::monotonic_ns;
 use crate::error::Refusal;
 
@@ -32,7 +31,6 @@ pub(super) fn delay(service_delay: Duration) -> Duration {
     service_delay.min(DELAY_MAX)
 }
 
-/// The probe file of one fault.
 pub(super) struct Probe(PathBuf);
 
 impl Probe {
@@ -40,7 +38,6 @@ impl Probe {
         Probe(dir.join(format!("{PREFIX}{fault}")))
     }
 
-    /// Writes, syncs and reads the probe file.
     pub(super) fn write_sync_read(&self) -> io::Result<()> {
         let mut file = File::create_new(&self.0)?;
         fs::remove_file(&self.0)?;
@@ -67,7 +64,9 @@ impl Probe {
         };
         match affected {
             true => Ok(observed),
-            false => Err(not_verified(format!("the fault had no effect: {observed}"))),
+            false => Err(Refusal::not_verified(format!(
+                "the fault had no effect: {observed}"
+            ))),
         }
     }
 
@@ -87,7 +86,7 @@ impl Probe {
         let found = fs::read(&self.0).map_err(Refusal::io("read a probe file"))?;
         match found == SYNCED {
             true => self.remove(),
-            false => Err(not_verified(
+            false => Err(Refusal::not_verified(
                 "a probe file did not return to its synced content",
             )),
         }

@@ -56,7 +56,6 @@ impl Caller {
     }
 }
 
-/// A call that rules apply to.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Call {
     Read,
@@ -102,7 +101,6 @@ struct Rule {
 /// Performs a call and replies, or replies with the error.
 pub(super) type Completion = Box<dyn FnOnce(io::Result<&mut Inodes>) + Send>;
 
-/// A delayed call.
 pub(super) struct Delayed {
     pub thread: u32,
     /// The end of the delay, by fault.

@@ -17,7 +17,6 @@ pub(super) struct State {
     pub dropped: Vec<String>,
 }
 
-/// The outcome of submitting a call.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Submitted {
     Completed,

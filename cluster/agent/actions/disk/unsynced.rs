@@ -164,7 +164,7 @@ impl Unsynced {
     }
 
     /// A random sector boundary before the end of the writes. A replacement is never torn.
-    pub(super) fn random_tear_offset(&self, random: &mut Random) -> u64 {
+    pub(super) fn tear_offset(&self, random: &mut Random) -> u64 {
         let spans = self.generations.iter().filter_map(|old| old.span.clone());
         let span = spans
             .reduce(covering_range)

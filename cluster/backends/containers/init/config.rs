@@ -10,7 +10,6 @@ use crate::backends::containers::host::HostFiles;
 pub(crate) const CONFIG_VARIABLE: &str = "SCHISM_CONTAINER";
 pub(super) const CONFIG_FILE: &str = "/.schism/config.json";
 
-/// The configuration of a container.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Config {
     pub image: Image,

@@ -35,7 +35,6 @@ pub(crate) const HOST_SHELL: &str = "container-host-shell";
 /// Bounds the life of a container whose engine does not close its input.
 const NETWORK_WITHIN_NS: u64 = 120_000_000_000;
 
-/// Runs one of the hidden subcommands.
 pub(crate) fn main(subcommand: &str) -> ExitCode {
     let result = match subcommand {
         NODE => Container::run(|_| run_node()),

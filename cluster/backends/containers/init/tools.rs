@@ -21,7 +21,6 @@ use super::config::Config;
 
 /// Whether this program needs no loader.
 pub(crate) const IS_STATIC: bool = cfg!(target_feature = "crt-static");
-/// The mount path of the schism executable.
 pub(crate) const EXECUTABLE: &str = "/.schism/schism";
 pub(crate) const SCHISM: &str = "/.schism/bin/schism";
 pub(crate) const ENTRYPOINT_MARKER: &str = "/.schism/state/entrypoint";

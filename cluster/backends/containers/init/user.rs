@@ -5,7 +5,6 @@ use nix::errno::Errno;
 const CAP_SYS_PTRACE: libc::c_ulong = 19;
 const CAP_SYS_ADMIN: libc::c_ulong = 21;
 
-/// An account of the image.
 #[derive(Debug)]
 pub(crate) struct User {
     pub(super) uid: u32,

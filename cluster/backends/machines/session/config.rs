@@ -34,7 +34,6 @@ pub(super) struct Target {
     account: Account,
 }
 
-/// The local user.
 #[derive(Debug)]
 struct Account {
     name: String,
@@ -254,7 +253,6 @@ fn expand_variables(option: &str, mut rest: &str) -> Result<String, SshError> {
     Ok(expanded + rest)
 }
 
-/// User, host and port.
 type Destination<'a> = (Option<&'a str>, &'a str, Option<u16>);
 
 /// Parses `[user@]host[:port]`. An IPv6 address needs brackets to have a port.

@@ -6,7 +6,6 @@ use std::io;
 /// second, and exits by itself after a similar silence.
 pub(super) const SILENT_MAX_NS: u64 = 10_000_000_000;
 
-/// An error that makes an SSH host unusable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SshError {
     #[error("cannot use the SSH configuration: {0}")]

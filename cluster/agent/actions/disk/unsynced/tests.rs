@@ -152,12 +152,7 @@ fn an_unsynced_replacement_is_undone_as_a_whole() {
         file.replace(&[3; 2 * PAGE]);
         file
     };
-    assert_eq!(
-        replaced()
-            .log
-            .random_tear_offset(&mut Seed::new(1).stream()),
-        0
-    );
+    assert_eq!(replaced().log.tear_offset(&mut Seed::new(1).stream()), 0);
     assert_eq!(replaced().after_power_loss(0), b"first");
     let mut aged = replaced();
     aged.advance_time(25_000);
