@@ -18,7 +18,7 @@ pub(crate) fn dispatch() -> bool {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     match args[..] {
         ["bench", dir] => crate::support::run(bench(dir)),
-        ["web-server"] => web_server(),
+        ["accept"] => accept_connections(),
         ["blast", to] => flood_datagrams(to),
         ["count"] => count(),
         ["echo"] => echo(),
@@ -101,8 +101,7 @@ fn echo() {
     }
 }
 
-/// Sends a ping every `gap_ms`, and prints the responses in order of arrival, as
-/// `number:microseconds`.
+/// Pings every `gap_ms`, and prints the responses in arrival order as `number:microseconds`.
 fn ping(to: &str, count: u64, gap_ms: u64) {
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
     socket.connect((to, PORT)).expect("an address");
@@ -178,27 +177,8 @@ fn lines(count: u64) {
     writeln!(out, "{received}").expect("written");
 }
 
-/// A web server that echoes each request, but never responds to `/slow`.
-fn web_server() {
+/// Accepts TCP connections on port 80, and closes them.
+fn accept_connections() {
     let listener = TcpListener::bind("0.0.0.0:80").expect("a port");
-    let mut unanswered = Vec::new();
-    for socket in listener.incoming() {
-        let mut socket = socket.expect("a connection");
-        let (mut request, mut buffer) = (Vec::new(), [0; 4096]);
-        while !request.ends_with(b"the exit") {
-            let len = socket.read(&mut buffer).expect("a request");
-            request.extend_from_slice(&buffer[..len]);
-        }
-        if request.starts_with(b"POST /slow ") {
-            unanswered.push(socket);
-            continue;
-        }
-        let head = format!(
-            "HTTP/1.1 418 teapot\r\ncontent-length: {}\r\n\r\n",
-            request.len()
-        );
-        socket
-            .write_all(&[head.as_bytes(), &request].concat())
-            .expect("a response");
-    }
+    listener.incoming().for_each(drop);
 }

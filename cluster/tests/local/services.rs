@@ -203,7 +203,7 @@ pub(crate) async fn connect_reports_refusal_success_and_timeout() {
     let port = SocketAddr::new(n2.addr(), 80);
     let timeout = Duration::from_secs(5);
     assert_refused(n1.connect(port, timeout).await, RefusalKind::Unreachable);
-    n2.start(&program(&["web-server"])).await.expect("started");
+    n2.start(&program(&["accept"])).await.expect("started");
     wait_until("the server", || async {
         n1.connect(port, timeout).await.is_ok()
     })
