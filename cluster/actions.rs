@@ -1,5 +1,4 @@
-//! Actions: fault primitives that the controller sends to an agent as data. `agent/actions/`
-//! implements them.
+//! Fault primitives that are sent to an agent as data. `agent/actions/` implements them.
 
 pub mod clock_drift;
 pub mod damage;

@@ -23,8 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let output = Command::new("cc")
             .arg(format!("-print-file-name={library}"))
             .output();
-        // For a missing library, `cc` prints the bare name, and the shared library is linked
-        // instead.
+        // For a missing library, `cc` prints the bare name; the shared one is linked instead.
         let path = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
         if let Ok(path) = path.as_deref().map(Path::new)
             && path.is_absolute()

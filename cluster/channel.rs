@@ -59,8 +59,7 @@ struct Streams {
 }
 
 impl Wire {
-    /// Takes over the writing half of a channel; the reading half must be driven with
-    /// [`Wire::read_until_closed`].
+    /// Takes over a channel's writing half. [`Wire::read_until_closed`] drives the reading half.
     pub(crate) fn new(write: impl AsyncWrite + Send + Unpin + 'static) -> (Arc<Self>, AbortHandle) {
         let (out, frames) = mpsc::unbounded_channel();
         let writer = tokio::spawn(write_frames(write, frames)).abort_handle();

@@ -29,8 +29,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the agents of the nodes that a backend has created, and waits until all are
-    /// ready.
+    /// Connects to the agents of newly created nodes, and waits until all are ready.
     pub(crate) async fn assemble(
         backend: Box<dyn Nodes>,
         made: Vec<CreatedNode>,
@@ -132,8 +131,7 @@ impl Cluster {
         Events { receiver }
     }
 
-    /// Destroys the cluster and waits until all its processes have exited. Files on the controller
-    /// are kept.
+    /// Destroys the cluster and waits until its processes have exited. Local files are kept.
     ///
     /// # Errors
     /// [`Error::Sandbox`], or the backend's own error, if the shutdown cannot be confirmed.

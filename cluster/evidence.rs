@@ -119,8 +119,7 @@ pub struct ClockEvidence {
     pub at_ns: u64,
     /// Every process of the tree.
     pub processes: Vec<ProcessClock>,
-    /// The number of processes that were patched after the initial injection, because they had
-    /// called `exec`.
+    /// The number of processes that were patched later, because they had called `exec`.
     pub late: usize,
 }
 

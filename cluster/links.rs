@@ -18,8 +18,7 @@ const DELAY_MAX: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LinkPolicy {
-    /// Drops all frames. Delayed frames that were already in flight are dropped too, if this is set
-    /// when they are due.
+    /// Drops all frames, including delayed ones that become due while this is set.
     pub drop: bool,
     /// The probability that a frame is lost, from 0 to 1. Each link has its own random generator,
     /// which is drawn from when a frame reaches the switch.
@@ -243,8 +242,7 @@ pub struct Applied {
     pub generation: u64,
 }
 
-/// The frame counters of one directed link. With segmentation offload, a TCP frame may be up to 64
-/// KiB.
+/// The frame counters of one directed link. An offloaded TCP frame may be up to 64 KiB.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkCount {
     /// Frames delivered to the receiving node.
@@ -264,8 +262,7 @@ pub struct LinkCount {
 pub struct LinkCounters {
     nodes: usize,
     links: Vec<LinkCount>,
-    /// Frames lost unintentionally because a node sent them faster than the switch could read, by
-    /// node.
+    /// Frames lost because a node sent them faster than the switch could read, by node.
     pub overruns: Vec<u64>,
     /// When the counters were read.
     pub at_ns: u64,

@@ -31,8 +31,7 @@ use crate::vitals::Vitals;
 const CHUNK_BYTES: usize = 1 << 20;
 /// The grace period of [`Node::stop`].
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// The number of round trips for the initial estimate of a remote clock. Each heartbeat adds
-/// another.
+/// The round trips for the first estimate of a remote clock. Each heartbeat adds another.
 const INITIAL_CLOCK_SAMPLES: usize = 10;
 
 /// An event on a node.
@@ -62,8 +61,7 @@ pub(crate) struct CreatedNode {
     pub addr: IpAddr,
     /// The node's directory, as the node sees it.
     pub dir: PathBuf,
-    /// For a remote node, which has its own files and clock: the controller's directory for copies
-    /// of its files.
+    /// The local directory for copies of its files, if the node has its own files and clock.
     pub copies: Option<PathBuf>,
     /// The channel to the agent on that node.
     pub channel: UnixStream,
@@ -197,8 +195,7 @@ impl Node {
         self.inner.peer.close();
     }
 
-    /// Writes a file atomically, relative to the node's directory, and creates its parent
-    /// directories.
+    /// Writes a file atomically, relative to the node's directory, and creates its parents.
     ///
     /// # Errors
     /// [`Error::Refused`] if the path leaves the directory or the write fails.

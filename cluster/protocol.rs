@@ -38,8 +38,7 @@ impl ServiceSpec {
     pub const EVENT_SOURCE: &str = "schism-events";
 }
 
-/// A shell script to run to completion in a node's directory. It stops at the first failing
-/// command.
+/// A shell script to run in a node's directory. It stops at the first failing command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShellCommand {
     /// The script.
@@ -88,8 +87,7 @@ impl std::fmt::Display for CommandOutput {
     }
 }
 
-/// Splits a process selector such as `db` or `db/patroni` into the service and, optionally, one of
-/// its programs.
+/// Splits a process selector such as `db/patroni` into the service and the optional program.
 pub fn service_and_program(name: &str) -> (&str, Option<&str>) {
     match name.split_once('/') {
         Some((service, program)) => (service, Some(program)),
@@ -97,8 +95,7 @@ pub fn service_and_program(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// A request from the controller to an agent. The response is `()` unless the variant documents
-/// another type.
+/// A request to an agent. The response is `()` unless the variant documents another type.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Request {
@@ -152,8 +149,7 @@ pub(crate) enum Request {
     SetMachineClock(ClockSkew),
     HealMachineClock,
     MachineClock,
-    /// Sets the wall clock of a newly booted guest to `ahead_ns` past the clock that
-    /// [`Request::Beat`] reads.
+    /// Sets a new guest's wall clock to `ahead_ns` past the clock that [`Request::Beat`] reads.
     TellTime {
         ahead_ns: i64,
     },
@@ -214,8 +210,7 @@ pub(crate) enum Request {
     Vitals {
         after_ns: u64,
     },
-    /// Applies link policies on a node without an emulated switch. Returns
-    /// [`LinkUpdate`](links::LinkUpdate).
+    /// Applies link policies without a switch. Returns [`LinkUpdate`](links::LinkUpdate).
     Links(NodeLinks),
     /// Returns the dropped packets by peer, as pairs of node index and count.
     Dropped,
@@ -313,8 +308,7 @@ pub enum Exit {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeEventKind {
-    /// The main process of a service exited. Its children may still run, and its last output may
-    /// still be in transit.
+    /// A service's main process exited. Its children may still run, and output may still arrive.
     ServiceExit {
         /// The service's name.
         service: String,

@@ -31,8 +31,7 @@ pub struct ClusterSpec {
     pub shared: Vec<PathBuf>,
 }
 
-/// The nodes' requirements beyond their [`ClusterSpec`]. Each backend reads the fields that apply
-/// to it.
+/// The nodes' requirements beyond their [`ClusterSpec`]. Each backend reads its own fields.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct NodeNeeds {

@@ -25,8 +25,7 @@ pub struct Vitals {
     pub oom_kills: Option<u64>,
 }
 
-/// A period in which the agent could not run: it was stopped or starved of CPU, or the host was
-/// suspended.
+/// A period in which the agent was stopped or starved of CPU, or the host was suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     /// The last heartbeat before the gap.

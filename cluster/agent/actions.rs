@@ -1,7 +1,6 @@
 //! Runs the actions that `../actions.rs` defines, with one module for each.
 //!
-//! The agent stores an action before it installs it, and heals what is still stored when the
-//! controller goes away.
+//! An action is stored before it is installed, so that it is healed if the controller goes away.
 
 mod clock_drift;
 pub(super) mod context;

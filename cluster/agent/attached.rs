@@ -85,8 +85,7 @@ impl Agent {
     pub(super) async fn detach(&self) -> Result<(), Refusal> {
         self.release_attached().await;
         let plan = PlanFile::for_process(getppid());
-        // The reaper must not consume the ptrace stops of processes whose clocks are being
-        // restored.
+        // The reaper must not consume the ptrace stops from restoring the clocks.
         let waits = Arc::clone(&self.waits).lock_owned().await;
         blocking(move || {
             let host = host_shell()?;

@@ -68,8 +68,7 @@ impl Follower {
         open.any(|other| (other.dev(), other.ino()) == (file.dev(), file.ino()))
     }
 
-    /// Opens the file that is now at `path`, after any files that were rotated away since the last
-    /// read.
+    /// Opens the file now at `path`, after any that were rotated away since the last read.
     fn open_replacement(&mut self, path: &Path) -> io::Result<()> {
         let file = match open_regular(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

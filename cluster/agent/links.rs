@@ -25,8 +25,7 @@ const QUEUE_LIMIT: u32 = 100_000;
 /// Applies link policies on this node. No other thread may wait for children during a call.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    /// The current `tc` commands by device. Replacing them drops queued packets, so unchanged ones
-    /// are kept.
+    /// The current `tc` commands by device. Rerunning them would drop queued packets.
     delays: Mutex<BTreeMap<String, String>>,
 }
 

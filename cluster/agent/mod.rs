@@ -80,8 +80,7 @@ pub(crate) fn argv(args: [String; 6]) -> Step<Vec<CString>> {
     )
 }
 
-/// Runs the agent: `schism agent NODE ADDRESS CHANNEL_FD DIR MACHINE`. Returns when the channel has
-/// closed.
+/// Runs `schism agent NODE ADDRESS CHANNEL_FD DIR MACHINE` until the channel closes.
 #[must_use]
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();

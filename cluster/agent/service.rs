@@ -41,8 +41,7 @@ pub(super) struct Service {
     shim: i32,
     gone: watch::Receiver<bool>,
     program: Option<String>,
-    /// Whether its standard input and output are relayed to the controller, as for a client or an
-    /// observer.
+    /// Whether its stdio is relayed to the controller, as for a client or an observer.
     is_relayed: bool,
     /// Set for a service that schism did not start, which has no shim.
     attached: Option<Arc<AttachedService>>,
@@ -345,8 +344,7 @@ impl Services {
 }
 
 impl Service {
-    /// The live processes of the service. Empty once the shim has exited, because its pid may be
-    /// reused.
+    /// The service's live processes; none once the shim has exited, as its pid may be reused.
     pub(super) fn live_processes(&self) -> Result<Vec<ProcessState>, Refusal> {
         if *self.gone.borrow() {
             return Ok(Vec::new());
@@ -460,8 +458,7 @@ fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess
     Ok((shim::launch(&program, stdio)?, ends))
 }
 
-/// Reads the shim's status pipe, and reports the exit of the main process and then of the whole
-/// service.
+/// Reports the exits of the main process and of the whole service, from the shim's status pipe.
 async fn watch_status(
     service: String,
     pid: i32,

@@ -28,8 +28,7 @@ use crate::backends::containers::init::Identity;
 use crate::backends::containers::init::container::Container;
 use crate::error::{Refusal, RefusalKind};
 
-/// Environment variables that are the same for every program, regardless of the controller's
-/// environment.
+/// Environment variables that are the same for every program.
 pub(crate) const FIXED_ENV: &[(&str, &str)] = &[("LANG", "C.UTF-8"), ("TZ", "UTC")];
 
 /// A program that is ready to be executed; nothing needs to be allocated after the fork.
@@ -107,8 +106,7 @@ pub(super) struct ServiceProcess {
     /// The shim's pid: the root of the process tree, but not part of the service.
     pub shim: i32,
     pub pid: i32,
-    /// A pipe that yields the 4-byte wait status of the main process, and end of file when all
-    /// processes have exited.
+    /// A pipe with the main process's 4-byte wait status. It closes when all have exited.
     pub status: OwnedFd,
 }
 
@@ -213,8 +211,7 @@ unsafe fn become_shim(exec: &Exec<'_>) -> ! {
         libc::sigfillset(&raw mut all);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const all, ptr::null_mut());
         libc::signal(libc::SIGCHLD, libc::SIG_DFL);
-        // Move the descriptors above the target range first, so that `dup2` overwrites none of
-        // them.
+        // Move the descriptors above the target range first, so that `dup2` clobbers none.
         let mut high = [0; 5];
         for (at, fd) in exec.fds.into_iter().enumerate() {
             high[at] = libc::fcntl(fd, libc::F_DUPFD, 16);

@@ -140,8 +140,7 @@ impl Skews {
         })
     }
 
-    /// Periodically patches the processes of skewed services that have called `exec`. Never
-    /// returns.
+    /// Periodically patches the processes of skewed services that have called `exec`.
     pub(super) async fn repatch_forever(&self) {
         loop {
             let names: Vec<String> = self.lock().keys().cloned().collect();

@@ -50,8 +50,7 @@ pub(super) fn take_channel() -> io::Result<(Read, Write)> {
     ))
 }
 
-/// A character device. Unlike with pipes and sockets, a short read does not mean that no more data
-/// is ready.
+/// A character device, on which a short read does not mean that no more data is ready.
 struct Port(AsyncFd<OwnedFd>);
 
 impl Port {

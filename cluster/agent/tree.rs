@@ -83,8 +83,7 @@ pub(super) fn thread_states(pid: i32) -> Vec<char> {
         .collect()
 }
 
-/// The run queue delay of each thread of a process, in nanoseconds. Empty if the process has
-/// exited.
+/// The run queue delay of each thread of a process, in nanoseconds; empty if it has exited.
 pub(super) fn threads_waited_ns(pid: i32) -> Vec<(i32, u64)> {
     let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Vec::new();

@@ -106,8 +106,7 @@ pub(crate) struct EventSource<'a> {
     pub act: &'a mut dyn FnMut() -> Step<()>,
 }
 
-/// The event loop: handles incoming frames, delayed frames that are due, and requests. Returns only
-/// on an error.
+/// Handles incoming frames, delayed frames that are due, and requests. Returns only on an error.
 pub(crate) fn serve(
     control: &mut Control,
     mut switch: Switch,
@@ -142,8 +141,7 @@ pub(crate) fn serve(
             Err(error) => return step("wait", Err(error)),
         };
         let keys = || events[..ready].iter().map(EpollEvent::data);
-        // Handle requests first, so that a new matrix does not wait behind the frames that it
-        // applies to.
+        // Handle requests first, so that a new matrix does not wait behind frames.
         if keys().any(|key| key == control_key) {
             while let Some((id, request)) = control.next_ready()? {
                 control.send(match request {

@@ -90,8 +90,7 @@ impl Link {
         self.enqueue(lane, *schedule);
     }
 
-    /// Applies the policies to a new frame; `None` drops it. `stream` creates the link's random
-    /// generator.
+    /// Applies the policies to a new frame; `None` drops it. `stream` seeds the link's generator.
     pub(super) fn admit(
         &mut self,
         frame: &[u8],

@@ -8,8 +8,7 @@ use crate::links::LinkPolicy;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum SwitchRequest {
-    /// Replaces the whole matrix; links that are not listed become clear. Returns
-    /// [`Applied`](crate::Applied).
+    /// Replaces the matrix; unlisted links become clear. Returns [`Applied`](crate::Applied).
     Apply { links: Vec<(u16, u16, LinkPolicy)> },
     /// Returns [`LinkCounters`](crate::LinkCounters).
     Counters,

@@ -314,8 +314,7 @@ pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Socket options for offload headers and for bypassing the queueing discipline
-/// (`linux/if_packet.h`).
+/// Socket options for offload headers and for bypassing the qdisc (`linux/if_packet.h`).
 const PACKET_VNET_HDR: i32 = 15;
 const PACKET_QDISC_BYPASS: i32 = 20;
 

@@ -215,8 +215,7 @@ impl DataDir {
         })
     }
 
-    /// Restores the data if a service has exited, unless another one still uses the directory.
-    /// Returns whether it did.
+    /// Restores the data if a service has exited and none uses it. Returns whether it did.
     fn heal(&self, undamaged: &Snapshot, services: &[Service]) -> Result<bool, Refusal> {
         let trees: Vec<_> = services
             .iter()

@@ -1,5 +1,4 @@
-//! Tracks an attached service through faults, and distinguishes their effects from outside
-//! interference.
+//! Tracks an attached service, and distinguishes faults from outside interference.
 
 use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -209,8 +208,7 @@ impl AttachedService {
         lock(&self.state).problem.get_or_insert(problem);
     }
 
-    /// Reports an exit of the main process once. An exit that the host may have caused is not
-    /// reported as a crash.
+    /// Reports the main process's exit once, unless the host may have caused it.
     fn report_exit(&self) {
         let mut state = lock(&self.state);
         let Some(main) = state.main.take_if(|main| current_state(main).is_none()) else {

@@ -229,8 +229,7 @@ mod tests {
     use super::super::remote_call::RemoteCall;
     use super::*;
 
-    /// A tracer that gave up during the remote call would detach the thread with the wrong
-    /// registers.
+    /// Giving up during the remote call would detach the thread with the wrong registers.
     #[test]
     fn tracer_waits_for_a_slow_remote_call() {
         /// Longer than the time limit for stopping a thread.

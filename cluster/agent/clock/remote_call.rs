@@ -42,8 +42,7 @@ impl RemoteCall {
         }
     }
 
-    /// Encodes the stub's argument block: the call, and the registers and signal mask with which
-    /// the thread resumes.
+    /// Encodes the stub's argument block: the call, and the registers and mask to resume with.
     pub(super) fn bytes(&self, regs: &libc::user_regs_struct, mask: u64) -> Vec<u8> {
         let call = [BLOCKED_SIGNALS, self.function, self.stack, self.number];
         let resume = [mask, regs.eflags, regs.rsp, regs.rip];

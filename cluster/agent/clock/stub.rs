@@ -39,8 +39,7 @@ pub(super) const SLOT: u64 = 64;
 pub(super) const RESULT: u64 = 192;
 pub(super) const READS: u64 = 256;
 
-// The functions follow the x86-64 System V ABI: on entry `rsp` is 8 modulo 16, and a call needs it
-// 16-byte aligned.
+// In the x86-64 System V ABI, `rsp` is 8 modulo 16 on entry and must be 16-byte aligned at a call.
 global_asm!(
     ".pushsection .rodata.schism_clock, \"a\", @progbits",
     ".balign 16",
@@ -198,8 +197,7 @@ global_asm!(
     "call r11",
     "jmp 5f",
     "4: syscall",
-    // Restore the flags and the signal mask. The system call preserves the flags, and the result
-    // stays in r8.
+    // Restore the flags, which system calls preserve, and the signal mask. The result is in r8.
     "5: mov r8, rax",
     "lea rsp, [rip + schism_clock_args + 88]",
     "popfq",

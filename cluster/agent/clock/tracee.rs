@@ -219,8 +219,7 @@ impl RemoteThread {
         let mut registers = self.saved;
         // Keep the kernel from restarting an interrupted system call.
         registers.orig_rax = u64::MAX;
-        // From here on the thread restores its own state even if the tracer dies, so blocking its
-        // signals is safe.
+        // From here on the thread recovers even if the tracer dies, so signals can be blocked.
         registers.rip = entry;
         set_registers(self.thread, &registers)?;
         set_signal_mask(self.thread, BLOCKED_SIGNALS)?;
@@ -232,8 +231,7 @@ impl RemoteThread {
             signal = match wait(self.thread, NO_DEADLINE_NS)? {
                 ThreadEvent::Syscall => {
                     let now = self::registers(self.thread)?;
-                    // The last system call stops twice at this address; `rax` is 0 only at the
-                    // syscall-exit-stop.
+                    // The last system call stops here on entry and on exit, when `rax` is 0.
                     if now.rip == done && now.rax == 0 {
                         return Ok(now.r8);
                     }
@@ -343,8 +341,7 @@ fn has_exited(pid: i32, thread: i32) -> bool {
     stat.map_or(true, |stat| state(&stat) == Some(true))
 }
 
-/// Waits until a thread has stopped, and delivers the signals that arrive meanwhile; `false` if it
-/// has exited.
+/// Waits until a thread has stopped, delivering signals meanwhile; `false` if it has exited.
 fn await_stop(thread: i32, deadline_ns: u64) -> Result<bool, ClockError> {
     loop {
         match wait(thread, deadline_ns)? {
@@ -360,8 +357,7 @@ fn await_stop(thread: i32, deadline_ns: u64) -> Result<bool, ClockError> {
     }
 }
 
-/// The deadline for a remote call, which needs only CPU time but may wait long for it on a busy
-/// host.
+/// A remote call has no deadline: it needs only CPU time, which a busy host may delay.
 const NO_DEADLINE_NS: u64 = u64::MAX;
 
 /// Waits for the next ptrace stop or the exit of a thread.

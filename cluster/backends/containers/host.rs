@@ -13,8 +13,7 @@ use crate::error::Error;
 
 const SYSTEM_PATHS: &str = "/usr /bin /sbin /lib /lib64 /opt /nix/store /etc/alternatives \
     /etc/ld.so.cache /etc/passwd /etc/java* /etc/crypto-policies /etc/ssl/certs /etc/ssl/openssl.cnf";
-/// The entries that programs in a `PATH` directory need from its parent, as in a virtual
-/// environment.
+/// Entries that programs in a `PATH` directory need from its parent, as in a virtual environment.
 const PREFIX_ENTRIES: [&str; 5] = ["lib", "lib64", "libexec", "versions", "pyvenv.cfg"];
 /// The utilities that scripts can use in any image. A server must never come from the host.
 const TOOLS: &str = "sh awk base64 basename cat chmod chown cp cut date dd dirname echo env expr false find \

@@ -100,8 +100,7 @@ struct Containers {
     controller: Controller,
     names: Vec<String>,
     switch: Option<Arc<Emulated>>,
-    /// Duplicates of the controller's ends of all channels. Shutting them down stops the agents and
-    /// the switch.
+    /// Duplicates of the controller's channel ends, shut down to stop the agents and the switch.
     channels: Vec<StdUnixStream>,
     /// The switch, and the engine's CLI processes, each of which runs as long as its container.
     children: Vec<Child>,

@@ -102,8 +102,7 @@ pub struct Forwarding {
 pub struct Cuts {
     /// The time from the controller's request until the switch applied the partition.
     pub decision_to_effect: Spread,
-    /// The time from the request until the receiver's kernel got the last datagram; 0 if that was
-    /// earlier.
+    /// The time from the request to the last datagram's arrival; 0 if that was earlier.
     pub decision_to_last_delivered: Spread,
     /// The longest time by which a datagram arrived after the partition was applied.
     pub delivered_after_effect_max_ns: u64,

@@ -55,8 +55,7 @@ use crate::spec::ClusterSpec;
 /// those in uninterruptible sleep.
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
-/// The executable to run: `exe`, or else `/proc/self/exe`, which works even if a newer build
-/// replaced the file.
+/// `exe`, or else `/proc/self/exe`, which works even if a newer build replaced the file.
 fn executable(exe: Option<&Path>) -> PathBuf {
     exe.unwrap_or(Path::new("/proc/self/exe")).to_path_buf()
 }
@@ -72,8 +71,7 @@ pub(crate) async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
     create_with_options(spec, false).await
 }
 
-/// Like [`create`]; `direct_pair` adds a veth pair that connects the first two nodes without the
-/// switch.
+/// Like [`create`]; `direct_pair` also connects the first two nodes without the switch.
 async fn create_with_options(spec: &ClusterSpec, direct_pair: bool) -> Result<Cluster, Error> {
     let (setup, inherited, made) = prepare_nodes(spec, NodeKind::Namespaces { direct_pair })?;
     let local = Local::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
@@ -84,16 +82,14 @@ async fn create_with_options(spec: &ClusterSpec, direct_pair: bool) -> Result<Cl
 #[derive(Debug)]
 pub(super) struct Local {
     switch: Arc<Emulated>,
-    /// A duplicate of the controller's end of the control channel. Shutting it down stops the
-    /// sandbox.
+    /// A duplicate of the controller's channel end, which is shut down to stop the sandbox.
     control: StdUnixStream,
     exited: Option<oneshot::Receiver<io::Result<ExitStatus>>>,
     log: PathBuf,
 }
 
 impl Local {
-    /// Starts a sandbox and waits until it has created its nodes. `inherited` are the agents' ends
-    /// of their channels.
+    /// Starts a sandbox and waits for its nodes. `inherited` are the agents' channel ends.
     pub(super) async fn start(
         exe: Option<&Path>,
         dir: &Path,

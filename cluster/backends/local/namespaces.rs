@@ -75,8 +75,7 @@ pub(super) fn enter_user_namespace() -> Step<()> {
 
 /// Stops mounts from propagating to the host, and mounts a new `/proc`.
 pub(crate) fn isolate_mounts() -> Step<()> {
-    // Slave rather than private: the host's unmounts propagate here, but mounts made here do not
-    // propagate out.
+    // Slave rather than private, so that the host's unmounts still propagate here.
     let none: Option<&str> = None;
     let slave = MsFlags::MS_SLAVE | MsFlags::MS_REC;
     step("isolate the mounts", mount(none, "/", none, slave, none))?;

@@ -253,8 +253,7 @@ fn probe_packet_sockets() -> Step<String> {
         open_port("v2"),
     );
     let far: OwnedFd = step("open a packet socket", far)?;
-    // An empty offload header, the MAC addresses, the EtherType for local experiments, and a
-    // payload.
+    // An empty offload header, MAC addresses, the local experimental EtherType, and a payload.
     let mut frame = vec![0; 10];
     frame.extend_from_slice(&node_mac(0));
     frame.extend_from_slice(&port_mac(0));

@@ -28,8 +28,7 @@ pub(crate) enum NodeKind {
     },
     /// Virtual machines.
     Guests {
-        /// The QEMU command line of each guest, without the arguments for its network and its
-        /// channel.
+        /// The QEMU command line of each guest, without its network and its channel.
         commands: Vec<Vec<String>>,
     },
 }

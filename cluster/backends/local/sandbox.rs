@@ -107,8 +107,7 @@ fn close_inherited() {
     unsafe { libc::close_range(3, u32::MAX, 0) };
 }
 
-/// The sandbox's pid 1: handles the setup request, then runs the switch until the control channel
-/// closes.
+/// Handles the setup request, then runs the switch until the control channel closes.
 fn run_pid_1(control: i32) -> Step<()> {
     step("set the parent-death signal of pid 1", die_with_parent())?;
     let mut control = open_control(control)?;

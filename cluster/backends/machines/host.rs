@@ -79,8 +79,7 @@ pub(super) fn prepare(
 ) -> Result<PreparedHost, String> {
     let failed = |error: SshError| error.to_string();
     let path = &program.path;
-    // Use a single command, because the user's shell may start slowly. Its startup files may print
-    // output first.
+    // Use a single command: the user's shell may start slowly, and may print output first.
     let check = format!(
         "/bin/sh -c 'sudo=; [ $(id -u) = 0 ] || sudo=\"sudo -n\"; $sudo true && root=yes || root=no; echo; \
          echo schism $(date +%s) $(uname -m) $root $(test -x {path} && echo has || echo lacks) $SSH_CONNECTION $sudo'"

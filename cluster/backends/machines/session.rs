@@ -1,5 +1,4 @@
-//! An SSH session with one host. A session is never used by two threads at once, and has one
-//! channel at a time.
+//! An SSH session with one host. It has one channel at a time, and is never used concurrently.
 
 mod auth;
 mod config;

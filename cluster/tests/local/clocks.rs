@@ -298,8 +298,7 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive() {
         let ns: i64 = process.read_line().await.parse().expect("nanoseconds");
         (ns / SECOND_NS - wall_clock_s() + 10).div_euclid(20) * 20
     };
-    // A thread inside the prologue is moved to the trampoline, and its call still returns the true
-    // time.
+    // A thread inside the prologue moves to the trampoline, and still returns the true time.
     let mut stopped = LineProcess::new(n1, &program(&["inside", "stopped"])).await;
     let skewed = n1.skew("inside", FORWARD_NS).await.expect("skewed");
     assert_offset(&skewed, FORWARD_NS);

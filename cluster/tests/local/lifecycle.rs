@@ -305,8 +305,7 @@ pub(crate) async fn capability_probes_succeed_or_have_a_remedy() {
 /// The line that the test controller prints when its cluster is up.
 const UP: &str = "up";
 
-/// If the arguments request it, runs a controller that creates a cluster and keeps it busy until it
-/// is killed.
+/// If the arguments request it, creates a cluster and keeps it busy until killed.
 pub(crate) fn controller() -> bool {
     let args: Vec<String> = std::env::args().collect();
     let [_, name, dir] = &args[..] else {
@@ -409,8 +408,7 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
         let fraction: f64 = random.random();
         // The latest kills hit a running, busy cluster.
         tokio::time::sleep(until_up.mul_f64(2.0 * fraction * fraction)).await;
-        // The scan takes about as long as creating a cluster, so it runs only before every other
-        // kill.
+        // The scan is as slow as creating a cluster, so it precedes only every other kill.
         let scans = number % 2 == 0;
         let cluster_namespaces = if scans {
             foreign_namespaces(&cluster_processes(&marker))

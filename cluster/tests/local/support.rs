@@ -23,8 +23,7 @@ const NOBODY: u32 = 65534;
 /// Runs the tests that the command line selects.
 pub(crate) fn main(tests: &'static [Test]) -> ExitCode {
     let mut args = Arguments::from_args();
-    // Concurrent clusters would distort each other's timings on a small host, and reap each other's
-    // orphans.
+    // Concurrent clusters would distort each other's timings, and reap each other's orphans.
     args.test_threads = Some(1);
     let root = nix::unistd::geteuid().is_root();
     let mut trials = Vec::new();

@@ -214,8 +214,7 @@ impl Rules {
         self.delayed.push(call);
     }
 
-    /// Completes the delayed calls that are due or interrupted, and returns the time until the next
-    /// check.
+    /// Completes delayed calls that are due or interrupted. Returns the time to the next check.
     pub(super) fn release(&mut self, inodes: &mut Inodes) -> Duration {
         let (now_ns, mut wait) = (monotonic_ns(), Duration::MAX);
         for mut call in std::mem::take(&mut self.delayed) {
