@@ -1,4 +1,5 @@
-//! Checks a history against a model: parses its operations, decides it and explains any violation.
+//! Checks a history against a model: parses its operations, decides linearizability and explains
+//! any violation.
 
 use history::History;
 use verdict::gravity::{self, InForce};
@@ -32,14 +33,14 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
         Err(unknown) => return Checked::unknown(unknown),
     };
     let decided = decide::decide_parts(&model, &parts, budget);
-    let counts = Counts::of::<M>(history, &parts, &decided, budget.threads());
+    let counts = CheckCounts::of::<M>(history, &parts, &decided, budget.threads());
     let result = match decided.failure_or_limit {
         None => valid(),
         Some((at, Decision::Exhausted { limit, decided })) => {
             let part = &parts[at];
             let text = format!(
                 "{} of {} keys decided, and {} checked up to completion {decided} of {}",
-                counts.known + counts.searched,
+                counts.by_fast_path + counts.searched,
                 parts.len(),
                 parts::describe_key(history, part.key),
                 part.ops.iter().filter(|timed| timed.ret != NEVER).count()
@@ -49,10 +50,11 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
         Some((at, failure)) => explain_most_severe(history, &model, &parts, budget)
             .unwrap_or_else(|| explain::explain(history, &model, &parts[at], &failure, budget)),
     };
-    counts.add_to(history, result)
+    counts.add_to_result(history, result)
 }
 
-/// Explains the most severe violation in any part, if the model can rank violations.
+/// Builds a counterexample for the most severe violation in any subhistory, if the model ranks
+/// violations.
 pub(crate) fn explain_most_severe<M: Model>(
     history: &History,
     model: &M,
@@ -86,26 +88,26 @@ pub fn is_linearizable<M: Model>(history: &History, budget: &Budget) -> Option<b
 }
 
 /// The counts that a check reports: keys, operations and decision methods.
-struct Counts {
+struct CheckCounts {
     keys: u64,
     /// The number of completed operations, by function id.
     completed: Vec<u64>,
     certain: u64,
     indeterminate: u64,
     concurrent_max: u64,
-    known: u64,
+    by_fast_path: u64,
     searched: u64,
 }
 
-impl Counts {
-    fn zero(history: &History) -> Counts {
-        Counts {
+impl CheckCounts {
+    fn zero(history: &History) -> CheckCounts {
+        CheckCounts {
             keys: 0,
             completed: vec![0; history.functions().count()],
             certain: 0,
             indeterminate: 0,
             concurrent_max: 0,
-            known: 0,
+            by_fast_path: 0,
             searched: 0,
         }
     }
@@ -115,15 +117,15 @@ impl Counts {
         parts: &[Part<M::Op>],
         decided: &DecisionSummary,
         threads: usize,
-    ) -> Counts {
-        let mut all = Counts {
+    ) -> CheckCounts {
+        let mut all = CheckCounts {
             keys: parts.len() as u64,
-            known: decided.known,
+            by_fast_path: decided.by_fast_path,
             searched: decided.searched,
-            ..Counts::zero(history)
+            ..CheckCounts::zero(history)
         };
         let counted = parallel_map(parts.len(), threads, &|at| {
-            let mut counts = Counts::zero(history);
+            let mut counts = CheckCounts::zero(history);
             for timed in &parts[at].ops {
                 if timed.ret == NEVER {
                     counts.indeterminate += 1;
@@ -133,7 +135,7 @@ impl Counts {
                     counts.certain += 1;
                 }
             }
-            counts.concurrent_max = search::concurrency(&parts[at].ops) as u64;
+            counts.concurrent_max = search::max_concurrency(&parts[at].ops) as u64;
             counts
         });
         for counts in counted {
@@ -147,7 +149,7 @@ impl Counts {
         all
     }
 
-    fn add_to(&self, history: &History, mut result: Checked) -> Checked {
+    fn add_to_result(&self, history: &History, mut result: Checked) -> Checked {
         result = result.count("keys", self.keys);
         for (f, &count) in history.functions().zip(&self.completed) {
             if count > 0 {
@@ -158,8 +160,11 @@ impl Counts {
             .count("certain", self.certain)
             .count("unanswered", self.indeterminate)
             .count("concurrent_max", self.concurrent_max)
-            .count("keys_by_shortcut", self.known)
+            .count("keys_by_shortcut", self.by_fast_path)
             .count("keys_by_search", self.searched)
-            .count("keys_undecided", self.keys - self.known - self.searched)
+            .count(
+                "keys_undecided",
+                self.keys - self.by_fast_path - self.searched,
+            )
     }
 }

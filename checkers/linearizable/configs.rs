@@ -1,5 +1,5 @@
-//! Configurations of just-in-time linearization, and sets of them that prune subsumed
-//! configurations. `frontier` advances them.
+//! Configurations of the just-in-time linearization search in `frontier`, and sets that prune
+//! subsumed configurations.
 
 use std::hash::Hash;
 
@@ -21,12 +21,12 @@ pub(crate) fn has_slot<const W: usize>(mask: &Mask<W>, slot: usize) -> bool {
 }
 
 /// Adds a slot.
-pub(crate) fn insert<const W: usize>(mask: &mut Mask<W>, slot: usize) {
+pub(crate) fn insert_slot<const W: usize>(mask: &mut Mask<W>, slot: usize) {
     mask[slot / 64] |= 1 << (slot % 64);
 }
 
 /// Removes a slot.
-pub(crate) fn remove<const W: usize>(mask: &mut Mask<W>, slot: usize) {
+pub(crate) fn remove_slot<const W: usize>(mask: &mut Mask<W>, slot: usize) {
     mask[slot / 64] &= !(1 << (slot % 64));
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn slots<const W: usize>(mask: Mask<W>) -> impl Iterator<Item = usize
 }
 
 /// How many indeterminate operations of each class a configuration has used.
-pub(crate) trait Used: Clone + Eq + Hash {
+pub(crate) trait UsedCounts: Clone + Eq + Hash {
     /// A zero count for each of `classes` classes.
     fn zero(classes: usize) -> Self;
     /// The number of used operations of a class.
@@ -91,7 +91,7 @@ pub(crate) trait Used: Clone + Eq + Hash {
     }
 }
 
-impl<const K: usize> Used for [u16; K] {
+impl<const K: usize> UsedCounts for [u16; K] {
     fn zero(_: usize) -> Self {
         [0; K]
     }
@@ -117,11 +117,12 @@ impl<const K: usize> Used for [u16; K] {
     }
 }
 
-/// Counts nothing: once a class has one indeterminate operation, it has an unlimited supply.
+/// A counter that always stays zero, so that an indeterminate operation can be used any number of
+/// times.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Uncounted;
 
-impl Used for Uncounted {
+impl UsedCounts for Uncounted {
     fn zero(_: usize) -> Self {
         Uncounted
     }
@@ -143,7 +144,7 @@ impl Used for Uncounted {
     }
 }
 
-impl Used for Box<[u32]> {
+impl UsedCounts for Box<[u32]> {
     fn zero(classes: usize) -> Self {
         vec![0; classes].into()
     }
@@ -179,13 +180,13 @@ pub(crate) struct Config<U, const W: usize> {
     pub(crate) state: State,
     /// Pending operations that changed the state.
     pub(crate) taken: Mask<W>,
-    /// Pending operations that no longer need to take effect: the linearized ones, and writes that
-    /// may have been overwritten immediately.
+    /// Pending operations that no longer need to take effect: those already linearized, and writes
+    /// that may have been overwritten immediately.
     pub(crate) settled: Mask<W>,
     pub(crate) used: U,
 }
 
-impl<U: Used, const W: usize> Config<U, W> {
+impl<U: UsedCounts, const W: usize> Config<U, W> {
     /// Whether the two configurations are equal except for their `used` counts.
     fn equals_except_used(&self, other: &Config<U, W>) -> bool {
         self.state == other.state && self.taken == other.taken && self.settled == other.settled
@@ -206,15 +207,15 @@ impl<U: Used, const W: usize> Config<U, W> {
     }
 }
 
-/// Sets up to this size are compared pairwise, without an index.
-const FEW: usize = 16;
+/// Sets up to this size are searched linearly, without an index.
+const UNINDEXED_MAX: usize = 16;
 
-/// Ends a chain of configurations with the same key.
+/// Marks the end of a linked list of configurations with the same hash key.
 const END: u32 = u32::MAX;
 
 /// A set of configurations that drops subsumed ones. In a large set, only configurations with the
 /// same state and settled operations are compared.
-pub(crate) struct Set<U, const W: usize> {
+pub(crate) struct ConfigSet<U, const W: usize> {
     /// Whether to keep only the configuration with the lowest total `used` count among those that
     /// are otherwise equal.
     greedy: bool,
@@ -225,9 +226,9 @@ pub(crate) struct Set<U, const W: usize> {
     heap_bytes: usize,
 }
 
-impl<U: Used, const W: usize> Set<U, W> {
-    pub(crate) fn new(greedy: bool) -> Set<U, W> {
-        Set {
+impl<U: UsedCounts, const W: usize> ConfigSet<U, W> {
+    pub(crate) fn new(greedy: bool) -> ConfigSet<U, W> {
+        ConfigSet {
             greedy,
             configs: Vec::new(),
             next: Vec::new(),
@@ -247,7 +248,7 @@ impl<U: Used, const W: usize> Set<U, W> {
 
     /// Adds a configuration. Returns `false` if an existing one supersedes it.
     pub(crate) fn add(&mut self, config: Config<U, W>) -> bool {
-        if self.configs.len() <= FEW {
+        if self.configs.len() <= UNINDEXED_MAX {
             let greedy = self.greedy;
             let mut known = self.configs.iter();
             if known.any(|known| known.supersedes(&config, greedy)) {
@@ -258,7 +259,7 @@ impl<U: Used, const W: usize> Set<U, W> {
             });
             self.heap_bytes += config.used.heap_bytes();
             self.configs.push(config);
-            if self.configs.len() > FEW {
+            if self.configs.len() > UNINDEXED_MAX {
                 self.build_index();
             }
             return true;
@@ -269,14 +270,14 @@ impl<U: Used, const W: usize> Set<U, W> {
     fn build_index(&mut self) {
         self.next.clear();
         for (index, config) in self.configs.iter().enumerate() {
-            let index = to_link(index);
+            let index = index_to_u32(index);
             let first = self.first.insert((config.state, config.settled), index);
             self.next.push(first.unwrap_or(END));
         }
     }
 
     fn add_indexed(&mut self, config: Config<U, W>) -> bool {
-        let index = to_link(self.configs.len());
+        let index = index_to_u32(self.configs.len());
         let first = self.first.entry((config.state, config.settled));
         let first = first.or_insert(END);
         let mut at = *first;
@@ -311,6 +312,6 @@ impl<U: Used, const W: usize> Set<U, W> {
     }
 }
 
-fn to_link(index: usize) -> u32 {
+fn index_to_u32(index: usize) -> u32 {
     u32::try_from(index).expect("fewer than 2^32 configurations fit in memory")
 }

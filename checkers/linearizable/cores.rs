@@ -37,7 +37,7 @@ use crate::ranks::to_u32;
 /// The kind of a lock operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
-    /// Increments the hold count, with the fencing token if the lock has tokens.
+    /// Increments the hold count. Carries the fencing token, if the lock has tokens.
     Acquire(Option<i64>),
     /// Decrements the hold count.
     Release,
@@ -57,30 +57,40 @@ pub(crate) enum LockViolation {
     NotHeld { release: usize, last: Option<usize> },
     /// An acquire beyond the maximum hold count, and the acquires that reached the maximum.
     TooOften { held: Vec<usize>, again: usize },
-    /// The second hold was within the core of the first.
-    Overlap { first: Ends, second: Ends },
-    /// The second hold came later, and its token is not larger.
-    Token { first: Ends, second: Ends },
-    /// The known tokens leave no room for the holds whose tokens were not observed.
-    Room { known: Vec<Ends>, unseen: Vec<Ends> },
+    /// The second hold began while the first definitely held the lock.
+    Overlap {
+        first: HoldEndpoints,
+        second: HoldEndpoints,
+    },
+    /// The second hold came later, but its fencing token is not larger.
+    Token {
+        first: HoldEndpoints,
+        second: HoldEndpoints,
+    },
+    /// The known fencing tokens leave no free token for the holds whose tokens were not observed.
+    Room {
+        known: Vec<HoldEndpoints>,
+        unseen: Vec<HoldEndpoints>,
+    },
 }
 
 /// The first acquire and the last release of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ends {
+pub(crate) struct HoldEndpoints {
     pub(crate) acquire: usize,
     pub(crate) release: Option<usize>,
 }
 
 /// The result of checking a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum LockVerdict {
     Linearizable,
     None(LockViolation),
     Undecided,
 }
 
-/// A hold and its core. If `to` is before `from`, the core is an instant between the two.
+/// One hold of the lock, which definitely lasted from event `from` to event `to`. If `to` is before
+/// `from`, only an instant between the two is definite.
 #[derive(Debug, Clone, Copy)]
 struct Hold {
     /// The index of the first acquire.
@@ -94,8 +104,8 @@ struct Hold {
 }
 
 impl Hold {
-    fn endpoints(&self) -> Ends {
-        Ends {
+    fn endpoints(&self) -> HoldEndpoints {
+        HoldEndpoints {
             acquire: self.acquire as usize,
             release: (self.release != NEVER).then_some(self.release as usize),
         }
@@ -113,7 +123,7 @@ impl Hold {
     }
 
     /// The part of the hold that was definitely uninterrupted, if any.
-    fn definite_part(mut self) -> Option<Hold> {
+    fn uninterrupted_part(mut self) -> Option<Hold> {
         if self.definite_until != NEVER {
             self.to = self.to.min(self.definite_until);
         }
@@ -129,9 +139,9 @@ impl Hold {
     }
 }
 
-/// The state of one owner during the sweep.
+/// The state of one lock owner while the operations are scanned.
 #[derive(Debug, Clone, Default)]
-struct Owner {
+struct OwnerState {
     /// Indices of the acquires that are not yet released.
     held: Vec<usize>,
     /// The index of the owner's latest hold.
@@ -143,9 +153,9 @@ struct Owner {
     releases: VecDeque<usize>,
 }
 
-/// Checks a lock whose maximum hold count is `depth_max`.
-pub(crate) fn decide(ops: &[Timed<OwnedOp>], depth_max: u64) -> Answer {
-    let mut sweep = Sweep {
+/// Decides linearizability of a lock whose maximum reentrant hold count is `depth_max`.
+pub(crate) fn decide(ops: &[Timed<OwnedOp>], depth_max: u64) -> LockVerdict {
+    let mut sweep = LockScan {
         ops,
         depth_max,
         owners: FxHashMap::default(),
@@ -154,21 +164,24 @@ pub(crate) fn decide(ops: &[Timed<OwnedOp>], depth_max: u64) -> Answer {
         has_indeterminate: ops.iter().any(|timed| timed.ret == NEVER),
     };
     for index in 0..ops.len() {
-        match sweep.step(index) {
+        match sweep.process_op(index) {
             Ok(()) => {}
-            Err(Some(violation)) => return Answer::None(violation),
-            Err(None) => return Answer::Undecided,
+            Err(Some(violation)) => return LockVerdict::None(violation),
+            Err(None) => return LockVerdict::Undecided,
         }
     }
-    sweep.finish();
+    sweep.end_remaining_holds();
     let mut holds = sweep.holds;
     holds.sort_unstable_by_key(Hold::start);
     if find_violation(&holds, ops).is_none() {
-        return Answer::Linearizable;
+        return LockVerdict::Linearizable;
     }
-    let mut sure: Vec<Hold> = holds.into_iter().filter_map(Hold::definite_part).collect();
+    let mut sure: Vec<Hold> = holds
+        .into_iter()
+        .filter_map(Hold::uninterrupted_part)
+        .collect();
     sure.sort_unstable_by_key(Hold::start);
-    find_violation(&sure, ops).map_or(Answer::Undecided, Answer::None)
+    find_violation(&sure, ops).map_or(LockVerdict::Undecided, LockVerdict::None)
 }
 
 /// Finds overlapping holds or inconsistent tokens. `holds` are sorted by start.
@@ -176,22 +189,23 @@ fn find_violation(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolatio
     find_overlap(holds).or_else(|| find_token_violation(holds, ops))
 }
 
-struct Sweep<'o> {
+struct LockScan<'o> {
     ops: &'o [Timed<OwnedOp>],
     depth_max: u64,
-    owners: FxHashMap<u32, Owner>,
+    owners: FxHashMap<u32, OwnerState>,
     holds: Vec<Hold>,
     holders: RecentHolders,
     /// Whether any operation is indeterminate.
     has_indeterminate: bool,
 }
 
-impl Sweep<'_> {
+impl LockScan<'_> {
     /// Processes the next operation.
     ///
     /// # Errors
-    /// The violation, or `None` if the owner has concurrent operations.
-    fn step(&mut self, index: usize) -> Result<(), Option<LockViolation>> {
+    /// The violation found, or `None` if the check is inconclusive because the owner has concurrent
+    /// operations.
+    fn process_op(&mut self, index: usize) -> Result<(), Option<LockViolation>> {
         let timed = &self.ops[index];
         let owner = self.owners.entry(timed.op.owner).or_default();
         if timed.call < owner.free_from {
@@ -270,7 +284,7 @@ impl Sweep<'_> {
     }
 
     /// Ends the remaining holds that indeterminate releases may have ended.
-    fn finish(&mut self) {
+    fn end_remaining_holds(&mut self) {
         for owner in self
             .owners
             .values_mut()
@@ -289,9 +303,9 @@ impl Sweep<'_> {
     }
 }
 
-impl Owner {
-    /// Ends the current hold as early as the owner's indeterminate releases allow. There must be
-    /// enough of them.
+impl OwnerState {
+    /// Ends the current hold as early as the owner's indeterminate releases allow. The owner must
+    /// have one such release for each unreleased acquire.
     fn end_by_indeterminate_releases(&mut self, holds: &mut [Hold], ops: &[Timed<OwnedOp>]) {
         let last_call = self.last.map_or(0, |last| ops[last].call);
         let hold = &mut holds[self.hold];
@@ -342,7 +356,7 @@ struct RecentHolders {
     /// Holds that become known only when an operation completes: the completion, the earliest time
     /// at which the lock was held, and the owner.
     pending: BinaryHeap<Reverse<(u32, u32, u32)>>,
-    /// The latest known time of a hold with its owner, and the latest one of any other owner.
+    /// The time and owner of the latest known hold, then of the latest hold by a different owner.
     last: [Option<(u32, u32)>; 2],
 }
 
@@ -376,7 +390,7 @@ impl RecentHolders {
     }
 }
 
-/// A hold within the core of another. `holds` are sorted by their starts.
+/// Finds a hold that began while another definitely held the lock. `holds` are sorted by start.
 fn find_overlap(holds: &[Hold]) -> Option<LockViolation> {
     let mut core: Option<&Hold> = None;
     for hold in holds {

@@ -1,4 +1,5 @@
-//! Decides the parts of a history, each by the cheapest method that can.
+//! Decides linearizability of each independent subhistory, by a fast path if one applies and
+//! otherwise by search.
 
 use verdict::{Budget, Exhausted};
 
@@ -8,13 +9,13 @@ use crate::parts::Part;
 use crate::threads::map_until_first_failure;
 use crate::{ranks, search};
 
-/// The result of checking one part.
+/// The result of checking one subhistory.
 pub(crate) enum Decision {
     /// A linearization exists.
     Linearizable,
     /// These operations are not linearizable even in isolation.
     NotLinearizable(Core),
-    /// These operations are not linearizable in isolation, and need no minimization.
+    /// The operations at these indices form a counterexample that needs no minimization.
     Shown(Vec<usize>),
     /// No linearization includes the completion of the operation at this index.
     At(usize),
@@ -24,16 +25,18 @@ pub(crate) enum Decision {
     Exhausted { limit: Exhausted, decided: usize },
 }
 
-/// The combined decisions for the parts of a history.
+/// The combined results for all subhistories.
 pub(crate) struct DecisionSummary {
-    /// The number of parts decided by a fast path; `searched` counts those decided by search.
-    pub(crate) known: u64,
+    /// The number of subhistories decided by a fast path; `searched` counts those decided by
+    /// search.
+    pub(crate) by_fast_path: u64,
     pub(crate) searched: u64,
-    /// The first part that is not linearizable or exhausted the budget.
+    /// The index and result of the first subhistory that is not linearizable or exhausted the
+    /// budget.
     pub(crate) failure_or_limit: Option<(usize, Decision)>,
 }
 
-/// Decides the parts, fast paths first, and stops at the first part that is not linearizable or
+/// Checks the subhistories, fast paths first, and stops at the first that is not linearizable or
 /// exhausts the budget.
 pub(crate) fn decide_parts<M: Model>(
     model: &M,
@@ -43,31 +46,31 @@ pub(crate) fn decide_parts<M: Model>(
     let lengths: Vec<usize> = parts.iter().map(|part| part.ops.len()).collect();
     let shortcut = |index: usize| shortcut(model, &parts[index]);
     let search = |index: usize, budget: &Budget| search(model, &parts[index], budget);
-    decide_all_erased(&lengths, &shortcut, &search, budget)
+    decide_parts_erased(&lengths, &shortcut, &search, budget)
 }
 
 /// The non-generic body of [`decide_parts`], compiled once for all models.
-fn decide_all_erased(
+fn decide_parts_erased(
     lengths: &[usize],
     shortcut: &(dyn Fn(usize) -> Option<Decision> + Sync),
     search: &(dyn Fn(usize, &Budget) -> Decision + Sync),
     budget: &Budget,
 ) -> DecisionSummary {
     let indices: Vec<usize> = (0..lengths.len()).collect();
-    let known = map_until_first_failure(&indices, budget.threads(), &|index| {
+    let results = map_until_first_failure(&indices, budget.threads(), &|index| {
         shortcut(index).map(Decision::into_failure)
     });
     let mut decided = DecisionSummary {
-        known: 0,
+        by_fast_path: 0,
         searched: 0,
         failure_or_limit: None,
     };
     let mut hard = Vec::new();
-    for (index, known) in known {
-        match known {
+    for (index, result) in results {
+        match result {
             None => hard.push(index),
             Some(failure) => {
-                decided.known += 1;
+                decided.by_fast_path += 1;
                 decided.failure_or_limit = failure.map(|failure| (index, failure));
             }
         }
@@ -110,7 +113,7 @@ impl Decision {
     }
 }
 
-/// Decides a part by the model's fast path, if one applies.
+/// Checks a subhistory with the model's fast path, if one applies.
 fn shortcut<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decision> {
     match model.shortcut(&part.ops) {
         Shortcut::Linearizable => Some(Decision::Linearizable),
@@ -132,7 +135,7 @@ fn search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision 
     }
 }
 
-/// Decides one part by the cheapest method that can.
+/// Checks one subhistory by the model's fast path, or else by search.
 pub(crate) fn decide<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
     shortcut(model, part).unwrap_or_else(|| search(model, part, budget))
 }

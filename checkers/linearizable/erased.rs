@@ -9,19 +9,19 @@ use verdict::numbers::Numbers;
 use crate::decide::{Decision, decide};
 use crate::frontier::SearchOutcome;
 use crate::model::{Answer, CounterexampleOp, Model, NEVER, RecordedOp, Timed};
-use crate::parts::{Part, Reader};
+use crate::parts::{OpConverter, Part};
 use crate::search;
 
-/// A part that is not linearizable, with its model's types erased.
+/// A subhistory that is not linearizable, with its model's types erased.
 pub(crate) trait FailingPart {
-    /// The key of the part.
+    /// The key that the subhistory's operations access.
     fn key(&self) -> Option<u32>;
 
     /// The invocation and completion of the operation at `index`.
     fn timed(&self, index: usize) -> Timed<()>;
 
-    /// Indices of the operations that produce the state that this one requires; `None` if it is
-    /// possible in several states.
+    /// Indices of the writes that produce the state required by the operation at `index`; `None` if
+    /// that operation requires no specific state.
     fn source_writes(&self, index: usize) -> Option<Vec<usize>>;
 
     /// The model's explanation for the operations at `indices`, if it recognizes the pattern.
@@ -35,7 +35,7 @@ pub(crate) trait FailingPart {
     fn prefix(&self, end: u32) -> Box<dyn Prefix + '_>;
 }
 
-/// A prefix of a part in which each response can be kept or forgotten.
+/// A prefix of a subhistory, which can be checked with any subset of its responses.
 pub(crate) trait Prefix {
     /// The invocation and completion of each operation.
     fn timed(&self) -> Vec<Timed<()>>;
@@ -49,8 +49,9 @@ pub(crate) trait Prefix {
     /// Whether the prefix is not linearizable when only the responses in `kept` are known.
     fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool;
 
-    /// Like `fails`, for only the operations in `later`, starting in the state after `checkpoint`.
-    fn fails_from_checkpoint(
+    /// Whether the operations in `later`, with only the responses in `kept`, are not linearizable
+    /// from the state after `checkpoint`.
+    fn has_violation_after_checkpoint(
         &self,
         checkpoint: usize,
         later: &[usize],
@@ -59,7 +60,7 @@ pub(crate) trait Prefix {
     ) -> bool;
 }
 
-/// A part together with its model and history.
+/// A subhistory together with its model and the full history.
 pub(crate) struct ModelPart<'p, M: Model> {
     pub(crate) history: &'p History,
     pub(crate) model: &'p M,
@@ -103,7 +104,7 @@ impl<M: Model> FailingPart for ModelPart<'_, M> {
 
     fn prefix(&self, end: u32) -> Box<dyn Prefix + '_> {
         let known = self.part.ops.iter().take_while(|timed| timed.call < end);
-        let reader = Reader::of(self.history);
+        let reader = OpConverter::of(self.history);
         // Parse the operations again, with a separate interner.
         let mut numbers = Numbers::default();
         let (mut ops, mut indeterminate) = (Vec::new(), Vec::new());
@@ -135,13 +136,13 @@ struct ModelPrefix<'p, M: Model> {
     model: &'p M,
     key: Option<u32>,
     ops: Vec<Timed<M::Op>>,
-    /// Each operation parsed as indeterminate; `None` if it is then irrelevant.
+    /// Each operation parsed without its response; `None` if it then has no effect, like a read.
     indeterminate: Vec<Option<M::Op>>,
 }
 
 impl<M: Model> ModelPrefix<'_, M> {
     /// The operations at `indices`, made indeterminate unless they are in `kept`.
-    fn ops_keeping(
+    fn ops_with_responses_kept(
         &self,
         indices: impl Iterator<Item = usize>,
         kept: &FxHashSet<usize>,
@@ -177,7 +178,7 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
     fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool {
         let part = Part {
             key: self.key,
-            ops: self.ops_keeping(0..self.ops.len(), kept),
+            ops: self.ops_with_responses_kept(0..self.ops.len(), kept),
         };
         !matches!(
             decide(self.model, &part, limits),
@@ -185,7 +186,7 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
         )
     }
 
-    fn fails_from_checkpoint(
+    fn has_violation_after_checkpoint(
         &self,
         checkpoint: usize,
         later: &[usize],
@@ -195,7 +196,7 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
         let Some(state) = self.model.effect(&self.ops[checkpoint].op).state_after() else {
             return false;
         };
-        let ops = self.ops_keeping(later.iter().copied(), kept);
+        let ops = self.ops_with_responses_kept(later.iter().copied(), kept);
         let found = search::decide(self.model, &ops, &state, limits);
         matches!(found, SearchOutcome::At(_))
     }

@@ -13,7 +13,7 @@ use rustc_hash::FxHashSet;
 use verdict::numbers::NULL;
 
 use crate::model::{Shortcut, Timed};
-use crate::order::{Stages, report_order_conflict};
+use crate::order::{Stages, explain_order_conflict};
 
 /// An atomic operation on the whole store.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -28,9 +28,9 @@ pub struct EtcdOp {
 pub(crate) enum Request {
     /// Runs `then` if all comparisons hold, and `otherwise` if not.
     Txn {
-        expected: Vec<Expected>,
-        then: Vec<Part>,
-        otherwise: Vec<Part>,
+        expected: Vec<Comparison>,
+        then: Vec<TxnOp>,
+        otherwise: Vec<TxnOp>,
     },
     /// Deletes all keys attached to this lease.
     Revoke(i64),
@@ -38,15 +38,15 @@ pub(crate) enum Request {
 
 /// A comparison of a key's revision or version; 0 means that the key does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Expected {
+pub(crate) struct Comparison {
     pub(crate) key: Arc<str>,
     pub(crate) revision: Option<i64>,
     pub(crate) version: Option<i64>,
 }
 
-/// A part of a transaction.
+/// A get, put or delete within a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Part {
+pub(crate) enum TxnOp {
     Get {
         from: Arc<str>,
         /// The exclusive end of the range; `None` for a single key.
@@ -68,13 +68,13 @@ pub(crate) struct Answer {
     /// The store's revision after the request.
     pub(crate) revision: i64,
     pub(crate) succeeded: bool,
-    /// The result of each part of the transaction.
-    pub(crate) parts: Vec<PartResult>,
+    /// The result of each operation in the transaction.
+    pub(crate) parts: Vec<TxnOpResult>,
 }
 
-/// The result of one part of a transaction.
+/// The result of one operation in a transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub(crate) struct PartResult {
+pub(crate) struct TxnOpResult {
     pub(crate) entries: Vec<Entry>,
     pub(crate) count: u64,
     pub(crate) deleted: u64,
@@ -100,12 +100,12 @@ pub struct Store {
 }
 
 /// The revision of a new store, which is empty.
-pub(crate) const NEW: i64 = 1;
+pub(crate) const INITIAL_REVISION: i64 = 1;
 
 impl Request {
     /// Whether the request is read-only in every state.
     pub(crate) fn is_read_only(&self) -> bool {
-        let is_read = |part: &Part| matches!(part, Part::Get { .. });
+        let is_read = |part: &TxnOp| matches!(part, TxnOp::Get { .. });
         match self {
             Request::Txn {
                 then, otherwise, ..
@@ -123,9 +123,9 @@ impl Request {
                 let done = if answer.succeeded { then } else { otherwise };
                 let mut done = done.iter().zip(&answer.parts);
                 Some(done.any(|(part, recorded)| match part {
-                    Part::Get { .. } => false,
-                    Part::Put { .. } => true,
-                    Part::Delete(_) => recorded.deleted > 0,
+                    TxnOp::Get { .. } => false,
+                    TxnOp::Put { .. } => true,
+                    TxnOp::Delete(_) => recorded.deleted > 0,
                 }))
             }
             Request::Revoke(_) => None,
@@ -144,7 +144,7 @@ impl Answer {
                 && known(recorded.1.revision, actual.1.revision)
                 && known(recorded.1.version, actual.1.version)
         };
-        let part = |(recorded, actual): (&PartResult, &PartResult)| {
+        let part = |(recorded, actual): (&TxnOpResult, &TxnOpResult)| {
             (recorded.count, recorded.deleted, recorded.entries.len())
                 == (actual.count, actual.deleted, actual.entries.len())
                 && recorded.entries.iter().zip(&actual.entries).all(entry)
@@ -159,7 +159,7 @@ impl Answer {
 impl Store {
     pub(crate) fn new() -> Store {
         Store {
-            revision: NEW,
+            revision: INITIAL_REVISION,
             keys: BTreeMap::new(),
         }
     }
@@ -187,7 +187,7 @@ impl Store {
                 let done = if succeeded { then } else { otherwise };
                 parts.extend(
                     done.iter()
-                        .map(|part| next.apply_part(part, self.revision + 1)),
+                        .map(|part| next.apply_txn_op(part, self.revision + 1)),
                 );
             }
             Request::Revoke(lease) => {
@@ -207,16 +207,16 @@ impl Store {
         (next, answer)
     }
 
-    /// Applies one part of a transaction. Any change gets `revision`.
-    fn apply_part(&mut self, part: &Part, revision: i64) -> PartResult {
+    /// Applies one operation of a transaction. Any change gets `revision`.
+    fn apply_txn_op(&mut self, part: &TxnOp, revision: i64) -> TxnOpResult {
         match part {
-            Part::Get {
+            TxnOp::Get {
                 from,
                 end,
                 limit,
                 keys_only,
             } => self.get(from, end.as_ref(), *limit, *keys_only),
-            Part::Put { key, value, lease } => {
+            TxnOp::Put { key, value, lease } => {
                 let version = self.keys.get(key).map_or(0, |held| held.version) + 1;
                 let held = KeyState {
                     value: *value,
@@ -226,16 +226,16 @@ impl Store {
                 };
                 self.keys.insert(key.clone(), held);
                 self.revision = revision;
-                PartResult::default()
+                TxnOpResult::default()
             }
-            Part::Delete(key) => {
+            TxnOp::Delete(key) => {
                 let deleted = u64::from(self.keys.remove(key).is_some());
                 if deleted > 0 {
                     self.revision = revision;
                 }
-                PartResult {
+                TxnOpResult {
                     deleted,
-                    ..PartResult::default()
+                    ..TxnOpResult::default()
                 }
             }
         }
@@ -247,7 +247,7 @@ impl Store {
         end: Option<&Arc<str>>,
         limit: u64,
         keys_only: bool,
-    ) -> PartResult {
+    ) -> TxnOpResult {
         let mut entries: Vec<Entry> = match end {
             None => self
                 .keys
@@ -269,7 +269,7 @@ impl Store {
         if keys_only {
             entries.iter_mut().for_each(|(_, held)| held.value = NULL);
         }
-        PartResult {
+        TxnOpResult {
             entries,
             count,
             deleted: 0,
@@ -277,16 +277,17 @@ impl Store {
     }
 
     /// The leases that have keys attached.
-    fn leases(&self) -> BTreeSet<i64> {
+    fn attached_leases(&self) -> BTreeSet<i64> {
         let leases = self.keys.values().map(|held| held.lease);
         leases.filter(|&lease| lease != 0).collect()
     }
 }
 
-/// The maximum number of gap assignments to track.
+/// The maximum number of `GapAssignment`s to track.
 const ASSIGNMENTS_MAX: usize = 4096;
 
-/// One assignment of operations to the gaps so far.
+/// One way to attribute the unexplained revisions so far to indeterminate operations and lease
+/// expiries.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct GapAssignment {
     store: Store,
@@ -337,7 +338,7 @@ pub(crate) fn decide(ops: &[Timed<EtcdOp>]) -> Shortcut {
         }
     }
     if let Some(conflict) = stages.find_conflict() {
-        return report_order_conflict(conflict, None);
+        return explain_order_conflict(conflict, None);
     }
     let replay = Replay {
         ops,
@@ -364,7 +365,12 @@ impl Replay<'_> {
         for (slot, all) in slots.iter().enumerate() {
             let first = all[0];
             let before = first.revision - i64::from(!first.is_read);
-            assignments = match self.fill_gaps(assignments, before, self.deadlines[2 * slot], all) {
+            assignments = match self.fill_revision_gaps(
+                assignments,
+                before,
+                self.deadlines[2 * slot],
+                all,
+            ) {
                 None => return Shortcut::None,
                 Some(assignments) if assignments.is_empty() => {
                     let last = slot
@@ -401,9 +407,9 @@ impl Replay<'_> {
         Shortcut::Linearizable
     }
 
-    /// Extends the assignments in every way that reaches revision `to`; `None` if there are too
-    /// many.
-    fn fill_gaps(
+    /// Extends each assignment with indeterminate operations and lease expiries until the store
+    /// reaches revision `to`. `None` if there are too many ways to do so.
+    fn fill_revision_gaps(
         &self,
         assignments: Vec<GapAssignment>,
         to: i64,
@@ -446,7 +452,7 @@ impl Replay<'_> {
                 let request = &self.ops[index as usize].op.request;
                 add(assignment.store.apply(request).0, Some(index));
             }
-            for lease in assignment.store.leases() {
+            for lease in assignment.store.attached_leases() {
                 add(assignment.store.apply(&Request::Revoke(lease)).0, None);
             }
             // An acknowledged revoke may have created this revision.
@@ -474,7 +480,7 @@ impl Replay<'_> {
             .answer
             .as_ref()
             .map_or(&[][..], |recorded| &recorded.parts);
-        let entries = |parts: &[PartResult]| -> Vec<Entry> {
+        let entries = |parts: &[TxnOpResult]| -> Vec<Entry> {
             parts.iter().flat_map(|part| part.entries.clone()).collect()
         };
         let (recorded, actual) = (entries(recorded), entries(&actual.parts));

@@ -12,7 +12,7 @@ use crate::forget::Minimizer;
 use crate::model::{CounterexampleOp, Model, NEVER, Timed};
 use crate::parts::{self, Part};
 
-/// Builds the counterexample for a part that is not linearizable.
+/// Builds the counterexample for a subhistory that is not linearizable.
 pub(crate) fn explain<M: Model>(
     history: &History,
     model: &M,
@@ -85,7 +85,7 @@ fn generic_explanation(shown: &[CounterexampleOp<()>]) -> String {
     }
 }
 
-/// Adds the writers of the values that these operations observed, to show their origin.
+/// Adds to `indices` the writes of the values that those operations read.
 fn add_source_writes(part: &dyn FailingPart, indices: &mut Vec<usize>) {
     let sources = indices.iter().filter_map(|&index| {
         let mut sources = part.source_writes(index)?;
@@ -107,8 +107,12 @@ fn add_source_writes(part: &dyn FailingPart, indices: &mut Vec<usize>) {
     }
 }
 
-/// Finds an operation recorded as failed that would explain the value that this one returned.
-fn failed_writer<'h>(history: &'h History, part: &dyn FailingPart, index: usize) -> Option<Op<'h>> {
+/// Finds a write recorded as failed whose value the operation at `index` returned.
+fn find_failed_write_of_result<'h>(
+    history: &'h History,
+    part: &dyn FailingPart,
+    index: usize,
+) -> Option<Op<'h>> {
     if !part.source_writes(index)?.is_empty() {
         return None;
     }
@@ -134,7 +138,7 @@ fn counterexample_op(
     index: usize,
 ) -> CounterexampleOp<()> {
     let timed = part.timed(index);
-    let denied = failed_writer(history, part, index);
+    let denied = find_failed_write_of_result(history, part, index);
     let op = history_op(history, timed);
     CounterexampleOp {
         denied: denied.map(|failed| failed.invoke.index()),

@@ -1,4 +1,4 @@
-//! Minimizes a counterexample by forgetting responses.
+//! Minimizes a counterexample by discarding responses, which makes their operations indeterminate.
 //!
 //! Operations are never removed, only made indeterminate: they may then take effect at any time
 //! after their invocation, or never. This preserves linearizability under any model, so a violation
@@ -21,11 +21,12 @@ const TESTS_MAX: usize = 1_000;
 /// The step limit for one test; `STEPS_MAX_ALL` limits all tests together.
 const STEPS_MAX: u64 = 200_000;
 const STEPS_MAX_ALL: u64 = 20_000_000;
-/// The initial number of responses to keep before the violation.
+/// The number of responses before the violation that the first attempt keeps.
 const WINDOW_FIRST: usize = 8;
 /// Histories with more operations are minimized from a checkpoint.
 const LONG_HISTORY_OPS: usize = 500;
-/// How many of the latest checkpoints are all tried, to find the smallest counterexample.
+/// How many of the latest checkpoints are tried one by one before the search skips back
+/// exponentially.
 const CHECKPOINTS_NEAR: usize = 8;
 /// The maximum number of operations after a checkpoint.
 const LATER_MAX: usize = 20_000;
@@ -149,7 +150,7 @@ impl<'k> Minimizer<'k> {
             let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
             let failed = self
                 .known
-                .fails_from_checkpoint(checkpoint, later, &answers, &limits);
+                .has_violation_after_checkpoint(checkpoint, later, &answers, &limits);
             failed.then(|| kept.to_vec())
         };
         let end = self.ops[*self.completed.last()?].ret;

@@ -24,11 +24,11 @@
 use verdict::{Budget, Exhausted};
 
 use super::configs::{
-    Config, Mask, Set, Uncounted, Used, difference, empty_mask, has_slot, insert, intersection,
-    is_empty_mask, remove, slots, union,
+    Config, ConfigSet, Mask, Uncounted, UsedCounts, difference, empty_mask, has_slot, insert_slot,
+    intersection, is_empty_mask, remove_slot, slots, union,
 };
 use super::machine::{Effect, Machine, NEVER, START, State, Timed};
-use super::needs::{Need, Needs};
+use super::needs::{IndeterminateClass, SearchTables};
 use super::pending::{Pending, RelevantOps, Slot};
 
 /// How many configurations are expanded between budget checks.
@@ -55,8 +55,8 @@ pub(crate) enum SearchOutcome {
 /// search keeps one of the configurations that differ only in their counts, so its linearizations
 /// are real.
 pub(crate) fn decide(machine: &mut Machine<'_>, ops: &[Timed], budget: &Budget) -> SearchOutcome {
-    let needs = Needs::of(machine, ops);
-    match needs.concurrency {
+    let needs = SearchTables::of(machine, ops);
+    match needs.max_concurrency {
         0..=64 => search_with_mask_width::<1>(machine, ops, &needs, budget),
         65..=256 => search_with_mask_width::<4>(machine, ops, &needs, budget),
         257..=4096 => search_with_mask_width::<64>(machine, ops, &needs, budget),
@@ -73,26 +73,26 @@ const STEPS_PER_OP: u64 = 16;
 fn search_with_mask_width<const W: usize>(
     machine: &mut Machine<'_>,
     ops: &[Timed],
-    needs: &Needs,
+    needs: &SearchTables,
     budget: &Budget,
 ) -> SearchOutcome {
     let few = needs.called_max < usize::from(u16::MAX);
     match needs.classes.len() {
-        0 => Search::<Uncounted, W>::new(machine, ops, needs, budget, Effort::All).run(),
+        0 => Search::<Uncounted, W>::new(machine, ops, needs, budget, SearchMode::All).run(),
         1..=8 if few => search_with_counts::<[u16; 8], W>(machine, ops, needs, budget),
         9..=32 if few => search_with_counts::<[u16; 32], W>(machine, ops, needs, budget),
         _ => search_with_counts::<Box<[u32]>, W>(machine, ops, needs, budget),
     }
 }
 
-fn search_with_counts<U: Used, const W: usize>(
+fn search_with_counts<U: UsedCounts, const W: usize>(
     machine: &mut Machine<'_>,
     ops: &[Timed],
-    needs: &Needs,
+    needs: &SearchTables,
     budget: &Budget,
 ) -> SearchOutcome {
     let steps = STEPS_PER_OP * (ops.len() as u64 + STEPS_PER_BUDGET_CHECK);
-    let exactly = Effort::Steps(steps);
+    let exactly = SearchMode::Steps(steps);
     let found = Search::<U, W>::new(machine, ops, needs, budget, exactly).run();
     if !matches!(
         found,
@@ -103,20 +103,20 @@ fn search_with_counts<U: Used, const W: usize>(
     ) {
         return found;
     }
-    let found = Search::<Uncounted, W>::new(machine, ops, needs, budget, Effort::All).run();
+    let found = Search::<Uncounted, W>::new(machine, ops, needs, budget, SearchMode::All).run();
     if found != SearchOutcome::Linearizable {
         return found;
     }
-    let found = Search::<U, W>::new(machine, ops, needs, budget, Effort::Greedy).run();
+    let found = Search::<U, W>::new(machine, ops, needs, budget, SearchMode::Greedy).run();
     if found == SearchOutcome::Linearizable {
         return found;
     }
-    Search::<U, W>::new(machine, ops, needs, budget, Effort::All).run()
+    Search::<U, W>::new(machine, ops, needs, budget, SearchMode::All).run()
 }
 
 /// How exhaustive a search is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Effort {
+enum SearchMode {
     /// Exact, until the history is decided.
     All,
     /// Exact, for at most this many steps.
@@ -130,38 +130,39 @@ struct Search<'a, 'o, U, const W: usize> {
     machine: &'a mut Machine<'o>,
     ops: &'a [Timed],
     budget: &'a Budget,
-    needs: &'a Needs,
-    effort: Effort,
+    needs: &'a SearchTables,
+    effort: SearchMode,
     /// How many classes have expired, because no later completion needs them.
     expired: usize,
     /// For each class, the number of indeterminate operations invoked so far.
     called: Vec<u32>,
     slots: Vec<Slot>,
-    /// For each slot, the slots of the same class that complete earlier.
+    /// For each pending operation's slot, the slots of operations with equal effect that complete
+    /// earlier.
     sooner: Vec<Mask<W>>,
     slot_of: Vec<u16>,
     free: Vec<usize>,
     pending: Pending<W>,
     relevant: RelevantOps<W>,
     frontier: Vec<Config<U, W>>,
-    reached: Set<U, W>,
-    seen: Set<U, W>,
+    reached: ConfigSet<U, W>,
+    seen: ConfigSet<U, W>,
     open: Vec<Config<U, W>>,
-    /// Whether an indeterminate operation with an unknown precondition was invoked.
+    /// Whether an indeterminate operation with an unknown precondition has been invoked.
     vague_called: bool,
     steps: u64,
     classes_examined: usize,
 }
 
-impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
+impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
     fn new(
         machine: &'a mut Machine<'o>,
         ops: &'a [Timed],
-        needs: &'a Needs,
+        needs: &'a SearchTables,
         budget: &'a Budget,
-        effort: Effort,
+        effort: SearchMode,
     ) -> Self {
-        let greedy = effort == Effort::Greedy;
+        let greedy = effort == SearchMode::Greedy;
         let used = U::zero(needs.classes.len());
         Search {
             machine,
@@ -183,8 +184,8 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 settled: empty_mask(),
                 used,
             }],
-            reached: Set::new(greedy),
-            seen: Set::new(greedy),
+            reached: ConfigSet::new(greedy),
+            seen: ConfigSet::new(greedy),
             open: Vec::new(),
             vague_called: false,
             steps: 0,
@@ -212,7 +213,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
     fn on_invocation(&mut self, index: usize) {
         let op = self.ops[index];
         if op.ret == NEVER {
-            if let Some(class) = self.needs.class_of(op.class)
+            if let Some(class) = self.needs.class_index(op.class)
                 && self.needs.classes[class].until > op.call
             {
                 self.called[class] += 1;
@@ -236,9 +237,9 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         for other in slots(self.pending.active) {
             let Slot { class, ret, .. } = self.slots[other];
             if class == slot.class && ret < slot.ret {
-                insert(&mut self.sooner[at], other);
+                insert_slot(&mut self.sooner[at], other);
             } else if class == slot.class {
-                insert(&mut self.sooner[other], at);
+                insert_slot(&mut self.sooner[other], at);
             }
         }
         self.slot_of[index] = u16::try_from(at).expect("at most 4096 are pending");
@@ -250,7 +251,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 Effect::Moves(..) | Effect::Any => break,
             };
             if settled {
-                insert(&mut config.settled, at);
+                insert_slot(&mut config.settled, at);
             }
         }
     }
@@ -262,7 +263,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         let forgotten = self.drop_expired_classes(ret);
         // A settled write may still have to supply its value to a later operation.
         let value_needed = match effect {
-            Effect::Overwrites(state) => self.needs.last_needed(state) > ret,
+            Effect::Overwrites(state) => self.needs.last_completion_needing(state) > ret,
             _ => false,
         };
         let done = |config: &Config<U, W>| {
@@ -270,8 +271,8 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         };
         if !forgotten && self.frontier.iter().all(done) {
             for config in &mut self.frontier {
-                remove(&mut config.settled, at);
-                remove(&mut config.taken, at);
+                remove_slot(&mut config.settled, at);
+                remove_slot(&mut config.taken, at);
             }
             self.free_slot(at, effect);
             return Ok(());
@@ -287,7 +288,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             .recompute(at, machine, pending, slots, &needs.classes);
         let mut frontier = std::mem::take(&mut self.frontier);
         for config in frontier.drain(..) {
-            self.record(config, at, value_needed);
+            self.add_config(config, at, value_needed);
         }
         self.frontier = frontier;
         while let Some(config) = self.open.pop() {
@@ -298,13 +299,13 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 self.classes_examined = 0;
                 self.budget
                     .spend(if is_step { STEPS_PER_BUDGET_CHECK } else { 0 })?;
-                if matches!(self.effort, Effort::Steps(most) if self.steps > most) {
+                if matches!(self.effort, SearchMode::Steps(most) if self.steps > most) {
                     return Err(Exhausted::Steps);
                 }
                 let bytes = self.reached.bytes() + self.seen.bytes() + self.machine.bytes();
                 self.budget.hold(bytes)?;
             }
-            self.expand(&config, at, value_needed);
+            self.expand_config(&config, at, value_needed);
         }
         self.reached.drain_into(&mut self.frontier);
         self.seen.clear();
@@ -312,14 +313,14 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         Ok(())
     }
 
-    /// Records a configuration as reached if the completing operation is settled in it, and queues
-    /// it if it needs further expansion.
-    fn record(&mut self, config: Config<U, W>, at: usize, value_needed: bool) {
+    /// Adds a configuration to the next frontier if the completing operation has taken effect in
+    /// it, and queues it if it needs further expansion.
+    fn add_config(&mut self, config: Config<U, W>, at: usize, value_needed: bool) {
         let settled = has_slot(&config.settled, at);
         if settled {
             let mut reached = config.clone();
-            remove(&mut reached.settled, at);
-            remove(&mut reached.taken, at);
+            remove_slot(&mut reached.settled, at);
+            remove_slot(&mut reached.taken, at);
             self.reached.add(reached);
             if !value_needed || has_slot(&config.taken, at) {
                 return;
@@ -333,12 +334,13 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
     fn free_slot(&mut self, at: usize, effect: Effect) {
         self.pending.on_completion(at, effect);
         for other in slots(self.pending.active) {
-            remove(&mut self.sooner[other], at);
+            remove_slot(&mut self.sooner[other], at);
         }
         self.free.push(at);
     }
 
-    /// Drops the classes that no completion from `ret` on needs. Returns whether there were any.
+    /// Drops the classes of indeterminate operations that no completion at or after `ret` needs.
+    /// Returns whether any of them had been invoked.
     fn drop_expired_classes(&mut self, ret: u32) -> bool {
         let mut any = false;
         while let Some(class) = self.needs.next_expired_class(self.expired, ret) {
@@ -355,7 +357,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
     }
 
     /// Generates the successors of a configuration that are relevant to the completing operation.
-    fn expand(&mut self, config: &Config<U, W>, at: usize, value_needed: bool) {
+    fn expand_config(&mut self, config: &Config<U, W>, at: usize, value_needed: bool) {
         let untaken = intersection(
             difference(self.pending.active, &config.taken),
             &self.relevant.slots,
@@ -371,7 +373,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 Effect::Moves(from, to) if from == config.state => to,
                 Effect::Moves(..) => continue,
                 Effect::Overwrites(to) => {
-                    if slot != at && !vague && !self.is_needed(config, to) {
+                    if slot != at && !vague && !self.is_state_needed(config, to) {
                         continue;
                     }
                     to
@@ -383,16 +385,16 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             };
             let mut next = config.clone();
             next.state = state;
-            insert(&mut next.taken, slot);
-            insert(&mut next.settled, slot);
-            self.settle_and_record(next, effect, at, value_needed);
+            insert_slot(&mut next.taken, slot);
+            insert_slot(&mut next.settled, slot);
+            self.settle_and_add_config(next, effect, at, value_needed);
         }
         let unsettled = !is_empty_mask(&difference(self.pending.overwriting, &config.settled));
         for class in 0..self.called.len() {
             if !self.relevant.classes[class] || config.used.count(class) >= self.called[class] {
                 continue;
             }
-            let Need {
+            let IndeterminateClass {
                 class: of, effect, ..
             } = self.needs.classes[class];
             let state = match effect {
@@ -404,7 +406,8 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                     None => continue,
                 },
             };
-            let useful = vague || effect.written_state().is_none() || self.is_needed(config, state);
+            let useful =
+                vague || effect.written_state().is_none() || self.is_state_needed(config, state);
             let settles = matches!(effect, Effect::Overwrites(_)) && unsettled;
             if !useful || (state == config.state && !settles) {
                 continue;
@@ -412,12 +415,13 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             let mut next = config.clone();
             next.state = state;
             next.used.add(class);
-            self.settle_and_record(next, effect, at, value_needed);
+            self.settle_and_add_config(next, effect, at, value_needed);
         }
     }
 
-    /// Settles the pending operations that `effect` satisfies, and records the configuration.
-    fn settle_and_record(
+    /// Marks the pending operations that `effect` satisfies as settled, and adds the configuration
+    /// to the search.
+    fn settle_and_add_config(
         &mut self,
         mut next: Config<U, W>,
         effect: Effect,
@@ -436,17 +440,17 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 .step(next.state, self.slots[slot].class)
                 .is_some()
             {
-                insert(&mut next.settled, slot);
+                insert_slot(&mut next.settled, slot);
             }
         }
-        self.record(next, at, value_needed);
+        self.add_config(next, at, value_needed);
     }
 
     /// Whether an operation that has not yet taken effect requires this state.
-    fn is_needed(&self, config: &Config<U, W>, state: State) -> bool {
+    fn is_state_needed(&self, config: &Config<U, W>, state: State) -> bool {
         let waits = |needing: &Mask<W>| !is_empty_mask(&difference(*needing, &config.settled));
         self.pending.needing.get(&state).is_some_and(waits)
-            || self.needs.moves_from(state, &self.called)
+            || self.needs.has_invoked_cas_from(state, &self.called)
     }
 }
 
@@ -457,7 +461,8 @@ mod tests {
     use super::*;
     use crate::machine::Object;
 
-    /// A register of five values: reads, writes and cas as classes.
+    /// A register of five values, whose operation classes encode reads, writes and
+    /// compare-and-sets.
     struct Register;
 
     fn effect(class: u32) -> Effect {
@@ -515,20 +520,20 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(10_000))]
 
-        /// The uncounted search has no false violations, and the greedy one no false
-        /// linearizations.
+        /// Ignoring the counts of indeterminate operations never reports a false violation, and the
+        /// greedy search never finds a false linearization.
         #[test]
         fn approximate_searches_err_in_only_one_direction(ops in random_ops()) {
             let mut register = Register;
             let machine = &mut Machine::new(&mut register, (0..14).map(effect).collect());
-            let (needs, budget) = (Needs::of(machine, &ops), Budget::unlimited());
-            let all = Effort::All;
+            let (needs, budget) = (SearchTables::of(machine, &ops), Budget::unlimited());
+            let all = SearchMode::All;
             let exact = Search::<Box<[u32]>, 1>::new(machine, &ops, &needs, &budget, all);
             let exact = exact.run();
             let uncounted = Search::<Uncounted, 1>::new(machine, &ops, &needs, &budget, all);
             let uncounted = uncounted.run();
             prop_assert!(exact != SearchOutcome::Linearizable || uncounted == SearchOutcome::Linearizable);
-            let greedy = Effort::Greedy;
+            let greedy = SearchMode::Greedy;
             let greedy = Search::<[u16; 32], 4>::new(machine, &ops, &needs, &budget, greedy);
             prop_assert!(greedy.run() != SearchOutcome::Linearizable || exact == SearchOutcome::Linearizable);
         }

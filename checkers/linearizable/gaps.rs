@@ -19,19 +19,19 @@ pub(crate) struct Gap {
     /// The last observed state before the gap.
     pub(crate) before: State,
     pub(crate) before_seen: Option<usize>,
-    /// The operation that must be possible after the gap: a cas, or a read of a revision without a
-    /// known write.
+    /// The operation that must be possible after the gap: a compare-and-set, or a read of a
+    /// revision whose write is unknown.
     pub(crate) until: VersionedOp,
-    /// The index of that operation.
+    /// The index of the operation `until`.
     pub(crate) seen: usize,
     /// The earliest completion of an operation after the gap.
     pub(crate) deadline: u32,
 }
 
 impl Gap {
-    /// Whether the observed revisions leave room for another write, and for the revision that a cas
-    /// expects.
-    fn has_room(&self) -> bool {
+    /// Whether the observed revisions leave an unused revision for another write, including the
+    /// revision that a compare-and-set expects.
+    fn has_spare_revision(&self) -> bool {
         let (Revision::Is(before) | Revision::AtLeast(before)) = self.before.1;
         match self.until {
             VersionedOp::Cas(Expected::Value(_), _, Some(revision)) => before + 1 < revision,
@@ -43,7 +43,7 @@ impl Gap {
     }
 }
 
-/// Whether all gaps were filled.
+/// The result of assigning indeterminate operations to the gaps.
 pub(crate) enum FillOutcome {
     All,
     /// No assignment fills all gaps.
@@ -52,16 +52,16 @@ pub(crate) enum FillOutcome {
     Undecided,
 }
 
-/// How many chains may be tried, in addition to one for each gap.
+/// How many operation chains the search may try beyond one per gap.
 const TRIES_MAX: usize = 20_000;
 
-/// The classes of the operations that fill one gap, in order.
+/// A sequence of indeterminate operations that fills one gap, as indices of their classes.
 type Chain = Vec<u32>;
 
 /// Indeterminate operations with equal effect.
 struct Class {
     op: VersionedOp,
-    /// The invocations, sorted.
+    /// The sorted event indices of the operations' invocations.
     calls: Vec<u32>,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct IndeterminateOps {
     classes: Vec<Class>,
     /// The indices of all classes.
     all: Vec<u32>,
-    /// By value, the classes that write it, least general first.
+    /// For each value, the classes that write it, most constrained first.
     writers: FxHashMap<u32, Vec<u32>>,
 }
 
@@ -88,7 +88,7 @@ impl IndeterminateOps {
             }
             classes[class].calls.push(timed.call);
         }
-        classes.sort_by_key(|class| generality(&class.op));
+        classes.sort_by_key(|class| applicability_rank(&class.op));
         let mut writers: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
         for (number, class) in (0u32..).zip(&classes) {
             writers
@@ -104,7 +104,7 @@ impl IndeterminateOps {
     }
 
     /// The first gap that cannot be filled even if preconditions are ignored and operations reused.
-    pub(crate) fn first_unfillable<'g>(&self, gaps: &'g [Gap]) -> Option<&'g Gap> {
+    pub(crate) fn first_unfillable_gap<'g>(&self, gaps: &'g [Gap]) -> Option<&'g Gap> {
         let called = |classes: &[u32], deadline: u32| {
             let calls = classes.iter().map(|&class| {
                 let calls = &self.classes[class as usize].calls;
@@ -112,13 +112,14 @@ impl IndeterminateOps {
             });
             calls.sum::<usize>()
         };
-        let few =
-            |gap: &&Gap| !gap.has_room() || called(self.final_classes(gap), gap.deadline) == 0;
+        let few = |gap: &&Gap| {
+            !gap.has_spare_revision() || called(self.classes_ending_chain(gap), gap.deadline) == 0
+        };
         gaps.iter().find(few)
     }
 
-    /// The classes that can end a chain for this gap.
-    fn final_classes(&self, gap: &Gap) -> &[u32] {
+    /// The classes of operations that can be the last one to fill this gap.
+    fn classes_ending_chain(&self, gap: &Gap) -> &[u32] {
         match gap.until {
             VersionedOp::Read(value, _) | VersionedOp::Cas(Expected::Value(value), ..) => {
                 self.writers.get(&value).map_or(&[], Vec::as_slice)
@@ -127,9 +128,9 @@ impl IndeterminateOps {
         }
     }
 
-    /// Finds chains for all gaps.
-    pub(crate) fn fill(&self, gaps: &[Gap]) -> FillOutcome {
-        let mut filling = Filling {
+    /// Searches for an assignment of indeterminate operations that fills all gaps.
+    pub(crate) fn fill_gaps(&self, gaps: &[Gap]) -> FillOutcome {
+        let mut filling = GapSearch {
             indeterminate: self,
             used: vec![0; self.classes.len()],
             path: Vec::new(),
@@ -144,15 +145,15 @@ impl IndeterminateOps {
             if tries > gaps.len() + TRIES_MAX {
                 return FillOutcome::Undecided;
             }
-            filling.path.push(Choice {
-                chains: filling.short_chains(gap),
+            filling.path.push(ChainCandidates {
+                chains: filling.single_op_chains(gap),
                 chosen: 0,
                 are_all: false,
             });
             match filling.select_next_chain(gaps) {
                 Ok(true) => {}
                 Ok(false) => return FillOutcome::Not,
-                Err(TooMany) => return FillOutcome::Undecided,
+                Err(TooManyChains) => return FillOutcome::Undecided,
             }
         }
     }
@@ -167,7 +168,7 @@ fn written_value(op: &VersionedOp) -> u32 {
 }
 
 /// A rough rank of how many gaps an operation can fill.
-fn generality(op: &VersionedOp) -> u32 {
+fn applicability_rank(op: &VersionedOp) -> u32 {
     match op {
         VersionedOp::Cas(Expected::Revision(_), ..) => 0,
         VersionedOp::Cas(Expected::Value(_), ..) => 1,
@@ -176,33 +177,33 @@ fn generality(op: &VersionedOp) -> u32 {
 }
 
 /// The candidate chains for one gap, and how many were tried.
-struct Choice {
+struct ChainCandidates {
     chains: Vec<Chain>,
     chosen: usize,
     /// Whether the candidates include the chains of several operations.
     are_all: bool,
 }
 
-/// There are too many chains.
-struct TooMany;
+/// A gap has too many candidate chains to enumerate.
+struct TooManyChains;
 
-struct Filling<'u> {
+struct GapSearch<'u> {
     indeterminate: &'u IndeterminateOps,
     /// How many operations of each class are used, earliest invocation first.
     used: Vec<u32>,
-    path: Vec<Choice>,
+    path: Vec<ChainCandidates>,
 }
 
-impl Filling<'_> {
+impl GapSearch<'_> {
     /// Selects the next chain for the last gap, backtracking to earlier gaps if it has none left.
     /// Returns `false` if all choices are exhausted.
     ///
     /// # Errors
     /// If a gap has too many chains.
-    fn select_next_chain(&mut self, gaps: &[Gap]) -> Result<bool, TooMany> {
+    fn select_next_chain(&mut self, gaps: &[Gap]) -> Result<bool, TooManyChains> {
         while let Some(at) = self.path.len().checked_sub(1) {
             if self.path[at].chosen == self.path[at].chains.len() && !self.path[at].are_all {
-                let longer = self.longer_chains(&gaps[at])?;
+                let longer = self.multi_op_chains(&gaps[at])?;
                 self.path[at].chains.extend(longer);
                 self.path[at].are_all = true;
             }
@@ -232,8 +233,8 @@ impl Filling<'_> {
         calls.get(used).is_some_and(|&call| call < deadline)
     }
 
-    /// The single operations that fill a gap.
-    fn short_chains(&self, gap: &Gap) -> Vec<Chain> {
+    /// The chains of one operation that fill a gap.
+    fn single_op_chains(&self, gap: &Gap) -> Vec<Chain> {
         let fills = |class: &&u32| {
             let after = self.indeterminate.classes[**class as usize]
                 .op
@@ -241,7 +242,11 @@ impl Filling<'_> {
             after.and_then(|after| gap.until.apply(after)).is_some()
                 && self.has_unused_op(**class, gap.deadline, &[])
         };
-        let classes = self.indeterminate.final_classes(gap).iter().filter(fills);
+        let classes = self
+            .indeterminate
+            .classes_ending_chain(gap)
+            .iter()
+            .filter(fills);
         classes.map(|&class| vec![class]).collect()
     }
 
@@ -249,14 +254,14 @@ impl Filling<'_> {
     ///
     /// # Errors
     /// If there are too many chains.
-    fn longer_chains(&self, gap: &Gap) -> Result<Vec<Chain>, TooMany> {
+    fn multi_op_chains(&self, gap: &Gap) -> Result<Vec<Chain>, TooManyChains> {
         let mut chains = Vec::new();
         let mut open: Vec<(State, Chain)> = vec![(gap.before, Vec::new())];
         let mut next = Vec::new();
         while !open.is_empty() {
             for (state, chain) in open.drain(..) {
                 for (class, of) in (0u32..).zip(&self.indeterminate.classes) {
-                    if self.is_redundant(&of.op, &chain)
+                    if self.is_redundant_in_chain(&of.op, &chain)
                         || !self.has_unused_op(class, gap.deadline, &chain)
                     {
                         continue;
@@ -272,7 +277,7 @@ impl Filling<'_> {
                     }
                 }
                 if chains.len() + next.len() > TRIES_MAX {
-                    return Err(TooMany);
+                    return Err(TooManyChains);
                 }
             }
             std::mem::swap(&mut open, &mut next);
@@ -282,7 +287,7 @@ impl Filling<'_> {
 
     /// Whether appending `op` to `chain` is redundant: a write hides all earlier operations, and
     /// returning to an earlier value forms a loop.
-    fn is_redundant(&self, op: &VersionedOp, chain: &[u32]) -> bool {
+    fn is_redundant_in_chain(&self, op: &VersionedOp, chain: &[u32]) -> bool {
         let classes = &self.indeterminate.classes;
         let comes_back =
             |&class: &u32| written_value(&classes[class as usize].op) == written_value(op);

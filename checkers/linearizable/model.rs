@@ -11,7 +11,7 @@ pub use crate::machine::{Effect, NEVER};
 
 /// A sequential state machine, and a parser for its operations.
 pub trait Model: Sized + Sync {
-    /// The name by which users choose it: `fifo-queue`.
+    /// The model's name in the `model` parameter, such as `fifo-queue`.
     const NAME: &'static str;
     /// Alternative names of the model.
     const ALIASES: &'static [&'static str] = &[];
@@ -103,8 +103,8 @@ pub trait Model: Sized + Sync {
     }
 
     /// Explains a counterexample in one sentence, if the model recognizes its pattern. `shown` has
-    /// the writers of observed values first, and then the others in completion order. `all` has
-    /// every operation of the part, in invocation order.
+    /// the writers of observed values first, and then the other operations in completion order.
+    /// `all` has every operation of the subhistory, in invocation order.
     fn why(
         &self,
         _shown: &[CounterexampleOp<Self::Op>],
@@ -154,7 +154,7 @@ pub enum Shortcut {
     Answers(Vec<usize>),
 }
 
-/// Operations that are not linearizable even in isolation, with an explanation.
+/// A set of operations that is not linearizable even in isolation, with an explanation.
 #[derive(Debug, Clone)]
 pub struct Core {
     /// Indices of the operations.
@@ -185,9 +185,9 @@ pub struct CounterexampleOp<O> {
     pub call: u32,
     /// The event index of the completion, or [`NEVER`].
     pub ret: u32,
-    /// The same in words: `A's dequeue (returned 4)`.
+    /// A description of the operation: `A's dequeue (returned 4)`.
     pub words: String,
-    /// The client.
+    /// The name of the client that invoked the operation.
     pub who: String,
     /// The function.
     pub f: String,

@@ -61,7 +61,7 @@ fn count_param(header: &Header, name: &str, default: u64) -> Result<u64, String>
 
 /// A registered model.
 pub struct Entry {
-    /// The name by which users choose it.
+    /// The model's name in the `model` parameter.
     pub name: &'static str,
     /// Alternative names of the model.
     pub aliases: &'static [&'static str],
@@ -69,11 +69,11 @@ pub struct Entry {
     pub about: &'static str,
     /// The model's fast path, and when it applies.
     pub method: &'static str,
-    /// The header parameters that its verdict depends on.
+    /// The header parameters that the model's verdict depends on.
     pub params: &'static [Param],
     /// Checks a history against the model.
     pub(crate) check: fn(&History, &Budget) -> Checked,
-    /// Lists the kinds of violation.
+    /// Returns one counterexample for each kind of violation in a history.
     pub(crate) violations: fn(&History, &Budget) -> Vec<Counterexample>,
 }
 

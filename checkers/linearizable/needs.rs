@@ -7,38 +7,38 @@ use rustc_hash::FxHashMap;
 
 use super::machine::{Class, Effect, Machine, NEVER, State, Timed};
 
-/// A class of indeterminate operations that some completion may need.
+/// A class of indeterminate operations that may be needed to explain some completed operation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Need {
+pub(crate) struct IndeterminateClass {
     pub(crate) class: Class,
     pub(crate) effect: Effect,
-    /// The last completion that may need an operation of this class.
+    /// The event index of the last completion that an operation of this class may explain.
     pub(crate) until: u32,
 }
 
 /// Lookup tables precomputed for a search.
-pub(crate) struct Needs {
+pub(crate) struct SearchTables {
     /// The completion and index of each completed operation, in completion order.
     pub(crate) returns: Vec<(u32, u32)>,
     /// The maximum number of concurrent completed operations.
-    pub(crate) concurrency: usize,
+    pub(crate) max_concurrency: usize,
     /// The classes of indeterminate operations that may be needed, in order of first invocation.
-    pub(crate) classes: Vec<Need>,
+    pub(crate) classes: Vec<IndeterminateClass>,
     /// The size of the largest class of indeterminate operations.
     pub(crate) called_max: usize,
     numbers: FxHashMap<Class, usize>,
-    /// By state, the last completion of an operation that needs it.
+    /// For each state, the last completion of an operation that requires it.
     until: FxHashMap<State, u32>,
-    /// The last completion of an operation that may need any state.
+    /// The last completion of an operation whose required state is unknown.
     until_any: u32,
-    /// By state, the classes of compare-and-sets that require it.
+    /// For each state, the classes of indeterminate compare-and-sets that expect it.
     moves: FxHashMap<State, Vec<usize>>,
     /// Each class with the last completion that may need it, sorted by that completion.
     expired: Vec<(u32, usize)>,
 }
 
-impl Needs {
-    pub(crate) fn of(machine: &Machine<'_>, ops: &[Timed]) -> Needs {
+impl SearchTables {
+    pub(crate) fn of(machine: &Machine<'_>, ops: &[Timed]) -> SearchTables {
         let mut returns: Vec<(u32, u32)> = Vec::with_capacity(ops.len());
         let mut until: FxHashMap<State, u32> = FxHashMap::default();
         let mut until_any = 0;
@@ -67,8 +67,8 @@ impl Needs {
             }
         }
         returns.sort_unstable();
-        let mut needs = Needs {
-            concurrency: concurrency(ops.iter().map(|op| (op.call, op.ret))),
+        let mut needs = SearchTables {
+            max_concurrency: max_concurrency(ops.iter().map(|op| (op.call, op.ret))),
             returns,
             classes: Vec::new(),
             called_max: 0,
@@ -83,8 +83,8 @@ impl Needs {
         needs
     }
 
-    /// Extends deadlines backwards through indeterminate compare-and-sets: the old state is needed
-    /// for as long as the new one.
+    /// Propagates deadlines through indeterminate compare-and-sets: the expected state is needed
+    /// for as long as the new state.
     fn extend_deadlines_through_cas(&mut self, indeterminate: &[(Class, Effect, u32)]) {
         let mut before: FxHashMap<State, Vec<State>> = FxHashMap::default();
         for &(_, effect, _) in indeterminate {
@@ -115,7 +115,7 @@ impl Needs {
     ) {
         for &(class, effect, call) in indeterminate {
             let until = match effect.written_state() {
-                Some(state) => self.last_needed(state),
+                Some(state) => self.last_completion_needing(state),
                 None => NEVER,
             };
             if until <= call {
@@ -128,7 +128,7 @@ impl Needs {
                 self.moves.entry(from).or_default().push(number);
             }
             self.expired.push((until, number));
-            self.classes.push(Need {
+            self.classes.push(IndeterminateClass {
                 class,
                 effect,
                 until,
@@ -138,23 +138,23 @@ impl Needs {
     }
 
     /// The last completion that may require this state.
-    pub(crate) fn last_needed(&self, state: State) -> u32 {
+    pub(crate) fn last_completion_needing(&self, state: State) -> u32 {
         let known = self.until.get(&state).copied().unwrap_or(0);
         known.max(self.until_any)
     }
 
     /// The position in `classes` of a class of indeterminate operations, if it may be needed.
-    pub(crate) fn class_of(&self, class: Class) -> Option<usize> {
+    pub(crate) fn class_index(&self, class: Class) -> Option<usize> {
         self.numbers.get(&class).copied()
     }
 
     /// Whether an invoked indeterminate compare-and-set requires this state.
-    pub(crate) fn moves_from(&self, state: State, called: &[u32]) -> bool {
+    pub(crate) fn has_invoked_cas_from(&self, state: State, called: &[u32]) -> bool {
         let moves = self.moves.get(&state);
         moves.is_some_and(|classes| classes.iter().any(|&class| called[class] > 0))
     }
 
-    /// The next class to expire after the first `before`, if no completion from `ret` on needs it.
+    /// The class at position `before` in expiry order, if no completion at or after `ret` needs it.
     pub(crate) fn next_expired_class(&self, before: usize, ret: u32) -> Option<usize> {
         let &(until, class) = self.expired.get(before)?;
         (until < ret).then_some(class)
@@ -163,7 +163,7 @@ impl Needs {
 
 /// The maximum number of concurrent completed operations. `ops` yields invocations and completions,
 /// sorted by invocation.
-pub(crate) fn concurrency(ops: impl Iterator<Item = (u32, u32)> + Clone) -> usize {
+pub(crate) fn max_concurrency(ops: impl Iterator<Item = (u32, u32)> + Clone) -> usize {
     let completed = || ops.clone().filter(|&(_, ret)| ret != NEVER);
     let mut returns: Vec<u32> = completed().map(|(_, ret)| ret).collect();
     returns.sort_unstable();

@@ -22,10 +22,11 @@
 
 use crate::model::{ExplainFn, NEVER, Shortcut, Timed};
 
-/// The block of the initial state.
+/// The id of the block that starts from the initial state.
 pub(crate) const FIRST: u32 = 0;
 
-/// An operation with a known stage in its block.
+/// An operation with its known position in the linearization: a block, and a stage within that
+/// block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StagedOp {
     pub(crate) block: u32,
@@ -42,13 +43,13 @@ pub(crate) struct StagedOp {
 pub(crate) enum Conflict {
     /// The first operation belongs to a later stage, but completed before the second was invoked.
     Stages(StagedOp, StagedOp),
-    /// The second block must take effect while the first is in progress. Each has its first
-    /// operation to complete (`None` for the initial block) and its last to be invoked.
+    /// The second block must take effect in the middle of the first. Each block is given by its
+    /// first operation to complete (`None` for the initial block) and its last to be invoked.
     Blocks([(Option<StagedOp>, StagedOp); 2]),
 }
 
 /// Reports a conflict with real time. `evidence` lists the operations that establish the order.
-pub(crate) fn report_order_conflict(
+pub(crate) fn explain_order_conflict(
     conflict: Conflict,
     evidence: impl IntoIterator<Item = usize>,
 ) -> Shortcut {
@@ -243,7 +244,7 @@ impl<'o, O> Stages<'o, O> {
         befores.collect()
     }
 
-    /// The operation at `index` as a member of `stage`.
+    /// The operation at `index`, labelled with `stage`.
     pub(crate) fn staged_op(&self, stage: u32, index: usize) -> StagedOp {
         StagedOp {
             block: FIRST,

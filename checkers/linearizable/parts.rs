@@ -1,4 +1,4 @@
-//! Parses a history with a model and splits it into independent parts.
+//! Parses a history with a model and splits it into independent subhistories.
 
 use history::{EventRef, History, Op, Outcome};
 use rustc_hash::FxHashMap;
@@ -11,13 +11,14 @@ use crate::model::{Answer, Model, RecordedOp, Timed};
 use crate::ranks;
 use crate::threads::parallel_map;
 
-/// The operations of one independent part, in invocation order.
+/// An independent subhistory: the operations on one key or part of it, in invocation order.
 pub(crate) struct Part<O> {
     pub(crate) key: Option<u32>,
     pub(crate) ops: Vec<Timed<O>>,
 }
 
-/// Parses a history into independent parts. A history without relevant operations is an error.
+/// Parses a history into independent subhistories. A history without relevant operations is an
+/// error.
 pub(crate) fn read<M: Model>(
     model: &M,
     history: &History,
@@ -51,7 +52,7 @@ fn parse_and_split<M: Model>(
     history: &History,
     budget: &Budget,
 ) -> Result<Vec<Part<M::Op>>, Reason> {
-    let groups = Groups::of(history);
+    let groups = KeyGroups::of(history);
     let mut counts = vec![0u32; groups.keys];
     for op in history.ops() {
         counts[groups.key_index(op.key_id())] += 1;
@@ -62,7 +63,7 @@ fn parse_and_split<M: Model>(
         let text = format!("loading {ops} operations needs {bytes} bytes");
         return Err(Reason::exhausted(limit, text));
     }
-    let reader = Reader::of(history);
+    let reader = OpConverter::of(history);
     type Read<O> = Result<Vec<Part<O>>, (u32, String)>;
     let read = parallel_map(groups.count(), budget.threads(), &|group| -> Read<M::Op> {
         let mut group_parts = GroupParts {
@@ -115,21 +116,22 @@ fn to_timed<O>(op: Op<'_>, read: O, answer: Answer<'_>) -> Timed<O> {
 
 /// Keys are parsed in groups, each on one thread with its own [`Numbers`]. The grouping depends
 /// only on the history, so the result does not depend on the thread count.
-struct Groups {
+struct KeyGroups {
     /// How many low bits of a key id select its group.
     bits: u32,
     /// The number of keys, including a final slot for operations without a key.
     keys: usize,
 }
 
-/// The group bits for a history with several keys and more than [`SMALL`] events.
+/// Histories with several keys and more than [`SMALL`] events are parsed in `1 << GROUP_BITS`
+/// groups.
 const GROUP_BITS: u32 = 2;
 const SMALL: usize = 50_000;
 
-impl Groups {
-    fn of(history: &History) -> Groups {
+impl KeyGroups {
+    fn of(history: &History) -> KeyGroups {
         let is_large = history.len() > SMALL && history.key_count() > 1;
-        Groups {
+        KeyGroups {
             bits: if is_large { GROUP_BITS } else { 0 },
             keys: history.key_count() + 1,
         }
@@ -153,7 +155,7 @@ impl Groups {
 
 /// Collects the parsed operations of one group of keys.
 struct GroupParts<'g, O> {
-    groups: &'g Groups,
+    groups: &'g KeyGroups,
     /// An upper bound on the number of operations of each key.
     counts: &'g [u32],
     parts: Vec<Part<O>>,
@@ -179,7 +181,7 @@ impl<O> GroupParts<'_, O> {
     }
 }
 
-/// Splits the operations of a key, if each of them belongs to one independent part.
+/// Splits the operations of a key by [`Model::part`], unless some operation has no single part.
 fn split_into_parts<M: Model>(model: &M, part: Part<M::Op>) -> Vec<Part<M::Op>> {
     if part.ops.iter().any(|timed| model.part(&timed.op).is_none()) {
         return vec![part];
@@ -200,14 +202,14 @@ fn split_into_parts<M: Model>(model: &M, part: Part<M::Op>) -> Vec<Part<M::Op>> 
 }
 
 /// Converts the operations of a history to [`RecordedOp`]s.
-pub(crate) struct Reader {
+pub(crate) struct OpConverter {
     actors: Actors,
     fails_uncertain: bool,
 }
 
-impl Reader {
-    pub(crate) fn of(history: &History) -> Reader {
-        Reader {
+impl OpConverter {
+    pub(crate) fn of(history: &History) -> OpConverter {
+        OpConverter {
             actors: Actors::of(history),
             fails_uncertain: params::FAILS.word(&history.header) == "uncertain",
         }
@@ -245,7 +247,8 @@ fn event_index(event: EventRef<'_>) -> u32 {
     u32::try_from(event.index()).unwrap_or(NEVER - 1)
 }
 
-/// Formats the key of a part. It is the prefix of a summary, on which fingerprints depend.
+/// Formats a key as the prefix of a counterexample's summary. Stored fingerprints depend on this
+/// text.
 pub(crate) fn describe_key(history: &History, key: Option<u32>) -> String {
     match key {
         Some(key) => format!("key {}", words::value(history.key_value(key))),

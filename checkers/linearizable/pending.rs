@@ -2,9 +2,11 @@
 
 use rustc_hash::FxHashMap;
 
-use super::configs::{Mask, difference, empty_mask, insert, is_empty_mask, remove, slots};
+use super::configs::{
+    Mask, difference, empty_mask, insert_slot, is_empty_mask, remove_slot, slots,
+};
 use super::machine::{Class, Effect, Machine, State};
-use super::needs::Need;
+use super::needs::IndeterminateClass;
 
 /// A pending operation.
 #[derive(Clone, Copy)]
@@ -22,14 +24,14 @@ pub(crate) struct Pending<const W: usize> {
     pub(crate) overwriting: Mask<W>,
     pub(crate) passive: Mask<W>,
     pub(crate) vague: Mask<W>,
-    /// Operations that require a specific state, by that state.
+    /// For each state, the operations that require it.
     pub(crate) needing: FxHashMap<State, Mask<W>>,
-    /// By state, the reads and writes of that state, which leave it unchanged.
+    /// For each state, the reads and writes of that state, which leave it unchanged.
     pub(crate) harmless: FxHashMap<State, Mask<W>>,
 }
 
-/// The pending operations and indeterminate classes that may have to take effect before a
-/// completing operation. All others commute with it and with these, so they can be deferred.
+/// The pending and indeterminate operations that may have to take effect before a completing
+/// operation. All others commute with these, so they can be deferred.
 pub(crate) struct RelevantOps<const W: usize> {
     pub(crate) slots: Mask<W>,
     pub(crate) classes: Vec<bool>,
@@ -52,10 +54,10 @@ impl<const W: usize> RelevantOps<W> {
         machine: &Machine<'_>,
         pending: &Pending<W>,
         of_slots: &[Slot],
-        classes: &[Need],
+        classes: &[IndeterminateClass],
     ) {
         self.slots = empty_mask();
-        insert(&mut self.slots, at);
+        insert_slot(&mut self.slots, at);
         self.classes.clear();
         self.classes.resize(classes.len(), false);
         self.open.clear();
@@ -68,7 +70,7 @@ impl<const W: usize> RelevantOps<W> {
             }
             for slot in slots(others) {
                 if !machine.commutes(class, of_slots[slot].class) {
-                    insert(&mut self.slots, slot);
+                    insert_slot(&mut self.slots, slot);
                     self.open.push(of_slots[slot].class);
                 }
             }
@@ -98,25 +100,25 @@ impl<const W: usize> Pending<W> {
 
     /// Adds an invoked operation.
     pub(crate) fn on_invocation(&mut self, slot: usize, effect: Effect) {
-        insert(&mut self.all, slot);
+        insert_slot(&mut self.all, slot);
         if effect.is_passive() {
             if effect.has_unknown_precondition() {
-                insert(&mut self.passive, slot);
+                insert_slot(&mut self.passive, slot);
             }
         } else {
-            insert(&mut self.active, slot);
+            insert_slot(&mut self.active, slot);
         }
         if effect.has_unknown_precondition() {
-            insert(&mut self.vague, slot);
+            insert_slot(&mut self.vague, slot);
         }
         if let Some(state) = effect.required_state() {
-            insert(self.needing.entry(state).or_insert(empty_mask()), slot);
+            insert_slot(self.needing.entry(state).or_insert(empty_mask()), slot);
         }
         if let Effect::Observes(state) | Effect::Overwrites(state) = effect {
-            insert(self.harmless.entry(state).or_insert(empty_mask()), slot);
+            insert_slot(self.harmless.entry(state).or_insert(empty_mask()), slot);
         }
         if matches!(effect, Effect::Overwrites(_)) {
-            insert(&mut self.overwriting, slot);
+            insert_slot(&mut self.overwriting, slot);
         }
     }
 
@@ -129,7 +131,7 @@ impl<const W: usize> Pending<W> {
             &mut self.passive,
             &mut self.vague,
         ] {
-            remove(mask, slot);
+            remove_slot(mask, slot);
         }
         if let Some(state) = effect.required_state() {
             remove_from_state_mask(&mut self.needing, state, slot);
@@ -146,7 +148,7 @@ fn remove_from_state_mask<const W: usize>(
     slot: usize,
 ) {
     if let Some(mask) = masks.get_mut(&state) {
-        remove(mask, slot);
+        remove_slot(mask, slot);
         if is_empty_mask(mask) {
             masks.remove(&state);
         }

@@ -27,7 +27,7 @@ pub(crate) enum Kind {
 
 /// An operation on one permit. `ret` is [`NEVER`] if it is indeterminate.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Unit {
+pub(crate) struct PermitOp {
     pub(crate) kind: Kind,
     pub(crate) call: u32,
     pub(crate) ret: u32,
@@ -35,13 +35,17 @@ pub(crate) struct Unit {
 
 /// The index of the first operation, in completion order, that cannot be linearized with `most`
 /// permits, all initially free. `units` are sorted by invocation.
-pub(crate) fn first_impossible_op(units: &[Unit], most: u64) -> Option<usize> {
-    sweep(units, most, |_, _| {})
+pub(crate) fn first_impossible_op(units: &[PermitOp], most: u64) -> Option<usize> {
+    linearize_greedily(units, most, |_, _| {})
 }
 
 /// Like [`first_impossible_op`], and calls `on_completion` with the minimum number of acquires and releases
 /// that have taken effect by each completion.
-fn sweep(units: &[Unit], most: u64, mut on_completion: impl FnMut(u32, [u64; 2])) -> Option<usize> {
+fn linearize_greedily(
+    units: &[PermitOp],
+    most: u64,
+    mut on_completion: impl FnMut(u32, [u64; 2]),
+) -> Option<usize> {
     let completed = (0u32..).zip(units).filter(|(_, unit)| unit.ret != NEVER);
     let mut returns: Vec<(u32, u32)> = completed.map(|(index, unit)| (unit.ret, index)).collect();
     ranks::sort(&mut returns);
@@ -82,12 +86,16 @@ fn sweep(units: &[Unit], most: u64, mut on_completion: impl FnMut(u32, [u64; 2])
     None
 }
 
-/// Explains a result of [`first_impossible_op`]: finds an interval with more operations of its kind than
-/// the earlier operations allow. O(n).
-pub(crate) fn overfull_interval(units: &[Unit], most: u64, failing: usize) -> Option<Stretch> {
-    let Unit { kind, ret: end, .. } = units[failing];
+/// Explains why the operation at `failing` cannot be linearized: finds an interval with more
+/// acquires (or releases) than the available permits allow. O(n).
+pub(crate) fn find_overfull_interval(
+    units: &[PermitOp],
+    most: u64,
+    failing: usize,
+) -> Option<OverfullInterval> {
+    let PermitOp { kind, ret: end, .. } = units[failing];
     let mut least = Vec::new();
-    sweep(units, most, |ret, counts| least.push((ret, counts)));
+    linearize_greedily(units, most, |ret, counts| least.push((ret, counts)));
     let others_called = units
         .iter()
         .filter(|unit| unit.kind != kind && unit.call < end);
@@ -107,7 +115,7 @@ pub(crate) fn overfull_interval(units: &[Unit], most: u64, failing: usize) -> Op
         };
         if happened.len() as u64 > room.saturating_add(possible) {
             let possible = usize::try_from(possible).unwrap_or(0);
-            return Some(Stretch {
+            return Some(OverfullInterval {
                 happened,
                 possible: pending_opposite_ops(units, kind, moment..end, possible),
             });
@@ -119,28 +127,28 @@ pub(crate) fn overfull_interval(units: &[Unit], most: u64, failing: usize) -> Op
 /// Selects `count` operations of the opposite kind that were pending during an interval.
 /// Indeterminate operations invoked before the interval are chosen last.
 fn pending_opposite_ops(
-    units: &[Unit],
+    units: &[PermitOp],
     kind: Kind,
-    stretch: Range<u32>,
+    interval: Range<u32>,
     count: usize,
 ) -> Vec<usize> {
-    let is_open = |unit: &Unit| unit.call < stretch.end && unit.ret > stretch.start;
+    let is_open = |unit: &PermitOp| unit.call < interval.end && unit.ret > interval.start;
     let mut others: Vec<usize> = (0..units.len())
         .filter(|&index| units[index].kind != kind && is_open(&units[index]))
         .collect();
     others.sort_by_key(|&index| {
         let unit = &units[index];
-        let is_old = unit.ret == NEVER && unit.call < stretch.start;
+        let is_old = unit.ret == NEVER && unit.call < interval.start;
         (is_old, Reverse(unit.call))
     });
     others.truncate(count);
     others
 }
 
-/// The operations of one kind that completed in an interval, and those of the opposite kind that
-/// may have taken effect in it.
+/// The acquires that completed in an interval and the releases that may have taken effect in it, or
+/// the reverse.
 #[derive(Debug)]
-pub(crate) struct Stretch {
+pub(crate) struct OverfullInterval {
     pub(crate) happened: Vec<usize>,
     pub(crate) possible: Vec<usize>,
 }

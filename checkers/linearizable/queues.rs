@@ -49,7 +49,7 @@ impl ValueSpans {
 
 /// A forbidden pattern, with the indices of its operations.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Pattern {
+pub(crate) enum QueueViolation {
     /// A dequeue of a value that was enqueued later or never.
     Unknown { taken: u32, put: Option<u32> },
     /// Two dequeues of one value.
@@ -71,9 +71,9 @@ pub(crate) enum Pattern {
 
 /// The result of checking a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum QueueVerdict {
     Linearizable,
-    None(Pattern),
+    None(QueueViolation),
     /// The patterns are inconclusive: a value was enqueued twice, or indeterminate dequeues may
     /// have emptied the queue in several ways.
     Undecided,
@@ -81,7 +81,7 @@ pub(crate) enum Answer {
 
 /// The operations on a queue, indexed for pattern search.
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub(crate) struct QueueHistory {
     /// The enqueue and dequeue of each value, indexed by value.
     spans: Vec<ValueSpans>,
     /// The values, in the invocation order of their enqueues.
@@ -92,16 +92,16 @@ pub(crate) struct Queue {
     indeterminate: Vec<Span>,
     /// Whether the queue is FIFO.
     ordered: bool,
-    twice: Option<Pattern>,
+    twice: Option<QueueViolation>,
     repeated: bool,
 }
 
-impl Queue {
-    /// Creates a queue without operations. They must be added in invocation order.
-    pub(crate) fn new(ordered: bool) -> Queue {
-        Queue {
+impl QueueHistory {
+    /// Creates an empty queue history. Operations must be added in invocation order.
+    pub(crate) fn new(ordered: bool) -> QueueHistory {
+        QueueHistory {
             ordered,
-            ..Queue::default()
+            ..QueueHistory::default()
         }
     }
 
@@ -114,7 +114,7 @@ impl Queue {
     /// Adds a dequeue that returned a value.
     pub(crate) fn add_dequeue(&mut self, value: u32, span: Span) {
         if let Some(other) = self.spans_of(value).taken.replace(span) {
-            self.twice.get_or_insert(Pattern::Twice {
+            self.twice.get_or_insert(QueueViolation::Twice {
                 first: other.index,
                 second: span.index,
             });
@@ -140,12 +140,12 @@ impl Queue {
     }
 
     /// Decides whether the added operations are linearizable.
-    pub(crate) fn decide(mut self) -> Answer {
+    pub(crate) fn decide(mut self) -> QueueVerdict {
         if self.repeated {
-            return Answer::Undecided;
+            return QueueVerdict::Undecided;
         }
-        if let Some(pattern) = self.find_unknown_value().or(self.twice.take()) {
-            return Answer::None(pattern);
+        if let Some(pattern) = self.find_dequeue_without_enqueue().or(self.twice.take()) {
+            return QueueVerdict::None(pattern);
         }
         // An indeterminate enqueue whose value was never dequeued need not have taken effect.
         let spans = &self.spans;
@@ -154,15 +154,16 @@ impl Queue {
             value_spans.taken.is_some() || value_spans.enqueue_completion() != NEVER
         });
         match self.find_violation() {
-            None => Answer::Linearizable,
-            Some(violation) if self.indeterminate.is_empty() => Answer::None(violation),
+            None => QueueVerdict::Linearizable,
+            Some(violation) if self.indeterminate.is_empty() => QueueVerdict::None(violation),
             Some(_) => self.decide_with_indeterminate_dequeues(),
         }
     }
 
-    /// Assigns the values that must have been removed to indeterminate dequeues, and checks again.
-    fn decide_with_indeterminate_dequeues(&mut self) -> Answer {
-        let mut due = self.deadlines();
+    /// Assumes that indeterminate dequeues removed the values that must have left the queue, and
+    /// checks again.
+    fn decide_with_indeterminate_dequeues(&mut self) -> QueueVerdict {
+        let mut due = self.removal_deadlines();
         due.sort_unstable();
         let mut given = 0;
         for (&(deadline, value), span) in due.iter().zip(&self.indeterminate) {
@@ -173,21 +174,21 @@ impl Queue {
             given += 1;
         }
         match self.find_violation() {
-            None => Answer::Linearizable,
-            Some(violation) if given < due.len() => Answer::None(violation),
+            None => QueueVerdict::Linearizable,
+            Some(violation) if given < due.len() => QueueVerdict::None(violation),
             Some(_) => {
                 let spans = &self.spans;
                 self.values
                     .retain(|&value| spans[value as usize].dequeue_completion() != NEVER);
                 self.find_violation()
-                    .map_or(Answer::Undecided, Answer::None)
+                    .map_or(QueueVerdict::Undecided, QueueVerdict::None)
             }
         }
     }
 
     /// The undelivered values that must have been removed, each with a deadline for invoking its
     /// dequeue: the completion of an empty dequeue or of a later value's dequeue.
-    fn deadlines(&self) -> Vec<(u32, u32)> {
+    fn removal_deadlines(&self) -> Vec<(u32, u32)> {
         let mut found = Vec::new();
         let mut empty = self.empty.iter().rev().peekable();
         let mut others = self.values.iter().rev().peekable();
@@ -221,27 +222,27 @@ impl Queue {
         returns
     }
 
-    fn find_unknown_value(&self) -> Option<Pattern> {
+    fn find_dequeue_without_enqueue(&self) -> Option<QueueViolation> {
         let violation = |value_spans: &&ValueSpans| {
             let asked = value_spans.put.map_or(NEVER, |put| put.call);
             value_spans.dequeue_completion() < asked
         };
         let found = self.spans.iter().filter(violation);
         let first = found.min_by_key(|value_spans| value_spans.dequeue_completion())?;
-        Some(Pattern::Unknown {
+        Some(QueueViolation::Unknown {
             taken: first.taken?.index,
             put: first.put.map(|put| put.index),
         })
     }
 
-    fn find_violation(&self) -> Option<Pattern> {
+    fn find_violation(&self) -> Option<QueueViolation> {
         let overtaken = self.ordered.then(|| self.find_reordering()).flatten();
-        overtaken.or_else(|| self.find_false_empty())
+        overtaken.or_else(|| self.find_false_empty_dequeue())
     }
 
     /// Finds a FIFO violation by comparing each value with the earlier value whose dequeue was
     /// invoked last.
-    fn find_reordering(&self) -> Option<Pattern> {
+    fn find_reordering(&self) -> Option<QueueViolation> {
         let returns = self.enqueue_completions();
         let mut before = returns.iter().peekable();
         let mut latest: Option<&ValueSpans> = None;
@@ -259,7 +260,7 @@ impl Queue {
             if let (Some(first), Some(second_taken)) = (latest, second.taken)
                 && second_taken.ret < first.dequeue_invocation()
             {
-                return Some(Pattern::Overtaken {
+                return Some(QueueViolation::Overtaken {
                     first_put: first.put?.index,
                     first_taken: first.taken.map(|taken| taken.index),
                     second_put: second_put.index,
@@ -271,7 +272,7 @@ impl Queue {
     }
 
     /// Finds an empty dequeue during which the queue always held a value.
-    fn find_false_empty(&self) -> Option<Pattern> {
+    fn find_false_empty_dequeue(&self) -> Option<QueueViolation> {
         if self.empty.is_empty() {
             return None;
         }
@@ -291,11 +292,11 @@ impl Queue {
             begun > 0 && busy[begun - 1].1 > span.ret
         };
         let found = self.empty.iter().find(violation)?;
-        Some(self.explain_false_empty(*found, &returns))
+        Some(self.explain_false_empty_dequeue(*found, &returns))
     }
 
     /// Selects a minimal set of values whose times in the queue cover an empty dequeue.
-    fn explain_false_empty(&self, found: Span, returns: &[(u32, u32)]) -> Pattern {
+    fn explain_false_empty_dequeue(&self, found: Span, returns: &[(u32, u32)]) -> QueueViolation {
         let mut inside = Vec::new();
         let mut reached = found.call;
         while reached < found.ret {
@@ -313,7 +314,7 @@ impl Queue {
             inside.push((put.index, value_spans.taken.map(|taken| taken.index)));
             reached = value_spans.dequeue_invocation();
         }
-        Pattern::NotEmpty {
+        QueueViolation::NotEmpty {
             found: found.index,
             inside,
         }

@@ -1,5 +1,4 @@
-//! A non-comparison sort. Ranks are event indices, so their range is close to the number of
-//! operations.
+//! Linear-time sorting by event index, whose range is close to the number of operations.
 
 use crate::model::{NEVER, Timed};
 

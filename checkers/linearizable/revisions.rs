@@ -12,7 +12,7 @@
 use verdict::numbers::NULL;
 
 use super::gaps::{FillOutcome, Gap, IndeterminateOps};
-use super::order::{Stages, report_order_conflict};
+use super::order::{Stages, explain_order_conflict};
 use crate::model::{NEVER, Shortcut, Timed};
 use crate::versioned::{Expected, Revision, State, VersionedOp};
 
@@ -34,7 +34,7 @@ const UNSEEN: Version = Version {
 
 /// Checks linearizability by revision order.
 pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
-    let slots = Slots::of(ops);
+    let slots = RevisionSlots::of(ops);
     let mut versions = vec![UNSEEN; slots.count()];
     let mut stages = Stages::new(ops, 2 * slots.count());
     for (index, timed) in (0u32..).zip(ops) {
@@ -72,10 +72,10 @@ pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
         stages.add(2 * slot + u32::from(!written), index);
     }
     if let Some(conflict) = stages.find_conflict() {
-        return report_order_conflict(conflict, None);
+        return explain_order_conflict(conflict, None);
     }
     let gaps = find_gaps(ops, &slots, &versions, &stages);
-    fill(ops, &gaps)
+    fill_gaps(ops, &gaps)
 }
 
 /// The revision and value that an operation reports, and whether it wrote them.
@@ -88,10 +88,10 @@ fn reported_version(op: &VersionedOp) -> Option<(u64, u32, bool)> {
     }
 }
 
-/// The changes that completed operations do not explain, in revision order.
+/// Finds the changes that no completed operation explains, in revision order.
 fn find_gaps(
     ops: &[Timed<VersionedOp>],
-    slots: &Slots,
+    slots: &RevisionSlots,
     versions: &[Version],
     stages: &Stages<'_, VersionedOp>,
 ) -> Vec<Gap> {
@@ -131,15 +131,15 @@ fn find_gaps(
     gaps.into_iter().map(|(_, gap)| gap).collect()
 }
 
-fn fill(ops: &[Timed<VersionedOp>], gaps: &[Gap]) -> Shortcut {
+fn fill_gaps(ops: &[Timed<VersionedOp>], gaps: &[Gap]) -> Shortcut {
     if gaps.is_empty() {
         return Shortcut::Linearizable;
     }
     let indeterminate = IndeterminateOps::of(ops);
-    if let Some(gap) = indeterminate.first_unfillable(gaps) {
+    if let Some(gap) = indeterminate.first_unfillable_gap(gaps) {
         return report_unfillable_gap(gap);
     }
-    match indeterminate.fill(gaps) {
+    match indeterminate.fill_gaps(gaps) {
         FillOutcome::All => Shortcut::Linearizable,
         FillOutcome::Undecided => Shortcut::None,
         FillOutcome::Not => {
@@ -150,7 +150,7 @@ fn fill(ops: &[Timed<VersionedOp>], gaps: &[Gap]) -> Shortcut {
     }
 }
 
-/// Reports a gap that no indeterminate operation can fill.
+/// Reports an observed change that no indeterminate operation can explain.
 fn report_unfillable_gap(gap: &Gap) -> Shortcut {
     match gap.until {
         VersionedOp::Cas(Expected::Value(_) | Expected::Revision(_), ..) => {
@@ -175,49 +175,49 @@ fn report_unfillable_gap(gap: &Gap) -> Shortcut {
 }
 
 /// Maps revisions to small indices, preserving their order.
-enum Slots {
+enum RevisionSlots {
     /// Dense revisions: the lowest revision and the size of the range.
     From(u64, usize),
     /// Sparse revisions: the sorted list of observed ones.
     Of(Vec<u64>),
 }
 
-impl Slots {
-    fn of(ops: &[Timed<VersionedOp>]) -> Slots {
+impl RevisionSlots {
+    fn of(ops: &[Timed<VersionedOp>]) -> RevisionSlots {
         let seen = ops.iter().filter_map(|timed| reported_version(&timed.op));
         let revisions = seen.map(|(revision, ..)| revision);
         let Some((least, most)) = revisions.clone().min().zip(revisions.clone().max()) else {
-            return Slots::Of(Vec::new());
+            return RevisionSlots::Of(Vec::new());
         };
         match usize::try_from(most - least) {
-            Ok(range) if range <= ops.len() => Slots::From(least, range + 1),
+            Ok(range) if range <= ops.len() => RevisionSlots::From(least, range + 1),
             _ => {
                 let mut revisions: Vec<u64> = revisions.collect();
                 revisions.sort_unstable();
                 revisions.dedup();
-                Slots::Of(revisions)
+                RevisionSlots::Of(revisions)
             }
         }
     }
 
     fn count(&self) -> usize {
         match self {
-            Slots::From(_, count) => *count,
-            Slots::Of(revisions) => revisions.len(),
+            RevisionSlots::From(_, count) => *count,
+            RevisionSlots::Of(revisions) => revisions.len(),
         }
     }
 
     fn revision(&self, slot: u32) -> u64 {
         match self {
-            Slots::From(least, _) => least + u64::from(slot),
-            Slots::Of(revisions) => revisions[slot as usize],
+            RevisionSlots::From(least, _) => least + u64::from(slot),
+            RevisionSlots::Of(revisions) => revisions[slot as usize],
         }
     }
 
     fn slot_of(&self, revision: u64) -> u32 {
         let slot = match self {
-            Slots::From(least, _) => (revision - least) as usize,
-            Slots::Of(revisions) => revisions.partition_point(|&other| other < revision),
+            RevisionSlots::From(least, _) => (revision - least) as usize,
+            RevisionSlots::Of(revisions) => revisions.partition_point(|&other| other < revision),
         };
         u32::try_from(slot).unwrap_or(NEVER)
     }

@@ -17,7 +17,7 @@ pub(crate) fn decide<M: Model>(
     start: &M::State,
     budget: &Budget,
 ) -> SearchOutcome {
-    let mut classes = Interned::new();
+    let mut classes = Interner::new();
     let timed: Vec<machine::Timed> = ops
         .iter()
         .map(|timed| machine::Timed {
@@ -26,7 +26,7 @@ pub(crate) fn decide<M: Model>(
             ret: timed.ret,
         })
         .collect();
-    let mut states = Interned::new();
+    let mut states = Interner::new();
     states.intern(start);
     let effects = classes.all.iter().map(|op| {
         let effect = model.effect(op).map(|state| states.intern(&state));
@@ -36,7 +36,7 @@ pub(crate) fn decide<M: Model>(
         }
     });
     let effects = effects.collect();
-    let mut numbered = Numbered {
+    let mut numbered = InternedModel {
         model,
         states,
         classes: classes.all,
@@ -47,19 +47,19 @@ pub(crate) fn decide<M: Model>(
 }
 
 /// The maximum number of concurrent completed operations.
-pub(crate) fn concurrency<O>(ops: &[Timed<O>]) -> usize {
-    needs::concurrency(ops.iter().map(|timed| (timed.call, timed.ret)))
+pub(crate) fn max_concurrency<O>(ops: &[Timed<O>]) -> usize {
+    needs::max_concurrency(ops.iter().map(|timed| (timed.call, timed.ret)))
 }
 
 /// Assigns ids to values in order of first use.
-struct Interned<T> {
+struct Interner<T> {
     all: Vec<T>,
     numbers: FxHashMap<T, u32>,
 }
 
-impl<T: Clone + Eq + Hash> Interned<T> {
-    fn new() -> Interned<T> {
-        Interned {
+impl<T: Clone + Eq + Hash> Interner<T> {
+    fn new() -> Interner<T> {
+        Interner {
             all: Vec::new(),
             numbers: FxHashMap::default(),
         }
@@ -76,14 +76,14 @@ impl<T: Clone + Eq + Hash> Interned<T> {
     }
 }
 
-struct Numbered<'m, M: Model> {
+struct InternedModel<'m, M: Model> {
     model: &'m M,
-    states: Interned<M::State>,
+    states: Interner<M::State>,
     classes: Vec<M::Op>,
     states_heap_bytes: usize,
 }
 
-impl<M: Model> Object for Numbered<'_, M> {
+impl<M: Model> Object for InternedModel<'_, M> {
     fn step(&mut self, state: State, class: Class) -> Option<State> {
         let from = &self.states.all[state as usize];
         let next = self.model.step(from, &self.classes[class as usize])?;

@@ -1,5 +1,5 @@
-//! Selects the most informative stale read of a register: preferably one that a fault explains, and
-//! among those the stalest.
+//! Selects the stale read of a register to report: the stalest one, preferring reads during a
+//! fault.
 //!
 //! A read or cas is definitely stale if all possible writers of its value completed before another
 //! write was invoked, and that write completed before the read was invoked. O(n log n).
@@ -20,9 +20,9 @@ struct Writers {
 }
 
 /// Finds the most severe stale read, and returns the indices of the value's write, the overwrite
-/// and the read. `None` if no read is stale, or if one returned an unwritten value, which is more
-/// informative. `ops` are in invocation order. `severity` rates a read by the overwrite's
-/// completion and the read's invocation.
+/// and the read. `None` if no read is stale, or if one returned an unwritten value, which is the
+/// more informative violation. `ops` are in invocation order. `severity` rates a read by the
+/// overwrite's completion and the read's invocation.
 pub(crate) fn worst_stale_read(
     ops: &[Timed<Action>],
     severity: &dyn Fn(u32, u32) -> Gravity,

@@ -1,4 +1,5 @@
-//! Checks appendable strings by decomposing the values read.
+//! Checks `put`, `append` and `get` on strings by splitting each value read into the strings that
+//! were written.
 //!
 //! If no written string is a prefix of another, each get reveals which strings were appended to
 //! which put, and in what order. A put and its appends form a block of [`super::order`]. Appends of
@@ -11,7 +12,7 @@ use history::symbols::Strings;
 use rustc_hash::FxHashMap;
 use verdict::numbers::Numbers;
 
-use super::order::{self, Conflict, FIRST, StagedOp, report_order_conflict};
+use super::order::{self, Conflict, FIRST, StagedOp, explain_order_conflict};
 use crate::model::{Core, ExplainFn, NEVER, Shortcut, Timed};
 use crate::ranks::to_u32;
 
@@ -59,7 +60,7 @@ pub(super) fn decide(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
     // the run time.
     let indices: Vec<Range<usize>> = ops
         .iter()
-        .map(|timed| string_of(timed.op).map_or(0..0, |text| strings.place(text)))
+        .map(|timed| accessed_string(timed.op).map_or(0..0, |text| strings.place(text)))
         .collect();
     let texts: Vec<Text<'_>> = indices
         .into_iter()
@@ -72,7 +73,7 @@ pub(super) fn decide(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
 }
 
 /// The interned string that an operation reads or writes.
-fn string_of(op: KvOp) -> Option<u32> {
+fn accessed_string(op: KvOp) -> Option<u32> {
     match op {
         KvOp::Get(Some(Datum::Text(text))) | KvOp::Put(Datum::Text(text)) | KvOp::Append(text) => {
             Some(text)
@@ -111,7 +112,8 @@ struct StringWrite<'o> {
     index: usize,
 }
 
-/// All puts and appends, if each put is distinct and no string is a prefix of another.
+/// An index of all puts and appends. It exists only if the puts are distinct and no written string
+/// is a prefix of another.
 struct WriteIndex<'o> {
     /// Sorted by string; a put precedes appends of an equal string.
     texts: Vec<StringWrite<'o>>,
@@ -168,7 +170,7 @@ impl<'o> WriteIndex<'o> {
     }
 
     /// The position of the first write whose string is a prefix of `text`.
-    fn find_prefix(&self, text: Text<'_>) -> Option<usize> {
+    fn find_prefix_write(&self, text: Text<'_>) -> Option<usize> {
         let is_before = |written: &StringWrite<'_>| written.text <= text;
         let last = self.texts.partition_point(is_before).checked_sub(1)?;
         let found = self.texts[last].text;
@@ -202,8 +204,8 @@ struct Block<'o> {
     lengths: Vec<usize>,
 }
 
-/// An observed occurrence of a string that was appended more than once.
-struct Shared {
+/// An occurrence, in a value read, of a string that was appended more than once.
+struct RepeatedAppend {
     /// The string's position in the write index.
     text: usize,
     block: u32,
@@ -214,15 +216,16 @@ struct Blocks<'o> {
     ops: &'o [Timed<KvOp>],
     texts: &'o [Text<'o>],
     written: WriteIndex<'o>,
-    /// The blocks that some get observed.
+    /// The puts that some get observed, each with its appends.
     blocks: Vec<Block<'o>>,
-    /// Each block's position in `blocks`, by the index of its put plus one; 0 is the initial block.
+    /// Maps the index of a put plus one to its position in `blocks`; entry 0 is for the initial
+    /// value.
     block_at: Vec<Option<u32>>,
     /// The block and stage of each observed append, by operation index.
     appended: Vec<Option<(u32, u32)>>,
-    shared: Vec<Shared>,
+    shared: Vec<RepeatedAppend>,
     placed: Vec<StagedOp>,
-    /// The position in the write index of the string that starts the last value read.
+    /// The position in the write index of the first string of the most recently read value.
     begun: Option<usize>,
     /// Whether an ambiguous match was resolved by a guess, which makes a failure inconclusive.
     has_guessed: bool,
@@ -268,19 +271,18 @@ impl<'o> Blocks<'o> {
                 KvOp::Get(_) | KvOp::Cas(..) | KvOp::Delete => continue,
             };
             if self.block(block).is_some() || self.ops[index].ret != NEVER {
-                self.add_staged(index, block, stage);
+                self.add_staged_op(index, block, stage);
             }
         }
         match order::find_conflict(&mut self.placed) {
             None => Shortcut::Linearizable,
             Some(_) if self.has_guessed => Shortcut::None,
-            Some(conflict) => report_order_conflict(conflict, self.witnessing_reads(conflict)),
+            Some(conflict) => explain_order_conflict(conflict, self.reads_proving_order(conflict)),
         }
     }
 
-    /// Matches appends of equal strings to their occurrences: the first invoked goes to the first
-    /// read to complete, unless it completed before a read that must precede it. Returns whether
-    /// every occurrence was matched.
+    /// Matches appends of equal strings to their occurrences in reads, greedily in invocation order
+    /// and subject to real time. Returns whether every occurrence was matched.
     fn match_equal_appends(&mut self) -> bool {
         if self.shared.is_empty() {
             return true;
@@ -315,7 +317,7 @@ impl<'o> Blocks<'o> {
             }
         }
         let mut shared = std::mem::take(&mut self.shared);
-        let window = |shared: &Shared| windows[&shared.block][shared.stage as usize];
+        let window = |shared: &RepeatedAppend| windows[&shared.block][shared.stage as usize];
         shared.sort_by_key(|shared| (shared.text, window(shared)[1], shared.stage));
         for seen in shared.chunk_by(|a, b| a.text == b.text) {
             let appends = self.written.appends_at(seen[0].text).iter();
@@ -340,7 +342,7 @@ impl<'o> Blocks<'o> {
     }
 
     /// Indices of the gets that establish the order of the conflicting appends.
-    fn witnessing_reads(&self, conflict: Conflict) -> Vec<usize> {
+    fn reads_proving_order(&self, conflict: Conflict) -> Vec<usize> {
         let ops = match conflict {
             Conflict::Stages(later, earlier) => vec![later, earlier],
             Conflict::Blocks([around, within]) => {
@@ -355,7 +357,7 @@ impl<'o> Blocks<'o> {
         ops.into_iter().filter(appends).filter_map(reader).collect()
     }
 
-    fn add_staged(&mut self, index: usize, block: u32, stage: u32) {
+    fn add_staged_op(&mut self, index: usize, block: u32, stage: u32) {
         self.placed.push(StagedOp {
             block,
             stage,
@@ -370,7 +372,7 @@ impl<'o> Blocks<'o> {
         self.blocks.get(at as usize)
     }
 
-    /// The position of a block in `blocks`, which is inserted if it is new.
+    /// The position of a block in `blocks`, after inserting it if it is new.
     fn block_index_or_insert(&mut self, number: u32, new: impl FnOnce() -> Block<'o>) -> usize {
         let next = to_u32(self.blocks.len());
         let at = *self.block_at[number as usize].get_or_insert(next);
@@ -388,7 +390,7 @@ impl<'o> Blocks<'o> {
             .begun
             .is_some_and(|at| text.starts_with(self.written.texts[at].text.text));
         if !is_same {
-            self.begun = self.written.find_prefix(self.texts[index]);
+            self.begun = self.written.find_prefix_write(self.texts[index]);
         }
         let first = self.begun;
         let put = first.and_then(|first| self.written.put_at(first));
@@ -409,7 +411,7 @@ impl<'o> Blocks<'o> {
         let block = &self.blocks[at];
         if !block.text.starts_with(text) {
             if !text.starts_with(block.text) {
-                return Err(violation(vec![block.reader, index], |ops_text| {
+                return Err(violation_core(vec![block.reader, index], |ops_text| {
                     format!(
                         "{} and {} diverge: neither result is a prefix of the other",
                         ops_text[0], ops_text[1]
@@ -420,14 +422,14 @@ impl<'o> Blocks<'o> {
         }
         let lengths = &self.blocks[at].lengths;
         let appends = lengths.binary_search(&text.len()).map_err(|_| {
-            violation(vec![index], |ops_text| {
+            violation_core(vec![index], |ops_text| {
                 format!(
                     "{} observed a string that no sequence of puts and appends produces",
                     ops_text[0]
                 )
             })
         })?;
-        self.add_staged(index, number, 2 * to_u32(appends) + 1);
+        self.add_staged_op(index, number, 2 * to_u32(appends) + 1);
         Ok(())
     }
 
@@ -437,10 +439,10 @@ impl<'o> Blocks<'o> {
         let block = &mut self.blocks[block_at];
         let mut at = block.text.len();
         while at < text.len() {
-            let next = self.written.find_prefix(Text::new(&text[at..]));
+            let next = self.written.find_prefix_write(Text::new(&text[at..]));
             let appends = next.map_or(&[][..], |next| self.written.appends_at(next));
             let (Some(next), Some(append)) = (next, appends.first()) else {
-                return Err(violation(vec![index], |ops_text| {
+                return Err(violation_core(vec![index], |ops_text| {
                     format!(
                         "{} observed a string that no sequence of puts and appends produces",
                         ops_text[0]
@@ -451,7 +453,7 @@ impl<'o> Blocks<'o> {
             let stage = 2 * to_u32(block.lengths.len());
             block.lengths.push(at);
             if appends.len() > 1 {
-                self.shared.push(Shared {
+                self.shared.push(RepeatedAppend {
                     text: next,
                     block: number,
                     stage,
@@ -462,7 +464,7 @@ impl<'o> Blocks<'o> {
             if let Some((other, _)) = other {
                 let mut indices = vec![append.index, index];
                 indices.extend(self.block(other).map(|block| block.reader));
-                return Err(violation(indices, |ops_text| {
+                return Err(violation_core(indices, |ops_text| {
                     format!(
                         "{} appears at two different positions, in {}",
                         ops_text[0],
@@ -478,7 +480,7 @@ impl<'o> Blocks<'o> {
 
     fn add_non_string_read(&mut self, index: usize, value: u32) -> Result<(), Core> {
         let Some(&put) = self.written.others.get(&value) else {
-            return Err(violation(vec![index], |ops_text| {
+            return Err(violation_core(vec![index], |ops_text| {
                 format!("{} observed a value that was never written", ops_text[0])
             }));
         };
@@ -488,12 +490,12 @@ impl<'o> Blocks<'o> {
             lengths: Vec::new(),
         };
         self.block_index_or_insert(to_u32(put) + 1, new);
-        self.add_staged(index, to_u32(put) + 1, 1);
+        self.add_staged_op(index, to_u32(put) + 1, 1);
         Ok(())
     }
 }
 
-fn violation(indices: Vec<usize>, why: ExplainFn) -> Core {
+fn violation_core(indices: Vec<usize>, why: ExplainFn) -> Core {
     Core {
         places: indices,
         why,

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Runs `check` on `indices` in parallel, and returns what a sequential run would: the results up
-/// to and including the first `Some(Some(_))`.
+/// Runs `check` on `indices` in parallel, and returns the results in order, up to and including the
+/// first failure, which is `Some(Some(_))`.
 pub(crate) fn map_until_first_failure<T: Send>(
     indices: &[usize],
     threads: usize,

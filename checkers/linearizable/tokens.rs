@@ -12,7 +12,8 @@ use std::collections::{BTreeSet, BinaryHeap};
 
 use rustc_hash::FxHashMap;
 
-/// A hold. It must precede another if its `from` is not after the other's `to`.
+/// One hold of a lock. It definitely precedes another hold if its `from` is not after the other's
+/// `to`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Grant {
     pub(super) token: Option<i64>,
@@ -27,7 +28,7 @@ pub(super) struct Grant {
 pub(super) enum TokenViolation {
     /// The first grant came earlier, but its token is not smaller.
     Order(usize, usize),
-    /// The `known` tokens leave no room for the `unseen` ones.
+    /// The tokens of the `known` grants leave no free token for the `unseen` grants.
     Room {
         known: Vec<usize>,
         unseen: Vec<usize>,

@@ -60,11 +60,11 @@ impl VersionedOp {
     }
 }
 
-/// What a cas expects.
+/// The precondition of a compare-and-set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Expected {
-    /// This value.
+    /// The register must hold this value.
     Value(u32),
-    /// This revision.
+    /// The register must be at this revision.
     Revision(u64),
 }

@@ -12,8 +12,9 @@ use crate::explain;
 use crate::model::{Model, Timed};
 use crate::parts::{self, Part};
 
-/// Checks each key with no reads, and with the reads of each function. Leaving out reads never
-/// creates a violation, and keeps stale reads from hiding a broken `cas` or another kind of read.
+/// Finds one counterexample for each kind of violation. Each key is checked without reads, and then
+/// with the reads of each function, so that stale reads cannot hide a broken `cas` or another kind
+/// of read. Omitting reads never creates a violation.
 pub(crate) fn violations<M: Model>(history: &History, budget: &Budget) -> Vec<Counterexample> {
     let late = match Ties::of(&history.header) {
         Ties::Ordered => None,

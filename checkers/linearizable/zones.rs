@@ -29,7 +29,7 @@ use rustc_hash::FxHashMap;
 
 use crate::model::{NEVER, Shortcut, Timed};
 
-/// A value: a small number in order of first use. The initial value is [`INITIAL`].
+/// An interned register value. The initial value is [`INITIAL`].
 pub type Val = u32;
 
 /// The value before the first write.
@@ -76,16 +76,16 @@ pub(super) fn decide(ops: &[Timed<Action>]) -> Shortcut {
     let conflict = clusters
         .find_unwritten_value()
         .or(forked)
-        .or_else(|| clusters.find_conflict_within_block())
-        .or_else(|| clusters.find_conflict_between_blocks());
+        .or_else(|| clusters.find_conflict_within_chain())
+        .or_else(|| clusters.find_conflict_between_chains());
     match conflict {
         Some(indices) => Shortcut::Answers(indices),
-        None if clusters.failed_cas_ops_fit() => Shortcut::Linearizable,
+        None if clusters.all_failed_cas_can_mismatch() => Shortcut::Linearizable,
         None => Shortcut::None,
     }
 }
 
-/// The operations of one value that bound its zone.
+/// The write and the reads of one value, summarized by their first completion and last invocation.
 #[derive(Debug, Clone, Copy)]
 struct Cluster {
     /// The index of the operation that wrote the value.
@@ -129,7 +129,7 @@ const EMPTY: Cluster = Cluster {
 /// The cluster of the initial value.
 const FIRST: u32 = 0;
 
-/// The zone of a block, and the block's first cluster.
+/// The Gibbons-Korach zone of a chain of values linked by cas, and the chain's first cluster.
 #[derive(Debug, Clone, Copy)]
 struct Zone {
     from: u32,
@@ -199,7 +199,7 @@ impl<'o> Clusters<'o> {
         }
     }
 
-    fn find(&self, value: Val) -> Option<&Cluster> {
+    fn cluster_of(&self, value: Val) -> Option<&Cluster> {
         let index = match &self.indices {
             None => value,
             Some(indices) => *indices.get(&value)?,
@@ -211,19 +211,21 @@ impl<'o> Clusters<'o> {
         self.ops[index as usize].ret
     }
 
-    /// A completed operation that proves that this one took effect; possibly the operation itself.
+    /// The index of a completed operation that proves that the operation at `index` took effect;
+    /// possibly `index` itself.
     fn witness(&self, index: u32) -> u32 {
         let Timed { op, ret, .. } = self.ops[index as usize];
         match op {
-            Action::Write(value) | Action::Cas(_, value) if ret == NEVER => {
-                self.find(value).map_or(index, |cluster| cluster.witness)
-            }
+            Action::Write(value) | Action::Cas(_, value) if ret == NEVER => self
+                .cluster_of(value)
+                .map_or(index, |cluster| cluster.witness),
             _ => index,
         }
     }
 
-    /// Marks the clusters that took effect, and links each to its cas successor. Returns the
-    /// witnesses of the earliest fork: two cas operations that replaced one value.
+    /// Marks the values that were definitely written, and links each to the value that a cas
+    /// replaced it with. If two cas operations replaced one value, returns the operations that
+    /// prove the earliest such fork.
     fn link_cas_chains(&mut self) -> Option<Vec<usize>> {
         let mut forked: Option<[u32; 2]> = None;
         for certain in 0..self.all.len() as u32 {
@@ -258,7 +260,8 @@ impl<'o> Clusters<'o> {
         forked.map(|both| self.witnesses(both))
     }
 
-    /// The witnesses of the earliest observation of a value whose write had not been invoked.
+    /// Finds the earliest observation of a value whose write had not been invoked, and returns the
+    /// operations that prove it.
     fn find_unwritten_value(&self) -> Option<Vec<usize>> {
         let happened = self.all[1..]
             .iter()
@@ -272,14 +275,14 @@ impl<'o> Clusters<'o> {
         first.map(|index| self.witnesses([index]))
     }
 
-    /// The clusters of the block that starts at `root`.
-    fn block(&self, root: u32) -> impl Iterator<Item = &Cluster> {
+    /// The clusters in the cas chain that starts at `root`.
+    fn cas_chain(&self, root: u32) -> impl Iterator<Item = &Cluster> {
         let at = |at: u32| self.all.get(at as usize);
         std::iter::successors(at(root), move |cluster| at(cluster.after))
     }
 
-    /// The clusters that start a block: those of the initial value and of plain writes.
-    fn roots(&self) -> impl Iterator<Item = u32> {
+    /// The clusters that start a cas chain: those of the initial value and of plain writes.
+    fn chain_roots(&self) -> impl Iterator<Item = u32> {
         let all = (FIRST..ABSENT).zip(&self.all);
         let roots = all.filter(|&(at, cluster)| {
             at == FIRST || (cluster.write != ABSENT && cluster.before == ABSENT)
@@ -287,13 +290,13 @@ impl<'o> Clusters<'o> {
         roots.map(|(at, _)| at)
     }
 
-    /// The witnesses of a conflict within a block: an operation that completed before one of an
-    /// earlier cluster was invoked, or a cycle of cas operations.
-    fn find_conflict_within_block(&self) -> Option<Vec<usize>> {
+    /// Finds a cas chain that is cyclic or whose order contradicts real time, and returns the
+    /// operations that prove it.
+    fn find_conflict_within_chain(&self) -> Option<Vec<usize>> {
         let mut linked = 0;
-        for root in self.roots() {
+        for root in self.chain_roots() {
             let mut last_call = EMPTY.last_call;
-            for (stage, cluster) in self.block(root).enumerate() {
+            for (stage, cluster) in self.cas_chain(root).enumerate() {
                 if stage > 0 && cluster.first_return.at < last_call.at {
                     let ends = [cluster.first_return.index, last_call.index];
                     return Some(self.witnesses(ends));
@@ -307,8 +310,8 @@ impl<'o> Clusters<'o> {
             return None;
         }
         let mut in_circle: Vec<bool> = self.all.iter().map(|cluster| is_linked(&cluster)).collect();
-        for root in self.roots() {
-            for cluster in self.block(root) {
+        for root in self.chain_roots() {
+            for cluster in self.cas_chain(root) {
                 if let Some(after) = in_circle.get_mut(cluster.after as usize) {
                     *after = false;
                 }
@@ -318,17 +321,17 @@ impl<'o> Clusters<'o> {
         Some(self.witnesses(all.map(|(cluster, _)| cluster.witness)))
     }
 
-    /// The witnesses of two blocks whose zones conflict.
-    fn find_conflict_between_blocks(&self) -> Option<Vec<usize>> {
+    /// Finds two cas chains whose zones conflict, and returns the operations that prove it.
+    fn find_conflict_between_chains(&self) -> Option<Vec<usize>> {
         let mut open: Option<Zone> = None;
         let zones = self.zones();
-        let order = zone_order(&zones);
+        let order = sort_zones_by_start(&zones);
         for &zone in order.iter().filter_map(|&index| zones.get(index as usize)) {
             if let Some(around) = open
                 && zone.from < around.to
                 && (zone.forward || zone.to < around.to)
             {
-                let bounds = [self.bounds(around.root), self.bounds(zone.root)];
+                let bounds = [self.chain_bounds(around.root), self.chain_bounds(zone.root)];
                 let bounds = bounds.as_flattened().iter().map(|bound| bound.index);
                 return Some(self.witnesses(bounds));
             }
@@ -339,11 +342,11 @@ impl<'o> Clusters<'o> {
         None
     }
 
-    /// The zones of all blocks, except for unobserved indeterminate writes and an unobserved
+    /// The zones of all cas chains, omitting unobserved indeterminate writes and an unobserved
     /// initial value.
     fn zones(&self) -> Vec<Zone> {
-        let zones = self.roots().filter_map(|root| {
-            let [first_return, last_call] = self.bounds(root).map(|bound| bound.at);
+        let zones = self.chain_roots().filter_map(|root| {
+            let [first_return, last_call] = self.chain_bounds(root).map(|bound| bound.at);
             (first_return != NEVER && last_call != 0).then(|| Zone {
                 from: first_return.min(last_call),
                 to: first_return.max(last_call),
@@ -351,15 +354,15 @@ impl<'o> Clusters<'o> {
                 root,
             })
         });
-        let mut all = Vec::with_capacity(self.roots().count());
+        let mut all = Vec::with_capacity(self.chain_roots().count());
         all.extend(zones);
         all
     }
 
-    /// The first completion and the last invocation of a block.
-    fn bounds(&self, root: u32) -> [Bound; 2] {
+    /// The first completion and the last invocation in the cas chain that starts at `root`.
+    fn chain_bounds(&self, root: u32) -> [Bound; 2] {
         let bounds = [EMPTY.first_return, EMPTY.last_call];
-        self.block(root)
+        self.cas_chain(root)
             .fold(bounds, |[first_return, last_call], cluster| {
                 [
                     first_return.min(cluster.first_return),
@@ -368,8 +371,9 @@ impl<'o> Clusters<'o> {
             })
     }
 
-    /// The completed operations that prove that the given ones took effect. For a clearer
-    /// counterexample, it adds the writes of their values that had completed by then.
+    /// The completed operations that prove that the operations at `indices` took effect. For a
+    /// clearer counterexample, the result also has the writes of their values that had completed by
+    /// then.
     fn witnesses(&self, indices: impl IntoIterator<Item = u32>) -> Vec<usize> {
         let indices = indices.into_iter().filter(|&index| index != ABSENT);
         let mut witnesses: Vec<u32> = indices.map(|index| self.witness(index)).collect();
@@ -383,7 +387,7 @@ impl<'o> Clusters<'o> {
             else {
                 return None;
             };
-            let write = self.find(value)?.write;
+            let write = self.cluster_of(value)?.write;
             (write != ABSENT && Some(self.completion_of(write)) <= last).then_some(write)
         });
         witnesses.extend(writes.collect::<Vec<u32>>());
@@ -394,12 +398,12 @@ impl<'o> Clusters<'o> {
 
     /// Whether, in every linearization, each failed cas overlaps a time at which the register did
     /// not hold its expected value.
-    fn failed_cas_ops_fit(&self) -> bool {
+    fn all_failed_cas_can_mismatch(&self) -> bool {
         let others = self.ops.iter().filter_map(|timed| match timed.op {
             Action::NotValue(INITIAL) => Some((&self.all[FIRST as usize], timed)),
             Action::NotValue(value) => {
                 let happened = |cluster: &&Cluster| cluster.witness != ABSENT;
-                Some((self.find(value).filter(happened)?, timed))
+                Some((self.cluster_of(value).filter(happened)?, timed))
             }
             _ => None,
         });
@@ -424,14 +428,17 @@ impl<'o> Clusters<'o> {
         })
     }
 
-    /// For each block in invocation order, the invocation of its write and the earliest completion
-    /// in it or any later block.
+    /// For each cas chain in invocation order, the invocation of its first write and the earliest
+    /// completion in it or any later chain.
     fn overwrite_times(&self) -> Vec<(u32, u32)> {
-        let blocks = self.roots().filter(|&root| root != FIRST).map(|root| {
-            let write = self.all[root as usize].write;
-            let [first_return, _] = self.bounds(root);
-            (self.ops[write as usize].call + 1, first_return.at)
-        });
+        let blocks = self
+            .chain_roots()
+            .filter(|&root| root != FIRST)
+            .map(|root| {
+                let write = self.all[root as usize].write;
+                let [first_return, _] = self.chain_bounds(root);
+                (self.ops[write as usize].call + 1, first_return.at)
+            });
         let mut blocks: Vec<(u32, u32)> = blocks.collect();
         blocks.sort_unstable();
         let mut first = NEVER;
@@ -443,8 +450,9 @@ impl<'o> Clusters<'o> {
     }
 }
 
-/// Indices of the zones, sorted by their distinct starts. The result may be padded with [`ABSENT`].
-fn zone_order(zones: &[Zone]) -> Vec<u32> {
+/// Indices of the zones, sorted by start time, which must be distinct. The result may be padded
+/// with [`ABSENT`].
+fn sort_zones_by_start(zones: &[Zone]) -> Vec<u32> {
     let last = zones.iter().map(|zone| zone.from).max().unwrap_or(0) as usize;
     let indices = (0..ABSENT).zip(zones);
     if last > 8 * zones.len() {

@@ -126,7 +126,7 @@ pub fn header(workload: &str, params: Value) -> Header {
     header
 }
 
-/// Generates steps drawn from these scripts, with random processes and timing.
+/// Generates steps by sampling the operations of these scripts, with random processes and timing.
 pub fn like(scripts: &[&str]) -> impl Strategy<Value = Vec<Step>> + use<> {
     let all = scripts.iter().map(|text| script::history("", text));
     let known: Vec<Step> = all.flat_map(|history| steps_of(&history)).collect();
@@ -170,7 +170,8 @@ fn steps_of(history: &History) -> Vec<Step> {
     begins.map(step).collect()
 }
 
-/// Generates steps of clients that acquire, renew and release locks, and use a guarded resource.
+/// Generates steps of clients that acquire, renew and release locks, and access a protected
+/// resource.
 pub fn lock_steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = prop_oneof![4 => Just("L"), 1 => Just("M")];
     let step = (

@@ -29,7 +29,7 @@ pub fn history(workload: &str, script: &str) -> History {
     {
         if let Some(param) = line.strip_prefix("param ") {
             let (name, value) = param.split_once(' ').expect("param name value");
-            header.params.insert(name.to_owned(), json(value));
+            header.params.insert(name.to_owned(), parse_json(value));
         } else if let Some(nodes) = line.strip_prefix("nodes ") {
             header.nodes = nodes.split(' ').map(str::to_owned).collect();
         } else {
@@ -58,7 +58,7 @@ fn parse_line(line: &str, events: &mut Vec<Event>) {
     let process = words.next().expect("process");
     let f = words.next().expect("function");
     let key = words.next().unwrap_or("-");
-    let value = words.next().map_or(Value::Null, json);
+    let value = words.next().map_or(Value::Null, parse_json);
     let event = |time: &str, kind, value| Event {
         time: time.parse::<u64>().expect("milliseconds") * 1_000_000,
         process: process
@@ -84,7 +84,7 @@ fn parse_line(line: &str, events: &mut Vec<Event>) {
         _ => Kind::Ok,
     };
     if kind == Kind::Ok {
-        events.push(event(to, kind, json(answer)));
+        events.push(event(to, kind, parse_json(answer)));
     } else {
         let mut completion = event(to, kind, value);
         completion.error = (!error.is_empty()).then(|| error.to_owned());
@@ -92,6 +92,6 @@ fn parse_line(line: &str, events: &mut Vec<Event>) {
     }
 }
 
-fn json(text: &str) -> Value {
+fn parse_json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("`{text}`: {error}"))
 }

@@ -39,7 +39,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// The workload that Elle uses in its own benchmarks.
+    /// The parameters that Elle uses in its own benchmarks.
     pub fn of(database: Database, txns: u64) -> Load {
         Load {
             database,
@@ -60,7 +60,7 @@ type List = Vec<u64>;
 /// A transaction in progress.
 struct OpenTransaction {
     micro_ops: MicroOps,
-    /// The lists at the start of the transaction; `read` has the results so far.
+    /// The lists as of the start of the transaction.
     snapshot: Vec<(u64, List)>,
     read: Vec<Option<List>>,
 }
@@ -76,7 +76,7 @@ struct Simulator {
     builder: HistoryBuilder,
 }
 
-/// The history of a run.
+/// Simulates a run and returns its list-append history.
 pub fn history(load: Load) -> History {
     let mut simulator = Simulator {
         load,
@@ -91,7 +91,8 @@ pub fn history(load: Load) -> History {
     simulator.builder.finish()
 }
 
-/// The history of the same run with registers, which hold the last element of each list.
+/// Simulates a run and converts it to a register history, in which each register holds the last
+/// element of its list.
 pub fn registers(load: Load) -> History {
     let lists = history(load);
     let mut builder = HistoryBuilder::new(history::Header::new("wr", &["wr"]));
@@ -132,7 +133,7 @@ impl Simulator {
         }
     }
 
-    fn push(&mut self, client: usize, kind: Kind, value: Value) {
+    fn record_event(&mut self, client: usize, kind: Kind, value: Value) {
         self.time += 1_000;
         let process = Process::Number(client as u64);
         let event = Event::new(self.time, process, kind, "txn", value);
@@ -147,7 +148,7 @@ impl Simulator {
             Some(element) => json!(["append", key, element]),
             None => json!(["r", key, null]),
         });
-        self.push(client, Kind::Invoke, value.collect());
+        self.record_event(client, Kind::Invoke, value.collect());
         let is_snapshot = self.load.database == Database::SnapshotIsolation;
         let keys = micro_ops
             .iter()
@@ -162,10 +163,10 @@ impl Simulator {
             micro_ops,
         };
         if self.load.database == Database::ReadUncommitted {
-            self.execute(&mut open, |at| at % 2 == 0);
+            self.execute_micro_ops(&mut open, |at| at % 2 == 0);
         }
         if self.load.database == Database::StrictSerializable && self.random_below(2) == 0 {
-            self.execute(&mut open, |_| true);
+            self.execute_micro_ops(&mut open, |_| true);
         }
         open
     }
@@ -189,7 +190,7 @@ impl Simulator {
     }
 
     /// Executes the remaining micro-operations whose positions `chosen` selects.
-    fn execute(&mut self, open: &mut OpenTransaction, chosen: impl Fn(usize) -> bool) {
+    fn execute_micro_ops(&mut self, open: &mut OpenTransaction, chosen: impl Fn(usize) -> bool) {
         for (at, &(key, append)) in open.micro_ops.iter().enumerate() {
             if !chosen(at) || open.read[at].is_some() {
                 continue;
@@ -207,13 +208,13 @@ impl Simulator {
 
     fn end_transaction(&mut self, client: usize, mut open: OpenTransaction) {
         let fails = match self.load.database {
-            Database::SnapshotIsolation => !self.commit(&mut open),
+            Database::SnapshotIsolation => !self.try_commit_snapshot(&mut open),
             Database::ReadUncommitted => {
-                self.execute(&mut open, |_| true);
+                self.execute_micro_ops(&mut open, |_| true);
                 self.random_below(20) == 0
             }
             _ => {
-                self.execute(&mut open, |_| true);
+                self.execute_micro_ops(&mut open, |_| true);
                 false
             }
         };
@@ -232,12 +233,12 @@ impl Simulator {
                     None => json!(["r", key, read]),
                 });
         let kind = if fails { Kind::Fail } else { Kind::Ok };
-        self.push(client, kind, value.collect());
+        self.record_event(client, kind, value.collect());
     }
 
     /// Runs a transaction against its snapshot and its own writes, and commits it unless a key that
     /// it writes has changed.
-    fn commit(&mut self, open: &mut OpenTransaction) -> bool {
+    fn try_commit_snapshot(&mut self, open: &mut OpenTransaction) -> bool {
         let mut seen: Vec<(u64, List)> = open.snapshot.clone();
         for (at, &(key, append)) in open.micro_ops.iter().enumerate() {
             let list = seen.iter_mut().find(|(other, _)| *other == key);

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Count, Exhausted};
 
-/// The prefix of a note that states a blind spot.
+/// The prefix of a note about a tolerated failure or something that was not checked.
 const BLIND_SPOT: &str = "blind spot: ";
 
 /// Whether a history satisfies a property.
@@ -20,7 +20,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// `valid`, `invalid`, or `unknown(reason)`.
+    /// Formats the verdict as `valid`, `invalid` or `unknown(reason)`.
     pub fn describe(&self) -> String {
         match self {
             Verdict::Valid => "valid".to_owned(),
@@ -46,7 +46,7 @@ pub enum Reason {
     /// The history has none of the functions that this checker reads.
     #[error("not applicable: {0}")]
     NotApplicable(String),
-    /// A problem on the host that ran the test may explain the observation.
+    /// A problem on the test host, such as a stall, may explain the apparent violation.
     #[error("{0}")]
     Host(String),
     /// The header has an invalid value for a parameter of the checker.
@@ -165,14 +165,14 @@ impl Checked {
         self
     }
 
-    /// Adds a blind spot: a failure that was excused, or something that was not checked. Unlike
-    /// other notes, blind spots are shown wherever the verdict is.
+    /// Adds a blind spot: a note about a tolerated failure or something that was not checked.
+    /// Unlike other notes, blind spots are always shown with the verdict.
     #[must_use]
     pub fn blind_spot(self, what: impl std::fmt::Display) -> Checked {
         self.note(format!("{BLIND_SPOT}{what}"))
     }
 
-    /// The blind spots among the notes.
+    /// The notes about tolerated failures and things that were not checked.
     pub fn blind_spots(&self) -> impl Iterator<Item = &str> {
         let notes = self.notes.iter();
         notes.filter_map(|note| note.strip_prefix(BLIND_SPOT))

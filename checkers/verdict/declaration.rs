@@ -1,25 +1,25 @@
-//! What a checker needs from a history and from a run, so that the controller and the verdict
-//! policy know no checker by name.
+//! A checker's requirements on a history and a run, declared so that the controller and the verdict
+//! policy need not special-case checkers by name.
 
 /// The client functions that a checker understands. An imported history with other functions gets
 /// no verdict until the user maps them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Functions {
-    /// The checker reads no client operations, or decides itself which it can interpret.
+    /// Any function: the checker ignores client operations, or selects the relevant ones itself.
     Any,
-    /// The functions that some other checker understands.
+    /// Any function that at least one other checker understands.
     Known,
-    /// The known functions, and those whose meaning the header declares.
+    /// The [`Known`](Self::Known) functions, and those whose meaning the history header declares.
     ByMeaning,
-    /// Lock operations, identified by their meaning.
+    /// Functions that have the meaning of a lock operation.
     Locks,
     /// The listed functions, which the checker reads or which cannot affect its property.
     Named(&'static [&'static str]),
 }
 
 impl Functions {
-    /// The functions of the session and causal guarantees.
+    /// The register functions that the session and causal consistency checkers understand.
     pub const REGISTERS: Functions =
         Functions::Named(&["read", "write", "cas", "read-init", "read-serializable"]);
 }
@@ -30,24 +30,24 @@ impl Functions {
 pub enum Situation {
     /// Clients compete for a lock.
     Contention,
-    /// An isolated server is read.
+    /// A client reads from a server that is partitioned from the others.
     IsolatedRead,
-    /// Every server catches up and is read at the end. Final reads are repeated, for up to `settle`,
-    /// while the checker finds a violation.
+    /// Every server catches up and gets a final read. Final reads are retried for up to the
+    /// `settle` time while the checker finds a violation.
     CaughtUp,
 }
 
-/// Which cells run a checker without naming it.
+/// Which test cases (cells) of a suite run a checker by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Scope {
-    /// Cells whose workload lists the checker.
+    /// Test cases whose workload lists the checker.
     Workload,
-    /// Also cells that set one of the checker's parameters.
+    /// Test cases whose workload lists the checker, or that set one of its parameters.
     Configured,
-    /// All cells whose workload sends requests.
+    /// All test cases whose workload sends requests.
     Clients,
-    /// All cells.
+    /// All test cases.
     Always,
 }
 
@@ -59,18 +59,18 @@ pub struct Declaration {
     pub functions: Functions,
     /// The situations that a run must create for the checker.
     pub situations: &'static [Situation],
-    /// Which cells run the checker.
+    /// Which test cases run the checker by default.
     pub scope: Scope,
-    /// Whether the checker concerns a feature that a system may lack, such as leaders or leases. As
-    /// a default assertion it is then listed as not checked.
+    /// Whether the checker concerns a feature that a system may lack, such as leaders or leases. If
+    /// the feature is absent and the checker runs only by default, it is reported as not checked.
     pub optional: bool,
-    /// The parameters that set its limits. Unless one is set, the checker only counts and cannot
-    /// fail.
+    /// The parameters that set the checker's thresholds. Unless one is set, the checker only
+    /// reports counts and cannot fail.
     pub limits: &'static [&'static str],
 }
 
 impl Declaration {
-    /// A checker that understands these functions and needs nothing else.
+    /// Declares a checker that understands these functions and has no other requirements.
     pub const fn reading(functions: Functions) -> Declaration {
         Declaration {
             functions,

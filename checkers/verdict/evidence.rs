@@ -23,7 +23,7 @@ impl Evidence {
         Evidence { counts, least }
     }
 
-    /// Describes the required counts: `ids returned`.
+    /// Describes the required counts in words, such as `ids returned`.
     pub fn about(&self, checker: &dyn Checker) -> String {
         let metrics = checker.counts().iter();
         let wanted =
@@ -38,7 +38,8 @@ impl Evidence {
     }
 }
 
-/// Downgrades a result to `unknown` if it has too little evidence or rests on a damaged history.
+/// Downgrades a result to `unknown` if it has too little evidence or may be due to a truncated or
+/// corrupt history.
 pub fn weigh(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
     match checked.verdict {
         Verdict::Valid => downgrade_unsupported_pass(checker, history, checked),

@@ -21,13 +21,14 @@ impl Example {
 pub enum Law {
     /// Widening an operation's interval never creates a violation.
     Longer,
-    /// Like `Longer`, except for reads: one that is invoked earlier may no longer be the last.
+    /// Like `Longer`, except for reads, because a read that is invoked earlier may no longer be the
+    /// final one.
     LongerButReads,
     /// Like `Longer`, except for responses to lock holders. A holder that learns of a loss later
     /// holds the lock for longer, and an acquire that waits longer than its ttl has a lease that
     /// starts later.
     LongerButAnswersToHolders,
-    /// A history has a violation if and only if the events of some key have one.
+    /// A history has a violation if and only if the subhistory of some key has one.
     ByKey,
     /// Neither later events nor later host problems can excuse a violation. A violation in a
     /// prefix, where some operations are still pending, is therefore one in the whole history.

@@ -29,7 +29,7 @@ impl Ident {
     }
 }
 
-/// A 64-bit integer of either sign: tokens, terms and revisions may use all of both ranges.
+/// Reads a signed or unsigned 64-bit integer. Tokens, terms and revisions may be of either type.
 pub fn integer(value: ValueRef<'_>) -> Option<i128> {
     value
         .as_i64()

@@ -78,7 +78,7 @@ pub trait Checker: Sync {
     /// The checker's algorithm, its cost, and the source of the rule.
     fn method(&self) -> &'static str;
 
-    /// The checker's requirements on a history and a run. Every registered checker has them.
+    /// The checker's requirements on a history and a run. Every built-in checker returns `Some`.
     fn declaration(&self) -> Option<Declaration> {
         None
     }
@@ -89,7 +89,7 @@ pub trait Checker: Sync {
             .map_or(Functions::Any, |declared| declared.functions)
     }
 
-    /// The header parameters that its verdict depends on.
+    /// The header parameters that the checker's verdict depends on.
     fn params(&self) -> &'static [Param] {
         &[]
     }

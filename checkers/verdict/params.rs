@@ -97,10 +97,10 @@ pub const FAILS: Param = Param {
 /// An invalid, unknown or unused checker parameter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParamError {
-    /// A value of the wrong form.
+    /// A value of the wrong type.
     #[error("`{name}`: expected {expected}, found {found}{}", hint(.suggestion.as_deref()))]
     Value {
-        /// The parameter.
+        /// The parameter's name.
         name: &'static str,
         /// A description of the expected type.
         expected: String,
@@ -114,9 +114,9 @@ pub enum ParamError {
         "`{checker}` does not read the parameter `{name}` of this history; it reads {}", .used.join(", ")
     )]
     Unused {
-        /// The name.
+        /// The parameter's name.
         name: String,
-        /// The checker that declares it.
+        /// The checker that declares the parameter.
         checker: &'static str,
         /// The parameters that the checker does use.
         used: Vec<&'static str>,
@@ -124,9 +124,9 @@ pub enum ParamError {
     /// A parameter that no selected checker declares.
     #[error("{}", unknown_param_message(.name, *.reader, .suggestion.as_deref()))]
     Name {
-        /// The name.
+        /// The parameter's name.
         name: String,
-        /// A checker that would read it, if it had been selected.
+        /// An unselected checker that reads the parameter, if any.
         reader: Option<&'static str>,
         /// The name that was probably meant.
         suggestion: Option<String>,

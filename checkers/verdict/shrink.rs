@@ -1,11 +1,11 @@
 //! Minimizes a failing input by delta debugging (Zeller and Hildebrandt, 2002).
 
 /// Removes chunks of `items` for as long as the list still fails. `fails` returns the failing list,
-/// possibly with items restored that others depend on, or `None` if the list passes or time has run
-/// out.
+/// possibly with dependencies of the remaining items restored, or `None` if the list passes or time
+/// has run out.
 ///
-/// `items` itself must fail. The result fails, and removing any one item of it does not lead to a
-/// shorter list that does, unless `tests_max` was reached.
+/// `items` itself must fail. The result also fails, and is 1-minimal unless `tests_max` was
+/// reached.
 pub fn ddmin<T: Copy>(
     mut items: Vec<T>,
     tests_max: usize,
@@ -43,7 +43,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn only_the_required_items_remain(needed in prop::collection::btree_set(0u32..200, 1..6)) {
+        fn ddmin_keeps_only_the_items_needed_to_fail(needed in prop::collection::btree_set(0u32..200, 1..6)) {
             let needs = needed.clone();
             let small = ddmin((0..200).collect(), usize::MAX, |items| {
                 needs.iter().all(|item| items.contains(item)).then(|| items.to_vec())
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_test_limit_is_respected() {
+    fn ddmin_stops_at_the_test_limit() {
         let mut tests = 0;
         let left = ddmin((0..100).collect::<Vec<_>>(), 7, |items| {
             tests += 1;

@@ -8,7 +8,7 @@ use crate::{Budget, Checked, Reason, Verdict};
 /// How events that are close together are ordered in real time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ties {
-    /// By their position in the history, which one recorder wrote.
+    /// By their position in the history, which a single recorder wrote in real-time order.
     Ordered,
     /// By timestamp: one operation precedes another only if it ended more than `error_ns` before
     /// the other began.
@@ -48,7 +48,8 @@ impl Ties {
         }
     }
 
-    /// The rank of a completion, comparable with the ranks from [`begin`](Self::begin).
+    /// A completion's position in real-time order, comparable with the results of
+    /// [`begin`](Self::begin).
     pub fn end(self, event: EventRef<'_>) -> u64 {
         match self {
             Ties::Ordered => event.index() as u64,
@@ -56,8 +57,8 @@ impl Ties {
         }
     }
 
-    /// The rank of an invocation. It exceeds a completion's rank only if that completion definitely
-    /// came first.
+    /// An invocation's position in real-time order. It exceeds a completion's position only if that
+    /// completion definitely came first.
     pub fn begin(self, event: EventRef<'_>) -> u64 {
         match self {
             Ties::Ordered => event.index() as u64,
@@ -66,9 +67,9 @@ impl Ties {
     }
 }
 
-/// Applies ties and clock error to a checker that relies on event order, and for which delaying a
-/// completion never creates a violation. A violation counts only if it remains when completions are
-/// delayed as far as the clocks allow.
+/// Runs a check that relies on event order, allowing for tied timestamps and clock error. A
+/// violation counts only if it remains when completions are delayed as far as the clocks allow.
+/// Delaying a completion must never create a violation for `check`.
 ///
 /// The order within one process is known even where timestamps are ambiguous. If the verdict
 /// depends on that order, it is `unknown`, because no single event order expresses both

@@ -12,9 +12,9 @@ pub const ROWS_MAX: usize = 10;
 
 const VALUE_CHARS_MAX: usize = 60;
 
-/// Names the client of an event. A named process is `A`. A numbered one is its node from the
-/// header's `clients` (`c1`), `process 3 on c1` if the node has several clients, or else `process
-/// 3`.
+/// Formats the client of an event. A named process appears as its name (`A`). A numbered one
+/// appears as its node from the header's `clients` (`c1`), as `process 3 on c1` if the node has
+/// several clients, or else as `process 3`.
 pub fn who(event: EventRef<'_>) -> String {
     let name = process(event.process());
     match actors::node(event.history(), event.process()) {
@@ -43,7 +43,8 @@ pub fn value(value: ValueRef<'_>) -> String {
     format!("{head}...")
 }
 
-/// ` of L` for a string key, ` of key 4` for any other key, and empty without a key.
+/// Formats a key as a suffix: ` of L` for a string key, ` of key 4` for any other key, and empty
+/// without a key.
 pub fn of_key(history: &History, key: u32) -> String {
     if key == NONE {
         return String::new();
@@ -55,12 +56,13 @@ pub fn of_key(history: &History, key: u32) -> String {
     }
 }
 
-/// ` on L` for a string key, ` on key 4` for any other key, and empty without a key.
+/// Formats a key as a suffix: ` on L` for a string key, ` on key 4` for any other key, and empty
+/// without a key.
 pub fn on_key(history: &History, key: u32) -> String {
     of_key(history, key).replacen(" of ", " on ", 1)
 }
 
-/// ` 33` for a number, and empty for `None`.
+/// Formats a number with a leading space; empty for `None`.
 pub fn number(number: Option<i128>) -> String {
     number.map_or_else(String::new, |number| format!(" {number}"))
 }

@@ -7,7 +7,7 @@ use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
 use crate::model::{Effect, Model, NEVER, RecordedOp, Shortcut, Timed};
-use crate::order::{Stages, report_order_conflict};
+use crate::order::{Stages, explain_order_conflict};
 
 /// A list to which values are appended.
 pub struct AppendLog;
@@ -85,7 +85,7 @@ impl Model for AppendLog {
                 }
             }
         }
-        decide(ops, &mut elements, longest)
+        check_against_longest_read(ops, &mut elements, longest)
     }
 }
 
@@ -131,7 +131,7 @@ fn value_id_bound(ops: &[Timed<LogOp>], longest: Option<(usize, &[u32])>) -> usi
         .map_or(0, |most| most as usize + 1)
 }
 
-fn decide(
+fn check_against_longest_read(
     ops: &[Timed<LogOp>],
     elements: &mut [ElementState],
     longest: Option<(usize, &[u32])>,
@@ -180,6 +180,6 @@ fn decide(
     }
     match stages.find_conflict() {
         None => Shortcut::Linearizable,
-        Some(conflict) => report_order_conflict(conflict, longest.map(|(reader, _)| reader)),
+        Some(conflict) => explain_order_conflict(conflict, longest.map(|(reader, _)| reader)),
     }
 }

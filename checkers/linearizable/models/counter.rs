@@ -28,7 +28,7 @@ impl Model for Counter {
                                   search decides the rest.";
     const PARAMS: &'static [Param] = &[params::INITIAL];
 
-    /// Wide enough for any sum.
+    /// The counter's value, wide enough that no sum overflows.
     type State = i128;
     type Op = CounterOp;
 

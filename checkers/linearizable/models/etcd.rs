@@ -6,14 +6,15 @@ use history::{Header, History, Outcome, ValueRef};
 use verdict::numbers::Numbers;
 
 use crate::etcd::{
-    self, Answer, EtcdOp, Expected, KeyState, NEW, Part, PartResult, Request, Store,
+    self, Answer, Comparison, EtcdOp, INITIAL_REVISION, KeyState, Request, Store, TxnOp,
+    TxnOpResult,
 };
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
 
 /// The keys of etcd as one object.
 pub struct Etcd {
-    /// The lowest observed revision, if it implies more changes than were requested. Another client
-    /// had then modified the store before the history began.
+    /// The lowest observed revision, if it implies more changes than were requested, which means
+    /// that the store was modified before the history began.
     preexisting_revision: Option<i64>,
 }
 
@@ -49,7 +50,7 @@ impl Model for Etcd {
         });
         let first = completed.min();
         let lost = history.ops().filter(|op| op.outcome() == Outcome::Info);
-        let most = NEW + lost.count() as i64;
+        let most = INITIAL_REVISION + lost.count() as i64;
         Etcd {
             preexisting_revision: first
                 .filter(|&(_, before)| before > most)
@@ -120,7 +121,7 @@ fn parse_request(
 ) -> Result<Option<Request>, String> {
     let request = match f {
         "get" if input.get("revision").is_some() => return Ok(None),
-        "get" | "put" | "delete" => parse_part(f, input, numbers).map(|part| Request::Txn {
+        "get" | "put" | "delete" => parse_txn_op(f, input, numbers).map(|part| Request::Txn {
             expected: Vec::new(),
             then: vec![part],
             otherwise: Vec::new(),
@@ -148,21 +149,21 @@ fn integer_field(value: ValueRef<'_>, key: &str) -> Option<i64> {
     value.get(key)?.as_i64()
 }
 
-fn parse_part(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Part> {
+fn parse_txn_op(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Option<TxnOp> {
     let key = string_field(input, "key")?;
     Some(match f {
-        "get" => Part::Get {
+        "get" => TxnOp::Get {
             from: key,
             end: string_field(input, "end"),
             limit: integer_field(input, "limit").map_or(0, i64::unsigned_abs),
             keys_only: input.get("keys_only").and_then(ValueRef::as_bool) == Some(true),
         },
-        "put" => Part::Put {
+        "put" => TxnOp::Put {
             key,
             value: numbers.of(input.get("value")?),
             lease: integer_field(input, "lease").unwrap_or(0),
         },
-        "delete" => Part::Delete(key),
+        "delete" => TxnOp::Delete(key),
         _ => return None,
     })
 }
@@ -176,19 +177,19 @@ fn parse_txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
             .flatten()
     };
     let expected = list("compare").map(|expected| {
-        Some(Expected {
+        Some(Comparison {
             key: string_field(expected, "key")?,
             revision: integer_field(expected, "revision"),
             version: integer_field(expected, "version"),
         })
     });
-    let expected = expected.collect::<Option<Vec<Expected>>>()?;
+    let expected = expected.collect::<Option<Vec<Comparison>>>()?;
     let mut parts = |key| {
         let parts = list(key).map(|entry| {
             let (f, input) = entry.as_map()?.next()?;
-            parse_part(f, input, numbers)
+            parse_txn_op(f, input, numbers)
         });
-        parts.collect::<Option<Vec<Part>>>()
+        parts.collect::<Option<Vec<TxnOp>>>()
     };
     Some(Request::Txn {
         expected,
@@ -213,7 +214,7 @@ fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Optio
             };
             Some((string_field(entry, "key")?, held))
         });
-        PartResult {
+        TxnOpResult {
             entries: entries.collect(),
             count: integer_field(part, "count").map_or(0, i64::unsigned_abs),
             deleted: integer_field(part, "deleted").map_or(0, i64::unsigned_abs),
@@ -232,7 +233,8 @@ fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Optio
         _ => vec![response_part(output)],
     };
     Some(Answer {
-        revision: integer_field(output, "revision").filter(|&revision| revision >= NEW)?,
+        revision: integer_field(output, "revision")
+            .filter(|&revision| revision >= INITIAL_REVISION)?,
         succeeded: f != "txn" || output.get("succeeded")?.as_bool()?,
         parts,
     })

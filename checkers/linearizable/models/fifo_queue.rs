@@ -5,7 +5,7 @@ use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
 use crate::model::{Core, Effect, ExplainFn, Model, RecordedOp, Shortcut, Timed};
-use crate::queues::{Answer, Pattern, Queue, Span};
+use crate::queues::{QueueHistory, QueueVerdict, QueueViolation, Span};
 
 /// A first-in, first-out queue.
 pub struct FifoQueue;
@@ -62,7 +62,7 @@ impl Model for FifoQueue {
     }
 
     fn shortcut(&self, ops: &[Timed<QueueOp>]) -> Shortcut {
-        shortcut(ops, Queue::new(true))
+        shortcut(ops, QueueHistory::new(true))
     }
 }
 
@@ -98,8 +98,9 @@ impl QueueOp {
     }
 }
 
-/// Checks a queue for the forbidden patterns.
-pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: Queue) -> Shortcut {
+/// Checks a queue history for invented, duplicated and reordered values, and for false empty
+/// results.
+pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: QueueHistory) -> Shortcut {
     for (index, timed) in (0u32..).zip(ops) {
         let span = Span {
             call: timed.call,
@@ -114,18 +115,18 @@ pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: Queue) -> Shortcut {
         }
     }
     match queue.decide() {
-        Answer::Linearizable => Shortcut::Linearizable,
-        Answer::Undecided => Shortcut::None,
-        Answer::None(pattern) => Shortcut::NotLinearizable(explain_pattern(pattern)),
+        QueueVerdict::Linearizable => Shortcut::Linearizable,
+        QueueVerdict::Undecided => Shortcut::None,
+        QueueVerdict::None(pattern) => Shortcut::NotLinearizable(explain_violation(pattern)),
     }
 }
 
-fn explain_pattern(pattern: Pattern) -> Core {
+fn explain_violation(pattern: QueueViolation) -> Core {
     let (places, why): (Vec<u32>, ExplainFn) = match pattern {
-        Pattern::Unknown { taken, put: None } => (vec![taken], |ops_text| {
+        QueueViolation::Unknown { taken, put: None } => (vec![taken], |ops_text| {
             format!("{} delivered a value that was never enqueued", ops_text[0])
         }),
-        Pattern::Unknown {
+        QueueViolation::Unknown {
             taken,
             put: Some(put),
         } => (vec![taken, put], |ops_text| {
@@ -134,13 +135,13 @@ fn explain_pattern(pattern: Pattern) -> Core {
                 ops_text[0], ops_text[1]
             )
         }),
-        Pattern::Twice { first, second } => (vec![first, second], |ops_text| {
+        QueueViolation::Twice { first, second } => (vec![first, second], |ops_text| {
             format!(
                 "{} and {} delivered the same value, which was enqueued once",
                 ops_text[0], ops_text[1]
             )
         }),
-        Pattern::Overtaken {
+        QueueViolation::Overtaken {
             first_put,
             first_taken,
             second_put,
@@ -166,7 +167,7 @@ fn explain_pattern(pattern: Pattern) -> Core {
                 })
             }
         }
-        Pattern::NotEmpty { found, inside } => {
+        QueueViolation::NotEmpty { found, inside } => {
             let mut places = vec![found];
             for (put, taken) in inside {
                 places.push(put);

@@ -85,7 +85,8 @@ impl Model for Kv {
     fn effect(&self, op: &KvOp) -> Effect<Self::State> {
         let content = |value: Option<Datum>| value.map(|value| self.to_content(value));
         // A read of an empty string matches both an absent value and an empty one.
-        let is_vague = |value: Option<Datum>| value.is_some_and(|value| self.is_empty(value));
+        let is_vague =
+            |value: Option<Datum>| value.is_some_and(|value| self.is_empty_string(value));
         match *op {
             KvOp::Put(value) => Effect::Overwrites(Some(self.to_content(value))),
             KvOp::Delete => Effect::Overwrites(None),
@@ -172,7 +173,7 @@ impl Kv {
         }
     }
 
-    fn is_empty(&self, value: Datum) -> bool {
+    fn is_empty_string(&self, value: Datum) -> bool {
         self.empty == Some(value)
     }
 
@@ -182,7 +183,7 @@ impl Kv {
             (None, None) => true,
             (Some(_), None) => false,
             // An empty string counts as absent.
-            (None, Some(seen)) => self.is_empty(seen),
+            (None, Some(seen)) => self.is_empty_string(seen),
             (Some(Content::Text(text)), Some(Datum::Text(seen))) => {
                 **text == *self.strings.get(seen)
             }
@@ -195,7 +196,7 @@ impl Kv {
     /// empty string.
     fn to_register_actions(&self, ops: &[Timed<KvOp>]) -> Option<Vec<Timed<Action>>> {
         let number = |value: Datum| match value {
-            value if self.is_empty(value) => Some(INITIAL),
+            value if self.is_empty_string(value) => Some(INITIAL),
             Datum::Text(text) => text.checked_mul(2)?.checked_add(1),
             Datum::Other(value) => value.checked_mul(2)?.checked_add(2),
         };

@@ -9,13 +9,13 @@ use verdict::numbers::Numbers;
 use crate::model::{CounterexampleOp, Effect, Model, RecordedOp, Timed};
 use crate::zones::{Action, INITIAL, Val};
 
-/// A lease of unknown duration: a register that holds the latest grantee.
+/// A lease of unknown duration, modelled as a register that holds the owner of the latest grant.
 #[derive(Default)]
 pub struct Lease {
     /// Whether every operation names its owner.
     has_owners: bool,
     /// Threads that renew or release a lock that they never acquired, after some process crashed.
-    /// They may be its successors.
+    /// They may have inherited the lock from the crashed process.
     successors: FxHashSet<u32>,
 }
 

@@ -6,7 +6,7 @@ use verdict::params::{self, Param};
 use verdict::words;
 
 use crate::model::{CounterexampleOp, ExplainFn, Model, RecordedOp, Shortcut, Timed};
-use crate::permits::{self, Kind, Stretch, Unit};
+use crate::permits::{self, Kind, OverfullInterval, PermitOp};
 
 /// A lock without owners, like Knossos' `mutex`.
 pub struct Mutex;
@@ -108,7 +108,7 @@ pub(super) fn explain_last_op<O>(
 
 /// Checks operations that acquire or release one permit each.
 pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> LockOp) -> Shortcut {
-    let unit = |timed: &Timed<O>| Unit {
+    let unit = |timed: &Timed<O>| PermitOp {
         kind: match kind(&timed.op) {
             LockOp::Acquire => Kind::Take,
             LockOp::Release => Kind::Give,
@@ -116,26 +116,32 @@ pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> L
         call: timed.call,
         ret: timed.ret,
     };
-    let units: Vec<Unit> = ops.iter().map(unit).collect();
+    let units: Vec<PermitOp> = ops.iter().map(unit).collect();
     let Some(failing) = permits::first_impossible_op(&units, permits) else {
         return Shortcut::Linearizable;
     };
-    permits::overfull_interval(&units, permits, failing).map_or(Shortcut::At(failing), |stretch| {
-        explain_stretch(kind(&ops[failing].op), failing, stretch, permits)
-    })
+    permits::find_overfull_interval(&units, permits, failing)
+        .map_or(Shortcut::At(failing), |interval| {
+            explain_overfull_interval(kind(&ops[failing].op), failing, interval, permits)
+        })
 }
 
-/// With more operations than this, an explanation gives counts instead of descriptions.
-const FEW: usize = 4;
+/// Explanations that involve more operations than this give counts instead of descriptions.
+const DESCRIBED_MAX: usize = 4;
 
 /// Explains why the operation at `failing` is impossible, given the operations shortly before it.
-fn explain_stretch(op: LockOp, failing: usize, stretch: Stretch, permits: u64) -> Shortcut {
-    let others = stretch.happened.iter().filter(|&&index| index != failing);
+fn explain_overfull_interval(
+    op: LockOp,
+    failing: usize,
+    interval: OverfullInterval,
+    permits: u64,
+) -> Shortcut {
+    let others = interval.happened.iter().filter(|&&index| index != failing);
     let mut indices: Vec<usize> = others.copied().collect();
     indices.sort_unstable();
     indices.insert(0, failing);
-    let why: ExplainFn = match (op, stretch.possible.is_empty()) {
-        _ if indices.len() == 1 && stretch.possible.is_empty() => match op {
+    let why: ExplainFn = match (op, interval.possible.is_empty()) {
+        _ if indices.len() == 1 && interval.possible.is_empty() => match op {
             LockOp::Acquire => |ops_text| format!("{} exceeded the number of permits", ops_text[0]),
             LockOp::Release => {
                 |ops_text| format!("{} succeeded although nothing was held", ops_text[0])
@@ -162,7 +168,7 @@ fn explain_stretch(op: LockOp, failing: usize, stretch: Stretch, permits: u64) -
                 words::all_of(&ops_text[1..])
             )
         },
-        (LockOp::Acquire, false) if stretch.happened.len() > FEW => |ops_text| {
+        (LockOp::Acquire, false) if interval.happened.len() > DESCRIBED_MAX => |ops_text| {
             let granted = ops_text[1..]
                 .iter()
                 .filter(|op| op.contains(" acquire"))
@@ -189,6 +195,6 @@ fn explain_stretch(op: LockOp, failing: usize, stretch: Stretch, permits: u64) -
             )
         },
     };
-    indices.extend(stretch.possible);
+    indices.extend(interval.possible);
     Shortcut::not_linearizable(indices, why)
 }

@@ -76,8 +76,8 @@ pub(super) enum Owners {
 }
 
 impl Owners {
-    /// Uses names only if every operation has one. Otherwise, as with releases without an argument,
-    /// each thread is assumed to release what it acquired.
+    /// Identifies owners by name if every operation has one, and otherwise by thread, as when
+    /// releases have no argument.
     pub(super) fn of(history: &History) -> Owners {
         let mut recorded = history.ops_of(&["acquire", "release"]);
         match recorded.all(|op| owner_name(op.input()).is_some()) {
@@ -128,12 +128,12 @@ impl OwnedOp {
     }
 }
 
-/// Checks a lock by the cores of its holds.
+/// Checks a lock by comparing the intervals in which each owner definitely held it.
 pub(super) fn shortcut(ops: &[Timed<OwnedOp>], depth_max: u64) -> Shortcut {
     match cores::decide(ops, depth_max) {
-        cores::Answer::Linearizable => Shortcut::Linearizable,
-        cores::Answer::Undecided => Shortcut::None,
-        cores::Answer::None(violation) => {
+        cores::LockVerdict::Linearizable => Shortcut::Linearizable,
+        cores::LockVerdict::Undecided => Shortcut::None,
+        cores::LockVerdict::None(violation) => {
             Shortcut::NotLinearizable(explain_violation(ops, violation))
         }
     }

@@ -7,7 +7,7 @@ use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
 use crate::model::{Effect, Model, NEVER, RecordedOp, Shortcut, Timed};
-use crate::order::{Conflict, Stages, report_order_conflict};
+use crate::order::{Conflict, Stages, explain_order_conflict};
 use crate::ranks;
 
 /// A set of values.
@@ -226,13 +226,14 @@ fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
         Conflict::Stages(_, earlier) => stages.first_completion(earlier.stage + 1),
         Conflict::Blocks(_) => None,
     };
-    report_order_conflict(conflict, between)
+    explain_order_conflict(conflict, between)
 }
 
 /// The state of a value in a grow-only set.
 #[derive(Clone, Default)]
 struct ElementState {
-    /// The position, from 1, of the smallest read set that contains the value; 0 if none does.
+    /// The 1-based rank, by size, of the smallest read result that contains the value; 0 if none
+    /// does.
     level: u32,
     /// Whether an add of the value has been processed.
     is_added: bool,
@@ -247,7 +248,8 @@ fn sorted_difference<'l>(all: &'l [u32], before: &'l [u32]) -> impl Iterator<Ite
     })
 }
 
-/// Finds a repeated add that completed before a read without its value was invoked.
+/// Finds a repeated add of a value that completed before the invocation of a read that lacks the
+/// value.
 fn find_early_repeated_add(stages: &Stages<'_, SetOp>, again: &[(u32, usize)]) -> Option<Conflict> {
     if again.is_empty() {
         return None;

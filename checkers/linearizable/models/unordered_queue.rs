@@ -10,8 +10,8 @@ use verdict::words;
 
 use super::fifo_queue::{self, QueueOp};
 use crate::model::{Effect, Model, RecordedOp, Shortcut, Timed};
-use crate::permits::{self, Kind, Unit};
-use crate::queues::Queue;
+use crate::permits::{self, Kind, PermitOp};
+use crate::queues::QueueHistory;
 
 /// A queue that delivers values in any order.
 pub struct UnorderedQueue {
@@ -94,9 +94,9 @@ impl Model for UnorderedQueue {
 
     fn shortcut(&self, ops: &[Timed<QueueOp>]) -> Shortcut {
         if ops.iter().any(|timed| timed.op == QueueOp::FindEmpty) {
-            return fifo_queue::shortcut(ops, Queue::new(false));
+            return fifo_queue::shortcut(ops, QueueHistory::new(false));
         }
-        match fifo_queue::shortcut(ops, Queue::new(false)) {
+        match fifo_queue::shortcut(ops, QueueHistory::new(false)) {
             Shortcut::None => check_delivery_counts(ops),
             decided => decided,
         }
@@ -124,7 +124,7 @@ fn possible_contents_after(inside: &[u32], op: QueueOp) -> Vec<Vec<u32>> {
 /// Finds the first dequeue that delivers a value more often than it was enqueued. Indeterminate
 /// dequeues are ignored, since they need not have taken effect.
 fn check_delivery_counts(ops: &[Timed<QueueOp>]) -> Shortcut {
-    let mut by_value: FxHashMap<u32, (Vec<usize>, Vec<Unit>)> = FxHashMap::default();
+    let mut by_value: FxHashMap<u32, (Vec<usize>, Vec<PermitOp>)> = FxHashMap::default();
     for (index, timed) in ops.iter().enumerate() {
         let (kind, value) = match timed.op {
             QueueOp::Enqueue(value) => (Kind::Take, value),
@@ -133,7 +133,7 @@ fn check_delivery_counts(ops: &[Timed<QueueOp>]) -> Shortcut {
         };
         let (indices, units) = by_value.entry(value).or_default();
         indices.push(index);
-        units.push(Unit {
+        units.push(PermitOp {
             kind,
             call: timed.call,
             ret: timed.ret,
@@ -147,13 +147,13 @@ fn check_delivery_counts(ops: &[Timed<QueueOp>]) -> Shortcut {
     let Some((indices, units, failing)) = first else {
         return Shortcut::Linearizable;
     };
-    let Some(stretch) = permits::overfull_interval(units, u64::MAX, failing) else {
+    let Some(interval) = permits::find_overfull_interval(units, u64::MAX, failing) else {
         return Shortcut::At(indices[failing]);
     };
-    let others = stretch.happened.into_iter().filter(|&at| at != failing);
+    let others = interval.happened.into_iter().filter(|&at| at != failing);
     let all = std::iter::once(failing)
         .chain(others)
-        .chain(stretch.possible);
+        .chain(interval.possible);
     Shortcut::not_linearizable(
         all.map(|at| indices[at]).collect(),
         |ops_text| match ops_text {

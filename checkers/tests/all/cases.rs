@@ -35,7 +35,7 @@ fn cases() -> Vec<Case> {
         .collect()
 }
 
-fn read(file: &str) -> History {
+fn read_case(file: &str) -> History {
     let read = history::read_path(&cases_dir().join(file)).expect("a history");
     assert!(read.warnings.is_empty(), "{file}: {:?}", read.warnings);
     read.history
@@ -51,7 +51,7 @@ fn every_case_gets_its_verdict_from_each_of_its_checkers() {
     let cases = cases();
     assert_eq!(cases.len(), 40);
     for case in cases {
-        let history = read(&case.file);
+        let history = read_case(&case.file);
         assert_eq!(history.header.checkers, case.checkers, "{}", case.file);
         for name in &case.checkers {
             let found = check(name, &history);
@@ -86,7 +86,7 @@ fn every_case_gets_its_verdict_from_each_of_its_checkers() {
 #[test]
 fn no_checker_reports_a_violation_in_a_valid_case() {
     for case in cases().iter().filter(|case| case.expected == "valid") {
-        let history = read(&case.file);
+        let history = read_case(&case.file);
         for checker in CHECKERS {
             let found = check(checker.name(), &history);
             assert_ne!(
@@ -140,7 +140,7 @@ fn counterexample_summaries_describe_the_violation() {
             "Two leaders in term 1195: n1 and n2",
         ),
     ] {
-        let counterexample = check(checker, &read(file)).counterexample;
+        let counterexample = check(checker, &read_case(file)).counterexample;
         assert_eq!(
             counterexample.expect("a counterexample").summary,
             summary,

@@ -125,9 +125,9 @@ fn no_checker_uses_a_randomly_seeded_hash_map() {
     }
 }
 
-struct Panics;
+struct PanickingChecker;
 
-impl Checker for Panics {
+impl Checker for PanickingChecker {
     fn name(&self) -> &'static str {
         "panics"
     }
@@ -167,7 +167,7 @@ impl Checker for Panics {
 #[test]
 fn a_panic_in_a_checker_gives_unknown() {
     let history = script::history("register", "0-1 A read x null -> 1");
-    let found = checkers::run(&Panics, &history, &Budget::unlimited());
+    let found = checkers::run(&PanickingChecker, &history, &Budget::unlimited());
     let bug = Reason::Bug("2 events are too many".to_owned());
     assert_eq!(found.verdict, Verdict::Unknown(bug));
 }

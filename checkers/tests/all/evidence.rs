@@ -8,7 +8,7 @@ use crate::made::build;
 use crate::script;
 
 /// The header and the client operations of each checker's example.
-fn examples() -> Vec<(Header, Vec<Event>)> {
+fn example_histories() -> Vec<(Header, Vec<Event>)> {
     let example = |text: &str| {
         let history = script::history("", text);
         let by_clients = history
@@ -34,7 +34,7 @@ fn passing_checkers(history: &History) -> Vec<&'static str> {
         .collect()
 }
 
-fn with_all_outcomes(events: &[Event], kind: Kind) -> Vec<Event> {
+fn with_every_outcome_set_to(events: &[Event], kind: Kind) -> Vec<Event> {
     let mut events = events.to_vec();
     let mut asked: Vec<Event> = Vec::new();
     for event in &mut events {
@@ -57,13 +57,13 @@ fn no_checker_passes_without_a_successful_operation() {
         passing_checkers(&build(Header::new("", &[]), Vec::new())),
         nothing
     );
-    for (header, events) in examples() {
+    for (header, events) in example_histories() {
         assert_eq!(
             passing_checkers(&build(header.clone(), Vec::new())),
             nothing
         );
         for kind in [Kind::Info, Kind::Fail] {
-            let history = build(header.clone(), with_all_outcomes(&events, kind));
+            let history = build(header.clone(), with_every_outcome_set_to(&events, kind));
             assert_eq!(passing_checkers(&history), nothing, "{kind:?} {events:?}");
         }
     }
@@ -85,7 +85,7 @@ fn required_evidence_names_declared_metrics() {
     }
 }
 
-fn check(text: &[u8]) -> Checked {
+fn check_linearizable(text: &[u8]) -> Checked {
     let history = history::read_bytes(text).expect("a history").history;
     let checker = checkers::find("linearizable").expect("a checker of this name");
     checkers::run(checker, &history, &Budget::unlimited())
@@ -109,25 +109,28 @@ fn write_then_read_jsonl(header: Value, read: i64) -> String {
 fn a_truncated_history_does_not_pass() {
     let header = json!({"schism": 1, "kind": "history", "workload": "register"});
     assert_eq!(
-        check(write_then_read_jsonl(header.clone(), 1).as_bytes()).verdict,
+        check_linearizable(write_then_read_jsonl(header.clone(), 1).as_bytes()).verdict,
         Verdict::Valid
     );
     let torn = |read| write_then_read_jsonl(header.clone(), read) + r#"{"i":4,"t"#;
     assert!(matches!(
-        check(torn(1).as_bytes()).verdict,
+        check_linearizable(torn(1).as_bytes()).verdict,
         Verdict::Unknown(Reason::Coverage(_))
     ));
-    assert_eq!(check(torn(7).as_bytes()).verdict, Verdict::Invalid);
+    assert_eq!(
+        check_linearizable(torn(7).as_bytes()).verdict,
+        Verdict::Invalid
+    );
     // The recorder was killed between two lines.
     let marked = json!({"schism": 1, "kind": "history", "workload": "register", "end": "marked"});
     let killed = write_then_read_jsonl(marked, 1);
     assert!(matches!(
-        check(killed.as_bytes()).verdict,
+        check_linearizable(killed.as_bytes()).verdict,
         Verdict::Unknown(Reason::Coverage(_))
     ));
     let end = r#"{"i":4,"t":4,"p":"observer","type":"info","f":"end","value":null}"#;
     assert_eq!(
-        check(format!("{killed}{end}\n").as_bytes()).verdict,
+        check_linearizable(format!("{killed}{end}\n").as_bytes()).verdict,
         Verdict::Valid
     );
 }

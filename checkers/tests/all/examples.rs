@@ -10,7 +10,7 @@ use crate::script;
 const NEVER_VIOLATED: &[&str] = &["stats", "coverage"];
 
 #[test]
-fn every_example_passes_and_is_a_violation_when_changed() {
+fn every_example_is_valid_and_its_broken_variant_is_not() {
     for checker in CHECKERS {
         let (name, example) = (checker.name(), checker.example());
         assert!(example.history.contains(example.change.0), "{name}");

@@ -1,5 +1,6 @@
-//! How declared fault effects change verdicts: degraded nodes, damaged data, membership changes and
-//! restarted clients. Each case is paired with one in which the excuse does not apply.
+//! Tests how declared fault effects change verdicts: degraded nodes, damaged data, membership
+//! changes and restarted clients. Each tolerated anomaly is paired with a case in which the fault
+//! does not explain it.
 
 use checkers::Verdict::{self, Invalid, Unknown, Valid};
 
@@ -17,7 +18,8 @@ fn verdict(checker: &str, parts: &[&str]) -> Verdict {
     check(checker, &script::history("register", &text)).verdict
 }
 
-/// A fault from 1 s to 9 s that is recorded at 2 s. Its name must not matter.
+/// The script lines of a fault that lasts from 1 s to 9 s and is recorded at 2 s. Checkers must
+/// rely on `effect`, not on the fault's name.
 fn fault_events(target: &str, effect: &str) -> String {
     format!(
         r#"2000 nemesis kill - {{"id":1,"phase":"begin","target":"{target}","since_ns":1000000000,{effect}}}
@@ -34,7 +36,7 @@ fn status_event(ms: u64, node: &str, leader: &str, term: u64) -> String {
 }
 
 #[test]
-fn exits_follow_the_declared_effect() {
+fn a_process_exit_is_a_crash_unless_the_fault_declares_it() {
     let crash = |effect, exits: &[u64]| {
         let exits: Vec<String> = exits.iter().copied().map(exit_event).collect();
         verdict(
@@ -70,7 +72,7 @@ fn a_damaged_node_needs_a_final_read_unless_it_is_down() {
 }
 
 #[test]
-fn only_damage_excuses_a_forgotten_term() {
+fn term_regression_is_valid_only_after_data_damage() {
     let with = |effect, term, more: &str| {
         verdict(
             "split-brain",
@@ -95,7 +97,7 @@ fn only_damage_excuses_a_forgotten_term() {
 }
 
 #[test]
-fn removed_and_damaged_nodes_may_stay_silent() {
+fn removed_and_damaged_nodes_may_fail_status_polls() {
     let with = |effect: &str| {
         let polls = [
             status_event(0, "n2", "n2", 5),
@@ -159,7 +161,7 @@ fn the_default_availability_bound_needs_a_reliable_leader_and_quorum() {
 }
 
 #[test]
-fn a_spare_counts_toward_the_majority_only_while_it_is_a_member() {
+fn an_added_node_counts_toward_the_majority_only_while_a_member() {
     let leaderless = |members: &str| {
         let text = format!(
             r#"nodes n1 n2 n3

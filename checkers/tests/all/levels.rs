@@ -3,7 +3,7 @@
 use checkers::{Budget, Checked, Verdict, find};
 use history::History;
 
-use crate::public::{Public, histories};
+use crate::public::{PublicHistory, histories};
 
 /// The levels at which Elle checked the generated histories.
 const LEVELS: [&str; 9] = [
@@ -18,7 +18,7 @@ const LEVELS: [&str; 9] = [
     "strict-serializable",
 ];
 
-fn check(history: &History, level: &str) -> Checked {
+fn check_at_level(history: &History, level: &str) -> Checked {
     let mut history = history.clone();
     let params = &mut history.header.params;
     params.insert("level".to_owned(), level.into());
@@ -26,12 +26,12 @@ fn check(history: &History, level: &str) -> Checked {
     checkers::run(checker, &history, &Budget::unlimited())
 }
 
-fn is_list_append(public: &&Public) -> bool {
+fn is_list_append(public: &&PublicHistory) -> bool {
     public.model.starts_with("list-append")
 }
 
 #[test]
-fn generated_histories_get_their_verdicts_level_by_level() {
+fn generated_histories_have_the_expected_verdict_at_each_level() {
     let mut checked = 0;
     let mut clashes = Vec::new();
     for public in histories().iter().filter(is_list_append) {
@@ -41,7 +41,7 @@ fn generated_histories_get_their_verdicts_level_by_level() {
         let history = public.read();
         let violated = public.violated_levels();
         for level in LEVELS {
-            let found = check(&history, level);
+            let found = check_at_level(&history, level);
             let expected = violated.contains(&level);
             if (found.verdict == Verdict::Invalid) != expected {
                 clashes.push(format!(
@@ -56,9 +56,9 @@ fn generated_histories_get_their_verdicts_level_by_level() {
     assert!(checked > 9 * 20, "{checked}");
 }
 
-/// The histories from Elle and elle-cli, each with the levels that it satisfies and violates.
+/// The histories from Elle and elle-cli satisfy and violate the expected isolation levels.
 #[test]
-fn histories_of_elle_get_their_verdicts() {
+fn elle_histories_have_the_expected_verdicts() {
     let known: [(&str, &[&str], &[&str]); 4] = [
         (
             "elle/paper-example.edn",
@@ -89,11 +89,11 @@ fn histories_of_elle_get_their_verdicts() {
         };
         let history = public.read();
         for level in *kept {
-            let found = check(&history, level);
+            let found = check_at_level(&history, level);
             assert_eq!(found.verdict, Verdict::Valid, "{name} {level} {found:?}");
         }
         for level in *broken {
-            let found = check(&history, level);
+            let found = check_at_level(&history, level);
             assert_eq!(found.verdict, Verdict::Invalid, "{name} {level} {found:?}");
         }
     }

@@ -189,9 +189,9 @@ fn any_header() -> impl Strategy<Value = Header> {
     })
 }
 
-/// Builds a history, treating the events' times as gaps. Completions take the function and key of
-/// the pending invocation, and inconsistent events are dropped.
-fn build(header: Header, events: Vec<Event>) -> History {
+/// Builds a history, treating each event's time as the delay since the previous event. Completions
+/// take the function and key of the pending invocation, and inconsistent events are dropped.
+fn build_consistent_history(header: Header, events: Vec<Event>) -> History {
     let mut builder = HistoryBuilder::new(header);
     let mut time = 0u64;
     let mut open: std::collections::HashMap<Process, Event> = std::collections::HashMap::new();
@@ -223,7 +223,7 @@ proptest! {
         header in any_header(),
         events in prop::collection::vec(any_event(), 0..40),
     ) {
-        let history = build(header, events);
+        let history = build_consistent_history(header, events);
         for checker in CHECKERS {
             let name = checker.name();
             let found = checker.check(&history, &Budget::new(100_000, Budget::DEFAULT_BYTES));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::made::{Answer, Step, build, cases, events, header, like, lock_steps, register_steps};
 use crate::oracles::{collections, final_states, sessions, watches};
 
-/// Generates steps for every checker of client operations.
+/// Generates random steps of any workload that has a checker.
 pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
     prop_oneof![
         2 => lock_steps().boxed(),
@@ -19,12 +19,12 @@ pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
         1 => final_states::final_state_steps().boxed(),
         4 => collections::any_steps().boxed(),
         1 => watches::watch_steps().boxed(),
-        4 => steps_of_examples().boxed(),
+        4 => steps_from_checker_examples().boxed(),
     ]
 }
 
 /// Generates steps drawn from some checker's example, so that every checker is exercised.
-fn steps_of_examples() -> impl Strategy<Value = Vec<Step>> {
+fn steps_from_checker_examples() -> impl Strategy<Value = Vec<Step>> {
     let like_example = |checker: &&dyn Checker| {
         let example = checker.example();
         like(&[example.history, &example.broken()]).boxed()
@@ -55,8 +55,7 @@ fn is_invalid(name: &str, history: &History) -> bool {
     verdict(name, history) == Verdict::Invalid
 }
 
-/// Whether the named checker applies to a history.
-fn applies(name: &str, history: &History) -> bool {
+fn is_checker_applicable(name: &str, history: &History) -> bool {
     !matches!(
         verdict(name, history),
         Verdict::Unknown(Reason::NotApplicable(_) | Reason::Parameter(_))
@@ -99,8 +98,8 @@ fn numbers_to_strings(value: &Value) -> Value {
     }
 }
 
-/// Moves one event up to `by` positions away from its partner, without passing another event of its
-/// process.
+/// Moves one invocation earlier, or one completion later, by up to `by` positions, without passing
+/// another event of its process.
 fn widen_operation(events: &[Event], pick: usize, by: usize) -> Vec<Event> {
     let mut moved = events.to_vec();
     let at = pick % moved.len();
@@ -132,14 +131,15 @@ fn is_unsolicited(event: &Event) -> bool {
     event.kind == Kind::Info && event.error.is_none()
 }
 
-/// Removes the steps that present a token: one presented before its grant completes would belong to
-/// no hold.
+/// Removes the steps that carry a fencing token, because a token used before its grant completes
+/// would belong to no hold.
 fn without_tokens(steps: Vec<Step>) -> Vec<Step> {
     let shows_none = |step: &Step| step.input.get("token").is_none();
     steps.into_iter().filter(shows_none).collect()
 }
 
-/// Removes the operations that present a token before it is granted, which no client could do.
+/// Removes the operations that use a fencing token before it is granted, which no real client could
+/// do.
 fn drop_ungranted_token_uses(events: Vec<Event>) -> Vec<Event> {
     let (mut granted, mut dropped) = (Vec::new(), BTreeSet::new());
     let mut kept = Vec::new();
@@ -235,7 +235,7 @@ proptest! {
     }
 
     #[test]
-    fn values_of_a_register_do_not_matter(steps in register_steps(12)) {
+    fn renaming_register_values_keeps_the_verdict(steps in register_steps(12)) {
         let events = events(&steps);
         let other = events.iter().cloned().map(|mut event| {
             event.value = numbers_to_strings(&event.value);
@@ -314,7 +314,7 @@ proptest! {
         });
         for name in checkers_with_law(Law::ByKey) {
             let all = parts.iter().chain([&whole]);
-            if all.into_iter().all(|history| applies(name, history)) {
+            if all.into_iter().all(|history| is_checker_applicable(name, history)) {
                 let any = parts.iter().any(|part| is_invalid(name, part));
                 prop_assert_eq!(is_invalid(name, &whole), any, "{}", name);
             }
@@ -323,7 +323,7 @@ proptest! {
 
     /// Reversing time does not change the verdict of a checker that ignores time.
     #[test]
-    fn reversing_time_keeps_timeless_verdicts(steps in any_steps()) {
+    fn reversing_time_keeps_verdicts_of_time_independent_checkers(steps in any_steps()) {
         let before = build(header("", checker_params()), events(&steps));
         let after = build(header("", checker_params()), reverse_time(&before));
         for name in checkers_with_law(Law::Timeless) {
@@ -373,7 +373,7 @@ proptest! {
     /// Neither later events nor later host problems can excuse a violation, so a run may stop as
     /// soon as one is found.
     #[test]
-    fn later_events_never_excuse_a_violation(
+    fn a_violation_in_a_prefix_persists_in_the_full_history(
         steps in any_steps(),
         end in any::<prop::sample::Index>(),
         host_problem in prop::option::of((0usize..5, any::<prop::sample::Index>())),

@@ -1,4 +1,4 @@
-//! A history whose beginning is missing has a non-empty initial state, which is not a violation.
+//! A history whose prefix is missing starts from a non-empty state, which is not a violation.
 
 use checkers::{Budget, Verdict, find, run};
 use history::{Event, Kind, Process};
@@ -21,7 +21,7 @@ const OBJECTS: &[(&str, &[&str])] = &[
 
 /// Applies the operation that `choice` selects to a correct object. Returns the process, function,
 /// argument and result.
-fn step(
+fn apply_chosen_operation(
     object: &str,
     held: &mut Vec<Value>,
     choice: u8,
@@ -77,7 +77,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn a_missing_beginning_is_no_violation(
+    fn a_missing_history_prefix_is_not_a_violation(
         (object, checkers) in prop::sample::select(OBJECTS),
         choices in prop::collection::vec(any::<u8>(), 1..14),
         missing in any::<prop::sample::Index>(),
@@ -85,7 +85,7 @@ proptest! {
         let mut held = Vec::new();
         let mut events = Vec::new();
         for (number, &choice) in choices.iter().enumerate() {
-            let (process, f, asked, answer) = step(object, &mut held, choice, number);
+            let (process, f, asked, answer) = apply_chosen_operation(object, &mut held, choice, number);
             for (after, kind, value) in [(0, Kind::Invoke, asked), (1, Kind::Ok, answer)] {
                 let time = (2 * number + after) as u64 * 1_000_000;
                 events.push(Event::new(time, Process::Number(process), kind, &f, value));

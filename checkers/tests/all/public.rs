@@ -10,14 +10,14 @@ use history::{History, Kind, Outcome};
 use serde_json::Value;
 
 /// A public history and its entry in the index.
-pub struct Public {
-    /// The file.
+pub struct PublicHistory {
+    /// The path of the history file.
     pub path: PathBuf,
-    /// Its path in the index.
+    /// The file's relative path, as listed in the index.
     pub name: String,
-    /// The format, as the index names it.
+    /// The file format, as listed in the index.
     pub format: String,
-    /// The model or property that the verdict is about, as the index names it.
+    /// The model or property that the expected verdict refers to.
     pub model: String,
     /// The expected verdict, as written in the index.
     pub expected: String,
@@ -25,7 +25,7 @@ pub struct Public {
     pub note: String,
 }
 
-impl Public {
+impl PublicHistory {
     /// Reads the history from its file.
     pub fn read(&self) -> History {
         let read = match self.name.ends_with("etcd_095.log") {
@@ -75,16 +75,16 @@ fn histories_dir() -> PathBuf {
 }
 
 /// All histories with known verdicts, in the order of the index.
-pub fn histories() -> Vec<Public> {
+pub fn histories() -> Vec<PublicHistory> {
     histories_in(&histories_dir())
 }
 
-fn histories_in(dir: &Path) -> Vec<Public> {
+fn histories_in(dir: &Path) -> Vec<PublicHistory> {
     let index = std::fs::read_to_string(dir.join("INDEX.tsv")).expect("an index");
     let entry = |line: &str| {
         let fields: Vec<&str> = line.split('\t').collect();
         let field = |at: usize| fields.get(at).copied().unwrap_or_default().to_owned();
-        Public {
+        PublicHistory {
             path: dir.join(fields[0]),
             name: field(0),
             format: field(1),
@@ -141,9 +141,9 @@ fn set_model_params(history: &mut History, model: &str) {
     }
 }
 
-/// Registers, maps and locks from Knossos and Porcupine, and generated ones.
+/// Covers register, map and lock histories from Knossos and Porcupine, and generated ones.
 #[test]
-fn linearizability_histories_get_their_verdicts() {
+fn linearizability_histories_have_the_expected_verdicts() {
     let checker = checkers::find("linearizable").expect("a checker of this name");
     let mut checked = 0;
     for public in histories() {
@@ -170,7 +170,7 @@ fn linearizability_histories_get_their_verdicts() {
     assert!(checked > 300, "{checked}");
 }
 
-/// Every history's model is covered by a test here, in `levels` or in `transactions`.
+/// Every model in the index is tested in this file, in `levels` or in `transactions`.
 #[test]
 fn every_public_history_has_a_tested_model() {
     let families = [
@@ -199,7 +199,7 @@ fn every_public_history_has_a_tested_model() {
 /// Checks set, counter, bank and long-fork histories if they are available; their licence does not
 /// allow bundling them.
 #[test]
-fn collections_get_their_verdicts() {
+fn collection_histories_have_the_expected_verdicts() {
     let mut checked = 0;
     for public in histories() {
         let mut words = public.model.split(' ');
@@ -239,7 +239,7 @@ fn collections_get_their_verdicts() {
 #[test]
 fn violated_levels_are_parsed_from_the_index() {
     let all = histories();
-    let violated = |at: &Public| at.violated_levels().contains(&"serializable");
+    let violated = |at: &PublicHistory| at.violated_levels().contains(&"serializable");
     assert!(all.iter().any(violated));
 }
 

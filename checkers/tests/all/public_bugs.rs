@@ -15,7 +15,7 @@ fn check(name: &str, text: &str) -> Checked {
     )
 }
 
-fn linearizable(text: &str) -> Verdict {
+fn linearizability_verdict(text: &str) -> Verdict {
     check("linearizable", text).verdict
 }
 
@@ -26,11 +26,11 @@ fn a_failed_cas_is_a_no_op_or_an_observation_as_declared() {
         0-1 A write x 0 -> 0
         2-3 A cas x [0,1] -> fail
         4-5 A read x null -> 0"#;
-    assert_eq!(linearizable(text), Verdict::Valid);
+    assert_eq!(linearizability_verdict(text), Verdict::Valid);
     let observing = format!("param cas_fail \"observation\"\n{text}");
-    assert_eq!(linearizable(&observing), Verdict::Invalid);
+    assert_eq!(linearizability_verdict(&observing), Verdict::Invalid);
     assert_eq!(
-        linearizable(&observing.replace("2-3 A", "0-3 B")),
+        linearizability_verdict(&observing.replace("2-3 A", "0-3 B")),
         Verdict::Valid
     );
 }
@@ -43,9 +43,9 @@ fn an_indeterminate_write_takes_effect_at_most_once() {
         2-3 B write x 0 -> info timeout
         4-5 A read x null -> 0
         6-7 A read x null -> 4"#;
-    assert_eq!(linearizable(text), Verdict::Invalid);
+    assert_eq!(linearizability_verdict(text), Verdict::Invalid);
     let second = format!("{text}\n2-3 C write x 4 -> info timeout");
-    assert_eq!(linearizable(&second), Verdict::Valid);
+    assert_eq!(linearizability_verdict(&second), Verdict::Valid);
 }
 
 /// knossos#31: a process that continues after an indeterminate operation is logically a new one.
@@ -55,7 +55,7 @@ fn a_process_may_continue_after_an_indeterminate_operation() {
         param initial 0
         0-1 P1 cas x [2,0] -> info timeout
         2-3 P1 read x null -> 0"#;
-    assert_eq!(linearizable(text), Verdict::Valid);
+    assert_eq!(linearizability_verdict(text), Verdict::Valid);
 }
 
 /// knossos#36, maelstrom#92: a violation in the very first response has a counterexample.
@@ -85,14 +85,15 @@ fn a_read_of_null_is_not_a_wildcard() {
         param initial 0
         0-1 A write x 1 -> 1
         2-3 A read x null -> null"#;
-    assert_eq!(linearizable(text), Verdict::Invalid);
+    assert_eq!(linearizability_verdict(text), Verdict::Invalid);
     let declared = format!("param nil_reads \"unknown\"\n{text}");
-    assert_eq!(linearizable(&declared), Verdict::Valid);
+    assert_eq!(linearizability_verdict(&declared), Verdict::Valid);
 }
 
-/// Knossos' mutex has no owners; maelstrom#36 ignored indeterminate operations.
+/// A release by a non-holder does not free the lock, unlike in Knossos' mutex. An indeterminate
+/// acquire need not take effect (maelstrom#36).
 #[test]
-fn a_mutex_has_an_owner() {
+fn only_the_holder_can_release_a_mutex() {
     let released_by_another = r#"
         0-1 P1 acquire L null -> null
         2-3 P2 release L null -> null
@@ -119,16 +120,16 @@ fn an_indeterminate_write_may_take_effect_late() {
         0-1 A write x 1 -> info timeout
         2-3 B read x null -> null
         4-5 B read x null -> 1"#;
-    assert_eq!(linearizable(text), Verdict::Valid);
+    assert_eq!(linearizability_verdict(text), Verdict::Valid);
     let back = text
         .replace("-> null", "-> 2")
         .replace("-> 1", "-> null")
         .replace("-> 2", "-> 1");
-    assert_eq!(linearizable(&back), Verdict::Invalid);
+    assert_eq!(linearizability_verdict(&back), Verdict::Invalid);
 }
 
-/// Knossos, on an etcd log: an operation's argument comes from its invocation, whatever value its
-/// `info` completion has.
+/// Found by Knossos on an etcd log: an operation's argument comes from its invocation, whatever
+/// value its `info` completion has.
 #[test]
 fn the_value_of_an_info_completion_is_ignored() {
     for repeated in ["", ":value nil", ":value [1 2]", ":value 7"] {
@@ -242,9 +243,9 @@ fn a_read_of_an_unwritten_value_is_reported() {
     }
 }
 
-/// elle-cli#47: serializable, but not in the order of sessions.
+/// elle-cli#47: the history is serializable, but no serial order respects session order.
 #[test]
-fn crossed_session_reads_violate_only_session_levels() {
+fn reading_each_others_writes_violates_only_session_levels() {
     let text = r#"
         0-1 P1 txn - [["w","x",1]] -> [["w","x",1]]
         2-3 P2 txn - [["w","x",2]] -> [["w","x",2]]
@@ -270,7 +271,7 @@ fn crossed_session_reads_violate_only_session_levels() {
     }
 }
 
-/// elle#21, with registers.
+/// The session-order cycle of elle#21, with registers instead of lists.
 #[test]
 fn session_order_applies_to_registers_only_at_session_levels() {
     let text = r#"
@@ -317,7 +318,7 @@ fn writing_the_initial_value_makes_the_verdict_unknown() {
     );
 }
 
-/// maelstrom#57, with registers.
+/// The incomplete transaction response of maelstrom#57, with registers instead of lists.
 #[test]
 fn a_response_with_missing_micro_operations_is_unknown() {
     let text = r#"0-1 A txn - [["r","a",null],["w","b",1]] -> [["r","a",null]]"#;

@@ -6,7 +6,7 @@ use checkers::linearizable::models::MODELS;
 use checkers::{CHECKERS, find};
 
 /// The stem and the text of each Rust file in a directory.
-fn sources(directory: &str) -> Vec<(String, String)> {
+fn read_rust_sources(directory: &str) -> Vec<(String, String)> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     let entries = std::fs::read_dir(directory).expect("the directory is readable");
     let paths = entries.map(|entry| entry.expect("the entry is readable").path());
@@ -46,7 +46,7 @@ fn defined_checkers(text: &str) -> Vec<String> {
 #[test]
 fn every_defined_checker_is_registered() {
     let directories = [".", "shared", "linearizable", "transactions"];
-    let files = directories.into_iter().flat_map(sources);
+    let files = directories.into_iter().flat_map(read_rust_sources);
     let mut defined: Vec<String> = files
         .flat_map(|(_, text)| defined_checkers(&text))
         .collect();
@@ -58,7 +58,10 @@ fn every_defined_checker_is_registered() {
 
 #[test]
 fn every_top_level_file_defines_the_checker_of_its_name() {
-    for (stem, text) in sources(".").into_iter().filter(|(stem, _)| stem != "lib") {
+    for (stem, text) in read_rust_sources(".")
+        .into_iter()
+        .filter(|(stem, _)| stem != "lib")
+    {
         assert_eq!(
             defined_checkers(&text),
             [stem.replace('_', "-")],
@@ -68,7 +71,7 @@ fn every_top_level_file_defines_the_checker_of_its_name() {
 }
 
 #[test]
-fn names_resolve_and_names_and_aliases_are_distinct() {
+fn checker_names_resolve_and_are_unique() {
     let mut names: Vec<&str> = Vec::new();
     for checker in CHECKERS {
         assert_eq!(
@@ -88,7 +91,7 @@ fn names_resolve_and_names_and_aliases_are_distinct() {
 #[test]
 fn every_defined_model_is_registered() {
     let mut defined: Vec<String> = Vec::new();
-    for (stem, text) in sources("linearizable/models") {
+    for (stem, text) in read_rust_sources("linearizable/models") {
         assert!(text.contains("\nimpl Model for "), "{stem}.rs");
         defined.push(stem.replace('_', "-"));
     }

@@ -49,10 +49,10 @@ fn weak_levels_agree_with_awdit() {
     assert!(checked_count > 30, "{checked_count}");
 }
 
-/// IsoVista names the level at which it found each bug; these cases give the exact levels. Its
-/// histories write the initial values in separate transactions.
+/// Checks IsoVista's database bugs at the levels that they satisfy and violate. Its histories write
+/// the initial values in separate transactions.
 #[test]
-fn bugs_of_databases_are_found_at_their_levels() {
+fn database_bugs_violate_the_expected_isolation_levels() {
     let cases = [
         // AWDIT also finds it read atomic; causality is violated even without session order.
         ("dgraph_si", "read-atomic", "always", Verdict::Valid),

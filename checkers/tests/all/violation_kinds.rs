@@ -42,13 +42,13 @@ fn an_unwritten_value_does_not_hide_a_stale_read() {
 }
 
 #[test]
-fn a_lost_element_does_not_hide_others() {
+fn a_lost_element_does_not_hide_other_violations() {
     let text = "0-1 A add - 1 -> 1\n2-3 A add - 2 -> 2\n4-5 B read - null -> [2,2,9]";
     assert_violation_kinds("set-full", text, &["Lost", "Duplicate", "Unexpected"]);
 }
 
 #[test]
-fn a_duplicate_delivery_does_not_hide_others() {
+fn a_duplicate_delivery_does_not_hide_other_violations() {
     let text = "0-1 A enqueue - 1 -> 1\n2-3 A enqueue - 2 -> 2\n4-5 B drain - null -> [2,2,9]";
     assert_violation_kinds("queue", text, &["Duplicate", "Unexpected"]);
     assert_violation_kinds("total-queue", text, &["Lost", "Duplicate", "Unexpected"]);

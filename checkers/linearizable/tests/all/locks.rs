@@ -9,7 +9,7 @@ use verdict::{Budget, Checked, Verdict};
 
 const THREADS: u64 = 5;
 const HOLDS: u64 = 20_000;
-/// One in this many holds has an indeterminate release; `ACQUIRE_LOST` is the same for acquires.
+/// One in this many releases is indeterminate; `ACQUIRE_LOST` is the same for acquires.
 const RELEASE_LOST: u64 = 10;
 const ACQUIRE_LOST: u64 = 15;
 
@@ -31,18 +31,18 @@ struct Clients {
 }
 
 impl Clients {
-    fn push(&mut self, thread: usize, kind: Kind, f: &str, value: Value) {
+    fn push_event(&mut self, thread: usize, kind: Kind, f: &str, value: Value) {
         let process = Process::Number(self.process[thread]);
         let time = self.events.len() as u64;
         self.events
             .push(Event::new(time, process, kind, f, value).with_key("L"));
     }
 
-    fn call(&mut self, thread: usize, f: &str, is_answered: bool) {
-        self.push(thread, Kind::Invoke, f, Value::Null);
+    fn record_operation(&mut self, thread: usize, f: &str, is_acknowledged: bool) {
+        self.push_event(thread, Kind::Invoke, f, Value::Null);
         self.token += 1;
-        if !is_answered {
-            self.push(thread, Kind::Info, f, Value::Null);
+        if !is_acknowledged {
+            self.push_event(thread, Kind::Info, f, Value::Null);
             self.process[thread] += THREADS;
             return;
         }
@@ -50,12 +50,12 @@ impl Clients {
             "acquire" => json!({"token": self.token}),
             _ => Value::Null,
         };
-        self.push(thread, Kind::Ok, f, answer);
+        self.push_event(thread, Kind::Ok, f, answer);
     }
 }
 
 /// A history of threads that hold a lock in turn, with a seeded bug near the end.
-fn history(model: &str, wrong: SeededBug) -> History {
+fn history(model: &str, bug: SeededBug) -> History {
     let mut clients = Clients {
         events: Vec::new(),
         process: (0..THREADS).collect(),
@@ -64,21 +64,21 @@ fn history(model: &str, wrong: SeededBug) -> History {
     let lost = |hold: u64, every: u64| hold % every == 7;
     for hold in 0..HOLDS {
         let thread = (hold % THREADS) as usize;
-        clients.call(thread, "acquire", !lost(hold, ACQUIRE_LOST));
+        clients.record_operation(thread, "acquire", !lost(hold, ACQUIRE_LOST));
         let goes_wrong = hold == HOLDS - 9;
-        if wrong == SeededBug::DoubleGrant && goes_wrong {
-            clients.call((thread + 1) % 5, "acquire", true);
+        if bug == SeededBug::DoubleGrant && goes_wrong {
+            clients.record_operation((thread + 1) % 5, "acquire", true);
         }
-        let is_answered = goes_wrong || lost(hold, ACQUIRE_LOST) || !lost(hold, RELEASE_LOST);
-        clients.call(thread, "release", is_answered);
-        if wrong == SeededBug::DoubleRelease && goes_wrong {
-            clients.call(thread, "release", true);
+        let is_acknowledged = goes_wrong || lost(hold, ACQUIRE_LOST) || !lost(hold, RELEASE_LOST);
+        clients.record_operation(thread, "release", is_acknowledged);
+        if bug == SeededBug::DoubleRelease && goes_wrong {
+            clients.record_operation(thread, "release", true);
         }
     }
-    build(model, clients.events)
+    build_history(model, clients.events)
 }
 
-fn build(model: &str, events: Vec<Event>) -> History {
+fn build_history(model: &str, events: Vec<Event>) -> History {
     let mut header = Header::new(model, &[]);
     header.params.insert("threads".to_owned(), json!(THREADS));
     crate::made::build(header, events)
@@ -96,8 +96,8 @@ fn a_lock_violation_is_explained_without_search() {
         let good = check(&history(model, SeededBug::None));
         assert_eq!(good.verdict, Verdict::Valid, "{model}");
         assert_eq!(good.counted("keys_by_shortcut"), Some(1), "{model}");
-        for wrong in [SeededBug::DoubleGrant, SeededBug::DoubleRelease] {
-            let history = history(model, wrong);
+        for bug in [SeededBug::DoubleGrant, SeededBug::DoubleRelease] {
+            let history = history(model, bug);
             let bad = check(&history);
             assert_eq!(bad.verdict, Verdict::Invalid, "{model}");
             assert_eq!(bad.counted("keys_by_shortcut"), Some(1), "{model}");

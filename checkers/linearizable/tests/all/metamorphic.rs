@@ -130,7 +130,7 @@ proptest! {
 
 /// Exceeding the memory limit gives `unknown`, with any number of threads.
 #[test]
-fn too_little_memory_is_unknown() {
+fn exceeding_the_memory_limit_gives_unknown() {
     // Each key has fourteen concurrent transactions, which write one private and one shared
     // register.
     let event = |client: u64, kind| {

@@ -26,10 +26,10 @@ fn release_by_a_non_holder_is_valid_only_without_owners() {
     }
 }
 
-/// maelstrom#36 ignored indeterminate operations, and took completion order for linearization
-/// order.
+/// maelstrom#36: the checker ignored indeterminate operations, and assumed that operations take
+/// effect in completion order.
 #[test]
-fn an_indeterminate_or_late_acquire_is_no_violation() {
+fn an_indeterminate_or_concurrent_acquire_is_valid() {
     let unanswered = r#"
         0-1 P1 acquire L null -> info timeout
         2-3 P2 acquire L null -> null"#;
@@ -115,8 +115,8 @@ fn revisions_determine_the_order_of_writes() {
     );
 }
 
-/// porcupine#35 at full size: no search is needed, although hundreds of writes and cas operations
-/// are indeterminate and half of them took effect.
+/// porcupine#35 at full size: revisions make a search unnecessary, although hundreds of updates are
+/// indeterminate and half of them took effect.
 #[test]
 fn revisions_decide_a_large_history_without_search() {
     let good = check_with_indeterminate_writes(None);
@@ -129,8 +129,8 @@ fn revisions_decide_a_large_history_without_search() {
     assert!(counterexample.rows.len() <= 10, "{counterexample:?}");
 }
 
-/// Checks a versioned register on which every third change is indeterminate, and half of those take
-/// effect. The read after change `wrong` returns an unwritten value.
+/// Checks a versioned register on which every third update is indeterminate, and half of those take
+/// effect. The read after update number `wrong` returns an unwritten value.
 fn check_with_indeterminate_writes(wrong: Option<u64>) -> verdict::Checked {
     let mut builder = HistoryBuilder::new(Header::new("versioned-register", &[]));
     let (mut value, mut revision, mut time) = (Value::Null, 0u64, 0);

@@ -33,7 +33,8 @@ pub(super) fn causal_order(accesses: &[Access]) -> Vec<Vec<bool>> {
     before
 }
 
-/// An id for the write whose value an access has, unique across keys as [`any_write_order`] requires.
+/// The id of the write whose value the access at `at` reads or writes. Ids are unique across keys,
+/// as [`any_write_order`] requires.
 fn source_write_id(accesses: &[Access], at: usize) -> usize {
     let of = |key: &str, value: usize| {
         accesses
@@ -44,7 +45,7 @@ fn source_write_id(accesses: &[Access], at: usize) -> usize {
 }
 
 /// Whether each read returns the last write of its key in its causal past, under a write order that
-/// respects causality: one order for all reads, or one for each.
+/// respects causality. With `one_for_all`, all reads must agree on that order.
 fn satisfies_causality(accesses: &[Access], one_for_all: bool) -> bool {
     let before = causal_order(accesses);
     if (0..accesses.len()).any(|at| before[at][at]) {

@@ -43,11 +43,11 @@ pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
         steps(queue_calls(), 12).boxed(),
         steps(counter_calls(), 10).boxed(),
         steps(bank_calls(), 9).boxed(),
-        steps(fork_calls(), 10).boxed(),
+        steps(long_fork_calls(), 10).boxed(),
     ]
 }
 
-fn fails_param_values() -> impl Strategy<Value = &'static str> {
+fn any_failure_certainty() -> impl Strategy<Value = &'static str> {
     prop_oneof![3 => Just("certain"), 1 => Just("uncertain")]
 }
 
@@ -92,7 +92,7 @@ fn elements_read(read: Op<'_>) -> Vec<Value> {
     output.as_array().expect("a list").clone()
 }
 
-/// The number of added elements in each class.
+/// The number of added elements that were stable, read stale, lost or never read.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct ElementCounts {
     stable: u64,
@@ -251,8 +251,8 @@ fn delivers_more_than_enqueued_so_far(history: &History, delivery: &str, fails: 
     })
 }
 
-/// The undelivered values that were acknowledged before the queue was found empty, and how many of
-/// them indeterminate dequeues or drains may have removed.
+/// The values that were enqueued before the queue was found empty but never delivered, and how many
+/// of them indeterminate dequeues or drains may have removed.
 fn undelivered_values(history: &History) -> (Vec<Value>, usize) {
     let all = ops_with_function(history, &["dequeue", "drain"]);
     let emptied = all.iter().filter(|op| match op.outcome() {
@@ -409,7 +409,7 @@ fn has_invalid_balances(history: &History, negative: bool, named: bool) -> bool 
 
 // Forks.
 
-fn fork_calls() -> impl Strategy<Value = Call> {
+fn long_fork_calls() -> impl Strategy<Value = Call> {
     let seen = prop::collection::vec(prop_oneof![9 => Just(true), 6 => Just(false)], 3);
     (0u32..6, 0usize..3, seen, any::<bool>(), 0u32..20).prop_map(
         |(pick, key, seen, is_short, luck)| {
@@ -469,7 +469,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn set_full_matches_the_oracle(steps in steps(set_calls(), 14), fails in fails_param_values(), strict in any::<bool>()) {
+    fn set_full_matches_the_oracle(steps in steps(set_calls(), 14), fails in any_failure_certainty(), strict in any::<bool>()) {
         let word = if strict { "violation" } else { "allowed" };
         let params = json!({"fails": fails, "stale_reads": word});
         let sample = history(header("set", params), &steps);
@@ -500,7 +500,7 @@ proptest! {
     fn sets_are_checked_independently(
         mut steps in steps(set_calls(), 18),
         keys in prop::collection::vec(any::<bool>(), 18),
-        fails in fails_param_values(),
+        fails in any_failure_certainty(),
     ) {
         for (step, is_first) in steps.iter_mut().zip(keys) {
             step.key = Some(if is_first { "x" } else { "y" });
@@ -513,7 +513,7 @@ proptest! {
     #[test]
     fn queue_matches_the_oracle(
         steps in steps(queue_calls(), 12),
-        fails in fails_param_values(),
+        fails in any_failure_certainty(),
         delivery in prop::sample::select(vec!["exactly-once", "at-most-once", "at-least-once"]),
     ) {
         let params = json!({"fails": fails, "delivery": delivery});
@@ -525,7 +525,7 @@ proptest! {
     #[test]
     fn total_queue_matches_the_oracle(
         steps in steps(queue_calls(), 12),
-        fails in fails_param_values(),
+        fails in any_failure_certainty(),
         delivery in prop::sample::select(vec!["exactly-once", "at-most-once", "at-least-once"]),
     ) {
         let params = json!({"fails": fails, "delivery": delivery});
@@ -545,7 +545,7 @@ proptest! {
     #[test]
     fn counter_matches_the_oracle(
         steps in steps(counter_calls(), 10),
-        fails in fails_param_values(),
+        fails in any_failure_certainty(),
         may_lag in any::<bool>(),
     ) {
         let lagging = if may_lag { "allowed" } else { "wrong" };
@@ -573,7 +573,7 @@ proptest! {
     }
 
     #[test]
-    fn long_fork_matches_the_oracle(steps in steps(fork_calls(), 10)) {
+    fn long_fork_matches_the_oracle(steps in steps(long_fork_calls(), 10)) {
         let sample = history(header("txn", Value::Null), &steps);
         prop_assert_eq!(is_invalid("long-fork", &sample), has_long_fork(&sample));
     }

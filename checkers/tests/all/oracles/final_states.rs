@@ -68,14 +68,14 @@ fn has_lost_or_unwritten_value(history: &History) -> bool {
     reads.iter().filter(is_last).any(|&read| {
         let value = read.output().expect("a completed operation").to_json();
         if read.key_id().is_none() {
-            set_read_is_wrong(history, read.invoke.index(), &value)
+            is_set_read_invalid(history, read.invoke.index(), &value)
         } else {
-            register_read_is_wrong(history, read.invoke.index(), completion_index(read), &value)
+            is_register_read_invalid(history, read.invoke.index(), completion_index(read), &value)
         }
     })
 }
 
-fn set_read_is_wrong(history: &History, invoked: usize, value: &Value) -> bool {
+fn is_set_read_invalid(history: &History, invoked: usize, value: &Value) -> bool {
     let adds = ops_with_function(history, &["add"]);
     if adds.is_empty() {
         return false;
@@ -90,7 +90,7 @@ fn set_read_is_wrong(history: &History, invoked: usize, value: &Value) -> bool {
     lacks || invents
 }
 
-fn register_read_is_wrong(history: &History, invoked: usize, done: usize, value: &Value) -> bool {
+fn is_register_read_invalid(history: &History, invoked: usize, done: usize, value: &Value) -> bool {
     let writes = ops_with_function(history, &["write"]);
     if writes.is_empty() {
         return false;

@@ -12,7 +12,7 @@ use crate::made::{Answer, cases, header, history, lock_steps};
 
 const GUARDED: [&str; 4] = ["put", "delete", "act", "fence"];
 
-/// A grant, with the event that ended it for its holder and the reason.
+/// A lock grant, with the event that ended it and the reason.
 struct Grant<'h> {
     op: Op<'h>,
     event: EventRef<'h>,
@@ -51,7 +51,7 @@ fn grants(history: &History) -> Vec<Grant<'_>> {
             end: history
                 .events()
                 .skip(event.index() + 1)
-                .find_map(|later| Some((later, end_reason(&completions, at, later)?))),
+                .find_map(|later| Some((later, grant_end_reason(&completions, at, later)?))),
             begun: time_ms(event.partner().expect("an invocation")),
         })
         .collect();
@@ -95,12 +95,12 @@ fn lease_start(history: &History, all: &[Grant<'_>], at: usize) -> u64 {
 }
 
 /// The index of the grant that an invocation or unsolicited event belongs to.
-fn grant_of(completions: &[EventRef<'_>], event: EventRef<'_>) -> Option<usize> {
-    grant_of_at(completions, event, event.index())
+fn grant_index(completions: &[EventRef<'_>], event: EventRef<'_>) -> Option<usize> {
+    grant_index_as_of(completions, event, event.index())
 }
 
 /// The reason why an event ends the grant at index `at`, if it does.
-fn end_reason(
+fn grant_end_reason(
     completions: &[EventRef<'_>],
     at: usize,
     event: EventRef<'_>,
@@ -119,7 +119,7 @@ fn end_reason(
     } else {
         event
     };
-    if grant_of_at(completions, invoked, event.index()) != Some(at) {
+    if grant_index_as_of(completions, invoked, event.index()) != Some(at) {
         return None;
     }
     match (event.f(), event.kind(), event.error()) {
@@ -134,8 +134,13 @@ fn end_reason(
     }
 }
 
-/// Like [`grant_of`], but considers the grants completed before the event index `now`.
-fn grant_of_at(completions: &[EventRef<'_>], invoked: EventRef<'_>, now: usize) -> Option<usize> {
+/// The index of the grant that `invoked` belongs to, among those completed before the event index
+/// `now`.
+fn grant_index_as_of(
+    completions: &[EventRef<'_>],
+    invoked: EventRef<'_>,
+    now: usize,
+) -> Option<usize> {
     let known = completions.partition_point(|event| event.index() < now);
     let places = || (0..known).rev();
     let own = |at: &usize| completions[*at].process_id() == invoked.process_id();
@@ -162,7 +167,7 @@ impl<'h> Grant<'h> {
         ops_with_function(history, &["renew"])
             .into_iter()
             .filter(|op| op.is_ok() && completion_index(*op) < self.end_index())
-            .filter(|op| grant_of_at(&completions, op.invoke, completion_index(*op)) == this)
+            .filter(|op| grant_index_as_of(&completions, op.invoke, completion_index(*op)) == this)
             .collect()
     }
 
@@ -184,7 +189,7 @@ impl<'h> Grant<'h> {
         let is_own = |event: &EventRef<'h>| {
             event.kind() == Kind::Invoke
                 && event.f() == "release"
-                && grant_of(&completions, *event)
+                && grant_index(&completions, *event)
                     .is_some_and(|at| all[at].event.index() == self.event.index())
         };
         history.events().filter(is_own).collect()
@@ -193,7 +198,7 @@ impl<'h> Grant<'h> {
     /// The events at which the owner released this grant or learned that it was lost.
     fn end_events(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
         let mut over = self.releases(history, all);
-        over.extend(refused_renewal(history, all, self));
+        over.extend(renewal_refusal_event(history, all, self));
         over
     }
 
@@ -227,7 +232,7 @@ impl<'h> Grant<'h> {
 
     /// Whether a renewal that was still pending at `event` may have shortened the lease to end
     /// before it.
-    fn may_be_shortened_before(
+    fn may_expire_by_pending_renewal(
         &self,
         history: &'h History,
         all: &[Grant<'h>],
@@ -252,12 +257,16 @@ impl<'h> Grant<'h> {
             }
             None => self.begun + own as u64,
         };
-        deadline.min(self.shortened_deadline(history, all))
+        deadline.min(self.deadline_from_unacknowledged_requests(history, all))
     }
 
-    /// The earliest time, in ms, at which a request after the last acknowledged renewal may have
-    /// ended the lease.
-    fn shortened_deadline(&self, history: &'h History, all: &[Grant<'h>]) -> u64 {
+    /// The earliest time, in ms, at which the lease may end if an unacknowledged acquire or renewal
+    /// replaced its ttl.
+    fn deadline_from_unacknowledged_requests(
+        &self,
+        history: &'h History,
+        all: &[Grant<'h>],
+    ) -> u64 {
         let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
         let this = all
             .iter()
@@ -273,7 +282,7 @@ impl<'h> Grant<'h> {
                 Outcome::Info => true,
             })
             .filter(|op| since < op.invoke.index() && op.invoke.index() < self.end_index())
-            .filter(|op| grant_of(&completions, op.invoke) == this)
+            .filter(|op| grant_index(&completions, op.invoke) == this)
             .map(|op| {
                 let default = if op.f() == "renew" { own } else { 100 };
                 time_ms(op.invoke) + int_field(op.input(), "ttl_ms").unwrap_or(default) as u64
@@ -307,7 +316,11 @@ fn clock_error(history: &History) -> u64 {
 }
 
 /// The interval in which a grant was definitely held, in ms.
-fn definite_hold<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>) -> (u64, u64) {
+fn definite_hold_interval<'h>(
+    history: &'h History,
+    all: &[Grant<'h>],
+    grant: &Grant<'h>,
+) -> (u64, u64) {
     let deadline = grant.deadline(history, all, usize::MAX);
     let end = grant
         .end
@@ -321,7 +334,7 @@ fn definite_hold<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>)
         // The hold continues in the next grant, if it lasted until then.
         Some(next) if end == time_ms(next.event) => (
             time_ms(grant.event),
-            definite_hold(history, all, next).1.max(end),
+            definite_hold_interval(history, all, next).1.max(end),
         ),
         _ => (time_ms(grant.event), end),
     }
@@ -336,8 +349,8 @@ fn has_two_holders(history: &History) -> bool {
     let clash = all.iter().any(|a| {
         all.iter().any(|b| {
             let (of_a, of_b) = (
-                definite_hold(history, &all, a),
-                definite_hold(history, &all, b),
+                definite_hold_interval(history, &all, a),
+                definite_hold_interval(history, &all, b),
             );
             other(a, b) && (of_a.0.max(of_b.0)).saturating_add(error) < of_a.1.min(of_b.1)
         })
@@ -352,7 +365,7 @@ fn has_two_holders(history: &History) -> bool {
                 time_ms(act.completion.expect("a completed operation")),
             );
             all.iter().any(|grant| {
-                let (since, until) = definite_hold(history, &all, grant);
+                let (since, until) = definite_hold_interval(history, &all, grant);
                 same_key(grant.event, act.invoke)
                     && grant.event.process_id() != act.process_id()
                     && since + error <= from
@@ -368,8 +381,8 @@ fn may_precede(history: &History, one: EventRef<'_>, other: EventRef<'_>) -> boo
     one.index() < other.index() || error > 0 && time_ms(one) <= time_ms(other) + error
 }
 
-/// Whether one of two overlapping leases was granted too early, in either order. The grant `b`
-/// completed during the lease `a`.
+/// Given that grant `b` completed during lease `a`, whether either was granted while the other was
+/// still valid.
 fn is_granted_too_early<'h>(
     history: &'h History,
     all: &[Grant<'h>],
@@ -381,11 +394,11 @@ fn is_granted_too_early<'h>(
     let both_on = since.f() != "renew"
         && b.deadline(history, all, b.event.index()) > time_ms(since) + clock_error(history)
         && !over.any(|end| may_precede(history, end, since))
-        && !b.may_be_shortened_before(history, all, since);
+        && !b.may_expire_by_pending_renewal(history, all, since);
     !may_precede(history, b.op.invoke, since) || both_on
 }
 
-fn count_early_grants(history: &History) -> u64 {
+fn count_grants_before_expiry(history: &History) -> u64 {
     let all = grants(history);
     let entitled = |a: &Grant<'_>, b: &Grant<'_>| {
         let mut over = a.end_events(history, &all).into_iter();
@@ -396,7 +409,7 @@ fn count_early_grants(history: &History) -> u64 {
                 && a.event.index() < c.event.index()
                 && c.event.index() < b.event.index()
         });
-        !is_over && !replaced && !a.may_be_shortened_before(history, &all, b.event)
+        !is_over && !replaced && !a.may_expire_by_pending_renewal(history, &all, b.event)
     };
     all.iter()
         .filter(|b| {
@@ -413,9 +426,9 @@ fn count_early_grants(history: &History) -> u64 {
         .count() as u64
 }
 
-/// The completion of a renewal that was refused as not held, while only a `lost` event may have
-/// ended the hold.
-fn refused_renewal<'h>(
+/// The completion of a renewal of `grant` that was refused as `not-held`, if nothing but a `lost`
+/// event had ended the grant before.
+fn renewal_refusal_event<'h>(
     history: &'h History,
     all: &[Grant<'h>],
     grant: &Grant<'h>,
@@ -423,7 +436,7 @@ fn refused_renewal<'h>(
     let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
     let mut found = None;
     for op in ops_with_function(history, &["renew"]) {
-        let under = grant_of_at(&completions, op.invoke, completion_index(op));
+        let under = grant_index_as_of(&completions, op.invoke, completion_index(op));
         let this = under.is_some_and(|at| all[at].event.index() == grant.event.index());
         if !this || op.outcome() != Outcome::Fail || op.error() != Some("not-held") {
             continue;
@@ -448,18 +461,18 @@ fn refused_renewal<'h>(
     found
 }
 
-fn count_early_refusals(history: &History) -> u64 {
+fn count_renewals_refused_before_expiry(history: &History) -> u64 {
     let all = grants(history);
     all.iter()
         .filter(|grant| {
-            refused_renewal(history, &all, grant)
+            renewal_refusal_event(history, &all, grant)
                 .is_some_and(|event| grant.deadline(history, &all, usize::MAX) > time_ms(event))
         })
         .count() as u64
 }
 
 /// Counts the acquires that were refused after every possible lease had expired.
-fn count_late_refusals(history: &History) -> u64 {
+fn count_refusals_after_expiry(history: &History) -> u64 {
     let asks = ops_with_function(history, &["acquire", "renew"]);
     let says_held = |op: &Op<'_>| match op.outcome() {
         Outcome::Ok => !is_grant(op),
@@ -499,7 +512,7 @@ fn count_late_refusals(history: &History) -> u64 {
 }
 
 /// Counts the holders that kept acting for more than 2 ms after they lost their lock.
-fn count_late_loss_notices(history: &History) -> u64 {
+fn count_holders_active_after_loss(history: &History) -> u64 {
     let all = grants(history);
     let completions: Vec<EventRef<'_>> = all.iter().map(|grant| grant.event).collect();
     let late = |at: &usize| {
@@ -510,7 +523,7 @@ fn count_late_loss_notices(history: &History) -> u64 {
             .filter_map(|event| {
                 Some((
                     event.partner()?.index(),
-                    end_reason(&completions, *at, event)?,
+                    grant_end_reason(&completions, *at, event)?,
                 ))
             })
             .find(|&(invoked, _)| invoked < grant.end_index());
@@ -522,7 +535,7 @@ fn count_late_loss_notices(history: &History) -> u64 {
         let acted = ops_with_function(history, &GUARDED)
             .into_iter()
             .filter(|op| op.outcome() != Outcome::Fail || op.error() == Some("stale-token"))
-            .filter(|op| grant_of(&completions, op.invoke) == Some(*at))
+            .filter(|op| grant_index(&completions, op.invoke) == Some(*at))
             .map(|op| op.invoke.index())
             .max();
         let Some(evidence) = noticed.max(acted) else {
@@ -542,7 +555,8 @@ fn count_late_loss_notices(history: &History) -> u64 {
             .filter(|op| {
                 op.completion.is_some()
                     && op.outcome() != Outcome::Fail
-                    && grant_of_at(&completions, op.invoke, completion_index(*op)) == Some(*at)
+                    && grant_index_as_of(&completions, op.invoke, completion_index(*op))
+                        == Some(*at)
             });
         let last = attempts
             .map(|op| time_ms(op.completion.expect("a completed operation")))
@@ -559,9 +573,9 @@ fn count_late_loss_notices(history: &History) -> u64 {
     (0..all.len()).filter(late).count() as u64
 }
 
-/// The number of accepted stale writes, and whether tokens were granted out of order. `is_before`
-/// decides whether a completion precedes an invocation.
-fn stale_writes_and_token_disorder(
+/// The number of accepted stale writes, and whether fencing tokens were granted out of order.
+/// `is_before` decides whether a completion precedes an invocation.
+fn count_stale_writes_and_check_token_order(
     history: &History,
     is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bool,
 ) -> (u64, bool) {
@@ -695,11 +709,11 @@ proptest! {
     fn lease_early_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
         let sample = lock_history_with_clock_error(&steps, error);
         let found = check("lease-early", &sample);
-        prop_assert_eq!(found.counted("given_early").unwrap_or(0), count_early_grants(&sample));
-        prop_assert_eq!(found.counted("refused_early").unwrap_or(0), count_early_refusals(&sample));
+        prop_assert_eq!(found.counted("given_early").unwrap_or(0), count_grants_before_expiry(&sample));
+        prop_assert_eq!(found.counted("refused_early").unwrap_or(0), count_renewals_refused_before_expiry(&sample));
         prop_assert_eq!(
             found.verdict == Verdict::Invalid,
-            count_early_grants(&sample) + count_early_refusals(&sample) > 0
+            count_grants_before_expiry(&sample) + count_renewals_refused_before_expiry(&sample) > 0
         );
     }
 
@@ -707,14 +721,14 @@ proptest! {
     fn lease_stuck_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
         let sample = lock_history_with_clock_error(&steps, error);
         let found = check("lease-stuck", &sample);
-        prop_assert_eq!(found.counted("refused_too_late").unwrap_or(0), count_late_refusals(&sample));
+        prop_assert_eq!(found.counted("refused_too_late").unwrap_or(0), count_refusals_after_expiry(&sample));
     }
 
     #[test]
     fn loss_notice_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
         let sample = lock_history_with_clock_error(&steps, error);
         let found = check("loss-notice", &sample);
-        prop_assert_eq!(found.counted("noticed_late").unwrap_or(0), count_late_loss_notices(&sample));
+        prop_assert_eq!(found.counted("noticed_late").unwrap_or(0), count_holders_active_after_loss(&sample));
     }
 
     #[test]
@@ -729,7 +743,7 @@ proptest! {
         }
         let sample = lock_history(&steps);
         let found = check("stale-writes", &sample);
-        let (count, disorder) = stale_writes_and_token_disorder(&sample, &|answer, invoked| answer.index() < invoked.index());
+        let (count, disorder) = count_stale_writes_and_check_token_order(&sample, &|answer, invoked| answer.index() < invoked.index());
         prop_assert_eq!(found.counted("stale_accepted").unwrap_or(0), count);
         prop_assert_eq!(found.counted("tokens_out_of_order").unwrap_or(0) > 0, disorder);
         prop_assert_eq!(found.verdict == Verdict::Invalid, count > 0 || disorder);
@@ -748,11 +762,11 @@ proptest! {
         }
         let params = json!({"ties": "concurrent", "clock_error_ms": error, "fencing": true});
         let sample = history(header("lock", params), &steps);
-        let (count, disorder) = stale_writes_and_token_disorder(&sample, &|answer, invoked| {
+        let (count, disorder) = count_stale_writes_and_check_token_order(&sample, &|answer, invoked| {
             let is_own = answer.process_id() == invoked.process_id();
             is_own && answer.index() < invoked.index() || time_ms(answer) + error < time_ms(invoked)
         });
-        let as_recorded = stale_writes_and_token_disorder(&sample, &|answer, invoked| answer.index() < invoked.index());
+        let as_recorded = count_stale_writes_and_check_token_order(&sample, &|answer, invoked| answer.index() < invoked.index());
         match check("stale-writes", &sample).verdict {
             Verdict::Invalid => prop_assert!(count > 0 || disorder),
             // The timestamps also allow the recorded order, which may be valid: the put that a get

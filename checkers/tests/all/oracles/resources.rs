@@ -8,7 +8,7 @@ use super::check;
 use crate::made::cases;
 use crate::script;
 
-/// How a resource numbers its writes.
+/// How the simulated resource assigns sequence numbers to writes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Numbering {
     Absent,
@@ -28,14 +28,14 @@ enum Delivery {
 #[derive(Debug, Clone, Copy)]
 struct Request {
     key: usize,
-    /// `None` for a read.
+    /// The fencing token of a write; `None` for a read.
     token: Option<usize>,
     /// Milliseconds from the invocation to the effect, and from the effect to the response.
     delays: (usize, usize),
     delivery: Delivery,
 }
 
-/// Requests in order of arrival, between a first write and a final read of each key.
+/// Generates requests in order of arrival, preceded by a write and followed by a read of each key.
 fn requests() -> impl Strategy<Value = Vec<Request>> {
     let delay = || prop_oneof![2 => 1usize..4, 1 => 1usize..90];
     let delivery = prop_oneof![
@@ -75,8 +75,12 @@ fn requests() -> impl Strategy<Value = Vec<Request>> {
     })
 }
 
-/// The script of the history, and whether the resource accepted a stale write.
-fn simulate(requests: &[Request], numbering: Numbering, is_fenced: bool) -> (String, bool) {
+/// Simulates the resource, and returns the history's script and whether a stale write was accepted.
+fn simulate_resource(
+    requests: &[Request],
+    numbering: Numbering,
+    is_fenced: bool,
+) -> (String, bool) {
     let mut lines = vec!["param fencing true".to_owned()];
     let mut values = [Value::Null, Value::Null];
     let (mut newest, mut counts, mut is_stale) = ([0; 2], [0; 2], false);
@@ -121,10 +125,10 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn verdicts_agree_with_the_resource(requests in requests(), is_fenced in any::<bool>()) {
+    fn stale_writes_matches_the_simulated_resource(requests in requests(), is_fenced in any::<bool>()) {
         use Numbering::{Absent, PerKey, Shared, Sparse};
         for numbering in [Absent, PerKey, Shared, Sparse] {
-            let (text, is_stale) = simulate(&requests, numbering, is_fenced);
+            let (text, is_stale) = simulate_resource(&requests, numbering, is_fenced);
             match check("stale-writes", &script::history("lock", &text)).verdict {
                 Verdict::Valid => prop_assert!(!is_stale, "{text}"),
                 Verdict::Invalid => prop_assert!(is_stale, "{text}"),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{check, completion_index};
 use crate::made::{Answer, Step, cases, header, history};
 
-/// The value `null`; others are small integers.
+/// The encoding of the initial value `null`; written values are positive integers.
 pub(super) const INITIAL: usize = 0;
 
 /// A read or write within a session.
@@ -73,7 +73,7 @@ pub(super) fn accesses(history: &History) -> Vec<Access> {
     all
 }
 
-/// The position of each value in an order.
+/// Maps a value to its position in a write order.
 pub(super) type PositionOf<'a> = &'a dyn Fn(usize) -> usize;
 
 /// Whether some order of the writes, with the initial value first, satisfies `good`.

@@ -47,8 +47,8 @@ fn kill_event(target: Value) -> Event {
     Event::new(0, Process::nemesis(), Kind::Info, "kill", value)
 }
 
-/// Counts the exits that follow no kill of their node, or whose kill already explains an earlier
-/// exit of the same service.
+/// Counts the process exits that no injected kill explains. A kill explains at most one exit of
+/// each service on its node.
 fn count_crashes(history: &History) -> u64 {
     let events: Vec<Event> = history.events().map(|event| event.to_event()).collect();
     let last_kill = |until: usize, node: &Value| {
@@ -80,7 +80,8 @@ fn count_crashes(history: &History) -> u64 {
     crashes
 }
 
-/// A log: its node, its length, and which of the patterns `a` and `b` were searched for and found.
+/// A log: its node, its line count, and which of the patterns `a` and `b` were searched for and
+/// found.
 type Log = (&'static str, u64, [bool; 2], [bool; 2]);
 
 fn any_logs() -> impl Strategy<Value = Vec<Log>> {
@@ -112,7 +113,7 @@ fn log_event((at, log): (usize, &Log)) -> Event {
 }
 
 /// Whether the logs pass if `a` is forbidden and `b` is required; `None` if that is undecided.
-fn expected_log_verdict(logs: &[Log]) -> Option<bool> {
+fn logs_should_pass(logs: &[Log]) -> Option<bool> {
     let of = |node: &str| -> Vec<&Log> { logs.iter().filter(|log| log.0 == node).collect() };
     let mut is_open = false;
     let mut is_broken = logs.iter().any(|log| log.3[0]);
@@ -151,7 +152,7 @@ proptest! {
         head.nodes = vec!["n1".to_owned(), "n2".to_owned()];
         let sample = build(head, with_sequential_times(logs.iter().enumerate().map(log_event).collect()));
         let found = check("log-pattern", &sample).verdict;
-        match expected_log_verdict(&logs) {
+        match logs_should_pass(&logs) {
             Some(true) => prop_assert_eq!(found, Verdict::Valid),
             Some(false) => prop_assert_eq!(found, Verdict::Invalid),
             None => prop_assert!(matches!(found, Verdict::Unknown(Reason::Coverage(_)))),

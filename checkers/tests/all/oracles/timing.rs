@@ -62,10 +62,10 @@ fn history_with_faults(
     build(header("register", params), all)
 }
 
-/// The longest time, in ms, with demand but without a successful write or a loss of the majority.
-/// There is demand while a write is pending, and during three or more consecutive failures of one
-/// process.
-fn longest_gap(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
+/// The longest time, in ms, in which clients tried to write but none succeeded, although a majority
+/// was available. Clients count as trying while a write is pending, and during three or more
+/// consecutive failures of one process.
+fn longest_write_outage_ms(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
     let writes: Vec<_> = history.ops().filter(|op| op.f() == "write").collect();
     let ms = |time: u64| time / 1_000_000;
     let events = writes
@@ -137,9 +137,9 @@ fn status_polls() -> impl Strategy<Value = Vec<(u64, u32, Option<u32>, u64)>> {
     prop::collection::vec(poll, 1..12)
 }
 
-/// The longest interval, in ms, in which no leader was named by a majority of the polled nodes.
-/// Only the time between the first and last write counts, without losses of the majority.
-fn longest_leaderless(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
+/// The longest interval, in ms, in which no leader was reported by a majority of the polled nodes.
+/// Only the time between the first and last write counts, excluding faults that leave no majority.
+fn longest_leaderless_ms(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
     let polls: Vec<_> = history
         .events()
         .filter(|event| event.is_observer())
@@ -215,9 +215,9 @@ fn responses_of<'a>(
     polls.iter().rev().filter(move |poll| poll.1 == node)
 }
 
-/// The start and leader of each leadership. A leadership is established when one node names a
-/// leader in a term newer than any that had one, or when a majority names it in responses since the
-/// last leadership. It starts with the first of those responses.
+/// The start time and leader of each leadership. A leadership is established when a node reports a
+/// leader in a newer term than any earlier leader's, or when a majority has reported that leader
+/// since the previous leadership. It starts at the first of those responses.
 fn leaderships(polls: &[Observation]) -> Vec<(u64, String)> {
     let mut nodes: Vec<&String> = polls.iter().map(|(_, node, ..)| node).collect();
     nodes.sort_unstable();
@@ -300,7 +300,7 @@ proptest! {
     fn availability_matches_the_oracle(steps in read_write_steps(), faults in random_faults(), bound in 1u64..20) {
         let sample = history_with_faults(&steps, &faults, json!({"bound_ms": bound}));
         let found = check("availability", &sample);
-        let gap = longest_gap(&sample, &faults);
+        let gap = longest_write_outage_ms(&sample, &faults);
         prop_assert_eq!(found.counted("longest_gap").unwrap_or(0), gap);
         prop_assert_eq!(found.verdict == Verdict::Invalid, gap > bound);
     }
@@ -314,7 +314,7 @@ proptest! {
         all.sort_by_key(|event| event.time);
         let sample = build(sample.header.clone(), all);
         let found = check("availability", &sample);
-        let gap = longest_leaderless(&sample, &faults);
+        let gap = longest_leaderless_ms(&sample, &faults);
         prop_assert_eq!(found.counted("longest_leaderless").unwrap_or(0), gap);
         prop_assert_eq!(found.verdict == Verdict::Invalid, gap > bound);
     }
@@ -345,7 +345,7 @@ proptest! {
     }
 
     #[test]
-    fn forgotten_terms_match_the_oracle(
+    fn term_regression_matches_the_oracle(
         before in prop::collection::vec((0u32..3, 0u32..3), 0..5),
         after in prop::collection::vec((0u32..3, 0u32..3), 0..7),
         killed in 0u32..3,

@@ -54,8 +54,8 @@ fn stream_items(history: &History, process: u32) -> Vec<StreamItem> {
     all
 }
 
-/// The indices between the last watch request and `at`.
-fn segment_before(all: &[StreamItem], at: usize) -> std::ops::Range<usize> {
+/// The range of stream items between the last watch request and the item at `at`.
+fn items_since_watch_request(all: &[StreamItem], at: usize) -> std::ops::Range<usize> {
     let watch = all[..at]
         .iter()
         .rposition(|item| matches!(item, StreamItem::Watch(_)));
@@ -63,18 +63,19 @@ fn segment_before(all: &[StreamItem], at: usize) -> std::ops::Range<usize> {
 }
 
 /// The start revision of the watch that the item at `at` belongs to.
-fn watch_start(all: &[StreamItem], at: usize) -> Option<i64> {
-    let watch = segment_before(all, at).start.checked_sub(1)?;
+fn watch_start_revision(all: &[StreamItem], at: usize) -> Option<i64> {
+    let watch = items_since_watch_request(all, at).start.checked_sub(1)?;
     match &all[watch] {
         StreamItem::Watch(invoked) => invoked["from"].as_i64(),
         _ => unreachable!("a segment begins after a watch"),
     }
 }
 
-/// The highest revision before `at`, ignoring notifications that precede the watch's start.
+/// The highest revision that the current watch received before the item at `at`, ignoring progress
+/// notifications below the watch's start revision.
 fn highest_revision(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
-    let begin = watch_start(all, at).map(|from| from - 1);
-    let of = all[segment_before(all, at)]
+    let begin = watch_start_revision(all, at).map(|from| from - 1);
+    let of = all[items_since_watch_request(all, at)]
         .iter()
         .filter_map(|item| match item {
             StreamItem::Event { revision, .. } => Some(*revision),
@@ -84,7 +85,7 @@ fn highest_revision(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i
     of.chain(begin.filter(|_| with_begin)).max()
 }
 
-fn matches_watch(invoked: &Value, change: &Value) -> bool {
+fn matches_watch_filter(invoked: &Value, change: &Value) -> bool {
     let deletes = change["type"] == "delete";
     let prefix = invoked["prefix"].as_str().unwrap_or("");
     change["key"]
@@ -138,7 +139,7 @@ fn previous_change(all: &[StreamItem], at: usize, committed: &BTreeSet<i64>) -> 
     known
 }
 
-/// Whether the item at `at` violates the guarantee whose count is named `count`.
+/// Whether the item at `at` violates the watch guarantee that the metric `count` tracks.
 fn violates_guarantee(
     count: &str,
     all: &[StreamItem],
@@ -150,7 +151,7 @@ fn violates_guarantee(
             .iter()
             .any(|&known| after < known && known < before)
     };
-    let segment = segment_before(all, at);
+    let segment = items_since_watch_request(all, at);
     let earlier = || {
         all[segment.clone()].iter().filter_map(|item| match item {
             StreamItem::Event {
@@ -184,7 +185,7 @@ fn violates_guarantee(
             list.is_some()
                 && last.is_some_and(|(other, _, before)| before != list && other == revision)
         }
-        "not_resumed" => watch_start(all, at).is_some_and(|from| {
+        "not_resumed" => watch_start_revision(all, at).is_some_and(|from| {
             highest_revision(all, at, false).is_none()
                 && (revision < from || missing(from - 1, revision))
         }),
@@ -193,7 +194,7 @@ fn violates_guarantee(
             .any(|item| matches!(item, StreamItem::Progress(to) if revision <= *to)),
         "not_asked_for" => {
             let watch = segment.start.checked_sub(1).map(|watch| &all[watch]);
-            matches!(watch, Some(StreamItem::Watch(invoked)) if !matches_watch(invoked, change))
+            matches!(watch, Some(StreamItem::Watch(invoked)) if !matches_watch_filter(invoked, change))
         }
         "prev_wrong" => previous_change(all, at, committed).is_some_and(|before| {
             let was = if before["type"] == "delete" {

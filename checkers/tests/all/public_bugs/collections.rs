@@ -2,7 +2,7 @@
 
 use checkers::Verdict;
 
-use super::{check, linearizable};
+use super::{check, linearizability_verdict};
 
 /// jepsen#303: a failed add cannot explain a read, even a concurrent one.
 #[test]
@@ -17,10 +17,10 @@ fn a_failed_addition_is_not_counted() {
     assert_eq!(check("counter", &uncertain).verdict, Verdict::Valid);
 }
 
-/// jepsen#303: with unequal increments, bounds on a read are not sufficient: 1 is within them, but
-/// no subset of the increments sums to it.
+/// jepsen#303: with unequal increments, checking a read against lower and upper bounds is not
+/// enough. Here 1 is within the bounds, but no subset of the increments sums to it.
 #[test]
-fn bounds_of_a_counter_are_not_exact() {
+fn a_counter_read_within_bounds_may_still_be_impossible() {
     let text = r#"
         0-9 A read - null -> 1
         1-9 B add - 2 -> 2
@@ -28,7 +28,7 @@ fn bounds_of_a_counter_are_not_exact() {
     let found = check("counter", text);
     assert_eq!(found.verdict, Verdict::Invalid);
     let exact = format!("param model \"counter\"\n{text}");
-    assert_eq!(linearizable(&exact), Verdict::Invalid);
+    assert_eq!(linearizability_verdict(&exact), Verdict::Invalid);
 }
 
 /// yugabyte/jepsen#135: a duplicate delivery is a violation, unless delivery is at-least-once.

@@ -16,41 +16,41 @@ use super::{check, completion_index, is_invalid};
 use crate::made::{build, cases, events, header, register_steps};
 
 /// Maps a state to the possible states after an operation.
-type After<'o> = Box<dyn Fn(&Value) -> Vec<Value> + 'o>;
+type Transition<'o> = Box<dyn Fn(&Value) -> Vec<Value> + 'o>;
 
 /// An operation's invocation, completion and transition function.
 struct OracleOp<'o> {
-    asked: usize,
-    answered: usize,
-    after: After<'o>,
+    invoked: usize,
+    completed: usize,
+    after: Transition<'o>,
 }
 
 /// Whether a completion definitely precedes an invocation.
-fn is_before(history: &History, answer: usize, asked: usize) -> bool {
+fn completes_before_invocation(history: &History, answer: usize, invoked: usize) -> bool {
     let event = |at: usize| -> EventRef<'_> { history.event(at) };
-    if event(answer).process_id() == event(asked).process_id() {
-        return answer < asked;
+    if event(answer).process_id() == event(invoked).process_id() {
+        return answer < invoked;
     }
     let error = history.header.param_ms("clock_error_ms").unwrap_or(0);
-    let (end, begin) = (event(answer).time() + error, event(asked).time());
+    let (end, begin) = (event(answer).time() + error, event(invoked).time());
     match history.header.param_str("ties") {
         Some("concurrent") => end < begin,
         _ if error > 0 => end <= begin,
-        _ => answer < asked,
+        _ => answer < invoked,
     }
 }
 
-struct Orders<'o> {
+struct OrderSearch<'o> {
     ops: &'o [OracleOp<'o>],
     /// For each operation, the operations that must precede it.
     before: Vec<Vec<usize>>,
     tried: HashSet<(Vec<bool>, String)>,
 }
 
-impl Orders<'_> {
+impl OrderSearch<'_> {
     fn can_linearize_rest(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
         let left: Vec<usize> = (0..self.ops.len()).filter(|&at| !done[at]).collect();
-        if left.iter().all(|&at| self.ops[at].answered == usize::MAX) {
+        if left.iter().all(|&at| self.ops[at].completed == usize::MAX) {
             return true;
         }
         if !self.tried.insert((done.clone(), state.to_string())) {
@@ -75,11 +75,12 @@ fn has_linearization(history: &History, ops: &[OracleOp<'_>], initial: &Value) -
     let before = |act: &OracleOp<'_>| {
         let others = ops.iter().enumerate();
         let before = others.filter(|(_, other)| {
-            other.answered != usize::MAX && is_before(history, other.answered, act.asked)
+            other.completed != usize::MAX
+                && completes_before_invocation(history, other.completed, act.invoked)
         });
         before.map(|(at, _)| at).collect()
     };
-    let mut orders = Orders {
+    let mut orders = OrderSearch {
         ops,
         before: ops.iter().map(before).collect(),
         tried: HashSet::new(),
@@ -87,8 +88,8 @@ fn has_linearization(history: &History, ops: &[OracleOp<'_>], initial: &Value) -
     orders.can_linearize_rest(&mut vec![false; ops.len()], initial)
 }
 
-/// Asserts that the verdict matches the oracle. `unknown` is allowed only if the recorded order is
-/// a violation and some process has several operations, or if no operation completed.
+/// Asserts that the verdict matches the oracle. `unknown` is allowed only if no operation
+/// completed, or if the recorded order is a violation and some process has several operations.
 fn assert_matches_oracle(
     history: &History,
     ops: &[OracleOp<'_>],
@@ -100,19 +101,19 @@ fn assert_matches_oracle(
         Verdict::Valid => prop_assert!(expected, "accepted"),
         Verdict::Invalid => prop_assert!(!expected, "reported: {:?}", found.counterexample),
         Verdict::Unknown(Reason::Coverage(_))
-            if ops.iter().any(|act| act.answered < usize::MAX) =>
+            if ops.iter().any(|act| act.completed < usize::MAX) =>
         {
             let mut as_recorded = history.header.clone();
             as_recorded.params.remove("ties");
             as_recorded.params.remove("clock_error_ms");
             let all = history.events().map(|event| event.to_event());
             prop_assert!(is_invalid(&build(as_recorded, all.collect())));
-            let mut asked: Vec<u32> = history.ops().map(|op| op.process_id()).collect();
-            asked.sort_unstable();
-            prop_assert!(asked.windows(2).any(|pair| pair[0] == pair[1]));
+            let mut invoked: Vec<u32> = history.ops().map(|op| op.process_id()).collect();
+            invoked.sort_unstable();
+            prop_assert!(invoked.windows(2).any(|pair| pair[0] == pair[1]));
         }
         Verdict::Unknown(reason) => {
-            let unanswered = |act: &OracleOp<'_>| act.answered == usize::MAX;
+            let unanswered = |act: &OracleOp<'_>| act.completed == usize::MAX;
             prop_assert!(ops.iter().all(unanswered), "{reason}");
         }
     }
@@ -130,10 +131,10 @@ fn clock_params() -> impl Strategy<Value = Value> {
 }
 
 /// The events of register steps, optionally with a separate process for each operation.
-fn register_events(steps: &[crate::made::Step], is_alone: bool) -> Vec<Event> {
+fn register_events(steps: &[crate::made::Step], process_per_op: bool) -> Vec<Event> {
     let sample = build(header("", Value::Null), events(steps));
     let mut events: Vec<Event> = sample.events().map(|event| event.to_event()).collect();
-    if is_alone {
+    if process_per_op {
         for (number, op) in (100..).zip(sample.ops()) {
             for event in [Some(op.invoke), op.completion].into_iter().flatten() {
                 events[event.index()].process = history::Process::Number(number);
@@ -147,13 +148,13 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn registers_match_the_oracle_with_clock_error(steps in register_steps(10), params in clock_params(), is_alone in any::<bool>()) {
-        let sample = build(header("register", params), register_events(&steps, is_alone));
+    fn registers_match_the_oracle_with_clock_error(steps in register_steps(10), params in clock_params(), process_per_op in any::<bool>()) {
+        let sample = build(header("register", params), register_events(&steps, process_per_op));
         let ops: Vec<OracleOp<'_>> = register_ops(&sample)
             .into_iter()
             .map(|op| OracleOp {
-                asked: op.call,
-                answered: op.ret,
+                invoked: op.call,
+                completed: op.ret,
                 after: Box::new(move |value| (op.effect)(value).into_iter().collect()),
             })
             .collect();
@@ -190,8 +191,8 @@ proptest! {
                 };
                 let params = &params;
                 OracleOp {
-                    asked: op.invoke.index(),
-                    answered: if op.is_ok() { completion_index(op) } else { usize::MAX },
+                    invoked: op.invoke.index(),
+                    completed: if op.is_ok() { completion_index(op) } else { usize::MAX },
                     after: Box::new(move |state| objects::next_states(object, params, state, &call)),
                 }
             })

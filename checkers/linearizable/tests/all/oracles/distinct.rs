@@ -21,14 +21,14 @@ fn timings_and_corruptions() -> impl Strategy<Value = Choices> {
 }
 
 /// A pending operation on the simulated register.
-struct Open {
+struct PendingOp {
     at: usize,
     input: Value,
-    /// Once the operation has taken effect, the value that it found, or `None` for a cas mismatch.
+    /// Set once the operation has taken effect: the previous value, or `None` for a cas mismatch.
     happened: Option<Option<Value>>,
 }
 
-fn apply_once(f: &str, state: &mut Value, open: &mut Open) {
+fn apply_unless_applied(f: &str, state: &mut Value, open: &mut PendingOp) {
     open.happened.get_or_insert_with(|| match f {
         "read" => Some(state.clone()),
         "write" => Some(std::mem::replace(state, open.input.clone())),
@@ -55,20 +55,20 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
         written.push(next);
     }
     let mut state = initial;
-    let mut open: [Option<Open>; 4] = [const { None }; 4];
+    let mut open: [Option<PendingOp>; 4] = [const { None }; 4];
     let mut all = events(&steps);
     let mut asked = 0;
     for event in &mut all {
         let process = event.process.to_string().parse::<usize>().unwrap_or(0);
         if event.kind == Kind::Invoke {
-            let mut one = Open {
+            let mut one = PendingOp {
                 at: asked,
                 input: event.value.clone(),
                 happened: None,
             };
             asked += 1;
             if choices[one.at].0 {
-                apply_once(&event.f, &mut state, &mut one);
+                apply_unless_applied(&event.f, &mut state, &mut one);
             }
             open[process] = Some(one);
             continue;
@@ -78,7 +78,7 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
         };
         let is_wrong = choices[one.at].1;
         match event.kind {
-            Kind::Ok => apply_once(&event.f, &mut state, &mut one),
+            Kind::Ok => apply_unless_applied(&event.f, &mut state, &mut one),
             // A failure after the operation took effect is recorded as indeterminate.
             Kind::Fail if one.happened.is_some() => event.kind = Kind::Info,
             _ => {}
@@ -124,7 +124,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn registers_with_distinct_writes(
+    fn distinct_writes_match_the_oracle(
         params in register_params(),
         mut steps in register_steps(14),
         choices in timings_and_corruptions(),
@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn registers_with_distinct_writes_and_cas(
+    fn distinct_writes_and_cas_match_the_oracle(
         params in register_params(),
         mut steps in register_steps(14),
         choices in timings_and_corruptions(),
@@ -152,7 +152,7 @@ proptest! {
 
     /// Failed cas operations count as observations, which may require a search.
     #[test]
-    fn registers_with_distinct_writes_and_failed_cas(
+    fn distinct_writes_and_failed_cas_match_the_oracle(
         steps in register_steps(14),
         choices in timings_and_corruptions(),
     ) {

@@ -18,15 +18,15 @@ use crate::made::{build, cases, header};
 use objects::Call;
 use simulated::{Scenario, scenarios};
 
-struct Timed {
+struct TimedCall {
     call: Call,
     from: usize,
     to: usize,
 }
 
-fn timed_calls(history: &History) -> Vec<Timed> {
+fn timed_calls(history: &History) -> Vec<TimedCall> {
     let happened = history.ops().filter(|op| op.outcome() != Outcome::Fail);
-    let timed = happened.map(|op| Timed {
+    let timed = happened.map(|op| TimedCall {
         call: Call {
             f: op.f().to_owned(),
             input: op.input().to_json(),
@@ -44,17 +44,17 @@ fn timed_calls(history: &History) -> Vec<Timed> {
 }
 
 /// A search node: the linearized operations and the resulting state.
-type Reached = (Vec<bool>, String);
+type SearchNode = (Vec<bool>, String);
 
-struct Orders<'o> {
+struct OrderSearch<'o> {
     object: &'o str,
     params: &'o Value,
-    ops: &'o [Timed],
+    ops: &'o [TimedCall],
     /// The nodes already explored.
-    tried: HashSet<Reached>,
+    tried: HashSet<SearchNode>,
 }
 
-impl Orders<'_> {
+impl OrderSearch<'_> {
     /// Tries every order that real time allows, with every possible successor state.
     fn can_linearize_rest(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
         let left = || (0..self.ops.len()).filter(|&at| !done[at]);
@@ -79,7 +79,7 @@ impl Orders<'_> {
 
 fn oracle_is_linearizable(object: &str, params: &Value, history: &History) -> bool {
     let ops = timed_calls(history);
-    let mut orders = Orders {
+    let mut orders = OrderSearch {
         object,
         params,
         ops: &ops,

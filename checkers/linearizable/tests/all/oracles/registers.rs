@@ -14,13 +14,13 @@ use crate::made::{Answer, build, cases, events, header, history, register_steps}
 /// Maps the register's value to the next one; `None` if the operation is impossible.
 pub(super) type Effect = Box<dyn Fn(&Value) -> Option<Value>>;
 
-pub(super) struct Register {
+pub(super) struct RegisterOp {
     pub(super) call: usize,
     pub(super) ret: usize,
     pub(super) effect: Effect,
 }
 
-pub(super) fn register_ops(history: &History) -> Vec<Register> {
+pub(super) fn register_ops(history: &History) -> Vec<RegisterOp> {
     let is = |param: &str, word: &str| history.header.param_str(param) == Some(word);
     let failed_cas_observes = is("cas_fail", "observation");
     let mut found = Vec::new();
@@ -53,7 +53,7 @@ pub(super) fn register_ops(history: &History) -> Vec<Register> {
         } else {
             completion_index(op)
         };
-        found.push(Register {
+        found.push(RegisterOp {
             call: op.invoke.index(),
             ret,
             effect,
@@ -64,7 +64,7 @@ pub(super) fn register_ops(history: &History) -> Vec<Register> {
 
 /// Tries every order that real time allows; `dead` memoizes failed search nodes.
 fn has_linearization(
-    ops: &[Register],
+    ops: &[RegisterOp],
     done: &mut Vec<bool>,
     value: &Value,
     dead: &mut HashSet<(Vec<bool>, String)>,
@@ -109,26 +109,26 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn registers_with_few_values(steps in register_steps(9)) {
+    fn short_register_histories_match_the_oracle(steps in register_steps(9)) {
         let sample = history(header("register", Value::Null), &steps);
         prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
     #[test]
-    fn registers_with_many_operations(steps in register_steps(20)) {
+    fn long_register_histories_match_the_oracle(steps in register_steps(20)) {
         let sample = history(header("register", Value::Null), &steps);
         prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
     #[test]
-    fn registers_whose_failed_cas_observes_a_mismatch(steps in register_steps(14)) {
+    fn failed_cas_observations_match_the_oracle(steps in register_steps(14)) {
         let sample = history(header("register", json!({"cas_fail": "observation"})), &steps);
         prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
     /// Most writes and cas operations are indeterminate.
     #[test]
-    fn registers_with_mostly_indeterminate_writes(mut steps in register_steps(14)) {
+    fn mostly_indeterminate_writes_match_the_oracle(mut steps in register_steps(14)) {
         for step in steps.iter_mut().filter(|step| step.f != "read" && step.length != 1) {
             step.answer = Answer::Info;
         }
@@ -217,7 +217,8 @@ fn equal_writes_are_linearized_in_completion_order() {
     assert!(is_invalid(&early));
 }
 
-/// Two paths reach one value, each using a different indeterminate cas. The search must keep both.
+/// Two orders reach the same value, each using a different indeterminate cas. The search must keep
+/// both.
 #[test]
 fn the_search_tracks_which_indeterminate_cas_was_used() {
     let text = r#"

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-/// An operation. Without an output, it matches any response.
+/// An operation on a reference model. Without an `output`, it matches any response.
 pub struct Call {
     pub f: String,
     pub input: Value,

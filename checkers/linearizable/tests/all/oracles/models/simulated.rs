@@ -9,26 +9,26 @@ use super::objects::{self, Call};
 
 /// One client step: an invocation, or the completion of its pending operation.
 #[derive(Debug, Clone)]
-pub struct Turn {
+pub struct ClientStep {
     process: u64,
     pick: u32,
     a: u64,
     b: u64,
-    /// Selects the outcome.
+    /// A random number that selects the operation's outcome.
     choices: u32,
     early: bool,
 }
 
-/// A sequence of client steps, and the name of the operation mix that they draw from.
+/// A sequence of client steps, and the name of the operation mix from which they are generated.
 #[derive(Debug, Clone)]
 pub struct Scenario {
-    vocabulary: &'static str,
-    turns: Vec<Turn>,
+    op_mix: &'static str,
+    steps: Vec<ClientStep>,
 }
 
-pub fn scenarios(vocabulary: &'static str) -> impl Strategy<Value = Scenario> {
-    let turn = (0u64..4, 0u32..12, 0u64..3, 0u64..3, 0u32..18, any::<bool>());
-    let turn = turn.prop_map(|(process, pick, a, b, choices, early)| Turn {
+pub fn scenarios(op_mix: &'static str) -> impl Strategy<Value = Scenario> {
+    let step = (0u64..4, 0u32..12, 0u64..3, 0u64..3, 0u32..18, any::<bool>());
+    let step = step.prop_map(|(process, pick, a, b, choices, early)| ClientStep {
         process,
         pick,
         a,
@@ -36,10 +36,10 @@ pub fn scenarios(vocabulary: &'static str) -> impl Strategy<Value = Scenario> {
         choices,
         early,
     });
-    prop::collection::vec(turn, 1..18).prop_map(move |turns| Scenario { vocabulary, turns })
+    prop::collection::vec(step, 1..18).prop_map(move |steps| Scenario { op_mix, steps })
 }
 
-struct Open {
+struct PendingOp {
     process: u64,
     call: Call,
     happened: bool,
@@ -48,23 +48,23 @@ struct Open {
 /// Simulates a scenario and returns its events.
 pub fn events(object: &str, params: &Value, scenario: &Scenario) -> Vec<Event> {
     let mut state = objects::initial_state(object);
-    let mut open: [Option<Open>; 4] = [const { None }; 4];
+    let mut open: [Option<PendingOp>; 4] = [const { None }; 4];
     let mut lives = [0u64; 4];
     let mut events: Vec<Event> = Vec::new();
-    let mut asked = 0;
-    for turn in &scenario.turns {
+    let mut op_number = 0;
+    for step in &scenario.steps {
         let time = events.len() as u64;
         let event = |process: u64, kind, f: &str, value: &Value| {
             let process = Process::Number(process);
             Event::new(time, process, kind, f, value.clone()).with_key("x")
         };
-        let slot = turn.process as usize;
+        let slot = step.process as usize;
         let Some(mut one) = open[slot].take() else {
-            let process = turn.process + 10 * lives[slot];
-            asked += 1;
-            let (f, input) = choose_invocation(scenario.vocabulary, turn, asked);
+            let process = step.process + 10 * lives[slot];
+            op_number += 1;
+            let (f, input) = choose_invocation(scenario.op_mix, step, op_number);
             events.push(event(process, Kind::Invoke, f, &input));
-            let mut one = Open {
+            let mut one = PendingOp {
                 process,
                 call: Call {
                     f: f.to_owned(),
@@ -74,27 +74,27 @@ pub fn events(object: &str, params: &Value, scenario: &Scenario) -> Vec<Event> {
                 },
                 happened: false,
             };
-            if turn.early {
-                apply_operation(object, params, &mut state, &mut one, turn);
+            if step.early {
+                apply_operation(object, params, &mut state, &mut one, step);
             }
             open[slot] = Some(one);
             continue;
         };
-        if !one.happened && turn.choices != 0 {
-            apply_operation(object, params, &mut state, &mut one, turn);
+        if !one.happened && step.choices != 0 {
+            apply_operation(object, params, &mut state, &mut one, step);
         }
         let (f, input) = (one.call.f.as_str(), &one.call.input);
-        match (turn.choices, &one.call.output) {
+        match (step.choices, &one.call.output) {
             (0..=2, _) => {
                 events.push(event(one.process, Kind::Info, f, &Value::Null));
                 // The client continues either as the same process or as a new one.
-                lives[slot] += u64::from(turn.pick % 2);
+                lives[slot] += u64::from(step.pick % 2);
             }
             (3 | 4, _) => events.push(event(
                 one.process,
                 Kind::Ok,
                 f,
-                &random_response(scenario.vocabulary, f, input, turn),
+                &random_response(scenario.op_mix, f, input, step),
             )),
             (_, Some(output)) => events.push(event(one.process, Kind::Ok, f, output)),
             (_, None) => events.push(event(one.process, Kind::Fail, f, input)),
@@ -104,8 +104,14 @@ pub fn events(object: &str, params: &Value, scenario: &Scenario) -> Vec<Event> {
 }
 
 /// Applies an operation with one of its possible responses, if the state allows it.
-fn apply_operation(object: &str, params: &Value, state: &mut Value, one: &mut Open, turn: &Turn) {
-    let answers = candidate_responses(object, params, state, &one.call, turn);
+fn apply_operation(
+    object: &str,
+    params: &Value,
+    state: &mut Value,
+    one: &mut PendingOp,
+    step: &ClientStep,
+) {
+    let answers = candidate_responses(object, params, state, &one.call, step);
     for answer in answers {
         one.call.output = Some(answer);
         if let Some(next) = objects::next_states(object, params, state, &one.call).first() {
@@ -122,16 +128,16 @@ fn candidate_responses(
     params: &Value,
     state: &Value,
     call: &Call,
-    turn: &Turn,
+    step: &ClientStep,
 ) -> Vec<Value> {
     match (object, call.f.as_str()) {
         ("fenced-mutex", "acquire") => {
             let last = state["token"].as_i64().unwrap_or(0);
-            vec![json!({"token": last.max(-1) + 1 + turn.a as i64})]
+            vec![json!({"token": last.max(-1) + 1 + step.a as i64})]
         }
         ("fifo-queue" | "unordered-queue", "dequeue") => {
             let mut all = state.as_array().cloned().unwrap_or_default();
-            if object == "unordered-queue" && turn.early {
+            if object == "unordered-queue" && step.early {
                 all.reverse();
             }
             all.push(Value::Null);
@@ -148,7 +154,7 @@ fn candidate_responses(
         ("etcd", f) => vec![objects::apply_etcd(state, f, &call.input).1],
         ("versioned-register", _) => {
             let last = state["revision"].as_u64().unwrap_or(0);
-            vec![json!({"revision": last + 1 + turn.b})]
+            vec![json!({"revision": last + 1 + step.b})]
         }
         ("multi-register", _) => {
             let mut all = state.clone();
@@ -168,18 +174,18 @@ fn candidate_responses(
 }
 
 /// Chooses the function and argument of an invocation.
-fn choose_invocation(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str, Value) {
-    let Turn { pick, a, b, .. } = *turn;
-    let distinct = vocabulary.ends_with("-distinct");
-    let value = if distinct { asked } else { a };
-    match (vocabulary, pick) {
+fn choose_invocation(op_mix: &str, step: &ClientStep, op_number: u64) -> (&'static str, Value) {
+    let ClientStep { pick, a, b, .. } = *step;
+    let distinct = op_mix.ends_with("-distinct");
+    let value = if distinct { op_number } else { a };
+    match (op_mix, pick) {
         ("lock", 0..=5) => ("acquire", Value::Null),
         ("lock", _) => ("release", Value::Null),
         ("permits", 0..=6) => ("acquire", json!(a + 1)),
         ("permits", _) => ("release", json!(a.max(1))),
         ("queue" | "queue-distinct", 0..=5) => ("enqueue", json!(value)),
         ("queue" | "queue-distinct", _) => ("dequeue", Value::Null),
-        ("set-growing", 0..=6) => ("add", json!(asked % 4)),
+        ("set-growing", 0..=6) => ("add", json!(op_number % 4)),
         ("set-growing", _) => ("read", Value::Null),
         ("set-asked", 0..=3) | ("set", 0..=4) => ("add", json!(a)),
         ("set-asked", 4..=6) | ("set", 5 | 6) => ("remove", json!(a)),
@@ -192,16 +198,16 @@ fn choose_invocation(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str
         ("log" | "log-distinct", _) => ("read", Value::Null),
         ("versioned" | "versioned-cas", 0..=4) => ("write", json!(a)),
         ("versioned-cas", 5 | 6) => ("cas", json!([a, b])),
-        ("versioned-cas", 7) => ("cas", json!({"revision": asked % 4, "value": b})),
+        ("versioned-cas", 7) => ("cas", json!({"revision": op_number % 4, "value": b})),
         ("versioned" | "versioned-cas", _) => ("read", Value::Null),
-        ("kv-distinct", 0 | 1) => ("put", json!(format!("{asked}."))),
-        ("kv-distinct", 2..=5) => ("append", json!(format!("{asked}."))),
+        ("kv-distinct", 0 | 1) => ("put", json!(format!("{op_number}."))),
+        ("kv-distinct", 2..=5) => ("append", json!(format!("{op_number}."))),
         ("kv-equal", 0) => ("put", json!(format!("{}.", a + 1))),
-        ("kv-equal", 1) => ("put", json!(format!("{}.", asked + 9))),
+        ("kv-equal", 1) => ("put", json!(format!("{}.", op_number + 9))),
         ("kv-equal", 2..=5) => ("append", json!(format!("{}.", a + 1))),
-        ("kv-put-distinct", 0..=3) => ("put", json!(asked)),
-        ("kv-put-distinct", 4 | 5) if asked <= a + 1 => ("cas", json!([null, asked])),
-        ("kv-put-distinct", 4 | 5) => ("cas", json!([asked - a - 1, asked])),
+        ("kv-put-distinct", 0..=3) => ("put", json!(op_number)),
+        ("kv-put-distinct", 4 | 5) if op_number <= a + 1 => ("cas", json!([null, op_number])),
+        ("kv-put-distinct", 4 | 5) => ("cas", json!([op_number - a - 1, op_number])),
         ("kv", 0 | 1) if a == 2 => ("put", json!(7)),
         ("kv", 0 | 1) => ("put", json!("a".repeat(a as usize))),
         ("kv", 2 | 3) => ("append", json!(["", "a", "b"][a as usize])),
@@ -217,7 +223,7 @@ fn choose_invocation(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str
                 4 => ("delete", json!({"key": key})),
                 5 => ("get", json!({"key": "a", "end": "c"})),
                 6 | 7 => {
-                    let expected = json!([{"key": key, "revision": asked % 4}]);
+                    let expected = json!([{"key": key, "revision": op_number % 4}]);
                     let other = json!({"get": {"key": "a"}});
                     let success = json!([{"put": put}, {"delete": {"key": "a"}}]);
                     (
@@ -243,9 +249,9 @@ fn choose_invocation(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str
 }
 
 /// A random response, which may be incorrect.
-fn random_response(vocabulary: &str, f: &str, input: &Value, turn: &Turn) -> Value {
-    let Turn { a, b, early, .. } = *turn;
-    match (vocabulary, f) {
+fn random_response(op_mix: &str, f: &str, input: &Value, step: &ClientStep) -> Value {
+    let ClientStep { a, b, early, .. } = *step;
+    match (op_mix, f) {
         ("etcd", "get") => {
             let held = json!({"key": "a", "value": b, "revision": a + 1, "version": 1});
             json!({"revision": a + b + 1, "kvs": [held], "count": 1})
