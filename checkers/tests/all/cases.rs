@@ -5,8 +5,10 @@
 
 use std::path::Path;
 
-use checkers::{Budget, CHECKERS, Checked, Reason, Verdict, find};
+use checkers::{CHECKERS, Counterexample, Reason, Verdict};
 use history::History;
+
+use crate::run_checker;
 
 struct Case {
     file: String,
@@ -41,11 +43,6 @@ fn read_case(file: &str) -> History {
     read.history
 }
 
-fn check(name: &str, history: &History) -> Checked {
-    let checker = find(name).unwrap_or_else(|| panic!("no checker {name}"));
-    checkers::run(checker, history, &Budget::unlimited())
-}
-
 #[test]
 fn every_case_gets_its_verdict_from_each_of_its_checkers() {
     let cases = cases();
@@ -54,7 +51,7 @@ fn every_case_gets_its_verdict_from_each_of_its_checkers() {
         let history = read_case(&case.file);
         assert_eq!(history.header.checkers, case.checkers, "{}", case.file);
         for name in &case.checkers {
-            let found = check(name, &history);
+            let found = run_checker(name, &history);
             let verdict = match found.verdict {
                 Verdict::Valid => "valid",
                 Verdict::Invalid => "invalid",
@@ -62,22 +59,11 @@ fn every_case_gets_its_verdict_from_each_of_its_checkers() {
                 Verdict::Unknown(_) => "unknown",
             };
             assert_eq!(verdict, case.expected, "{} {name}: {found:?}", case.file);
-            if let Some(counterexample) = found.counterexample {
-                assert!(
-                    (1..=10).contains(&counterexample.rows.len()),
-                    "{}: {counterexample:?}",
-                    case.file
-                );
-                assert!(
-                    !counterexample.summary.is_empty() && !counterexample.summary.ends_with('.')
-                );
-                assert!(counterexample.rows.is_sorted_by_key(|row| row.event));
-                assert!(
-                    counterexample
-                        .rows
-                        .iter()
-                        .all(|row| row.event < history.len())
-                );
+            if let Some(Counterexample { summary, rows }) = found.counterexample {
+                assert!((1..=10).contains(&rows.len()), "{}: {rows:?}", case.file);
+                assert!(!summary.is_empty() && !summary.ends_with('.'));
+                assert!(rows.is_sorted_by_key(|row| row.event));
+                assert!(rows.iter().all(|row| row.event < history.len()));
             }
         }
     }
@@ -88,19 +74,13 @@ fn no_checker_reports_a_violation_in_a_valid_case() {
     for case in cases().iter().filter(|case| case.expected == "valid") {
         let history = read_case(&case.file);
         for checker in CHECKERS {
-            let found = check(checker.name(), &history);
-            assert_ne!(
-                found.verdict,
-                Verdict::Invalid,
-                "{} {}: {found:?}",
-                case.file,
-                checker.name()
-            );
+            let (file, name) = (&case.file, checker.name());
+            let found = run_checker(name, &history);
+            assert_ne!(found.verdict, Verdict::Invalid, "{file} {name}: {found:?}");
         }
     }
 }
 
-/// A counterexample's summary states the violation.
 #[test]
 fn counterexample_summaries_describe_the_violation() {
     for (file, checker, summary) in [
@@ -140,11 +120,8 @@ fn counterexample_summaries_describe_the_violation() {
             "Two leaders in term 1195: n1 and n2",
         ),
     ] {
-        let counterexample = check(checker, &read_case(file)).counterexample;
-        assert_eq!(
-            counterexample.expect("a counterexample").summary,
-            summary,
-            "{file}"
-        );
+        let counterexample = run_checker(checker, &read_case(file)).counterexample;
+        let counterexample = counterexample.expect("a counterexample");
+        assert_eq!(counterexample.summary, summary, "{file}");
     }
 }

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use crate::made::{build, cases, events, header, lock_steps, register_steps};
-use crate::script;
+use crate::{run_checker, script};
 
 fn result_json(checker: &dyn Checker, history: &History) -> String {
     let found = checkers::run(checker, history, &Budget::unlimited());
@@ -93,16 +93,13 @@ fn a_large_history_has_the_same_result_on_any_number_of_threads() {
                 serde_json::to_string(&found).expect("a result is JSON")
             };
             let one = result_on(1);
-            assert!(
-                [2, 3, 8]
-                    .into_iter()
-                    .all(|threads| result_on(threads) == one)
-            );
+            for threads in [2, 3, 8] {
+                assert_eq!(result_on(threads), one);
+            }
         }
     }
 }
 
-/// No checker uses a randomly seeded hash map.
 #[test]
 fn no_checker_uses_a_randomly_seeded_hash_map() {
     let mut dirs = vec![std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR"))];
@@ -207,10 +204,8 @@ fn an_invalid_parameter_never_falls_back_to_its_default() {
     for checker in CHECKERS {
         for param in checker.params() {
             let mut history = script::history("register", "0-1 A read x null -> 1");
-            history
-                .header
-                .params
-                .insert(param.name.to_owned(), json!({"odd": [1.5, null]}));
+            let invalid = json!({"odd": [1.5, null]});
+            history.header.params.insert(param.name.to_owned(), invalid);
             let found = checkers::run(*checker, &history, &Budget::unlimited());
             let refused = matches!(&found.verdict, Verdict::Unknown(Reason::Parameter(why)) if why.contains(param.name));
             assert!(
@@ -221,11 +216,7 @@ fn an_invalid_parameter_never_falls_back_to_its_default() {
         }
     }
     let text = "param nil_reads \"foo\"\n0-1 A read x null -> 1";
-    let found = checkers::run(
-        find("linearizable").expect("the checker"),
-        &script::history("register", text),
-        &Budget::unlimited(),
-    );
+    let found = run_checker("linearizable", &script::history("register", text));
     assert_eq!(
         found.verdict.describe(),
         "unknown(parameter `nil_reads`: expected one of value, unknown, found foo)"
@@ -235,11 +226,8 @@ fn an_invalid_parameter_never_falls_back_to_its_default() {
 #[test]
 fn a_failed_write_may_take_effect_if_failures_are_uncertain() {
     let text = "0-1 A write x 1 -> fail refused\n2-3 A read x null -> 1";
-    let verdict = |text: &str| {
-        let history = script::history("register", text);
-        let linearizable = find("linearizable").expect("the checker");
-        checkers::run(linearizable, &history, &Budget::unlimited()).verdict
-    };
+    let verdict =
+        |text: &str| run_checker("linearizable", &script::history("register", text)).verdict;
     assert_eq!(verdict(text), Verdict::Invalid);
     assert_eq!(
         verdict(&format!("param fails \"uncertain\"\n{text}")),

@@ -1,11 +1,11 @@
 //! No checker passes a history that is incomplete or could not have shown a violation.
 
-use checkers::{Budget, CHECKERS, Checked, Reason, Verdict};
-use history::{Event, Header, History, Kind};
+use checkers::{CHECKERS, Reason, Verdict};
+use history::{Event, Header, Kind};
 use serde_json::{Value, json};
 
 use crate::made::build;
-use crate::script;
+use crate::{run_checker, script};
 
 /// The header and the client operations of each checker's example.
 fn example_histories() -> Vec<(Header, Vec<Event>)> {
@@ -23,15 +23,11 @@ fn example_histories() -> Vec<(Header, Vec<Event>)> {
         .collect()
 }
 
-fn passing_checkers(history: &History) -> Vec<&'static str> {
-    let run = |checker: &&&dyn checkers::Checker| {
-        checkers::run(**checker, history, &Budget::unlimited()).verdict == Verdict::Valid
-    };
-    CHECKERS
-        .iter()
-        .filter(run)
-        .map(|checker| checker.name())
-        .collect()
+fn passing_checkers(header: &Header, events: Vec<Event>) -> Vec<&'static str> {
+    let history = build(header.clone(), events);
+    let passes = |name: &&str| run_checker(name, &history).verdict == Verdict::Valid;
+    let names = CHECKERS.iter().map(|checker| checker.name());
+    names.filter(passes).collect()
 }
 
 fn with_every_outcome_set_to(events: &[Event], kind: Kind) -> Vec<Event> {
@@ -53,18 +49,12 @@ fn with_every_outcome_set_to(events: &[Event], kind: Kind) -> Vec<Event> {
 #[test]
 fn no_checker_passes_without_a_successful_operation() {
     let nothing: Vec<&str> = Vec::new();
-    assert_eq!(
-        passing_checkers(&build(Header::new("", &[]), Vec::new())),
-        nothing
-    );
+    assert_eq!(passing_checkers(&Header::new("", &[]), Vec::new()), nothing);
     for (header, events) in example_histories() {
-        assert_eq!(
-            passing_checkers(&build(header.clone(), Vec::new())),
-            nothing
-        );
+        assert_eq!(passing_checkers(&header, Vec::new()), nothing);
         for kind in [Kind::Info, Kind::Fail] {
-            let history = build(header.clone(), with_every_outcome_set_to(&events, kind));
-            assert_eq!(passing_checkers(&history), nothing, "{kind:?} {events:?}");
+            let passing = passing_checkers(&header, with_every_outcome_set_to(&events, kind));
+            assert_eq!(passing, nothing, "{kind:?} {events:?}");
         }
     }
 }
@@ -85,10 +75,9 @@ fn required_evidence_names_declared_metrics() {
     }
 }
 
-fn check_linearizable(text: &[u8]) -> Checked {
-    let history = history::read_bytes(text).expect("a history").history;
-    let checker = checkers::find("linearizable").expect("a checker of this name");
-    checkers::run(checker, &history, &Budget::unlimited())
+fn linearizability_verdict(text: String) -> Verdict {
+    let read = history::read_bytes(text.as_bytes()).expect("a history");
+    run_checker("linearizable", &read.history).verdict
 }
 
 fn write_then_read_jsonl(header: Value, read: i64) -> String {
@@ -107,30 +96,19 @@ fn write_then_read_jsonl(header: Value, read: i64) -> String {
 /// A truncated history cannot pass, but its readable part can show a violation.
 #[test]
 fn a_truncated_history_does_not_pass() {
+    let verdict = linearizability_verdict;
+    let lacks_coverage = |text| matches!(verdict(text), Verdict::Unknown(Reason::Coverage(_)));
     let header = json!({"schism": 1, "kind": "history", "workload": "register"});
-    assert_eq!(
-        check_linearizable(write_then_read_jsonl(header.clone(), 1).as_bytes()).verdict,
-        Verdict::Valid
-    );
-    let torn = |read| write_then_read_jsonl(header.clone(), read) + r#"{"i":4,"t"#;
-    assert!(matches!(
-        check_linearizable(torn(1).as_bytes()).verdict,
-        Verdict::Unknown(Reason::Coverage(_))
-    ));
-    assert_eq!(
-        check_linearizable(torn(7).as_bytes()).verdict,
-        Verdict::Invalid
-    );
+    let complete = |read| write_then_read_jsonl(header.clone(), read);
+    assert_eq!(verdict(complete(1)), Verdict::Valid);
+    let torn = |read| complete(read) + r#"{"i":4,"t"#;
+    assert!(lacks_coverage(torn(1)));
+    assert_eq!(verdict(torn(7)), Verdict::Invalid);
+
     // The recorder was killed between two lines.
     let marked = json!({"schism": 1, "kind": "history", "workload": "register", "end": "marked"});
     let killed = write_then_read_jsonl(marked, 1);
-    assert!(matches!(
-        check_linearizable(killed.as_bytes()).verdict,
-        Verdict::Unknown(Reason::Coverage(_))
-    ));
+    assert!(lacks_coverage(killed.clone()));
     let end = r#"{"i":4,"t":4,"p":"observer","type":"info","f":"end","value":null}"#;
-    assert_eq!(
-        check_linearizable(format!("{killed}{end}\n").as_bytes()).verdict,
-        Verdict::Valid
-    );
+    assert_eq!(verdict(format!("{killed}{end}\n")), Verdict::Valid);
 }

@@ -49,12 +49,8 @@ fn every_checker_is_compared_with_an_oracle() {
     }
     for checker in CHECKERS {
         let name = checker.name();
-        let own = format!(
-            "{}/{}.rs",
-            env!("CARGO_MANIFEST_DIR"),
-            name.replace('-', "_")
-        );
-        let own = std::fs::read_to_string(own).unwrap_or_default();
+        let file = own.join(format!("{}.rs", name.replace('-', "_")));
+        let own = std::fs::read_to_string(file).unwrap_or_default();
         // An oracle test names the checker in a call or in a list of names.
         let calls = [
             format!("check(\"{name}\""),

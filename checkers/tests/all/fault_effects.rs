@@ -39,14 +39,9 @@ fn status_event(ms: u64, node: &str, leader: &str, term: u64) -> String {
 fn a_process_exit_is_a_crash_unless_the_fault_declares_it() {
     let crash = |effect, exits: &[u64]| {
         let exits: Vec<String> = exits.iter().copied().map(exit_event).collect();
-        verdict(
-            "crash",
-            &[
-                r#"0 observer start - {"service":"db"} @n1"#,
-                &fault_events("n1", effect),
-                &exits.join("\n"),
-            ],
-        )
+        let start = r#"0 observer start - {"service":"db"} @n1"#;
+        let fault = fault_events("n1", effect);
+        verdict("crash", &[start, &fault, &exits.join("\n")])
     };
     assert_eq!(crash(RUNNING, &[1500]), Invalid);
     assert_eq!(crash(DEGRADED, &[1500]), Invalid);
@@ -60,12 +55,8 @@ fn a_process_exit_is_a_crash_unless_the_fault_declares_it() {
 fn a_damaged_node_needs_a_final_read_unless_it_is_down() {
     let reads =
         "10000-10001 A final-read - null -> [1] @n2\n10002-10003 A final-read - null -> [1] @n3";
-    let with = |more: &str| {
-        verdict(
-            "convergence",
-            &[&fault_events("n1", DAMAGED), &exit_event(1500), reads, more],
-        )
-    };
+    let (fault, exit) = (fault_events("n1", DAMAGED), exit_event(1500));
+    let with = |more: &str| verdict("convergence", &[&fault, &exit, reads, more]);
     assert!(matches!(with(""), Unknown(_)));
     assert_eq!(with(&exit_event(3000)), Valid);
     assert_eq!(with("10004-10005 A final-read - null -> [] @n1"), Invalid);
@@ -117,11 +108,8 @@ fn removed_and_damaged_nodes_may_fail_status_polls() {
         {
             event.error = Some("connection refused".to_owned());
         }
-        check(
-            "split-brain",
-            &crate::made::build(history.header.clone(), events),
-        )
-        .verdict
+        let history = crate::made::build(history.header.clone(), events);
+        check("split-brain", &history).verdict
     };
     assert!(matches!(with(DEGRADED), Unknown(_)));
     assert_eq!(with(DAMAGED), Valid);
@@ -134,15 +122,8 @@ fn the_default_availability_bound_needs_a_reliable_leader_and_quorum() {
         let polls = ["n1", "n2", "n3"].map(|node| status_event(0, node, "n1", 1));
         let stall = "param election_timeout_ms 500\nparam bound_ms 1000
             10-20 A write x 1 -> 1 @n1\n3000-8000 A write x 2 -> 2 @n1";
-        verdict(
-            "availability",
-            &[
-                &polls.join("\n"),
-                &fault_events(target, effect),
-                stall,
-                param,
-            ],
-        )
+        let fault = fault_events(target, effect);
+        verdict("availability", &[&polls.join("\n"), &fault, stall, param])
     };
     // The bound is suspended, but a gap this long must not pass.
     let is_undecided = |verdict| matches!(verdict, checkers::Verdict::Unknown(_));
@@ -186,15 +167,10 @@ fn an_added_node_counts_toward_the_majority_only_while_a_member() {
 fn only_a_degraded_leader_may_expire_a_lease_late() {
     let stuck = r#"0-10 A acquire L {"ttl_ms":2000} -> null
         8000-8010 B acquire L {"ttl_ms":2000} -> fail held"#;
+    let status = status_event(0, "n1", "n1", 1);
     let with = |target| {
-        verdict(
-            "lease-stuck",
-            &[
-                stuck,
-                &status_event(0, "n1", "n1", 1),
-                &fault_events(target, DEGRADED),
-            ],
-        )
+        let fault = fault_events(target, DEGRADED);
+        verdict("lease-stuck", &[stuck, &status, &fault])
     };
     assert_eq!(with("n1"), Valid);
     assert_eq!(with("n2"), Invalid);
@@ -203,12 +179,7 @@ fn only_a_degraded_leader_may_expire_a_lease_late() {
 #[test]
 fn a_restarted_client_begins_a_new_session() {
     let stale = "0-1 A write x 1 -> 1\n2-3 A read x null -> 1\n10000-10001 A read x null -> null";
-    assert_eq!(
-        verdict("read-your-writes", &[stale, &fault_events("A", ENDED)]),
-        Valid
-    );
-    assert_eq!(
-        verdict("read-your-writes", &[stale, &fault_events("n1", ENDED)]),
-        Invalid
-    );
+    let with = |target| verdict("read-your-writes", &[stale, &fault_events(target, ENDED)]);
+    assert_eq!(with("A"), Valid);
+    assert_eq!(with("n1"), Invalid);
 }

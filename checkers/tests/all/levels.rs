@@ -1,6 +1,6 @@
 //! Public list-append histories get their known verdicts at each isolation level.
 
-use checkers::{Budget, Checked, Verdict, find};
+use checkers::{Checked, Verdict};
 use history::History;
 
 use crate::public::{PublicHistory, histories};
@@ -22,8 +22,7 @@ fn check_at_level(history: &History, level: &str) -> Checked {
     let mut history = history.clone();
     let params = &mut history.header.params;
     params.insert("level".to_owned(), level.into());
-    let checker = find("append").expect("the checker");
-    checkers::run(checker, &history, &Budget::unlimited())
+    crate::run_checker("append", &history)
 }
 
 fn is_list_append(public: &&PublicHistory) -> bool {

@@ -17,4 +17,12 @@ mod registry;
 mod transactions;
 mod violation_kinds;
 
+use checkers::{Budget, Checked};
+use history::History;
 use testing::{made, script};
+
+/// Runs the named checker as users do, with parameter validation and the evidence check.
+fn run_checker(name: &str, history: &History) -> Checked {
+    let checker = checkers::find(name).unwrap_or_else(|| panic!("no checker {name}"));
+    checkers::run(checker, history, &Budget::unlimited())
+}

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use checkers::{Budget, CHECKERS, Checker, Law, Reason, Verdict, find};
+use checkers::{Budget, CHECKERS, Checker, Law, Reason, Verdict};
 use history::{Event, History, Kind, Process};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::made::{Answer, Step, build, cases, events, header, like, lock_steps, register_steps};
-use crate::oracles::{collections, final_states, sessions, watches};
+use crate::oracles::{check, collections, final_states, is_invalid, sessions, watches};
 
 /// Generates random steps of any workload that has a checker.
 pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
@@ -47,12 +47,7 @@ fn verdicts(history: &History) -> Vec<(&'static str, String)> {
 }
 
 fn verdict(name: &str, history: &History) -> Verdict {
-    let checker = find(name).expect("a checker of this name");
-    checker.check(history, &Budget::unlimited()).verdict
-}
-
-fn is_invalid(name: &str, history: &History) -> bool {
-    verdict(name, history) == Verdict::Invalid
+    check(name, history).verdict
 }
 
 fn is_checker_applicable(name: &str, history: &History) -> bool {
@@ -62,7 +57,6 @@ fn is_checker_applicable(name: &str, history: &History) -> bool {
     )
 }
 
-/// The names of the checkers that declare a law.
 fn checkers_with_law(law: Law) -> impl Iterator<Item = &'static str> {
     let obey = move |checker: &&&dyn Checker| checker.laws().contains(&law);
     CHECKERS.iter().filter(obey).map(|checker| checker.name())
@@ -73,6 +67,10 @@ fn checker_params() -> Value {
         "drift_ms": 0, "ttl_ms": 100, "slack_ms": 2, "bound_ms": 5, "write_order": "realtime",
         "max_terms": 2,
     })
+}
+
+fn build_history(events: Vec<Event>) -> History {
+    build(header("", checker_params()), events)
 }
 
 fn rename_processes_and_keys(events: &[Event]) -> Vec<Event> {
@@ -126,7 +124,6 @@ fn widen_operation(events: &[Event], pick: usize, by: usize) -> Vec<Event> {
     moved
 }
 
-/// Whether the event is unsolicited.
 fn is_unsolicited(event: &Event) -> bool {
     event.kind == Kind::Info && event.error.is_none()
 }
@@ -229,8 +226,8 @@ proptest! {
     #[test]
     fn renaming_processes_and_keys_keeps_verdicts(steps in any_steps()) {
         let events = events(&steps);
-        let before = verdicts(&build(header("", checker_params()), events.clone()));
-        let after = verdicts(&build(header("", checker_params()), rename_processes_and_keys(&events)));
+        let before = verdicts(&build_history(events.clone()));
+        let after = verdicts(&build_history(rename_processes_and_keys(&events)));
         prop_assert_eq!(before, after);
     }
 
@@ -267,7 +264,7 @@ proptest! {
         };
         // A read that is invoked earlier may no longer be the last one.
         let is_a_read = events[at].kind == Kind::Invoke && events[at].f.ends_with("read");
-        let (before, after) = (build(header("", checker_params()), events), build(header("", checker_params()), wide));
+        let (before, after) = (build_history(events), build_history(wide));
         let but_reads = checkers_with_law(Law::LongerButReads).filter(|_| !is_a_read);
         let but_answers = checkers_with_law(Law::LongerButAnswersToHolders).filter(|_| !is_of_a_holder);
         for name in checkers_with_law(Law::Longer).chain(but_reads).chain(but_answers) {
@@ -283,7 +280,7 @@ proptest! {
         let mut declared = checker_params();
         declared["ties"] = json!("concurrent");
         declared["clock_error_ms"] = json!(apart.iter().max());
-        let (before, after) = (build(header("", checker_params()), events), build(header("", declared), stamped));
+        let (before, after) = (build_history(events), build(header("", declared), stamped));
         let reads_clock_error = |checker: &&&dyn Checker| {
             checker.params().iter().any(|param| param.name == "clock_error_ms")
         };
@@ -307,10 +304,10 @@ proptest! {
             }
         }
         let events = events(&steps);
-        let whole = build(header("", checker_params()), events.clone());
+        let whole = build_history(events.clone());
         let parts = ["x", "y"].map(|key| {
             let own = events.iter().filter(|event| event.key == Some(json!(key)));
-            build(header("", checker_params()), own.cloned().collect())
+            build_history(own.cloned().collect())
         });
         for name in checkers_with_law(Law::ByKey) {
             let all = parts.iter().chain([&whole]);
@@ -324,8 +321,8 @@ proptest! {
     /// Reversing time does not change the verdict of a checker that ignores time.
     #[test]
     fn reversing_time_keeps_verdicts_of_time_independent_checkers(steps in any_steps()) {
-        let before = build(header("", checker_params()), events(&steps));
-        let after = build(header("", checker_params()), reverse_time(&before));
+        let before = build_history(events(&steps));
+        let after = build_history(reverse_time(&before));
         for name in checkers_with_law(Law::Timeless) {
             prop_assert_eq!(is_invalid(name, &before), is_invalid(name, &after), "{}", name);
         }
@@ -385,7 +382,7 @@ proptest! {
             let since = events[since.index(events.len())].time;
             events.push(host_problem_event(why, since, events[events.len() - 1].time));
         }
-        let (before, after) = (build(header("", checker_params()), beginning), build(header("", checker_params()), events));
+        let (before, after) = (build_history(beginning), build_history(events));
         for name in checkers_with_law(Law::Lasting) {
             // Later events may show that the checker does not apply to the history.
             let is_excused = matches!(verdict(name, &after), Verdict::Valid | Verdict::Unknown(Reason::Host(_)));
@@ -409,7 +406,7 @@ proptest! {
         let other = alike[picks[1].index(alike.len())];
         let shows_a_token = other.value.get("token").is_some();
         let more = with_pending_operation(&events, one, other, at.index(events.len() + 1));
-        let (before, after) = (build(header("", checker_params()), events), build(header("", checker_params()), more));
+        let (before, after) = (build_history(events), build_history(more));
         // Exceptions: an invoked write can extend the period that requires availability, or explain
         // a read value and so expose a missing one. An operation that presents a token acts for its
         // holder, or may be the source of a read.

@@ -21,15 +21,14 @@ use serde_json::Value;
 
 use crate::made::build;
 
-/// Runs the named checker.
+/// Runs the named checker without parameter validation or the evidence check.
 pub(crate) fn check(name: &str, history: &History) -> Checked {
     find(name)
         .expect("a checker of this name")
         .check(history, &Budget::unlimited())
 }
 
-/// Whether the named checker reports a violation.
-fn is_invalid(name: &str, history: &History) -> bool {
+pub(crate) fn is_invalid(name: &str, history: &History) -> bool {
     check(name, history).verdict == Verdict::Invalid
 }
 
@@ -69,12 +68,10 @@ fn completion_index(op: Op<'_>) -> usize {
     op.completion.map_or(usize::MAX, EventRef::index)
 }
 
-/// The entry of a map as an integer.
 fn int_field(value: history::ValueRef<'_>, name: &str) -> Option<i64> {
     value.get(name)?.as_i64()
 }
 
-/// Whether the event completes an operation.
 fn is_completion(event: EventRef<'_>) -> bool {
     event.kind() != Kind::Invoke && event.partner().is_some()
 }

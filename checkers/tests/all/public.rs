@@ -5,9 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
-use checkers::{Budget, Verdict};
+use checkers::Verdict;
 use history::{History, Kind, Outcome};
 use serde_json::Value;
+
+use crate::run_checker;
 
 /// A public history and its entry in the index.
 pub struct PublicHistory {
@@ -34,12 +36,8 @@ impl PublicHistory {
             false => history::read_path(&self.path),
         };
         let read = read.unwrap_or_else(|error| panic!("{}: {error}", self.name));
-        assert!(
-            read.warnings.is_empty(),
-            "{}: {:?}",
-            self.name,
-            read.warnings
-        );
+        let warnings = read.warnings;
+        assert!(warnings.is_empty(), "{}: {warnings:?}", self.name);
         read.history
     }
 
@@ -144,7 +142,6 @@ fn set_model_params(history: &mut History, model: &str) {
 /// Covers register, map and lock histories from Knossos and Porcupine, and generated ones.
 #[test]
 fn linearizability_histories_have_the_expected_verdicts() {
-    let checker = checkers::find("linearizable").expect("a checker of this name");
     let mut checked = 0;
     for public in histories() {
         let expected = match (public.model.as_str(), public.expected.as_str()) {
@@ -163,7 +160,7 @@ fn linearizability_histories_have_the_expected_verdicts() {
             continue;
         }
         set_model_params(&mut history, &public.model);
-        let found = checkers::run(checker, &history, &Budget::unlimited());
+        let found = run_checker("linearizable", &history);
         assert_eq!(found.verdict, expected, "{} {found:?}", public.name);
         checked += 1;
     }
@@ -213,8 +210,7 @@ fn collection_histories_have_the_expected_verdicts() {
             let params = &mut history.header.params;
             params.insert("group_size".to_owned(), size.into());
         }
-        let checker = checkers::find(name).expect("a checker of this name");
-        let found = checkers::run(checker, &history, &Budget::unlimited());
+        let found = run_checker(name, &history);
         let verdict = match public.expected.as_str() {
             // elle-cli passes a counter that was never read; schism finds no evidence in it.
             "valid"
@@ -249,13 +245,8 @@ fn every_public_history_is_parsed_completely() {
     for public in histories().into_iter().chain(histories_in(&own)) {
         let text = std::fs::read_to_string(&public.path).expect("a text");
         let history = public.read();
-        let ops = history.ops().count();
-        assert_eq!(
-            ops,
-            count_ops_in_text(&public.format, &text),
-            "{}",
-            public.name
-        );
+        let expected = count_ops_in_text(&public.format, &text);
+        assert_eq!(history.ops().count(), expected, "{}", public.name);
         let completions = history.events().filter(|event| {
             matches!(event.kind(), Kind::Ok | Kind::Fail) && event.partner().is_none()
         });

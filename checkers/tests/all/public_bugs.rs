@@ -2,17 +2,23 @@
 
 mod collections;
 
-use checkers::{Budget, CHECKERS, Checked, Verdict, find};
+use checkers::{Budget, CHECKERS, Checked, Reason, Verdict, find};
 
-use crate::script;
+use crate::{run_checker, script};
 
 fn check(name: &str, text: &str) -> Checked {
-    let checker = find(name).expect("a checker of this name");
-    checkers::run(
-        checker,
-        &script::history("register", text),
-        &Budget::unlimited(),
-    )
+    run_checker(name, &script::history("register", text))
+}
+
+fn summary_of(checked: Checked) -> String {
+    checked.counterexample.expect("a counterexample").summary
+}
+
+fn assert_lacks_coverage(checked: Checked, expected: &str) {
+    let Verdict::Unknown(Reason::Coverage(text)) = checked.verdict else {
+        panic!("expected unknown, got {:?}", checked.verdict);
+    };
+    assert!(text.contains(expected), "{text}");
 }
 
 fn linearizability_verdict(text: &str) -> Verdict {
@@ -61,13 +67,11 @@ fn a_process_may_continue_after_an_indeterminate_operation() {
 /// knossos#36, maelstrom#92: a violation in the very first response has a counterexample.
 #[test]
 fn a_violation_in_the_first_response_is_explained() {
-    let found = check(
-        "linearizable",
-        r#"
+    let text = r#"
         param initial 0
         0-5 P1 read x null -> 3
-        1-2 P2 write x 3 -> fail refused"#,
-    );
+        1-2 P2 write x 3 -> fail refused"#;
+    let found = check("linearizable", text);
     assert_eq!(found.verdict, Verdict::Invalid);
     let counterexample = found.counterexample.expect("a counterexample");
     assert_eq!(
@@ -94,23 +98,18 @@ fn a_read_of_null_is_not_a_wildcard() {
 /// acquire need not take effect (maelstrom#36).
 #[test]
 fn only_the_holder_can_release_a_mutex() {
+    let verdict = |text: &str| check("mutual-exclusion", text).verdict;
     let released_by_another = r#"
         0-1 P1 acquire L null -> null
         2-3 P2 release L null -> null
         4-5 P3 acquire L null -> null"#;
-    assert_eq!(
-        check("mutual-exclusion", released_by_another).verdict,
-        Verdict::Invalid
-    );
+    assert_eq!(verdict(released_by_another), Verdict::Invalid);
     let released = released_by_another.replace("P2", "P1");
-    assert_eq!(check("mutual-exclusion", &released).verdict, Verdict::Valid);
+    assert_eq!(verdict(&released), Verdict::Valid);
     let unanswered = r#"
         0-1 P1 acquire L null -> info timeout
         2-3 P2 acquire L null -> null"#;
-    assert_eq!(
-        check("mutual-exclusion", unanswered).verdict,
-        Verdict::Valid
-    );
+    assert_eq!(verdict(unanswered), Verdict::Valid);
 }
 
 /// porcupine#8: an indeterminate write may take effect late, and cannot be undone afterwards.
@@ -146,11 +145,8 @@ fn the_value_of_an_info_completion_is_ignored() {
                  {{:process 2 :type :invoke :f :read :value nil}}\n\
                  {{:process 2 :type :ok :f :read :value {read}}}\n"
             );
-            let history = history::read_bytes(text.as_bytes())
-                .expect("a history")
-                .history;
-            let checker = find("linearizable").expect("the checker");
-            let found = checker.check(&history, &Budget::unlimited());
+            let read_back = history::read_bytes(text.as_bytes()).expect("a history");
+            let found = crate::oracles::check("linearizable", &read_back.history);
             assert_eq!(found.verdict, expected, "{repeated} {read}");
         }
     }
@@ -162,22 +158,15 @@ fn the_value_of_an_info_completion_is_ignored() {
 fn an_exhausted_budget_or_empty_history_is_unknown() {
     let mut text = String::new();
     for client in 0..12 {
-        text.push_str(&format!(
-            "0-100 {client} write x {} -> {}\n",
-            client % 4,
-            client % 4
-        ));
-        text.push_str(&format!(
-            "0-100 {} cas x [{},9] -> [0,9]\n",
-            client + 20,
-            client % 4
-        ));
+        let (value, other) = (client % 4, client + 20);
+        text += &format!("0-100 {client} write x {value} -> {value}\n");
+        text += &format!("0-100 {other} cas x [{value},9] -> [0,9]\n");
     }
     let history = script::history("register", &text);
     let checker = find("linearizable").expect("the checker");
     let found = checkers::run(checker, &history, &Budget::new(100, Budget::DEFAULT_BYTES));
     match found.verdict {
-        Verdict::Unknown(checkers::Reason::Budget(text)) => {
+        Verdict::Unknown(Reason::Budget(text)) => {
             assert!(
                 text.contains("0 of 1 keys decided, and key x checked up to"),
                 "{text}"
@@ -196,23 +185,17 @@ fn an_exhausted_budget_or_empty_history_is_unknown() {
 /// a chain that starts from an unwritten value.
 #[test]
 fn a_stale_read_of_a_cas_value_is_reported_as_stale() {
-    let found = check(
-        "linearizable",
-        r#"
+    let text = r#"
         0-1 P1 write x 215 -> 215
         2-3 P1 cas x [215,216] -> [215,216]
         4-5 P2 cas x [216,220] -> [216,220]
         6-7 P3 write x 249 -> 249
-        8-9 P4 read x null -> 220"#,
-    );
+        8-9 P4 read x null -> 220"#;
+    let found = check("linearizable", text);
     assert_eq!(found.verdict, Verdict::Invalid);
-    let counterexample = found.counterexample.expect("a counterexample");
+    let summary = summary_of(found);
     let stale = "read by P4 began after write 249 was acknowledged to P3, and returned 220";
-    assert!(
-        counterexample.summary.ends_with(stale),
-        "{}",
-        counterexample.summary
-    );
+    assert!(summary.ends_with(stale), "{summary}");
 }
 
 fn check_wr(level: &str, text: &str) -> Checked {
@@ -235,10 +218,10 @@ fn a_read_of_an_unwritten_value_is_reported() {
     ] {
         let found = check_wr(level, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{level}");
-        let counterexample = found.counterexample.expect("a counterexample").summary;
+        let summary = summary_of(found);
         assert!(
-            counterexample.contains("x = 2, which no transaction wrote"),
-            "{counterexample}"
+            summary.contains("x = 2, which no transaction wrote"),
+            "{summary}"
         );
     }
 }
@@ -263,11 +246,8 @@ fn reading_each_others_writes_violates_only_session_levels() {
     }
     for keys in ["sequential_keys", "linearizable_keys"] {
         let found = check_wr("serializable", &format!("param {keys} true\n{text}"));
-        let counterexample = found.counterexample.expect("a counterexample").summary;
-        assert!(
-            counterexample.starts_with("cyclic-versions"),
-            "{counterexample}"
-        );
+        let summary = summary_of(found);
+        assert!(summary.starts_with("cyclic-versions"), "{summary}");
     }
 }
 
@@ -303,31 +283,20 @@ fn writing_the_initial_value_makes_the_verdict_unknown() {
     let text = r#"
         0-9 A txn - [["r","x",null],["w","x",2]] -> [["r","x",2],["w","x",2]]
         0-9 B txn - [["r","x",null],["w","x",3]] -> [["r","x",2],["w","x",3]]"#;
-    match check_wr("strict-serializable", &format!("param initial 2\n{text}")).verdict {
-        Verdict::Unknown(checkers::Reason::Coverage(text)) => {
-            assert!(text.contains("x = 2 is the initial value"), "{text}");
-        }
-        other => panic!("expected unknown, got {other:?}"),
-    }
+    let found = check_wr("strict-serializable", &format!("param initial 2\n{text}"));
+    assert_lacks_coverage(found, "x = 2 is the initial value");
     let other = text.replace(r#""x",2]]"#, r#""x",4]]"#);
     let found = check_wr("strict-serializable", &format!("param initial 2\n{other}"));
-    let counterexample = found.counterexample.expect("a counterexample").summary;
-    assert!(
-        counterexample.starts_with("lost-update"),
-        "{counterexample}"
-    );
+    let summary = summary_of(found);
+    assert!(summary.starts_with("lost-update"), "{summary}");
 }
 
 /// The incomplete transaction response of maelstrom#57, with registers instead of lists.
 #[test]
 fn a_response_with_missing_micro_operations_is_unknown() {
     let text = r#"0-1 A txn - [["r","a",null],["w","b",1]] -> [["r","a",null]]"#;
-    match check_wr("strict-serializable", text).verdict {
-        Verdict::Unknown(checkers::Reason::Coverage(text)) => {
-            assert!(text.contains("event 0"), "{text}");
-        }
-        other => panic!("expected unknown, got {other:?}"),
-    }
+    let found = check_wr("strict-serializable", text);
+    assert_lacks_coverage(found, "event 0");
 }
 
 /// dbcop: a transaction may overwrite a key that it has written and read.
@@ -361,13 +330,6 @@ fn reading_a_value_with_two_writers_is_unknown() {
         Verdict::Valid
     );
     let text = format!("{text}\n4-5 A txn - [[\"r\",\"x\",null]] -> [[\"r\",\"x\",1]]");
-    match check_wr("causal", &text).verdict {
-        Verdict::Unknown(checkers::Reason::Coverage(text)) => {
-            assert!(
-                text.contains("event 1 and by the transaction of event 3"),
-                "{text}"
-            );
-        }
-        other => panic!("expected unknown, got {other:?}"),
-    }
+    let found = check_wr("causal", &text);
+    assert_lacks_coverage(found, "event 1 and by the transaction of event 3");
 }

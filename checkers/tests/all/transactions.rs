@@ -1,6 +1,6 @@
 //! Checks public histories of register transactions at each isolation level.
 
-use checkers::{Budget, Checked, Verdict, find, run};
+use checkers::{Checked, Verdict};
 use history::History;
 use serde_json::{Value, json};
 
@@ -12,8 +12,7 @@ fn check_wr(history: &History, params: Value) -> Checked {
     for (name, value) in params.as_object().expect("parameters") {
         history.header.params.insert(name.clone(), value.clone());
     }
-    let checker = find("rw-register").expect("a checker of this name");
-    run(checker, &history, &Budget::unlimited())
+    crate::run_checker("rw-register", &history)
 }
 
 /// AWDIT includes session order at every level, and uses Biswas and Enea's read committed.

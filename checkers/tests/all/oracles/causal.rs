@@ -1,11 +1,14 @@
 //! Compares `causal` with its definitions, using all write orders and the transitive causal past.
 
-use checkers::{Reason, Verdict};
+use checkers::Verdict;
 use history::{History, Op, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::sessions::{Access, INITIAL, accesses, any_write_order, steps};
+use super::sessions::{
+    Access, INITIAL, accesses, any_write_order, has_distinct_writes, is_valid_or_empty, steps,
+    writer_count,
+};
 use super::{check, completion_index, is_invalid, ops_with_function};
 use crate::made::{Answer, Step, cases, header, history};
 
@@ -86,35 +89,15 @@ fn assert_matches_oracle(steps: &[Step], level: &str) -> Result<(), TestCaseErro
     let sample = history(header("register", json!({"causal": level})), steps);
     let all = accesses(&sample);
     prop_assume!(all.iter().filter(|one| one.writes).count() <= 6);
-    let writers = |one: &Access| {
-        let of = all
-            .iter()
-            .filter(|other| other.writes && other.key == one.key && other.value == one.value);
-        of.count() + usize::from(one.value == INITIAL)
-    };
-    prop_assume!(
-        all.iter()
-            .filter(|one| one.writes)
-            .all(|one| writers(one) == 1)
-    );
-    let garbage = all.iter().any(|one| writers(one) == 0);
+    prop_assume!(has_distinct_writes(&all));
+    let garbage = all.iter().any(|one| writer_count(&all, one) == 0);
     let found = check("causal", &sample);
     if garbage || !satisfies_causality(&all, level == "ccv") {
         prop_assert_eq!(found.verdict, Verdict::Invalid, "{:?}", all);
-        prop_assert!(
-            found
-                .counterexample
-                .is_some_and(|counterexample| !counterexample.summary.is_empty())
-        );
+        let counterexample = found.counterexample.expect("a counterexample");
+        prop_assert!(!counterexample.summary.is_empty());
     } else {
-        let empty =
-            matches!(found.verdict, Verdict::Unknown(Reason::NotApplicable(_))) && all.is_empty();
-        prop_assert!(
-            found.verdict == Verdict::Valid || empty,
-            "{:?} {:?}",
-            found,
-            all
-        );
+        prop_assert!(is_valid_or_empty(&found.verdict, &all), "{found:?} {all:?}");
     }
     Ok(())
 }

@@ -11,6 +11,11 @@ use crate::made::{Answer, Step, cases, header, history};
 /// One operation: function, node, argument and outcome.
 type Call = (&'static str, Option<&'static str>, Value, Answer);
 
+/// An operation without a node, whose outcome is selected by the random number `luck`.
+fn call_with_outcome(f: &'static str, input: Value, output: Value, luck: u32) -> Call {
+    (f, None, input, choose_outcome(luck, output))
+}
+
 fn choose_outcome(luck: u32, output: Value) -> Answer {
     match luck {
         0 => Answer::Fail(Some("refused")),
@@ -65,18 +70,8 @@ fn set_calls() -> impl Strategy<Value = Call> {
     ];
     (0u32..8, node, 0i64..4, items, 0u32..12).prop_map(
         |(pick, node, value, items, luck)| match pick {
-            0..=3 => (
-                "add",
-                None,
-                json!(value),
-                choose_outcome(luck, json!(value)),
-            ),
-            4..=6 => (
-                "read",
-                None,
-                Value::Null,
-                choose_outcome(luck, json!(items)),
-            ),
+            0..=3 => call_with_outcome("add", json!(value), json!(value), luck),
+            4..=6 => call_with_outcome("read", Value::Null, json!(items), luck),
             _ => (
                 "final-read",
                 node,
@@ -185,18 +180,8 @@ fn has_unexpected_or_duplicate_element(adds: &[Op<'_>], reads: &[Op<'_>], fails:
 fn queue_calls() -> impl Strategy<Value = Call> {
     let drained = prop::collection::vec(0i64..3, 0..3);
     (0u32..7, 0i64..3, drained, 0u32..9).prop_map(|(pick, value, drained, luck)| match pick {
-        0..=2 => (
-            "enqueue",
-            None,
-            json!(value),
-            choose_outcome(luck, json!(value)),
-        ),
-        3 | 4 => (
-            "dequeue",
-            None,
-            Value::Null,
-            choose_outcome(luck, json!(value)),
-        ),
+        0..=2 => call_with_outcome("enqueue", json!(value), json!(value), luck),
+        3 | 4 => call_with_outcome("dequeue", Value::Null, json!(value), luck),
         5 => {
             let nothing = match luck % 3 {
                 0 => Answer::Ok(Value::Null),
@@ -205,12 +190,7 @@ fn queue_calls() -> impl Strategy<Value = Call> {
             };
             ("dequeue", None, Value::Null, nothing)
         }
-        _ => (
-            "drain",
-            None,
-            Value::Null,
-            choose_outcome(luck, json!(drained)),
-        ),
+        _ => call_with_outcome("drain", Value::Null, json!(drained), luck),
     })
 }
 
@@ -300,20 +280,10 @@ fn delivers_more_than_enqueued_in_total(history: &History, delivery: &str, fails
 
 fn counter_calls() -> impl Strategy<Value = Call> {
     (0u32..5, -2i64..4, -3i64..7, 0u32..8).prop_map(|(pick, by, value, luck)| match pick {
-        0 => ("add", None, Value::Null, choose_outcome(luck, Value::Null)),
-        1 | 2 => ("add", None, json!(by), choose_outcome(luck, json!(by))),
-        3 => (
-            "read",
-            None,
-            Value::Null,
-            choose_outcome(luck, json!(value)),
-        ),
-        _ => (
-            "final-read",
-            None,
-            Value::Null,
-            choose_outcome(luck, json!(value)),
-        ),
+        0 => call_with_outcome("add", Value::Null, Value::Null, luck),
+        1 | 2 => call_with_outcome("add", json!(by), json!(by), luck),
+        3 => call_with_outcome("read", Value::Null, json!(value), luck),
+        _ => call_with_outcome("final-read", Value::Null, json!(value), luck),
     })
 }
 
@@ -454,10 +424,8 @@ fn has_long_fork(history: &History) -> bool {
     let clash = |a: &[Value], b: &[Value]| {
         let is_same = a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a[1] == b[1]);
         let more = |a: &[Value], b: &[Value]| {
-            let pairs = a.iter().zip(b);
-            pairs
-                .into_iter()
-                .any(|(a, b)| !a[2].is_null() && b[2].is_null())
+            let mut pairs = a.iter().zip(b);
+            pairs.any(|(a, b)| !a[2].is_null() && b[2].is_null())
         };
         is_same && more(a, b) && more(b, a)
     };

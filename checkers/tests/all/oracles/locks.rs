@@ -29,18 +29,22 @@ fn is_grant(op: &Op<'_>) -> bool {
             .is_some_and(|answer| answer.to_json() != json!(false))
 }
 
+fn completions_of<'h>(grants: &[Grant<'h>]) -> Vec<EventRef<'h>> {
+    grants.iter().map(|grant| grant.event).collect()
+}
+
 fn same_key(a: EventRef<'_>, b: EventRef<'_>) -> bool {
     a.key_id() == b.key_id()
 }
 
 fn grants(history: &History) -> Vec<Grant<'_>> {
-    let mut completions: Vec<EventRef<'_>> = history
+    let completions: Vec<EventRef<'_>> = history
         .events()
         .filter(|event| {
             is_completion(*event) && is_grant(&event.partner().expect("an invocation").op())
         })
         .collect();
-    completions.sort_by_key(|event| event.index());
+
     let mut all: Vec<Grant<'_>> = completions
         .iter()
         .enumerate()
@@ -77,8 +81,7 @@ fn lease_start(history: &History, all: &[Grant<'_>], at: usize) -> u64 {
                 && other.event.process_id() != grant.event.process_id()
         })
         .map(|other| {
-            let end = other.end.map_or(u64::MAX, |(event, _)| time_ms(event));
-            let until = end.min(other.deadline(history, all, usize::MAX));
+            let until = other.end_ms().min(other.deadline(history, all, usize::MAX));
             (time_ms(other.event), until)
         })
         .filter(|(from, until)| from < until)
@@ -154,16 +157,23 @@ fn grant_index_as_of(
 }
 
 impl<'h> Grant<'h> {
+    fn index_in(&self, all: &[Grant<'h>]) -> Option<usize> {
+        all.iter()
+            .position(|grant| grant.event.index() == self.event.index())
+    }
+
+    fn end_ms(&self) -> u64 {
+        self.end.map_or(u64::MAX, |(event, _)| time_ms(event))
+    }
+
     fn end_index(&self) -> usize {
         self.end.map_or(usize::MAX, |(event, _)| event.index())
     }
 
     /// The acknowledged renewals of this grant.
     fn renewals(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<Op<'h>> {
-        let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
-        let this = all
-            .iter()
-            .position(|grant| grant.event.index() == self.event.index());
+        let completions = completions_of(all);
+        let this = self.index_in(all);
         ops_with_function(history, &["renew"])
             .into_iter()
             .filter(|op| op.is_ok() && completion_index(*op) < self.end_index())
@@ -185,7 +195,7 @@ impl<'h> Grant<'h> {
 
     /// The invocations of this grant's releases.
     fn releases(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
-        let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
+        let completions = completions_of(all);
         let is_own = |event: &EventRef<'h>| {
             event.kind() == Kind::Invoke
                 && event.f() == "release"
@@ -267,10 +277,8 @@ impl<'h> Grant<'h> {
         history: &'h History,
         all: &[Grant<'h>],
     ) -> u64 {
-        let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
-        let this = all
-            .iter()
-            .position(|grant| grant.event.index() == self.event.index());
+        let completions = completions_of(all);
+        let this = self.index_in(all);
         let last = self.last_renewal(history, all, usize::MAX);
         let since = last.map_or(self.event.index(), completion_index);
         let own = int_field(self.op.input(), "ttl_ms").unwrap_or(100);
@@ -296,12 +304,8 @@ fn time_ms(event: EventRef<'_>) -> u64 {
     event.time() / 1_000_000
 }
 
-fn lock_history(steps: &[crate::made::Step]) -> History {
-    lock_history_with_clock_error(steps, 0)
-}
-
 /// Builds a lock history that declares a clock error of `error` milliseconds.
-fn lock_history_with_clock_error(steps: &[crate::made::Step], error: u64) -> History {
+fn lock_history(steps: &[crate::made::Step], error: u64) -> History {
     let params = json!({
         "drift_ms": 0, "ttl_ms": 100, "slack_ms": 2, "loss_bound_ms": 2, "clock_error_ms": error,
         "fencing": true,
@@ -322,10 +326,7 @@ fn definite_hold_interval<'h>(
     grant: &Grant<'h>,
 ) -> (u64, u64) {
     let deadline = grant.deadline(history, all, usize::MAX);
-    let end = grant
-        .end
-        .map_or(u64::MAX, |(event, _)| time_ms(event))
-        .min(deadline);
+    let end = grant.end_ms().min(deadline);
     let next = grant
         .end
         .filter(|(_, why)| *why == "replaced")
@@ -433,7 +434,7 @@ fn renewal_refusal_event<'h>(
     all: &[Grant<'h>],
     grant: &Grant<'h>,
 ) -> Option<EventRef<'h>> {
-    let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
+    let completions = completions_of(all);
     let mut found = None;
     for op in ops_with_function(history, &["renew"]) {
         let under = grant_index_as_of(&completions, op.invoke, completion_index(op));
@@ -444,8 +445,7 @@ fn renewal_refusal_event<'h>(
         let counts = match grant.end {
             None => true,
             Some((event, why)) => {
-                event.index() == completion_index(op)
-                    || event.index() > completion_index(op)
+                event.index() >= completion_index(op)
                     || (why == "lost" && event.index() > op.invoke.index())
             }
         };
@@ -514,7 +514,7 @@ fn count_refusals_after_expiry(history: &History) -> u64 {
 /// Counts the holders that kept acting for more than 2 ms after they lost their lock.
 fn count_holders_active_after_loss(history: &History) -> u64 {
     let all = grants(history);
-    let completions: Vec<EventRef<'_>> = all.iter().map(|grant| grant.event).collect();
+    let completions = completions_of(&all);
     let late = |at: &usize| {
         let grant = &all[*at];
         let failure = history
@@ -561,10 +561,8 @@ fn count_holders_active_after_loss(history: &History) -> u64 {
         let last = attempts
             .map(|op| time_ms(op.completion.expect("a completed operation")))
             .max();
-        let ttl = match grant.last_renewal(history, &all, usize::MAX) {
-            Some(op) => int_field(op.input(), "ttl_ms"),
-            None => None,
-        };
+        let renewal = grant.last_renewal(history, &all, usize::MAX);
+        let ttl = renewal.and_then(|op| int_field(op.input(), "ttl_ms"));
         let ttl = ttl.or(int_field(grant.op.input(), "ttl_ms")).unwrap_or(100) as u64;
         let expired = last.unwrap_or(0).max(time_ms(grant.event)) + ttl;
         let lost = successor.unwrap_or(u64::MAX).min(expired);
@@ -681,10 +679,8 @@ fn overlapping_holder_ms(history: &History) -> u64 {
             let mut who: Vec<u32> = all
                 .iter()
                 .filter(|grant| {
-                    let until = grant.end.map_or(u64::MAX, |(event, _)| time_ms(event));
-                    grant.event.key_id() == key
-                        && time_ms(grant.event) <= instant
-                        && instant < until
+                    let held = time_ms(grant.event)..grant.end_ms();
+                    grant.event.key_id() == key && held.contains(&instant)
                 })
                 .map(|grant| grant.event.process_id())
                 .collect();
@@ -701,13 +697,13 @@ proptest! {
 
     #[test]
     fn mutual_exclusion_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
-        let sample = lock_history_with_clock_error(&steps, error);
+        let sample = lock_history(&steps, error);
         prop_assert_eq!(is_invalid("mutual-exclusion", &sample), has_two_holders(&sample));
     }
 
     #[test]
     fn lease_early_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
-        let sample = lock_history_with_clock_error(&steps, error);
+        let sample = lock_history(&steps, error);
         let found = check("lease-early", &sample);
         prop_assert_eq!(found.counted("given_early").unwrap_or(0), count_grants_before_expiry(&sample));
         prop_assert_eq!(found.counted("refused_early").unwrap_or(0), count_renewals_refused_before_expiry(&sample));
@@ -719,14 +715,14 @@ proptest! {
 
     #[test]
     fn lease_stuck_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
-        let sample = lock_history_with_clock_error(&steps, error);
+        let sample = lock_history(&steps, error);
         let found = check("lease-stuck", &sample);
         prop_assert_eq!(found.counted("refused_too_late").unwrap_or(0), count_refusals_after_expiry(&sample));
     }
 
     #[test]
     fn loss_notice_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
-        let sample = lock_history_with_clock_error(&steps, error);
+        let sample = lock_history(&steps, error);
         let found = check("loss-notice", &sample);
         prop_assert_eq!(found.counted("noticed_late").unwrap_or(0), count_holders_active_after_loss(&sample));
     }
@@ -741,7 +737,7 @@ proptest! {
                 answer["seq"] = json!(seq * 100);
             }
         }
-        let sample = lock_history(&steps);
+        let sample = lock_history(&steps, 0);
         let found = check("stale-writes", &sample);
         let (count, disorder) = count_stale_writes_and_check_token_order(&sample, &|answer, invoked| answer.index() < invoked.index());
         prop_assert_eq!(found.counted("stale_accepted").unwrap_or(0), count);
@@ -779,7 +775,7 @@ proptest! {
 
     #[test]
     fn overlapping_holder_time_matches_the_oracle(steps in lock_steps()) {
-        let sample = lock_history(&steps);
+        let sample = lock_history(&steps, 0);
         let found = check("split-brain", &sample);
         prop_assert_eq!(found.counted("overlapping_holders").unwrap_or(0), overlapping_holder_ms(&sample));
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use checkers::{Budget, Reason, Verdict, find};
+use checkers::{Budget, Verdict, find};
 use history::{History, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::check;
-use super::sessions::{INITIAL, accesses, steps};
+use super::sessions::{accesses, has_distinct_writes, is_valid_or_empty, steps};
 use crate::made::{Step, cases, header, history};
 
 /// An operation: the value that it requires, the value that it writes, and whether it definitely
@@ -113,27 +113,10 @@ fn is_sequentially_consistent(history: &History, by_key: bool) -> bool {
 fn assert_matches_oracle(steps: &[Step], scope: &str) -> Result<(), TestCaseError> {
     let sample = history(header("register", json!({"scope": scope})), steps);
     let all = accesses(&sample);
-    let writers = |value: usize, key: &str| {
-        let of = all
-            .iter()
-            .filter(|one| one.writes && one.key == key && one.value == value);
-        of.count() + usize::from(value == INITIAL)
-    };
-    prop_assume!(
-        all.iter()
-            .filter(|one| one.writes)
-            .all(|one| writers(one.value, &one.key) == 1)
-    );
+    prop_assume!(has_distinct_writes(&all));
     let found = check("sequential", &sample);
     if is_sequentially_consistent(&sample, scope == "key") {
-        let empty =
-            matches!(found.verdict, Verdict::Unknown(Reason::NotApplicable(_))) && all.is_empty();
-        prop_assert!(
-            found.verdict == Verdict::Valid || empty,
-            "{:?} {:?}",
-            found,
-            all
-        );
+        prop_assert!(is_valid_or_empty(&found.verdict, &all), "{found:?} {all:?}");
     } else {
         prop_assert_eq!(found.verdict, Verdict::Invalid, "{:?}", all);
         let counterexample = found.counterexample.expect("a counterexample");

@@ -73,6 +73,24 @@ pub(super) fn accesses(history: &History) -> Vec<Access> {
     all
 }
 
+/// How many writes store the value of this access, counting the initial value as one.
+pub(super) fn writer_count(all: &[Access], access: &Access) -> usize {
+    let writes = all.iter().filter(|one| one.writes);
+    let equal = writes.filter(|one| one.key == access.key && one.value == access.value);
+    equal.count() + usize::from(access.value == INITIAL)
+}
+
+pub(super) fn has_distinct_writes(all: &[Access]) -> bool {
+    let mut writes = all.iter().filter(|one| one.writes);
+    writes.all(|one| writer_count(all, one) == 1)
+}
+
+/// Whether the verdict is `valid`, or `unknown` because there is no read or write to check.
+pub(super) fn is_valid_or_empty(verdict: &Verdict, all: &[Access]) -> bool {
+    *verdict == Verdict::Valid
+        || all.is_empty() && matches!(verdict, Verdict::Unknown(Reason::NotApplicable(_)))
+}
+
 /// Maps a value to its position in a write order.
 pub(super) type PositionOf<'a> = &'a dyn Fn(usize) -> usize;
 
@@ -185,14 +203,11 @@ pub fn steps(ops: usize) -> impl Strategy<Value = Vec<Step>> {
         let mut steps: Vec<Step> = Vec::new();
         for (process, gap, length, pick, value, luck, key) in raw {
             let key = usize::from(key == 0);
-            let seen = match if value == 11 {
-                9
-            } else {
-                value % (total[key] + 1)
-            } {
-                0 => Value::Null,
-                value => json!(value),
+            let value = match value {
+                11 => 9,
+                _ => value % (total[key] + 1),
             };
+            let seen = json!((value != 0).then_some(value));
             let changes = pick > 4 && written[key] < 5;
             written[key] += i64::from(changes);
             let (f, input, output) = match pick {
@@ -229,20 +244,11 @@ fn assert_matches_oracle(steps: &[Step], order: &str) -> Result<(), TestCaseErro
     let mut keys: Vec<&str> = all.iter().map(|one| one.key.as_str()).collect();
     keys.sort_unstable();
     keys.dedup();
-    let writers = |read: &Access| {
-        let of = all
-            .iter()
-            .filter(|one| one.writes && one.key == read.key && one.value == read.value);
-        of.count() + usize::from(read.value == INITIAL)
-    };
+
     let reads = || all.iter().filter(|one| !one.writes);
     // Each read must identify its write; ambiguous reads are tested elsewhere.
-    prop_assume!(
-        all.iter()
-            .filter(|one| one.writes)
-            .all(|one| writers(one) == 1)
-    );
-    let garbage = reads().any(|read| writers(read) == 0);
+    prop_assume!(has_distinct_writes(&all));
+    let garbage = reads().any(|read| writer_count(&all, read) == 0);
     for name in NAMES {
         let found = check(name, &sample);
         let says = keys.iter().map(|key| {
@@ -258,20 +264,11 @@ fn assert_matches_oracle(steps: &[Step], order: &str) -> Result<(), TestCaseErro
         if says.contains(&Some(false)) {
             prop_assert_eq!(found.verdict, Verdict::Invalid, "{} {:?}", name, all);
         } else if says.contains(&None) {
-            prop_assert!(
-                matches!(found.verdict, Verdict::Unknown(Reason::Coverage(_))),
-                "{} {:?}",
-                name,
-                found
-            );
+            let lacks_coverage = matches!(found.verdict, Verdict::Unknown(Reason::Coverage(_)));
+            prop_assert!(lacks_coverage, "{name} {found:?}");
         } else {
-            prop_assert!(
-                found.verdict == Verdict::Valid || not_applicable,
-                "{} {:?} {:?}",
-                name,
-                found,
-                all
-            );
+            let passes = found.verdict == Verdict::Valid || not_applicable;
+            prop_assert!(passes, "{name} {found:?} {all:?}");
         }
     }
     Ok(())

@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 use super::check;
 use crate::made::{build, cases, header};
 
-fn with_sequential_times(events: Vec<Event>) -> Vec<Event> {
-    let mut events = events;
+fn with_sequential_times(mut events: Vec<Event>) -> Vec<Event> {
     for (time, event) in (0..).zip(&mut events) {
         event.time = time;
     }

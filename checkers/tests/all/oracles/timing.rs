@@ -27,35 +27,32 @@ fn read_write_steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..12)
 }
 
-/// Generates faults: the start, the duration, whether a majority remains, and whether the fault was
-/// verified.
-fn random_faults() -> impl Strategy<Value = Vec<(u64, u64, bool, bool)>> {
+/// A fault: its start, its duration, whether a majority remains, and whether it was verified.
+type Fault = (u64, u64, bool, bool);
+
+fn lacks_majority_at(faults: &[Fault], instant: u64) -> bool {
+    let mut outages = faults.iter().filter(|(_, _, majority, _)| !majority);
+    outages.any(|&(at, length, ..)| (at..at + length).contains(&instant))
+}
+
+fn random_faults() -> impl Strategy<Value = Vec<Fault>> {
     let fault = (0u64..30, 0u64..12, any::<bool>(), any::<bool>());
     prop::collection::vec(fault, 0..3)
 }
 
-fn fault_events(faults: &[(u64, u64, bool, bool)]) -> Vec<Event> {
+fn fault_events(faults: &[Fault]) -> Vec<Event> {
     let mut found = Vec::new();
     for (id, &(at, length, majority, verified)) in faults.iter().enumerate() {
         for (phase, at) in [("begin", at), ("end", at + length)] {
             let value = json!({"id": id, "phase": phase, "target": "n1", "majority": majority, "verified": verified});
-            found.push(Event::new(
-                at * 1_000_000,
-                Process::nemesis(),
-                Kind::Info,
-                "cut",
-                value,
-            ));
+            let event = Event::new(at * 1_000_000, Process::nemesis(), Kind::Info, "cut", value);
+            found.push(event);
         }
     }
     found
 }
 
-fn history_with_faults(
-    steps: &[Step],
-    faults: &[(u64, u64, bool, bool)],
-    params: Value,
-) -> History {
+fn history_with_faults(steps: &[Step], faults: &[Fault], params: Value) -> History {
     let mut all = events(steps);
     all.extend(fault_events(faults));
     all.sort_by_key(|event| event.time);
@@ -65,7 +62,7 @@ fn history_with_faults(
 /// The longest time, in ms, in which clients tried to write but none succeeded, although a majority
 /// was available. Clients count as trying while a write is pending, and during three or more
 /// consecutive failures of one process.
-fn longest_write_outage_ms(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
+fn longest_write_outage_ms(history: &History, faults: &[Fault]) -> u64 {
     let writes: Vec<_> = history.ops().filter(|op| op.f() == "write").collect();
     let ms = |time: u64| time / 1_000_000;
     let events = writes
@@ -76,21 +73,10 @@ fn longest_write_outage_ms(history: &History, faults: &[(u64, u64, bool, bool)])
     let (Some(&first), Some(&last)) = (times.iter().min(), times.iter().max()) else {
         return 0;
     };
-    let out = |instant: u64| {
-        faults
-            .iter()
-            .any(|&(at, length, majority, _)| !majority && at <= instant && instant < at + length)
-    };
-    let served = |instant: u64| {
-        writes.iter().any(|op| {
-            op.is_ok()
-                && op
-                    .completion
-                    .is_some_and(|event| ms(event.time()) == instant)
-        })
-    };
+    let out = |instant| lacks_majority_at(faults, instant);
     let start = |op: &Op<'_>| ms(op.start());
     let end = |op: &Op<'_>| ms(op.completion.expect("a completed operation").time());
+    let succeeds = |instant: u64| writes.iter().any(|op| op.is_ok() && end(op) == instant);
     let changes = |instant: u64| {
         faults
             .iter()
@@ -108,7 +94,7 @@ fn longest_write_outage_ms(history: &History, faults: &[(u64, u64, bool, bool)])
                 .count()
                 >= 3
             && (start(first)..start(last)).contains(&instant)
-            && !(start(first) + 1..=start(last)).any(|at| served(at) || changes(at))
+            && !(start(first) + 1..=start(last)).any(|at| succeeds(at) || changes(at))
     };
     let has_demand = |instant: u64| {
         counted().any(|op| (start(op)..end(op)).contains(&instant))
@@ -116,7 +102,7 @@ fn longest_write_outage_ms(history: &History, faults: &[(u64, u64, bool, bool)])
     };
     let (mut longest, mut run) = (0, 0);
     for instant in first..last {
-        if out(instant) || served(instant) {
+        if out(instant) || succeeds(instant) {
             run = 0;
         }
         if !out(instant) && has_demand(instant) {
@@ -139,7 +125,7 @@ fn status_polls() -> impl Strategy<Value = Vec<(u64, u32, Option<u32>, u64)>> {
 
 /// The longest interval, in ms, in which no leader was reported by a majority of the polled nodes.
 /// Only the time between the first and last write counts, excluding faults that leave no majority.
-fn longest_leaderless_ms(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
+fn longest_leaderless_ms(history: &History, faults: &[Fault]) -> u64 {
     let polls: Vec<_> = history
         .events()
         .filter(|event| event.is_observer())
@@ -175,11 +161,7 @@ fn longest_leaderless_ms(history: &History, faults: &[(u64, u64, bool, bool)]) -
             .map(|leader| votes.iter().filter(|other| *other == leader).count());
         most.max().unwrap_or(0) + unknown > nodes.len() / 2
     };
-    let out = |instant: u64| {
-        faults
-            .iter()
-            .any(|&(at, length, majority, _)| !majority && at <= instant && instant < at + length)
-    };
+    let out = |instant| lacks_majority_at(faults, instant);
     let (mut longest, mut run) = (0, 0);
     for instant in first..last {
         if !out(instant) && !led(instant) {

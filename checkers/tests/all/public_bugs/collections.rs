@@ -72,11 +72,7 @@ fn an_indeterminate_drain_makes_missing_elements_unknown() {
 fn a_low_success_rate_is_unknown() {
     let mut text = "param min_ok_percent 10\n0-1 A write x 0 -> 0\n".to_owned();
     for time in 1..40 {
-        text.push_str(&format!(
-            "{}-{} A write x 1 -> fail x\n",
-            time * 2,
-            time * 2 + 1
-        ));
+        text += &format!("{}-{} A write x 1 -> fail x\n", time * 2, time * 2 + 1);
     }
     assert_eq!(
         check("stats", &text).verdict.describe(),
