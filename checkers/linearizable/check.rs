@@ -28,7 +28,7 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
         Ok(model) => model.knowing(history),
         Err(error) => return Checked::unknown(Reason::Coverage(error)),
     };
-    let parts = match parts::read(&model, history, budget) {
+    let parts = match parts::parse_and_split(&model, history, budget) {
         Ok(parts) => parts,
         Err(unknown) => return Checked::unknown(unknown),
     };
@@ -79,7 +79,7 @@ pub(crate) fn explain_most_severe<M: Model>(
 /// counterexample. `None` if the check is inconclusive.
 pub fn is_linearizable<M: Model>(history: &History, budget: &Budget) -> Option<bool> {
     let model = M::of_header(&history.header).ok()?.knowing(history);
-    let parts = parts::read(&model, history, budget).ok()?;
+    let parts = parts::parse_and_split(&model, history, budget).ok()?;
     match decide::decide_parts(&model, &parts, budget).failure_or_limit {
         None => Some(true),
         Some((_, Decision::Exhausted { .. })) => None,

@@ -10,27 +10,22 @@ use super::machine::State;
 /// A bit set of the slots of pending operations.
 pub(crate) type Mask<const W: usize> = [u64; W];
 
-/// The empty mask.
 pub(crate) const fn empty_mask<const W: usize>() -> Mask<W> {
     [0; W]
 }
 
-/// Whether the slot is in the mask.
 pub(crate) fn has_slot<const W: usize>(mask: &Mask<W>, slot: usize) -> bool {
     mask[slot / 64] >> (slot % 64) & 1 == 1
 }
 
-/// Adds a slot.
 pub(crate) fn insert_slot<const W: usize>(mask: &mut Mask<W>, slot: usize) {
     mask[slot / 64] |= 1 << (slot % 64);
 }
 
-/// Removes a slot.
 pub(crate) fn remove_slot<const W: usize>(mask: &mut Mask<W>, slot: usize) {
     mask[slot / 64] &= !(1 << (slot % 64));
 }
 
-/// The union of two masks.
 pub(crate) fn union<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a |= b;
@@ -38,7 +33,6 @@ pub(crate) fn union<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     a
 }
 
-/// The intersection of two masks.
 pub(crate) fn intersection<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a &= b;
@@ -79,13 +73,11 @@ pub(crate) trait UsedCounts: Clone + Eq + Hash {
     fn count(&self, class: usize) -> u32;
     /// Increments the count of a class.
     fn add(&mut self, class: usize);
-    /// Resets the count of a class to zero.
     fn reset(&mut self, class: usize);
     /// The sum over all classes.
     fn total(&self) -> u64;
     /// Whether `other` used at least as many operations of each class.
     fn is_at_most(&self, other: &Self) -> bool;
-    /// Heap memory in bytes.
     fn heap_bytes(&self) -> usize {
         0
     }
@@ -187,7 +179,6 @@ pub(crate) struct Config<U, const W: usize> {
 }
 
 impl<U: UsedCounts, const W: usize> Config<U, W> {
-    /// Whether the two configurations are equal except for their `used` counts.
     fn equals_except_used(&self, other: &Config<U, W>) -> bool {
         self.state == other.state && self.taken == other.taken && self.settled == other.settled
     }

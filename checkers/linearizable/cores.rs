@@ -34,7 +34,6 @@ use super::tokens::{self, Grant};
 use crate::model::{NEVER, Timed};
 use crate::ranks::to_u32;
 
-/// The kind of a lock operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
     /// Increments the hold count. Carries the fencing token, if the lock has tokens.
@@ -81,7 +80,6 @@ pub(crate) struct HoldEndpoints {
     pub(crate) release: Option<usize>,
 }
 
-/// The result of checking a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LockVerdict {
     Linearizable,
@@ -195,7 +193,6 @@ struct LockScan<'o> {
     owners: FxHashMap<u32, OwnerState>,
     holds: Vec<Hold>,
     holders: RecentHolders,
-    /// Whether any operation is indeterminate.
     has_indeterminate: bool,
 }
 

@@ -11,7 +11,6 @@ use crate::{ranks, search};
 
 /// The result of checking one subhistory.
 pub(crate) enum Decision {
-    /// A linearization exists.
     Linearizable,
     /// These operations are not linearizable even in isolation.
     NotLinearizable(Core),
@@ -22,7 +21,10 @@ pub(crate) enum Decision {
     /// The responses of these operations are inconsistent, whatever the outcomes of all others.
     Answers(Vec<usize>),
     /// A limit was reached after `decided` operations.
-    Exhausted { limit: Exhausted, decided: usize },
+    Exhausted {
+        limit: Exhausted,
+        decided: usize,
+    },
 }
 
 /// The combined results for all subhistories.

@@ -23,7 +23,6 @@ pub struct EtcdOp {
     pub(crate) answer: Option<Arc<Answer>>,
 }
 
-/// A request to the store.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Request {
     /// Runs `then` if all comparisons hold, and `otherwise` if not.
@@ -62,7 +61,6 @@ pub(crate) enum TxnOp {
     Delete(Arc<str>),
 }
 
-/// The response to a request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Answer {
     /// The store's revision after the request.
@@ -72,7 +70,6 @@ pub(crate) struct Answer {
     pub(crate) parts: Vec<TxnOpResult>,
 }
 
-/// The result of one operation in a transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct TxnOpResult {
     pub(crate) entries: Vec<Entry>,
@@ -80,7 +77,6 @@ pub(crate) struct TxnOpResult {
     pub(crate) deleted: u64,
 }
 
-/// A key and its state.
 pub(crate) type Entry = (Arc<str>, KeyState);
 
 /// The state of a key. In a response, a revision or version of 0 means unknown.
@@ -276,7 +272,6 @@ impl Store {
         }
     }
 
-    /// The leases that have keys attached.
     fn attached_leases(&self) -> BTreeSet<i64> {
         let leases = self.keys.values().map(|held| held.lease);
         leases.filter(|&lease| lease != 0).collect()

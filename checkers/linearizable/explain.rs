@@ -244,15 +244,11 @@ fn build_counterexample(
     }
     let ends = in_order.iter().map(|&index| part.timed(index));
     let from = ends.clone().map(|timed| timed.call).min().unwrap_or(0);
-    let to = ends
-        .map(|timed| {
-            if timed.ret == NEVER {
-                timed.call
-            } else {
-                timed.ret
-            }
-        })
-        .max();
+    let last_event = |timed: Timed<()>| match timed.ret {
+        NEVER => timed.call,
+        ret => ret,
+    };
+    let to = ends.map(last_event).max();
     rows.add_faults(history, from as usize..to.unwrap_or(0) as usize);
     let result = Checked::invalid(rows.finish(format!(
         "{}: {why}",

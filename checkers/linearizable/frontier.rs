@@ -37,15 +37,16 @@ const STEPS_PER_BUDGET_CHECK: u64 = 1024;
 /// How many classes of indeterminate operations are examined between budget checks.
 const CLASSES_PER_BUDGET_CHECK: usize = 1 << 20;
 
-/// The outcome of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SearchOutcome {
-    /// A linearization exists.
     Linearizable,
     /// No linearization includes the completion of the operation at this index.
     At(usize),
     /// A limit was reached after `decided` completions.
-    Exhausted { limit: Exhausted, decided: usize },
+    Exhausted {
+        limit: Exhausted,
+        decided: usize,
+    },
 }
 
 /// Searches for a linearization of `ops`, which are sorted by invocation.

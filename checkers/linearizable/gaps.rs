@@ -68,7 +68,6 @@ struct Class {
 /// The indeterminate operations, grouped by effect.
 pub(crate) struct IndeterminateOps {
     classes: Vec<Class>,
-    /// The indices of all classes.
     all: Vec<u32>,
     /// For each value, the classes that write it, most constrained first.
     writers: FxHashMap<u32, Vec<u32>>,

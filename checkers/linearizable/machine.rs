@@ -54,7 +54,6 @@ impl<S> Effect<S> {
         }
     }
 
-    /// Maps the states in the effect.
     pub(crate) fn map<T>(self, mut name: impl FnMut(S) -> T) -> Effect<T> {
         match self {
             Effect::Observes(state) => Effect::Observes(name(state)),

@@ -200,7 +200,6 @@ pub struct CounterexampleOp<O> {
 }
 
 impl CounterexampleOp<()> {
-    /// Attaches the parsed operation.
     pub(crate) fn with_op<O>(self, op: O) -> CounterexampleOp<O> {
         CounterexampleOp {
             op,

@@ -169,7 +169,6 @@ pub(crate) struct Stages<'o, O> {
 }
 
 impl<'o, O> Stages<'o, O> {
-    /// Creates `count` empty stages.
     pub(crate) fn new(ops: &'o [Timed<O>], count: usize) -> Self {
         Stages {
             ops,
@@ -178,7 +177,6 @@ impl<'o, O> Stages<'o, O> {
         }
     }
 
-    /// Adds the operation at `index` to a stage.
     pub(crate) fn add(&mut self, stage: u32, index: u32) {
         let timed = &self.ops[index as usize];
         let first = &mut self.first[stage as usize];

@@ -17,20 +17,6 @@ pub(crate) struct Part<O> {
     pub(crate) ops: Vec<Timed<O>>,
 }
 
-/// Parses a history into independent subhistories. A history without relevant operations is an
-/// error.
-pub(crate) fn read<M: Model>(
-    model: &M,
-    history: &History,
-    budget: &Budget,
-) -> Result<Vec<Part<M::Op>>, Reason> {
-    let parts = parse_and_split(model, history, budget)?;
-    if parts.is_empty() {
-        return Err(no_operations_reason::<M>(history));
-    }
-    Ok(parts)
-}
-
 /// Why there is nothing to check: no operation applies to the model, or none succeeded.
 fn no_operations_reason<M: Model>(history: &History) -> Reason {
     let mut outcomes = [0u64; 3];
@@ -46,8 +32,9 @@ fn no_operations_reason<M: Model>(history: &History) -> Reason {
     ))
 }
 
-/// Parses a history and splits it by key and by [`Model::part`].
-fn parse_and_split<M: Model>(
+/// Parses a history and splits it by key and by [`Model::part`]. A history without relevant
+/// operations is an error.
+pub(crate) fn parse_and_split<M: Model>(
     model: &M,
     history: &History,
     budget: &Budget,
@@ -90,6 +77,9 @@ fn parse_and_split<M: Model>(
     }
     let mut parts: Vec<Option<Part<M::Op>>> =
         read.into_iter().flatten().flatten().map(Some).collect();
+    if parts.is_empty() {
+        return Err(no_operations_reason::<M>(history));
+    }
     let mut order: Vec<usize> = (0..parts.len()).collect();
     ranks::sort_by(&mut order, &|at| {
         parts[at]
@@ -141,7 +131,6 @@ impl KeyGroups {
         1 << self.bits
     }
 
-    /// The group of a key index.
     #[inline]
     fn group_of(&self, index: usize) -> usize {
         index & (self.count() - 1)
@@ -244,7 +233,7 @@ impl OpConverter {
 }
 
 fn event_index(event: EventRef<'_>) -> u32 {
-    u32::try_from(event.index()).unwrap_or(NEVER - 1)
+    ranks::to_u32(event.index())
 }
 
 /// Formats a key as the prefix of a counterexample's summary. Stored fingerprints depend on this

@@ -98,7 +98,6 @@ impl<const W: usize> Pending<W> {
         }
     }
 
-    /// Adds an invoked operation.
     pub(crate) fn on_invocation(&mut self, slot: usize, effect: Effect) {
         insert_slot(&mut self.all, slot);
         if effect.is_passive() {
@@ -122,7 +121,6 @@ impl<const W: usize> Pending<W> {
         }
     }
 
-    /// Removes a completed operation.
     pub(crate) fn on_completion(&mut self, slot: usize, effect: Effect) {
         for mask in [
             &mut self.all,

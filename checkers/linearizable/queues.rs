@@ -69,7 +69,6 @@ pub(crate) enum QueueViolation {
     },
 }
 
-/// The result of checking a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum QueueVerdict {
     Linearizable,
@@ -105,13 +104,11 @@ impl QueueHistory {
         }
     }
 
-    /// Adds an enqueue.
     pub(crate) fn add_enqueue(&mut self, value: u32, span: Span) {
         self.repeated |= self.spans_of(value).put.replace(span).is_some();
         self.values.push(value);
     }
 
-    /// Adds a dequeue that returned a value.
     pub(crate) fn add_dequeue(&mut self, value: u32, span: Span) {
         if let Some(other) = self.spans_of(value).taken.replace(span) {
             self.twice.get_or_insert(QueueViolation::Twice {
@@ -121,12 +118,10 @@ impl QueueHistory {
         }
     }
 
-    /// Adds a dequeue that found the queue empty.
     pub(crate) fn add_empty_dequeue(&mut self, span: Span) {
         self.empty.push(span);
     }
 
-    /// Adds an indeterminate dequeue.
     pub(crate) fn add_indeterminate_dequeue(&mut self, span: Span) {
         self.indeterminate.push(span);
     }

@@ -418,23 +418,18 @@ impl<'o> Blocks<'o> {
                     )
                 }));
             }
-            self.extend(index, number, at)?;
+            self.extend_block(index, number, at)?;
         }
         let lengths = &self.blocks[at].lengths;
-        let appends = lengths.binary_search(&text.len()).map_err(|_| {
-            violation_core(vec![index], |ops_text| {
-                format!(
-                    "{} observed a string that no sequence of puts and appends produces",
-                    ops_text[0]
-                )
-            })
-        })?;
+        let appends = lengths
+            .binary_search(&text.len())
+            .map_err(|_| impossible_string_violation(index))?;
         self.add_staged_op(index, number, 2 * to_u32(appends) + 1);
         Ok(())
     }
 
     /// Records the appends that extend a block's longest value to the value of this get.
-    fn extend(&mut self, index: usize, number: u32, block_at: usize) -> Result<(), Core> {
+    fn extend_block(&mut self, index: usize, number: u32, block_at: usize) -> Result<(), Core> {
         let text = self.texts[index].text;
         let block = &mut self.blocks[block_at];
         let mut at = block.text.len();
@@ -442,12 +437,7 @@ impl<'o> Blocks<'o> {
             let next = self.written.find_prefix_write(Text::new(&text[at..]));
             let appends = next.map_or(&[][..], |next| self.written.appends_at(next));
             let (Some(next), Some(append)) = (next, appends.first()) else {
-                return Err(violation_core(vec![index], |ops_text| {
-                    format!(
-                        "{} observed a string that no sequence of puts and appends produces",
-                        ops_text[0]
-                    )
-                }));
+                return Err(impossible_string_violation(index));
             };
             at += append.text.text.len();
             let stage = 2 * to_u32(block.lengths.len());
@@ -493,6 +483,15 @@ impl<'o> Blocks<'o> {
         self.add_staged_op(index, to_u32(put) + 1, 1);
         Ok(())
     }
+}
+
+fn impossible_string_violation(get: usize) -> Core {
+    violation_core(vec![get], |ops_text| {
+        format!(
+            "{} observed a string that no sequence of puts and appends produces",
+            ops_text[0]
+        )
+    })
 }
 
 fn violation_core(indices: Vec<usize>, why: ExplainFn) -> Core {

@@ -31,7 +31,7 @@ pub(crate) fn violations<M: Model>(history: &History, budget: &Budget) -> Vec<Co
     };
     let mut kinds = BTreeSet::new();
     let mut all = Vec::new();
-    for part in parts::read(&model, history, budget).unwrap_or_default() {
+    for part in parts::parse_and_split(&model, history, budget).unwrap_or_default() {
         for kept in part.ops.iter().map(read_function).collect::<BTreeSet<_>>() {
             let ops = part
                 .ops

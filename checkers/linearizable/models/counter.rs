@@ -163,11 +163,9 @@ fn first_impossible_op(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Optio
             CounterOp::Add(_) => {
                 happened[index] = true;
                 count += 1;
-                waiting
-                    .remove(&count)
-                    .into_iter()
-                    .flatten()
-                    .for_each(|read| happened[read] = true);
+                for read in waiting.remove(&count).into_iter().flatten() {
+                    happened[read] = true;
+                }
                 continue;
             }
             CounterOp::Read(value) => seen(value).filter(|&seen| seen > count),
@@ -182,11 +180,9 @@ fn first_impossible_op(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Optio
             let Some(add) = next else { return Some(index) };
             happened[add] = true;
             count += 1;
-            waiting
-                .remove(&count)
-                .into_iter()
-                .flatten()
-                .for_each(|read| happened[read] = true);
+            for read in waiting.remove(&count).into_iter().flatten() {
+                happened[read] = true;
+            }
         }
     }
     None

@@ -145,6 +145,11 @@ fn string_field(value: ValueRef<'_>, key: &str) -> Option<Arc<str>> {
     value.get(key)?.as_str().map(Arc::from)
 }
 
+fn list_field<'v>(value: ValueRef<'v>, key: &str) -> impl Iterator<Item = ValueRef<'v>> {
+    let list = value.get(key).and_then(ValueRef::as_list);
+    list.into_iter().flatten()
+}
+
 fn integer_field(value: ValueRef<'_>, key: &str) -> Option<i64> {
     value.get(key)?.as_i64()
 }
@@ -169,14 +174,7 @@ fn parse_txn_op(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Option<T
 }
 
 fn parse_txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
-    let list = |key| {
-        input
-            .get(key)
-            .and_then(ValueRef::as_list)
-            .into_iter()
-            .flatten()
-    };
-    let expected = list("compare").map(|expected| {
+    let expected = list_field(input, "compare").map(|expected| {
         Some(Comparison {
             key: string_field(expected, "key")?,
             revision: integer_field(expected, "revision"),
@@ -185,7 +183,7 @@ fn parse_txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
     });
     let expected = expected.collect::<Option<Vec<Comparison>>>()?;
     let mut parts = |key| {
-        let parts = list(key).map(|entry| {
+        let parts = list_field(input, key).map(|entry| {
             let (f, input) = entry.as_map()?.next()?;
             parse_txn_op(f, input, numbers)
         });
@@ -200,12 +198,7 @@ fn parse_txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
 
 fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Option<Answer> {
     let mut response_part = |part: ValueRef<'_>| {
-        let entries = part
-            .get("kvs")
-            .and_then(ValueRef::as_list)
-            .into_iter()
-            .flatten();
-        let entries = entries.filter_map(|entry| {
+        let entries = list_field(part, "kvs").filter_map(|entry| {
             let held = KeyState {
                 value: entry.get("value").map_or(0, |value| numbers.of(value)),
                 revision: integer_field(entry, "revision").unwrap_or(0),
@@ -221,14 +214,7 @@ fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Optio
         }
     };
     let parts = match f {
-        "txn" => {
-            let results = output.get("results").and_then(ValueRef::as_list);
-            results
-                .into_iter()
-                .flatten()
-                .map(&mut response_part)
-                .collect()
-        }
+        "txn" => list_field(output, "results").map(response_part).collect(),
         "revoke" => Vec::new(),
         _ => vec![response_part(output)],
     };

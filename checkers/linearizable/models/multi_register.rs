@@ -43,11 +43,8 @@ impl Model for MultiRegister {
             return recorded.unknown("`txn`");
         }
         let wanted = "its value is not a list of [\"read\" or \"write\", k, v]";
-        let ops = self.parse_ops(
-            recorded.output().unwrap_or(recorded.input),
-            recorded.output().is_some(),
-            numbers,
-        );
+        let output = recorded.output();
+        let ops = self.parse_ops(output.unwrap_or(recorded.input), output.is_some(), numbers);
         let ops = ops.ok_or(wanted)?;
         Ok((!ops.is_empty() && !recorded.failed()).then_some(ops))
     }

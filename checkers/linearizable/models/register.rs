@@ -181,6 +181,11 @@ pub(super) fn as_pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>
     items.next().is_none().then_some(pair)
 }
 
+fn writers_of(ops: &[Timed<Action>], value: Val) -> impl Iterator<Item = &Timed<Action>> {
+    ops.iter()
+        .filter(move |timed| timed.op.written_value() == Some(value))
+}
+
 /// Describes a read or cas without its result: `read by c3`.
 fn describe_op(shown: &CounterexampleOp<Action>) -> String {
     let CounterexampleOp { f, input, who, .. } = shown;
@@ -199,11 +204,7 @@ fn explain_unwritten_value(
         .op
         .required_value()
         .filter(|&value| value != INITIAL)?;
-    let writers = all
-        .iter()
-        .filter(|timed| timed.op.written_value() == Some(value))
-        .map(|timed| timed.call);
-    let first = writers.min();
+    let first = writers_of(all, value).map(|timed| timed.call).min();
     if first.is_some_and(|call| call < reader.ret) {
         return None;
     }
@@ -233,9 +234,7 @@ fn explain_stale_value(
         changes && one.ret < reader.call
     })?;
     // Every possible writer of the value must have completed before the overwrite began.
-    let mut writers = all
-        .iter()
-        .filter(|timed| timed.op.written_value() == Some(value) && timed.call < reader.ret);
+    let mut writers = writers_of(all, value).filter(|timed| timed.call < reader.ret);
     if !writers.all(|timed| timed.ret < over.call) {
         return None;
     }
@@ -265,9 +264,7 @@ fn explain_forked_cas(
     let other = shown
         .iter()
         .find(|one| takes(one.op) && takes(reader.op) && one.call != reader.call)?;
-    let mut writers = all
-        .iter()
-        .filter(|timed| timed.op.written_value() == Some(value));
+    let mut writers = writers_of(all, value);
     let is_once = match value {
         INITIAL => writers.next().is_none(),
         _ => writers.nth(1).is_none(),
@@ -296,11 +293,8 @@ fn explain_unorderable_write(
     let over = shown.iter().rev().find(|one| {
         matches!(one.op, Action::Write(written) if other(written)) && one.ret < reader.call
     })?;
-    let is_found_again =
-        |timed: &&Timed<Action>| timed.op.written_value() == Some(found) && timed.ret > over.call;
-    if all.iter().filter(|timed| leaves(timed.op)).count() > 1
-        || all.iter().any(|op| is_found_again(&op))
-    {
+    let is_rewritten = writers_of(all, found).any(|timed| timed.ret > over.call);
+    if writers_of(all, value).count() > 1 || is_rewritten {
         return None;
     }
     Some(format!(

@@ -9,11 +9,8 @@ use crate::script;
 
 pub fn check(model: &str, text: &str) -> Checked {
     let text = format!("param model \"{model}\"\n{text}");
-    verdict::run(
-        &Linearizable,
-        &script::history("", &text),
-        &Budget::unlimited(),
-    )
+    let history = script::history("", &text);
+    verdict::run(&Linearizable, &history, &Budget::unlimited())
 }
 
 /// A valid history for a model, a replacement that makes it invalid, and the expected summary.
@@ -257,11 +254,8 @@ fn every_model_accepts_its_valid_history_and_explains_its_invalid_one() {
         let checked = check(case.model, case.good);
         assert_eq!(checked.verdict, Verdict::Valid, "{}", case.model);
         let ops = checked.counts.iter().filter(|count| count.name == "ops");
-        assert!(
-            ops.map(|count| count.number).sum::<u64>() > 0,
-            "{}",
-            case.model
-        );
+        let completed: u64 = ops.map(|count| count.number).sum();
+        assert!(completed > 0, "{}", case.model);
         let (from, to) = case.replace;
         assert!(case.good.contains(from), "{}", case.model);
         let checked = check(case.model, &case.good.replace(from, to));
@@ -282,18 +276,13 @@ fn the_model_comes_from_the_parameter_or_the_workload() {
     let run = |history| verdict::run(&Linearizable, &history, &Budget::unlimited());
     let found = run(script::history("fifo-queue", text));
     assert_eq!(found.verdict, Verdict::Invalid);
-    let found = run(script::history(
-        "fifo-queue",
-        &format!("param model \"register\"\n{text}"),
-    ));
+    let as_register = format!("param model \"register\"\n{text}");
+    let found = run(script::history("fifo-queue", &as_register));
     assert!(matches!(
         found.verdict,
         Verdict::Unknown(Reason::NotApplicable(_))
     ));
-    let found = run(script::history(
-        "",
-        &format!("param model \"fifo-quue\"\n{text}"),
-    ));
+    let found = check("fifo-quue", text);
     let Verdict::Unknown(Reason::Parameter(refused)) = found.verdict else {
         panic!("expected a refusal, got {:?}", found.verdict);
     };
@@ -302,92 +291,59 @@ fn the_model_comes_from_the_parameter_or_the_workload() {
 
 #[test]
 fn a_malformed_operation_is_reported_with_its_event() {
-    for (model, line, expected) in [
+    for (model, line, error) in [
         (
             "mutex",
-            "2-3 B lock L null -> null",
-            "`lock` of event 2: the model has no such function",
+            "lock L null -> null",
+            "the model has no such function",
         ),
         (
             "semaphore",
-            "2-3 B acquire L -1 -> null",
-            "`acquire` of event 2: its argument is not a permit count",
-        ),
-        (
-            "semaphore",
-            "2-3 B acquire L -1 -> null",
-            "`acquire` of event 2: its argument is not a permit count",
+            "acquire L -1 -> null",
+            "its argument is not a permit count",
         ),
         (
             "fenced-mutex",
-            "2-3 B acquire L null -> \"x\"",
-            "`acquire` of event 2: it was granted without",
+            "acquire L null -> \"x\"",
+            "it was granted without",
         ),
+        ("fifo-queue", "enqueue L null -> null", "it enqueues null"),
+        ("set", "read L null -> 7", "its result is not a list"),
+        ("set", "contains L 1 -> 7", "its result is neither"),
         (
-            "fifo-queue",
-            "2-3 B enqueue L null -> null",
-            "`enqueue` of event 2: it enqueues null",
-        ),
-        (
-            "set",
-            "2-3 B read L null -> 7",
-            "`read` of event 2: its result is not a list",
-        ),
-        (
-            "set",
-            "2-3 B contains L 1 -> 7",
-            "`contains` of event 2: its result is neither",
+            "counter",
+            "add L \"x\" -> 7",
+            "its argument is not an integer",
         ),
         (
             "counter",
-            "2-3 B add L \"x\" -> 7",
-            "`add` of event 2: its argument is not an integer",
-        ),
-        (
-            "counter",
-            "2-3 B read L null -> \"x\"",
-            "`read` of event 2: its result is not an integer",
+            "read L null -> \"x\"",
+            "its result is not an integer",
         ),
         (
             "append-log",
-            "2-3 B read L null -> {}",
-            "`read` of event 2: its result is not a list",
+            "read L null -> {}",
+            "its result is not a list",
         ),
         (
             "versioned-register",
-            "2-3 B write L 1 -> 1",
-            "`write` of event 2: its result has no valid revision",
+            "write L 1 -> 1",
+            "its result has no valid revision",
         ),
         (
             "versioned-register",
-            "2-3 B cas L 1 -> {\"revision\":1}",
-            "`cas` of event 2: its argument is neither",
+            "cas L 1 -> {\"revision\":1}",
+            "its argument is neither",
         ),
-        (
-            "kv",
-            "2-3 B put L null -> null",
-            "`put` of event 2: it puts null",
-        ),
-        (
-            "kv",
-            "2-3 B append L 1 -> 1",
-            "`append` of event 2: its argument is not a string",
-        ),
-        (
-            "kv",
-            "2-3 B cas L [1] -> 1",
-            "`cas` of event 2: its argument is not [old, new]",
-        ),
+        ("kv", "put L null -> null", "it puts null"),
+        ("kv", "append L 1 -> 1", "its argument is not a string"),
+        ("kv", "cas L [1] -> 1", "its argument is not [old, new]"),
         (
             "multi-register",
-            "2-3 B txn L [[\"r\",1]] -> null",
-            "`txn` of event 2: its value is not a list",
+            "txn L [[\"r\",1]] -> null",
+            "its value is not a list",
         ),
-        (
-            "multi-register",
-            "2-3 B txn L 3 -> 3",
-            "`txn` of event 2: its value is not a list",
-        ),
+        ("multi-register", "txn L 3 -> 3", "its value is not a list"),
     ] {
         let first = match model {
             "mutex" | "semaphore" => "acquire L null -> null",
@@ -399,10 +355,12 @@ fn a_malformed_operation_is_reported_with_its_event() {
             "append-log" => "append L 1 -> null",
             _ => "add L 1 -> null",
         };
-        let found = check(model, &format!("0-1 A {first}\n{line}"));
+        let found = check(model, &format!("0-1 A {first}\n2-3 B {line}"));
         let Verdict::Unknown(Reason::Coverage(text)) = found.verdict else {
             panic!("{line}: {:?}", found.verdict);
         };
-        assert!(text.starts_with(expected), "{text}");
+        let (f, _) = line.split_once(' ').expect("a function");
+        let expected = format!("`{f}` of event 2: {error}");
+        assert!(text.starts_with(&expected), "{text}");
     }
 }

@@ -5,6 +5,7 @@
 mod clocks;
 mod distinct;
 mod models;
+mod orders;
 mod registers;
 
 use history::{EventRef, History, Op};
@@ -15,7 +16,6 @@ fn check(history: &History) -> Checked {
     Linearizable.check(history, &Budget::unlimited())
 }
 
-/// Whether the checker reports a violation.
 fn is_invalid(history: &History) -> bool {
     check(history).verdict == Verdict::Invalid
 }

@@ -3,7 +3,7 @@
 use history::{Event, Header, HistoryBuilder, Kind, Process};
 use linearizable::Linearizable;
 use serde_json::{Value, json};
-use verdict::Verdict;
+use verdict::{Budget, Verdict};
 
 use crate::models::check;
 
@@ -72,12 +72,8 @@ fn a_duplicate_delivery_is_a_violation() {
     for model in ["fifo-queue", "unordered-queue"] {
         let found = check(model, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{model}");
-        let counterexample = found.counterexample.expect("a counterexample");
-        assert!(
-            counterexample.summary.contains("delivered the same value"),
-            "{}",
-            counterexample.summary
-        );
+        let summary = found.counterexample.expect("a counterexample").summary;
+        assert!(summary.contains("delivered the same value"), "{summary}");
     }
 }
 
@@ -164,9 +160,5 @@ fn check_with_indeterminate_writes(wrong: Option<u64>) -> verdict::Checked {
         let seen = json!({"value": seen, "revision": revision});
         push(0, Kind::Ok, "read", seen);
     }
-    verdict::run(
-        &Linearizable,
-        &builder.finish(),
-        &verdict::Budget::unlimited(),
-    )
+    verdict::run(&Linearizable, &builder.finish(), &Budget::unlimited())
 }

@@ -3,90 +3,16 @@
 //! One operation precedes another if it is earlier in the same process, or if it completed more
 //! than the clock error before the other was invoked.
 
-use std::collections::HashSet;
-
-use history::{Event, EventRef, History, Outcome};
+use history::{Event, History};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::{Reason, Verdict};
 
-use super::models::{objects, simulated};
+use super::models::{model_ops, objects, simulated};
+use super::orders::{OracleOp, has_linearization};
 use super::registers::register_ops;
-use super::{check, completion_index, is_invalid};
+use super::{check, is_invalid};
 use crate::made::{build, cases, events, header, register_steps};
-
-/// Maps a state to the possible states after an operation.
-type Transition<'o> = Box<dyn Fn(&Value) -> Vec<Value> + 'o>;
-
-/// An operation's invocation, completion and transition function.
-struct OracleOp<'o> {
-    invoked: usize,
-    completed: usize,
-    after: Transition<'o>,
-}
-
-/// Whether a completion definitely precedes an invocation.
-fn completes_before_invocation(history: &History, answer: usize, invoked: usize) -> bool {
-    let event = |at: usize| -> EventRef<'_> { history.event(at) };
-    if event(answer).process_id() == event(invoked).process_id() {
-        return answer < invoked;
-    }
-    let error = history.header.param_ms("clock_error_ms").unwrap_or(0);
-    let (end, begin) = (event(answer).time() + error, event(invoked).time());
-    match history.header.param_str("ties") {
-        Some("concurrent") => end < begin,
-        _ if error > 0 => end <= begin,
-        _ => answer < invoked,
-    }
-}
-
-struct OrderSearch<'o> {
-    ops: &'o [OracleOp<'o>],
-    /// For each operation, the operations that must precede it.
-    before: Vec<Vec<usize>>,
-    tried: HashSet<(Vec<bool>, String)>,
-}
-
-impl OrderSearch<'_> {
-    fn can_linearize_rest(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
-        let left: Vec<usize> = (0..self.ops.len()).filter(|&at| !done[at]).collect();
-        if left.iter().all(|&at| self.ops[at].completed == usize::MAX) {
-            return true;
-        }
-        if !self.tried.insert((done.clone(), state.to_string())) {
-            return false;
-        }
-        left.into_iter().any(|at| {
-            if !self.before[at].iter().all(|&before| done[before]) {
-                return false;
-            }
-            let next = (self.ops[at].after)(state);
-            done[at] = true;
-            let found = next
-                .iter()
-                .any(|state| self.can_linearize_rest(done, state));
-            done[at] = false;
-            found
-        })
-    }
-}
-
-fn has_linearization(history: &History, ops: &[OracleOp<'_>], initial: &Value) -> bool {
-    let before = |act: &OracleOp<'_>| {
-        let others = ops.iter().enumerate();
-        let before = others.filter(|(_, other)| {
-            other.completed != usize::MAX
-                && completes_before_invocation(history, other.completed, act.invoked)
-        });
-        before.map(|(at, _)| at).collect()
-    };
-    let mut orders = OrderSearch {
-        ops,
-        before: ops.iter().map(before).collect(),
-        tried: HashSet::new(),
-    };
-    orders.can_linearize_rest(&mut vec![false; ops.len()], initial)
-}
 
 /// Asserts that the verdict matches the oracle. `unknown` is allowed only if no operation
 /// completed, or if the recorded order is a violation and some process has several operations.
@@ -150,15 +76,7 @@ proptest! {
     #[test]
     fn registers_match_the_oracle_with_clock_error(steps in register_steps(10), params in clock_params(), process_per_op in any::<bool>()) {
         let sample = build(header("register", params), register_events(&steps, process_per_op));
-        let ops: Vec<OracleOp<'_>> = register_ops(&sample)
-            .into_iter()
-            .map(|op| OracleOp {
-                invoked: op.call,
-                completed: op.ret,
-                after: Box::new(move |value| (op.effect)(value).into_iter().collect()),
-            })
-            .collect();
-        assert_matches_oracle(&sample, &ops, &Value::Null)?;
+        assert_matches_oracle(&sample, &register_ops(&sample), &Value::Null)?;
     }
 
     #[test]
@@ -180,23 +98,7 @@ proptest! {
             event.time = event.time / at_once * 1_000_000;
         }
         let sample = build(header("", params.clone()), all);
-        let happened = sample.ops().filter(|op| op.outcome() != Outcome::Fail);
-        let ops: Vec<OracleOp<'_>> = happened
-            .map(|op| {
-                let call = objects::Call {
-                    f: op.f().to_owned(),
-                    input: op.input().to_json(),
-                    output: op.output().map(|value| value.to_json()),
-                    owner: op.invoke.process().to_string(),
-                };
-                let params = &params;
-                OracleOp {
-                    invoked: op.invoke.index(),
-                    completed: if op.is_ok() { completion_index(op) } else { usize::MAX },
-                    after: Box::new(move |state| objects::next_states(object, params, state, &call)),
-                }
-            })
-            .collect();
+        let ops = model_ops(object, &params, &sample);
         assert_matches_oracle(&sample, &ops, &objects::initial_state(object))?;
     }
 }

@@ -6,86 +6,47 @@
 pub(super) mod objects;
 pub(super) mod simulated;
 
-use std::collections::HashSet;
-
 use history::{Event, History, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
+use super::orders::{OracleOp, has_linearization};
 use super::{check, completion_index, is_invalid};
 use crate::made::{build, cases, header};
 use objects::Call;
 use simulated::{Scenario, scenarios};
 
-struct TimedCall {
-    call: Call,
-    from: usize,
-    to: usize,
-}
-
-fn timed_calls(history: &History) -> Vec<TimedCall> {
-    let happened = history.ops().filter(|op| op.outcome() != Outcome::Fail);
-    let timed = happened.map(|op| TimedCall {
-        call: Call {
+/// The operations that may have taken effect, with the transitions of the reference `object`.
+pub(super) fn model_ops<'o>(
+    object: &'o str,
+    params: &'o Value,
+    history: &History,
+) -> Vec<OracleOp<'o>> {
+    let possible = history.ops().filter(|op| op.outcome() != Outcome::Fail);
+    let ops = possible.map(|op| {
+        let call = Call {
             f: op.f().to_owned(),
             input: op.input().to_json(),
             output: op.output().map(|value| value.to_json()),
             owner: op.invoke.process().to_string(),
-        },
-        from: op.invoke.index(),
-        to: if op.outcome() == Outcome::Ok {
-            completion_index(op)
-        } else {
-            usize::MAX
-        },
+        };
+        OracleOp {
+            invoked: op.invoke.index(),
+            completed: if op.is_ok() {
+                completion_index(op)
+            } else {
+                usize::MAX
+            },
+            after: Box::new(move |state| objects::next_states(object, params, state, &call)),
+        }
     });
-    timed.collect()
-}
-
-/// A search node: the linearized operations and the resulting state.
-type SearchNode = (Vec<bool>, String);
-
-struct OrderSearch<'o> {
-    object: &'o str,
-    params: &'o Value,
-    ops: &'o [TimedCall],
-    /// The nodes already explored.
-    tried: HashSet<SearchNode>,
-}
-
-impl OrderSearch<'_> {
-    /// Tries every order that real time allows, with every possible successor state.
-    fn can_linearize_rest(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
-        let left = || (0..self.ops.len()).filter(|&at| !done[at]);
-        if left().all(|at| self.ops[at].to == usize::MAX) {
-            return true;
-        }
-        if !self.tried.insert((done.clone(), state.to_string())) {
-            return false;
-        }
-        let first = left().map(|at| self.ops[at].to).min().unwrap_or(usize::MAX);
-        let next: Vec<usize> = left().filter(|&at| self.ops[at].from < first).collect();
-        next.into_iter().any(|at| {
-            done[at] = true;
-            let found = objects::next_states(self.object, self.params, state, &self.ops[at].call)
-                .iter()
-                .any(|state| self.can_linearize_rest(done, state));
-            done[at] = false;
-            found
-        })
-    }
+    ops.collect()
 }
 
 fn oracle_is_linearizable(object: &str, params: &Value, history: &History) -> bool {
-    let ops = timed_calls(history);
-    let mut orders = OrderSearch {
-        object,
-        params,
-        ops: &ops,
-        tried: HashSet::new(),
-    };
-    orders.can_linearize_rest(&mut vec![false; ops.len()], &objects::initial_state(object))
+    let ops = model_ops(object, params, history);
+    has_linearization(history, &ops, &objects::initial_state(object))
 }
 
 fn build_history(object: &str, params: &Value, events: Vec<Event>) -> History {
@@ -101,11 +62,8 @@ fn assert_matches_oracle(
     params: Value,
     scenario: &Scenario,
 ) -> Result<(), TestCaseError> {
-    let history = build_history(
-        object,
-        &params,
-        simulated::events(object, &params, scenario),
-    );
+    let events = simulated::events(object, &params, scenario);
+    let history = build_history(object, &params, events);
     let expected = oracle_is_linearizable(object, &params, &history);
     let found = check(&history);
     match &found.verdict {

@@ -1,26 +1,20 @@
 //! Compares `linearizable` with a brute-force oracle on up to twenty operations.
 
 use linearizable::Linearizable;
-use std::collections::HashSet;
 
 use history::{Event, History, Kind, Outcome, Process};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::{Budget, Checker, Verdict};
 
+use super::orders::{OracleOp, has_linearization};
 use super::{check, completion_index, is_invalid};
 use crate::made::{Answer, build, cases, events, header, history, register_steps};
 
 /// Maps the register's value to the next one; `None` if the operation is impossible.
-pub(super) type Effect = Box<dyn Fn(&Value) -> Option<Value>>;
+type Effect = Box<dyn Fn(&Value) -> Option<Value>>;
 
-pub(super) struct RegisterOp {
-    pub(super) call: usize,
-    pub(super) ret: usize,
-    pub(super) effect: Effect,
-}
-
-pub(super) fn register_ops(history: &History) -> Vec<RegisterOp> {
+pub(super) fn register_ops(history: &History) -> Vec<OracleOp<'static>> {
     let is = |param: &str, word: &str| history.header.param_str(param) == Some(word);
     let failed_cas_observes = is("cas_fail", "observation");
     let mut found = Vec::new();
@@ -48,61 +42,21 @@ pub(super) fn register_ops(history: &History) -> Vec<RegisterOp> {
             }
             _ => continue,
         };
-        let ret = if outcome == Outcome::Info {
-            usize::MAX
-        } else {
-            completion_index(op)
-        };
-        found.push(RegisterOp {
-            call: op.invoke.index(),
-            ret,
-            effect,
+        found.push(OracleOp {
+            invoked: op.invoke.index(),
+            completed: match outcome {
+                Outcome::Info => usize::MAX,
+                _ => completion_index(op),
+            },
+            after: Box::new(move |value| effect(value).into_iter().collect()),
         });
     }
     found
 }
 
-/// Tries every order that real time allows; `dead` memoizes failed search nodes.
-fn has_linearization(
-    ops: &[RegisterOp],
-    done: &mut Vec<bool>,
-    value: &Value,
-    dead: &mut HashSet<(Vec<bool>, String)>,
-) -> bool {
-    let place = (done.clone(), value.to_string());
-    if dead.contains(&place) {
-        return false;
-    }
-    let left = || (0..ops.len()).filter(|&at| !done[at]);
-    if left().all(|at| ops[at].ret == usize::MAX) {
-        return true;
-    }
-    let first_return = left().map(|at| ops[at].ret).min().unwrap_or(usize::MAX);
-    let next: Vec<usize> = left().filter(|&at| ops[at].call < first_return).collect();
-    let found = next.into_iter().any(|at| {
-        (ops[at].effect)(value).is_some_and(|value| {
-            done[at] = true;
-            let found = has_linearization(ops, done, &value, dead);
-            done[at] = false;
-            found
-        })
-    });
-    if !found {
-        dead.insert(place);
-    }
-    found
-}
-
 pub fn oracle_is_linearizable(history: &History) -> bool {
-    let ops = register_ops(history);
-    let done = &mut vec![false; ops.len()];
-    let initial = history.header.params.get("initial");
-    has_linearization(
-        &ops,
-        done,
-        initial.unwrap_or(&Value::Null),
-        &mut HashSet::new(),
-    )
+    let initial = history.header.params.get("initial").unwrap_or(&Value::Null);
+    has_linearization(history, &register_ops(history), initial)
 }
 
 proptest! {
