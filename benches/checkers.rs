@@ -75,7 +75,7 @@ const WEAK: &[&str] = &[
 ];
 
 const HISTORIES: &[Case] = &[
-    ("lock, one key", || locks(1), LOCKS),
+    ("lock, one key", locks, LOCKS),
     (
         "unique writes, 1000 keys",
         || generate(register(EVENTS / 2, 20, 1_000, None)),
@@ -167,47 +167,35 @@ impl Builder {
         self.push(Process::Number(process), Kind::Ok, f, key, output);
     }
 
+    fn final_read(&mut self, node: &str, key: Option<u64>, output: Value) {
+        for (kind, value) in [(Kind::Invoke, Value::Null), (Kind::Ok, output)] {
+            let reader = Process::Number(99);
+            self.push_at(Some(node), reader, kind, "final-read", key, value);
+        }
+    }
+
+    fn observe(&mut self, node: &str, f: &str, value: Value) {
+        self.push_at(Some(node), Process::observer(), Kind::Info, f, None, value);
+    }
+
     fn finish(self) -> History {
         self.builder.finish()
     }
 }
 
-fn locks(keys: u64) -> History {
+fn locks() -> History {
     let mut builder = Builder::new("lock", json!({"ttl_ms": 1000, "bound_ms": 5000}));
     for round in 0..EVENTS / 12 {
-        let (key, process) = (round % keys, round % 97);
-        let token = json!({"token": round + 1});
-        let put = json!({"v": round, "token": round + 1});
-        builder.call(
-            process,
-            "acquire",
-            Some(key),
-            json!({"ttl_ms": 1000}),
-            token,
-        );
-        builder.call(
-            process + 100,
-            "acquire",
-            Some(key),
-            Value::Null,
-            json!(false),
-        );
-        builder.call(
-            process,
-            "renew",
-            Some(key),
-            json!({"ttl_ms": 1000}),
-            Value::Null,
-        );
-        builder.call(
-            process,
-            "put",
-            Some(key),
-            put.clone(),
-            json!({"v": round, "token": round + 1, "seq": round}),
-        );
-        builder.call(process, "act", Some(key), Value::Null, Value::Null);
-        builder.call(process, "release", Some(key), Value::Null, Value::Null);
+        let (key, process, token) = (Some(0), round % 97, round + 1);
+        let ttl = || json!({"ttl_ms": 1000});
+        let put = json!({"v": round, "token": token});
+        let accepted = json!({"v": round, "token": token, "seq": round});
+        builder.call(process, "acquire", key, ttl(), json!({"token": token}));
+        builder.call(process + 100, "acquire", key, Value::Null, json!(false));
+        builder.call(process, "renew", key, ttl(), Value::Null);
+        builder.call(process, "put", key, put, accepted);
+        builder.call(process, "act", key, Value::Null, Value::Null);
+        builder.call(process, "release", key, Value::Null, Value::Null);
     }
     builder.finish()
 }
@@ -262,22 +250,7 @@ fn set() -> History {
     }
     let all: Value = (0..EVENTS / 2).collect();
     for node in ["n1", "n2", "n3"] {
-        builder.push_at(
-            Some(node),
-            Process::Number(99),
-            Kind::Invoke,
-            "final-read",
-            None,
-            Value::Null,
-        );
-        builder.push_at(
-            Some(node),
-            Process::Number(99),
-            Kind::Ok,
-            "final-read",
-            None,
-            all.clone(),
-        );
+        builder.final_read(node, None, all.clone());
     }
     builder.finish()
 }
@@ -378,30 +351,21 @@ fn long_fork() -> History {
 /// A million log scans of three nodes. One event in a hundred is a kill, and one its exit.
 fn exits_and_logs() -> History {
     let mut builder = Builder::new("register", json!({"log_must_not": ["panicked"]}));
-    let observe = |builder: &mut Builder, node, f, value| {
-        let observer = Process::observer();
-        builder.push_at(Some(node), observer, Kind::Info, f, None, value);
-    };
     for round in 0..EVENTS {
         let node = ["n1", "n2", "n3"][round as usize % 3];
         match round % 100 {
-            0 => observe(&mut builder, node, "start", json!({"service": "db"})),
+            0 => builder.observe(node, "start", json!({"service": "db"})),
             1 => {
                 let kill = json!({"target": node, "phase": "begin"});
                 builder.push(Process::nemesis(), Kind::Info, "kill", None, kill);
             }
             2 => {
                 let exit = json!({"service": "db", "how": "signal 9"});
-                observe(
-                    &mut builder,
-                    ["n3", "n1", "n2"][round as usize % 3],
-                    "exit",
-                    exit,
-                );
+                builder.observe(["n3", "n1", "n2"][round as usize % 3], "exit", exit);
             }
             _ => {
                 let log = json!({"file": "db.log", "lines": round, "looked_for": ["panicked"], "found": []});
-                observe(&mut builder, node, "log", log);
+                builder.observe(node, "log", log);
             }
         }
     }
@@ -413,33 +377,13 @@ fn registers_at_end() -> History {
     let keys = 1_000;
     let rounds = EVENTS / 2 / keys;
     for value in 0..rounds * keys {
-        builder.call(
-            value % 50,
-            "write",
-            Some(value % keys),
-            json!(value),
-            json!(value),
-        );
+        let key = Some(value % keys);
+        builder.call(value % 50, "write", key, json!(value), json!(value));
     }
     for node in ["n1", "n2", "n3"] {
         for key in 0..keys {
             let last = json!((rounds - 1) * keys + key);
-            builder.push_at(
-                Some(node),
-                Process::Number(99),
-                Kind::Invoke,
-                "final-read",
-                Some(key),
-                Value::Null,
-            );
-            builder.push_at(
-                Some(node),
-                Process::Number(99),
-                Kind::Ok,
-                "final-read",
-                Some(key),
-                last,
-            );
+            builder.final_read(node, Some(key), last);
         }
     }
     builder.finish()
@@ -465,13 +409,8 @@ fn failovers() -> History {
     let mut builder = Builder::new("herd", Value::Null);
     for token in 0..EVENTS / 4 {
         for (process, f) in [(token, "acquire"), (token + 1, "wait")] {
-            builder.call(
-                process % 100,
-                f,
-                Some(0),
-                Value::Null,
-                json!({ "token": token }),
-            );
+            let grant = json!({ "token": token });
+            builder.call(process % 100, f, Some(0), Value::Null, grant);
         }
     }
     builder.finish()
@@ -482,13 +421,8 @@ fn watch() -> History {
     let mut builder = Builder::new("watch", json!({"committed_revisions": committed}));
     for revision in 0..EVENTS / 10 {
         for watcher in 0..10 {
-            builder.push(
-                Process::Number(watcher),
-                Kind::Info,
-                "event",
-                None,
-                json!({"revision": revision}),
-            );
+            let event = json!({"revision": revision});
+            builder.push(Process::Number(watcher), Kind::Info, "event", None, event);
         }
     }
     builder.finish()
@@ -500,14 +434,7 @@ fn observations() -> History {
     for poll in 0..EVENTS {
         let (node, term) = (["n1", "n2", "n3"][poll as usize % 3], poll / 300_000);
         let leader = ["n1", "n2", "n3"][term as usize % 3];
-        builder.push_at(
-            Some(node),
-            Process::observer(),
-            Kind::Info,
-            "leader",
-            None,
-            json!({"leader": leader, "term": term}),
-        );
+        builder.observe(node, "leader", json!({"leader": leader, "term": term}));
     }
     builder.call(1, "write", Some(0), json!(2), json!(2));
     builder.finish()

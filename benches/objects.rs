@@ -135,13 +135,8 @@ fn simulate_lossy(
     let mut time = 0;
     let mut push = |client: usize, kind, f: &str, value: Value| {
         time += 1_000;
-        let event = Event::new(
-            time,
-            Process::Number(process[client] as u64),
-            kind,
-            f,
-            value,
-        );
+        let id = Process::Number(process[client] as u64);
+        let event = Event::new(time, id, kind, f, value);
         if kind == Kind::Info {
             process[client] += THREADS;
         }
@@ -300,7 +295,6 @@ impl Object for Queue {
 /// A set or log of integers.
 struct Numbers {
     elements: Vec<u64>,
-    count: u64,
     next: u64,
     functions: &'static [&'static str],
     values: Option<usize>,
@@ -314,7 +308,6 @@ fn numbers(
 ) -> History {
     let numbers = Numbers {
         elements: vec![0; values.unwrap_or(0)],
-        count: 0,
         next: 0,
         functions,
         values,
@@ -338,13 +331,8 @@ impl Object for Numbers {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         self.next += 1;
         let f = self.functions[random.index(self.functions.len())];
-        Some((
-            f,
-            json!(
-                self.values
-                    .map_or(self.next, |values| random.index(values) as u64)
-            ),
-        ))
+        let value = self.values.map(|values| random.index(values) as u64);
+        Some((f, json!(value.unwrap_or(self.next))))
     }
 
     fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
@@ -355,7 +343,6 @@ impl Object for Numbers {
             (_, Some(_)) => self.elements[value? as usize] = 1,
             (_, None) => self.elements.push(value?),
         }
-        self.count += 1;
         Some(Value::Null)
     }
 }

@@ -173,14 +173,8 @@ fn plume() -> Vec<u8> {
     for i in 0..OPS {
         for at in 0..5 {
             let kind = if at % 2 == 0 { 'w' } else { 'r' };
-            writeln!(
-                text,
-                "{kind}({},{},{},{i})",
-                (i + at) % 10_000,
-                i * 5 + at,
-                i % 50
-            )
-            .expect("memory");
+            let (key, value, session) = ((i + at) % 10_000, i * 5 + at, i % 50);
+            writeln!(text, "{kind}({key},{value},{session},{i})").expect("memory");
         }
     }
     text.into_bytes()

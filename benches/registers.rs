@@ -107,11 +107,8 @@ pub fn rows(table: &mut Table) {
         let mut on = |threads: usize, name: &str| {
             let budget = Budget::unlimited().on_threads(threads);
             let (cost, verdict) = measure(threads, || check(&history, &budget));
-            table.row(
-                Benchmark::of_history(name, &history),
-                cost,
-                &verdict_name(verdict),
-            );
+            let benchmark = Benchmark::of_history(name, &history);
+            table.row(benchmark, cost, &verdict_name(verdict));
         };
         on(1, name);
         if name == ON_TWO_CORES {

@@ -74,12 +74,13 @@ pub fn rows(table: &mut Table) {
         let benchmark = Benchmark::of_history(name, &history);
         table.measure(benchmark, || describe(&check("append", &history)));
     }
-    intermediate_levels(table);
+    let make = || simulator::history(Load::of(Database::SnapshotIsolation, TXNS));
+    measure_levels(table, "append", "list-append, ", make, INTERMEDIATE_LEVELS);
     if table.is_selected(FROM_TEXT) {
         from_text(table);
     }
     for &(name, history, levels) in REGISTERS {
-        registers(table, (name, history, levels));
+        measure_levels(table, "wr", &format!("{name}: "), history, levels);
     }
     let selected = table.selected(WEAK, |row| row.0);
     if !selected.is_empty() {
@@ -87,40 +88,28 @@ pub fn rows(table: &mut Table) {
     }
 }
 
-fn intermediate_levels(table: &mut Table) {
-    let rows: Vec<(&str, String)> = INTERMEDIATE_LEVELS
-        .iter()
-        .map(|&level| (level, format!("list-append, {level}")))
-        .collect();
-    let selected = table.selected(&rows, |(_, name)| name);
-    if selected.is_empty() {
-        return;
-    }
-    let load = Load::of(Database::SnapshotIsolation, TXNS);
-    let mut history = simulator::history(load);
-    for (level, name) in selected {
-        let params = &mut history.header.params;
-        params.insert("level".to_owned(), (*level).into());
-        let benchmark = Benchmark::of_history(name, &history);
-        table.measure(benchmark, || describe(&check("append", &history)));
-    }
-}
-
-fn registers(table: &mut Table, (name, history, levels): (&str, MakeHistory, &[&str])) {
+/// Benchmarks a checker on one history at each level. A row's name is `prefix` and the level.
+fn measure_levels(
+    table: &mut Table,
+    checker: &str,
+    prefix: &str,
+    make: MakeHistory,
+    levels: &[&str],
+) {
     let rows: Vec<(&str, String)> = levels
         .iter()
-        .map(|&level| (level, format!("{name}: {level}")))
+        .map(|&level| (level, format!("{prefix}{level}")))
         .collect();
     let selected = table.selected(&rows, |(_, name)| name);
     if selected.is_empty() {
         return;
     }
-    let mut history = history();
+    let mut history = make();
     for (level, name) in selected {
         let params = &mut history.header.params;
         params.insert("level".to_owned(), (*level).into());
         let benchmark = Benchmark::of_history(name, &history);
-        table.measure(benchmark, || describe(&check("wr", &history)));
+        table.measure(benchmark, || describe(&check(checker, &history)));
     }
 }
 
@@ -192,13 +181,12 @@ fn write_edn(text: &mut String, value: &Value) {
 
 /// Benchmarks parsing Plume's format and checking weak isolation levels.
 fn weak_levels(table: &mut Table, selected: &[&(&str, &str)]) {
-    let txns = TXNS;
-    let text = register_transactions::plume(txns);
+    let text = register_transactions::plume(TXNS);
     let bytes = text.len();
     let file = temp_file(text.as_bytes());
     drop(text);
     for &&(name, level) in selected {
-        let benchmark = Benchmark::of_text(name, txns as usize, bytes);
+        let benchmark = Benchmark::of_text(name, TXNS as usize, bytes);
         table.measure(benchmark, || {
             let mut history = history::read_path(file.path()).expect("a history").history;
             let params = &mut history.header.params;
