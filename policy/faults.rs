@@ -49,13 +49,8 @@ pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
             format_ns(fault.effective_ns),
         ))
     };
-    evidence
-        .obligations
-        .faults
-        .iter()
-        .filter_map(describe)
-        .chain(contact::gaps(evidence).unmet)
-        .collect()
+    let too_short = evidence.obligations.faults.iter().filter_map(describe);
+    too_short.chain(contact::gaps(evidence).unmet).collect()
 }
 
 /// A note for each fault that the end of the workload cut short, and the faults' blind spots.
@@ -71,13 +66,8 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
             format_ns(fault.for_ns?),
         ))
     };
-    evidence
-        .obligations
-        .faults
-        .iter()
-        .filter_map(describe)
-        .chain(blind_spots.notes)
-        .collect()
+    let notes = evidence.obligations.faults.iter().filter_map(describe);
+    notes.chain(blind_spots.notes).collect()
 }
 
 /// How long a verified fault had lasted when the workload stopped; `None` if it was complete.

@@ -38,21 +38,14 @@ mod tests {
 
     #[test]
     fn coarse_fingerprints_cover_their_anomalies_and_precise_ones_only_themselves() {
-        assert!(covers("linearizable:read+write", "linearizable:stale-read"));
-        assert!(covers("linearizable:read+write", "linearizable:lost-write"));
-        assert!(!covers(
-            "linearizable:read-serializable+write",
-            "linearizable:stale-read"
-        ));
-        assert!(!covers(
-            "linearizable:stale-read",
-            "linearizable:lost-write"
-        ));
-        assert!(covers("log-pattern:panic", "log-pattern:panic:wal"));
-        assert!(!covers(
-            "log-pattern:panic:wal",
-            "log-pattern:panic:wal-sync"
-        ));
+        let (stale, lost) = ("linearizable:stale-read", "linearizable:lost-write");
+        let wal = "log-pattern:panic:wal";
+        assert!(covers("linearizable:read+write", stale));
+        assert!(covers("linearizable:read+write", lost));
+        assert!(!covers("linearizable:read-serializable+write", stale));
+        assert!(!covers(stale, lost));
+        assert!(covers("log-pattern:panic", wal));
+        assert!(!covers(wal, "log-pattern:panic:wal-sync"));
         assert!(!covers("log-pattern", "log-pattern:panic"));
     }
 }

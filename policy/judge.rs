@@ -69,10 +69,8 @@ pub fn judge(
     let mut harness = run.harness.to_vec();
     if let Some(history) = history {
         let evidence = Evidence::read(history).unwrap_or_else(|error| {
-            mark_insufficient(
-                &mut coverage,
-                vec![format!("the recorded obligations are malformed: {error}")],
-            );
+            let reason = format!("the recorded obligations are malformed: {error}");
+            mark_insufficient(&mut coverage, vec![reason]);
             None
         });
         waive_inapplicable(history, evidence.as_ref(), &mut properties, &mut coverage);
@@ -92,14 +90,11 @@ pub fn judge(
         true => coverage_property.as_slice(),
         false => &properties,
     };
-    let (outcome, as_expected) = conclude(
-        judged,
-        &coverage,
-        &RunStatus {
-            harness: &harness,
-            ..*run
-        },
-    );
+    let status = RunStatus {
+        harness: &harness,
+        ..*run
+    };
+    let (outcome, as_expected) = conclude(judged, &coverage, &status);
     Judgement {
         properties,
         coverage,
@@ -110,10 +105,8 @@ pub fn judge(
 }
 
 fn coarse_fingerprint_warning(property: &Property) -> Option<String> {
-    let (written, precise) = (
-        &property.known.as_ref()?.fingerprint,
-        property.fingerprint.as_ref()?,
-    );
+    let written = &property.known.as_ref()?.fingerprint;
+    let precise = property.fingerprint.as_ref()?;
     (written != precise).then(|| {
         format!("warning: the known fingerprint {written} also matches other bugs; use {precise}")
     })
@@ -220,6 +213,14 @@ fn conclude(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::{property, violated};
+
+    fn expecting(expect: &Expect) -> RunStatus<'_> {
+        RunStatus {
+            expect: Some(expect),
+            ..RunStatus::default()
+        }
+    }
 
     fn outcome_for(
         expect: &str,
@@ -230,25 +231,11 @@ mod tests {
             verdict,
             ..Checked::valid()
         };
-        let property = |(name, verdict): (&str, _)| Property {
-            name: name.to_owned(),
-            asserted: true,
-            took_ms: 0,
-            checked: checked(verdict),
-            fingerprint: None,
-            known: None,
-        };
+        let property = |(name, verdict): (&str, _)| property(name, checked(verdict));
         let names = ["stale-writes", "linearizable"];
         let properties: Vec<Property> = names.into_iter().zip(verdicts).map(property).collect();
         let expect = Expect::parse(expect).expect("an expectation");
-        conclude(
-            &properties,
-            &checked(coverage),
-            &RunStatus {
-                expect: Some(&expect),
-                ..RunStatus::default()
-            },
-        )
+        conclude(&properties, &checked(coverage), &expecting(&expect))
     }
 
     #[test]
@@ -290,14 +277,7 @@ mod tests {
             assert_eq!(outcome_for(expect, verdicts, coverage), wanted, "{case}");
         }
         // Nothing was asserted.
-        let nothing = conclude(
-            &[],
-            &Checked::valid(),
-            &RunStatus {
-                expect: Some(&Expect::Valid),
-                ..RunStatus::default()
-            },
-        );
+        let nothing = conclude(&[], &Checked::valid(), &expecting(&Expect::Valid));
         assert_eq!(nothing, (Inconclusive, None));
     }
 
@@ -311,17 +291,8 @@ mod tests {
             expires: day(2),
         }];
         let notes = |day| {
-            let property = Property {
-                name: "watch".to_owned(),
-                asserted: true,
-                took_ms: 0,
-                checked: Checked {
-                    verdict: Verdict::Invalid,
-                    ..Checked::valid()
-                },
-                fingerprint: Some(known[0].fingerprint.clone()),
-                known: None,
-            };
+            let mut property = violated("watch");
+            property.fingerprint = Some(known[0].fingerprint.clone());
             let status = RunStatus {
                 known: &known,
                 day,

@@ -69,12 +69,8 @@ fn begin_event_with_effect<'h>(
 /// Finds a deposed holder whose own log ends while it holds the lock. An event source on another
 /// node would have recorded its writes.
 fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
-    let sources = evidence
-        .history
-        .header
-        .params
-        .get(EVENT_SOURCES)?
-        .as_array()?;
+    let params = &evidence.history.header.params;
+    let sources = params.get(EVENT_SOURCES)?.as_array()?;
     let faults = evidence.obligations.faults.iter();
     let mut survived =
         faults.filter(|fault| begin_event_with_effect(evidence, fault, "ended").is_none());
@@ -124,10 +120,8 @@ fn is_write_window_missed(evidence: &Evidence<'_>) -> bool {
     let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
     let in_window = takeovers.filter_map(|fault| {
         let paused = begin_event_with_effect(evidence, fault, "frozen")?;
-        let node = node_of(
-            evidence,
-            deposed_holders_last_work(evidence, &evidence.injection(fault)?)?,
-        )?;
+        let last_work = deposed_holders_last_work(evidence, &evidence.injection(fault)?)?;
+        let node = node_of(evidence, last_work)?;
         let own = history
             .ops()
             .filter(|op| node_of(evidence, op.invoke) == Some(node));

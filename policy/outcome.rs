@@ -221,24 +221,17 @@ impl Exit {
 mod tests {
     use super::*;
     use crate::Known;
-    use checkers::{Counterexample, Reason};
+    use checkers::Reason;
 
     fn property(asserted: bool, checked: Checked) -> Property {
         Property {
-            name: "p".to_owned(),
             asserted,
-            took_ms: 0,
-            fingerprint: None,
-            known: None,
-            checked,
+            ..crate::tests::property("p", checked)
         }
     }
 
     fn invalid() -> Checked {
-        Checked::invalid(Counterexample {
-            summary: "s".to_owned(),
-            rows: Vec::new(),
-        })
+        crate::tests::violated("p").checked
     }
 
     fn unknown() -> Checked {
@@ -253,18 +246,10 @@ mod tests {
             error: Some("e".to_owned()),
         }];
         let valid = Checked::valid();
-        assert_eq!(
-            Outcome::of(&[property(true, invalid())], &valid, &failed),
-            Outcome::Violation
-        );
-        assert_eq!(
-            Outcome::of(&[property(true, unknown())], &valid, &failed),
-            Outcome::HarnessFailed
-        );
-        assert_eq!(
-            Outcome::of(&[property(true, unknown())], &valid, &[]),
-            Outcome::Inconclusive
-        );
+        let asserting = |checked, harness| Outcome::of(&[property(true, checked)], &valid, harness);
+        assert_eq!(asserting(invalid(), &failed), Outcome::Violation);
+        assert_eq!(asserting(unknown(), &failed), Outcome::HarnessFailed);
+        assert_eq!(asserting(unknown(), &[]), Outcome::Inconclusive);
         let passed = [property(true, Checked::valid()), property(false, invalid())];
         assert_eq!(Outcome::of(&passed, &valid, &[]), Outcome::Passed);
         assert_eq!(
@@ -285,11 +270,8 @@ mod tests {
         let mut properties = [property(true, invalid()), property(true, Checked::valid())];
         properties[0].fingerprint = Some("p:x".to_owned());
         let mut on = |day: &str, known: &Known| {
-            Known::mark(
-                &mut properties,
-                std::slice::from_ref(known),
-                day.parse().unwrap(),
-            );
+            let day = day.parse().unwrap();
+            Known::mark(&mut properties, std::slice::from_ref(known), day);
             Outcome::of(&properties, &Checked::valid(), &[])
         };
         assert_eq!(on("2026-12-31", &known), Outcome::KnownViolation);
@@ -305,17 +287,13 @@ mod tests {
     #[test]
     fn the_worst_outcome_decides_the_exit_code() {
         use Outcome::{HarnessFailed, Inconclusive, Passed, Violation};
-        assert_eq!(
-            Exit::of([Passed, Inconclusive, HarnessFailed, Violation]),
-            Exit::Violation
-        );
-        assert_eq!(
-            Exit::of([Passed, Inconclusive, HarnessFailed]),
-            Exit::Harness
-        );
-        assert_eq!(Exit::of([Passed, Inconclusive]), Exit::Inconclusive);
-        assert_eq!(Exit::of([Passed]), Exit::Passed);
-        assert_eq!(Exit::of([]), Exit::Nothing);
+        let outcomes = [Passed, Inconclusive, HarnessFailed, Violation];
+        let worst_of_first = |count| Exit::of(outcomes.into_iter().take(count));
+        assert_eq!(worst_of_first(4), Exit::Violation);
+        assert_eq!(worst_of_first(3), Exit::Harness);
+        assert_eq!(worst_of_first(2), Exit::Inconclusive);
+        assert_eq!(worst_of_first(1), Exit::Passed);
+        assert_eq!(worst_of_first(0), Exit::Nothing);
     }
 
     #[test]

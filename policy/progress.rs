@@ -101,6 +101,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::tests::{fault_event, workload_stop_event};
     use crate::{Obligations, Observation};
 
     const MS: u64 = 1_000_000;
@@ -119,22 +120,9 @@ mod tests {
         }
         for (ms, phase) in [(2000, "begin"), (6000, "end")] {
             let value = json!({"id": 1, "phase": phase, "target": "n1-n2", "links": "cut"});
-            events.push(Event::new(
-                ms * MS,
-                Process::nemesis(),
-                Kind::Info,
-                "cut",
-                value,
-            ));
+            events.push(fault_event(ms, "cut", value));
         }
-        let asked = json!({"until_ns": 20_000 * MS});
-        events.push(Event::new(
-            0,
-            Process::observer(),
-            Kind::Info,
-            "asked",
-            asked,
-        ));
+        events.push(workload_stop_event(20_000));
         events.push(Obligations::default().to_event());
         events.push(Window::new(20_000 * MS, 10_000 * MS).to_event());
         events.sort_by_key(|event| event.time);

@@ -129,16 +129,8 @@ mod tests {
     fn only_the_precise_fingerprint_excuses_a_custom_violation() {
         const PRECISE: &str = "ours:order:was-late";
         for (written, is_red) in [("ours:order", true), (PRECISE, false)] {
-            let mut checked = Checked::valid();
-            checked.verdict = Verdict::Invalid;
-            let mut properties = [Property {
-                name: "ours".to_owned(),
-                asserted: true,
-                took_ms: 0,
-                fingerprint: Some(PRECISE.to_owned()),
-                known: None,
-                checked,
-            }];
+            let mut properties = [crate::tests::violated("ours")];
+            properties[0].fingerprint = Some(PRECISE.to_owned());
             let known = Known {
                 fingerprint: written.to_owned(),
                 issue: String::new(),

@@ -49,15 +49,9 @@ mod tests {
     #[test]
     fn a_pass_needs_every_tablet_and_a_second_master() {
         assert_eq!(unmet_after(&["M0", "T0", "T1", "M0"]), None);
-        assert!(
-            unmet_after(&["M0", "T0", "T0", "M0"])
-                .unwrap()
-                .starts_with("only 1 of 2")
-        );
-        assert!(
-            unmet_after(&["M0", "T0", "T1", "T1"])
-                .unwrap()
-                .contains("never replaced")
-        );
+        let one_tablet = unmet_after(&["M0", "T0", "T0", "M0"]).unwrap();
+        assert!(one_tablet.starts_with("only 1 of 2"));
+        let one_master = unmet_after(&["M0", "T0", "T1", "T1"]).unwrap();
+        assert!(one_master.contains("never replaced"));
     }
 }

@@ -1,6 +1,7 @@
 //! Each obligation, met by one history and missed by a variation of it.
 
 use checkers::{Checked, Counterexample, Reason};
+use history::{Event, Header, HistoryWriter, Kind, Process};
 use serde_json::{Value, json};
 
 use crate::*;
@@ -20,7 +21,16 @@ struct Run {
     properties: Vec<Property>,
 }
 
-fn property(name: &str, checked: Checked) -> Property {
+pub(crate) fn fault_event(ms: u64, f: &str, value: Value) -> Event {
+    Event::new(ms * MS, Process::nemesis(), Kind::Info, f, value)
+}
+
+pub(crate) fn workload_stop_event(stopped_ms: u64) -> Event {
+    let value = json!({ "until_ns": stopped_ms * MS });
+    Event::new(0, Process::observer(), Kind::Info, "asked", value)
+}
+
+pub(crate) fn property(name: &str, checked: Checked) -> Property {
     Property {
         name: name.to_owned(),
         asserted: true,
@@ -31,14 +41,12 @@ fn property(name: &str, checked: Checked) -> Property {
     }
 }
 
-fn violated(name: &str) -> Property {
-    property(
-        name,
-        Checked::invalid(Counterexample {
-            summary: String::new(),
-            rows: Vec::new(),
-        }),
-    )
+pub(crate) fn violated(name: &str) -> Property {
+    let counterexample = Counterexample {
+        summary: String::new(),
+        rows: Vec::new(),
+    };
+    property(name, Checked::invalid(counterexample))
 }
 
 impl Run {
@@ -74,7 +82,6 @@ impl Run {
     }
 
     fn judge(&self, status: &RunStatus<'_>) -> Judgement {
-        use history::{Event, Header, HistoryWriter, Kind, Process};
         let mut events = Vec::new();
         for &(ms, thread, f, error) in &self.ops {
             let event = |kind| {
@@ -91,22 +98,9 @@ impl Run {
         }
         for (at, phase) in ["begin", "end"].into_iter().enumerate() {
             let value = json!({ "id": 1, "phase": phase, "target": self.target, "verified": self.verified[at] });
-            events.push(Event::new(
-                self.fault_ms[at] * MS,
-                Process::nemesis(),
-                Kind::Info,
-                "freeze",
-                value,
-            ));
+            events.push(fault_event(self.fault_ms[at], "freeze", value));
         }
-        let asked = json!({ "until_ns": self.stopped_ms * MS });
-        events.push(Event::new(
-            0,
-            Process::observer(),
-            Kind::Info,
-            "asked",
-            asked,
-        ));
+        events.push(workload_stop_event(self.stopped_ms));
         events.extend([self.obligations.to_event(), self.recovery.to_event()]);
         events.sort_by_key(|event| event.time);
         let mut header = Header::new("test", &[]);
@@ -115,18 +109,12 @@ impl Run {
         header
             .params
             .insert("clients".to_owned(), json!({ "0": "c1", "1": "c2" }));
-        let mut bytes = Vec::new();
-        let mut writer = HistoryWriter::new(&mut bytes, &header).unwrap();
+        let mut writer = HistoryWriter::new(Vec::new(), &header).unwrap();
         for event in &events {
             writer.append(event).unwrap();
         }
-        writer.flush().unwrap();
-        drop(writer);
-        judge(
-            Some(&history::read_bytes(&bytes).unwrap().history),
-            self.properties.clone(),
-            status,
-        )
+        let read = history::read_bytes(&writer.into_inner().unwrap()).unwrap();
+        judge(Some(&read.history), self.properties.clone(), status)
     }
 
     /// Makes the fault last until the workload stops, though it was planned for longer.
@@ -164,11 +152,8 @@ fn assert_inconclusive(reason: &str, change: impl FnOnce(&mut Run)) {
     change(&mut run);
     let judged = run.judge(&RunStatus::default());
     assert_eq!(judged.outcome, Outcome::Inconclusive);
-    assert!(
-        judged.coverage.verdict.describe().contains(reason),
-        "{:?}",
-        judged.coverage
-    );
+    let verdict = judged.coverage.verdict.describe();
+    assert!(verdict.contains(reason), "{:?}", judged.coverage);
 }
 
 #[test]
@@ -227,12 +212,8 @@ fn servers_and_clients_must_recover() {
 
 #[test]
 fn only_optional_assertions_may_be_inapplicable_and_they_are_listed() {
-    let absent = || {
-        property(
-            "split-brain",
-            Checked::unknown(Reason::NotApplicable("no leaders".to_owned())),
-        )
-    };
+    let reason = || Reason::NotApplicable("no leaders".to_owned());
+    let absent = || property("split-brain", Checked::unknown(reason()));
     assert_inconclusive("", |run| run.properties.push(absent()));
     let notes = assert_passes(|run| {
         run.properties.push(absent());
@@ -268,16 +249,11 @@ fn an_expected_violation_excuses_nothing_else() {
     run.properties = vec![violated("stale-writes")];
     assert_eq!(counts_as(&run, control), Outcome::Passed);
     assert_eq!(counts_as(&run, failed), Outcome::HarnessFailed);
-    assert_eq!(
-        counts_as(
-            &run,
-            RunStatus {
-                interrupted: true,
-                ..control
-            }
-        ),
-        Outcome::Interrupted
-    );
+    let interrupted = RunStatus {
+        interrupted: true,
+        ..control
+    };
+    assert_eq!(counts_as(&run, interrupted), Outcome::Interrupted);
     run.recovery = Recovery::Failed(String::new());
     assert_eq!(counts_as(&run, control), Outcome::Inconclusive);
     run.properties.push(violated("split-brain"));

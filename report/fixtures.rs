@@ -38,12 +38,8 @@ pub fn night(runs: Vec<RunResult>) -> Night {
         result,
     };
     let runs = runs.into_iter().map(place).collect();
-    Night::of(
-        "20261130T000000Z-abcd".to_owned(),
-        planned,
-        runs,
-        Vec::new(),
-    )
+    let name = "20261130T000000Z-abcd".to_owned();
+    Night::of(name, planned, runs, Vec::new())
 }
 
 /// Builds a history from events in any order. Events with equal times keep their insertion order.
@@ -328,11 +324,6 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
 pub fn harness_failed() -> (RunResult, History) {
     let history = HistoryBuilder::new(Header::new("register", &[])).finish();
     let mut run = run("register/kill", "register", &history);
-    let stage = |name: &str, took_ms, error: Option<&str>| Stage {
-        name: name.to_owned(),
-        took_ms,
-        error: error.map(str::to_owned),
-    };
     let why = "n2: conclave was not ready after 10 s\nlast lines of its log:\n  \
                listening on 10.9.0.2:2379\n  error: data directory is locked by process 71";
     run.harness = vec![
@@ -366,6 +357,14 @@ fn run_checkers(run: &mut RunResult, history: &History, asserted: &[&str], other
     set_outcome(run);
 }
 
+fn stage(name: &str, took_ms: u64, error: Option<&str>) -> Stage {
+    Stage {
+        name: name.to_owned(),
+        took_ms,
+        error: error.map(str::to_owned),
+    }
+}
+
 fn set_outcome(run: &mut RunResult) {
     run.outcome = Outcome::of(&run.properties, &run.coverage, &run.harness);
     run.sentence = crate::sentence(run);
@@ -376,7 +375,6 @@ fn set_outcome(run: &mut RunResult) {
 pub fn huge_run(ops: u64) -> (RunResult, History) {
     let mut script = Script::new("register", 25);
     let end = 600 * S;
-    let mut builder = HistoryBuilder::new(script.header.clone());
     let mut faults = Vec::new();
     script.poll_leaders(end, |node, at| {
         let term = at / S;
@@ -405,22 +403,11 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
         let took = 1 + script.random(1 << (n % 34));
         let kind = [Kind::Ok, Kind::Ok, Kind::Fail, Kind::Info][(n % 4) as usize];
         let process = Process::Number(n);
-        script.push(Event::new(
-            from,
-            process.clone(),
-            Kind::Invoke,
-            "write",
-            json!(n),
-        ));
-        script.push(Event::new(from + took, process, kind, "write", json!(n)));
+        let event = |at, kind| Event::new(at, process.clone(), kind, "write", json!(n));
+        script.push(event(from, Kind::Invoke));
+        script.push(event(from + took, kind));
     }
-    script.events.sort_by_key(|event| event.time);
-    for event in &script.events {
-        builder
-            .push(event)
-            .expect("the events form a valid history");
-    }
-    let history = builder.finish();
+    let history = script.finish();
     let mut run = run("big/one", "register", &history);
     run.faults = faults;
     (run, history)
@@ -437,14 +424,16 @@ fn run(cell: &str, workload: &str, history: &History) -> RunResult {
     let mut nodes: Vec<NodeInfo> = servers
         .map(|(at, name)| node(name, "server", at + 1))
         .collect();
-    nodes.extend(
-        ["c1", "c2", "c3"]
-            .iter()
-            .enumerate()
-            .map(|(at, name)| node(name, "client", at + 101)),
-    );
+    nodes.extend((1..=3).map(|n| node(&format!("c{n}"), "client", n + 100)));
     let stages = [
-        "cluster", "system", "clients", "drive", "heal", "settle", "teardown", "check",
+        ("cluster", 400),
+        ("system", 950),
+        ("clients", 120),
+        ("drive", 20_000),
+        ("heal", 15),
+        ("settle", 300),
+        ("teardown", 40),
+        ("check", 80),
     ];
     RunResult {
         schema: RESULT_SCHEMA,
@@ -470,15 +459,7 @@ fn run(cell: &str, workload: &str, history: &History) -> RunResult {
         sentence: String::new(),
         properties: Vec::new(),
         coverage: Checked::unknown(Reason::Coverage("nobody looked".to_owned())),
-        harness: stages
-            .iter()
-            .enumerate()
-            .map(|(at, name)| Stage {
-                name: (*name).to_owned(),
-                took_ms: [400, 950, 120, 20_000, 15, 300, 40, 80][at],
-                error: None,
-            })
-            .collect(),
+        harness: stages.map(|(name, ms)| stage(name, ms, None)).to_vec(),
         faults: Vec::new(),
         nodes,
         environment: BTreeMap::from([

@@ -119,14 +119,10 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
     let cells = night.cells();
     let suite = markdown::text(&night.planned.suite);
     let mut out = format!("## {} {suite}\n\n", headline(&cells, exit).0);
-    let (outcomes, controls) = (
-        describe_outcomes(night, None),
-        describe_expected_violations(night),
-    );
-    out.push_str(&format!(
-        "{outcomes}\n\n{controls}\n\n{}\n",
-        describe_timing(night)
-    ));
+    let outcomes = describe_outcomes(night, None);
+    let controls = describe_expected_violations(night);
+    let timing = describe_timing(night);
+    out.push_str(&format!("{outcomes}\n\n{controls}\n\n{timing}\n"));
     let unreadable =
         |why: &String| format!("\n- **Unreadable**: {}", markdown::text(&text::clip(why)));
     let mut sections: Vec<String> = night.skipped.iter().map(unreadable).collect();
@@ -286,21 +282,13 @@ pub(crate) fn status_headline(
 
 /// The fingerprints of the violated assertions, which a suite can list under `known`.
 fn fingerprints(run: &RunResult) -> impl Iterator<Item = &str> {
-    let violated = run
-        .properties
-        .iter()
-        .filter(|property| property.is_violated());
-    violated.filter_map(|property| property.fingerprint.as_deref())
+    run.violated_properties()
+        .filter_map(|property| property.fingerprint.as_deref())
 }
 
 /// The message for a known violation that did not occur.
 fn not_seen_message(known: &Known) -> String {
-    let Known {
-        fingerprint,
-        issue,
-        owner,
-        ..
-    } = known;
+    let (fingerprint, issue, owner) = (&known.fingerprint, &known.issue, &known.owner);
     format!("Not seen this time: {fingerprint}, known as {issue} ({owner}). It may be fixed.")
 }
 
@@ -323,10 +311,10 @@ pub(crate) fn describe_outcomes(night: &Night, unfinished: Option<&SuiteProgress
         }
     }
     let cells = tally.iter().map(|(_, number)| number).sum();
-    let parts: Vec<String> = (tally
+    let parts = tally
         .iter()
-        .map(|(label, number)| format!("{number} {label}")))
-    .collect();
+        .map(|(label, count)| format!("{count} {label}"));
+    let parts: Vec<String> = parts.collect();
     format!("{}: {}", text::plural(cells, "cell"), parts.join(", "))
 }
 

@@ -1,6 +1,6 @@
 //! The report of one run as Markdown, short enough for a pull request.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use checkers::{Checked, Verdict};
 
@@ -14,53 +14,43 @@ const ROWS_MAX: usize = 30;
 /// Renders a run.
 pub fn render(run: &RunResult) -> String {
     let mut out = String::new();
-    push_line(
-        &mut out,
-        format_args!(
-            "## {}: {} / {}\n",
-            Label::of(run),
-            text(&run.suite),
-            text(&run.cell)
-        ),
-    );
-    push_line(
-        &mut out,
-        format_args!("{}\n", text(&text::clip(&run.sentence))),
-    );
-    for spot in run.blind_spot_lines().take(ROWS_MAX) {
-        push_line(&mut out, format_args!("> {}\n", text(&spot)));
-    }
-    write_facts(&mut out, run);
-    write_properties(&mut out, &run.properties);
-    for property in run
-        .properties
-        .iter()
-        .filter(|p| p.checked.verdict == Verdict::Invalid)
-    {
-        write_counterexample(&mut out, property);
-    }
-    write_ledger(&mut out, &run.faults);
-    write_coverage(&mut out, &run.coverage);
-    for stage in &run.harness {
-        if let Some(error) = &stage.error {
-            let error = text::clip(error);
-            push_line(
-                &mut out,
-                format_args!(
-                    "### Stage {} failed\n\n{}\n",
-                    stage.name,
-                    code_block(&error)
-                ),
-            );
-        }
-    }
-    for note in run.remarks().take(ROWS_MAX) {
-        push_line(&mut out, format_args!("> {}\n", text(&text::clip(note))));
-    }
+    write_report(&mut out, run).expect("writing to a String cannot fail");
     out
 }
 
-fn write_facts(out: &mut String, run: &RunResult) {
+fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
+    writeln!(
+        out,
+        "## {}: {} / {}\n",
+        Label::of(run),
+        text(&run.suite),
+        text(&run.cell)
+    )?;
+    writeln!(out, "{}\n", text(&text::clip(&run.sentence)))?;
+    for spot in run.blind_spot_lines().take(ROWS_MAX) {
+        writeln!(out, "> {}\n", text(&spot))?;
+    }
+    write_facts(out, run)?;
+    write_properties(out, &run.properties)?;
+    let is_invalid = |property: &&Property| property.checked.verdict == Verdict::Invalid;
+    for property in run.properties.iter().filter(is_invalid) {
+        write_counterexample(out, property)?;
+    }
+    write_ledger(out, &run.faults)?;
+    write_coverage(out, &run.coverage)?;
+    for stage in &run.harness {
+        if let Some(error) = &stage.error {
+            let error = code_block(&text::clip(error));
+            writeln!(out, "### Stage {} failed\n\n{error}\n", stage.name)?;
+        }
+    }
+    for note in run.remarks().take(ROWS_MAX) {
+        writeln!(out, "> {}\n", text(&text::clip(note)))?;
+    }
+    Ok(())
+}
+
+fn write_facts(out: &mut String, run: &RunResult) -> fmt::Result {
     let rows = [
         ("evidence", sentence::evidence(run)),
         (
@@ -85,54 +75,46 @@ fn write_facts(out: &mut String, run: &RunResult) {
     ];
     let facts = ["image", "image-id", HOST].into_iter();
     let facts = facts.filter_map(|name| Some((name, run.environment.get(name)?.clone())));
-    push_line(out, format_args!("| | |\n|---|---|"));
+    writeln!(out, "| | |\n|---|---|")?;
     for (name, value) in rows.into_iter().chain(facts) {
-        push_line(out, format_args!("| {name} | {} |", cell(&value)));
+        writeln!(out, "| {name} | {} |", cell(&value))?;
     }
     if let Some(expect) = &run.expect {
         let label = Label::of(run);
-        push_line(
-            out,
-            format_args!("| expected | {}: {label} |", cell(expect)),
-        );
+        writeln!(out, "| expected | {}: {label} |", cell(expect))?;
     }
-    push_line(
-        out,
-        format_args!("\nRun it again:\n\n{}\n", code_block(&run.replay)),
-    );
+    writeln!(out, "\nRun it again:\n\n{}\n", code_block(&run.replay))?;
     if !run.plan.is_empty() {
         let plan = code_block(run.plan.trim_end());
-        push_line(
+        writeln!(
             out,
-            format_args!("<details><summary>plan.toml</summary>\n\n{plan}\n\n</details>\n"),
-        );
+            "<details><summary>plan.toml</summary>\n\n{plan}\n\n</details>\n"
+        )?;
     }
+    Ok(())
 }
 
-fn write_properties(out: &mut String, properties: &[Property]) {
-    push_line(out, format_args!("### Properties\n"));
+fn write_properties(out: &mut String, properties: &[Property]) -> fmt::Result {
+    writeln!(out, "### Properties\n")?;
     if properties.is_empty() {
-        push_line(out, format_args!("No property was checked.\n"));
-        return;
+        return writeln!(out, "No property was checked.\n");
     }
-    push_line(
+    writeln!(
         out,
-        format_args!("| property | asserted | verdict | counts |\n|---|---|---|---|"),
-    );
+        "| property | asserted | verdict | counts |\n|---|---|---|---|"
+    )?;
     for property in properties {
         let asserted = if property.asserted { "yes" } else { "no" };
-        push_line(
+        writeln!(
             out,
-            format_args!(
-                "| {} | {asserted} | {} {} | {} |",
-                cell(&property.name),
-                text::sign(&property.checked.verdict),
-                cell(&verdict(&property.checked)),
-                cell(&counts::in_words(&property.checked.counts)),
-            ),
-        );
+            "| {} | {asserted} | {} {} | {} |",
+            cell(&property.name),
+            text::sign(&property.checked.verdict),
+            cell(&verdict(&property.checked)),
+            cell(&counts::in_words(&property.checked.counts)),
+        )?;
     }
-    push_line(out, format_args!(""));
+    writeln!(out)
 }
 
 fn verdict(checked: &Checked) -> String {
@@ -143,73 +125,62 @@ fn verdict(checked: &Checked) -> String {
     }
 }
 
-fn write_counterexample(out: &mut String, property: &Property) {
+fn write_counterexample(out: &mut String, property: &Property) -> fmt::Result {
     let Some(counterexample) = &property.checked.counterexample else {
-        return;
+        return Ok(());
     };
-    push_line(out, format_args!("### What happened: {}\n", property.name));
-    push_line(
-        out,
-        format_args!("{}\n", text(&text::clip(&counterexample.summary))),
-    );
+    writeln!(out, "### What happened: {}\n", property.name)?;
+    writeln!(out, "{}\n", text(&text::clip(&counterexample.summary)))?;
     for row in counterexample.rows.iter().take(10) {
-        push_line(
+        writeln!(
             out,
-            format_args!("- event {}: {}", row.event, text(&text::clip(&row.note))),
-        );
+            "- event {}: {}",
+            row.event,
+            text(&text::clip(&row.note))
+        )?;
     }
-    push_line(out, format_args!(""));
+    writeln!(out)
 }
 
-fn write_ledger(out: &mut String, faults: &[FaultOutcome]) {
-    push_line(
-        out,
-        format_args!("### Faults: {}\n", sentence::faults_verified(faults)),
-    );
+fn write_ledger(out: &mut String, faults: &[FaultOutcome]) -> fmt::Result {
+    writeln!(out, "### Faults: {}\n", sentence::faults_verified(faults))?;
     if faults.is_empty() {
-        return;
+        return Ok(());
     }
-    push_line(
+    writeln!(
         out,
-        format_args!("| # | fault | target | begin | end | verified | healed |"),
-    );
-    push_line(out, format_args!("|--:|---|---|--:|--:|---|---|"));
-    let time = |ms: Option<u64>| {
-        ms.map_or_else(
-            || "–".to_owned(),
-            |ms| format!("{} s", text::clock(ms.saturating_mul(1_000_000))),
-        )
+        "| # | fault | target | begin | end | verified | healed |"
+    )?;
+    writeln!(out, "|--:|---|---|--:|--:|---|---|")?;
+    let time = |ms: Option<u64>| match ms {
+        Some(ms) => format!("{} s", text::clock(ms.saturating_mul(1_000_000))),
+        None => "–".to_owned(),
     };
     let yes = |yes: bool| if yes { "yes" } else { "**no**" };
     for fault in faults.iter().take(ROWS_MAX) {
-        push_line(
+        writeln!(
             out,
-            format_args!(
-                "| {} | {} | {} | {} | {} | {} | {} |",
-                fault.id,
-                cell(&format!("{} {}", fault.fault, fault.target)),
-                cell(&fault.resolved),
-                time(fault.begin_ms),
-                time(fault.end_ms),
-                yes(fault.landed),
-                if fault.begin_ms.is_none() {
-                    "–"
-                } else {
-                    yes(fault.healed)
-                },
-            ),
-        );
+            "| {} | {} | {} | {} | {} | {} | {} |",
+            fault.id,
+            cell(&format!("{} {}", fault.fault, fault.target)),
+            cell(&fault.resolved),
+            time(fault.begin_ms),
+            time(fault.end_ms),
+            yes(fault.landed),
+            if fault.begin_ms.is_none() {
+                "–"
+            } else {
+                yes(fault.healed)
+            },
+        )?;
     }
     if faults.len() > ROWS_MAX {
-        push_line(
-            out,
-            format_args!("\n{} more in `faults.jsonl`.", faults.len() - ROWS_MAX),
-        );
+        writeln!(out, "\n{} more in `faults.jsonl`.", faults.len() - ROWS_MAX)?;
     }
-    push_line(out, format_args!(""));
+    writeln!(out)
 }
 
-fn write_coverage(out: &mut String, coverage: &Checked) {
+fn write_coverage(out: &mut String, coverage: &Checked) -> fmt::Result {
     let summary = match &coverage.verdict {
         Verdict::Valid => "sufficient".to_owned(),
         Verdict::Invalid => "**insufficient**".to_owned(),
@@ -220,16 +191,13 @@ fn write_coverage(out: &mut String, coverage: &Checked) {
             )
         }
     };
-    push_line(out, format_args!("### Coverage: {summary}\n"));
+    writeln!(out, "### Coverage: {summary}\n")?;
     let mut counts = coverage.counts.clone();
     counts.retain(|count| count.of.is_none());
     if !counts.is_empty() {
-        push_line(out, format_args!("{}\n", text(&counts::in_words(&counts))));
+        writeln!(out, "{}\n", text(&counts::in_words(&counts)))?;
     }
-}
-
-fn push_line(out: &mut String, content: std::fmt::Arguments<'_>) {
-    writeln!(out, "{content}").expect("writing to a String cannot fail");
+    Ok(())
 }
 
 /// Escapes Markdown and HTML syntax in text.

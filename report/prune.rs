@@ -146,34 +146,26 @@ mod tests {
         fs::create_dir_all(own.join("a")).unwrap();
         // Symlinks lead to a passing suite run outside the results directory.
         let elsewhere = dir.path().join("elsewhere");
-        fs::rename(
-            results.join("s").join(night(9, Outcome::Passed)),
-            &elsewhere,
-        )
-        .unwrap();
+        let moved = results.join("s").join(night(9, Outcome::Passed));
+        fs::rename(moved, &elsewhere).unwrap();
         symlink(&elsewhere, results.join("s/20261101T030000Z-link")).unwrap();
         symlink(dir.path(), results.join("t")).unwrap();
         let prunable = || {
-            let mut names: Vec<String> = (prunable(&results, 2, now).unwrap().iter())
-                .map(|dir| {
-                    dir.strip_prefix(results.join("s"))
-                        .unwrap()
-                        .display()
-                        .to_string()
-                })
-                .collect();
+            let dirs = prunable(&results, 2, now).unwrap();
+            let relative = |dir: &PathBuf| dir.strip_prefix(results.join("s")).unwrap().to_owned();
+            let mut names: Vec<PathBuf> = dirs.iter().map(relative).collect();
             names.sort();
             names
         };
-        assert_eq!(prunable(), [&*old, &*broken, &*named]);
+        assert_eq!(prunable(), [&old, &broken, &named].map(PathBuf::from));
         fs::create_dir_all(results.join("published/x")).unwrap();
         fs::write(results.join("published/x/report.html"), "<p>run-of-5</p>").unwrap();
-        assert_eq!(prunable(), [&*old, &*broken]);
+        assert_eq!(prunable(), [&old, &broken].map(PathBuf::from));
         fs::write(
             results.join("published/x/report.md"),
             format!("see {broken}"),
         )
         .unwrap();
-        assert_eq!(prunable(), [&*old]);
+        assert_eq!(prunable(), [PathBuf::from(old)]);
     }
 }

@@ -76,21 +76,13 @@ pub fn differences(run: &RunResult, checked: &[Property]) -> Vec<String> {
         .filter(|stored| stored.asserted || stored.not_applicable().is_none());
     let properties = stated.filter_map(|stored| {
         let now = checked.iter().find(|property| property.name == stored.name);
-        let (stored_word, now) = (
-            word(&stored.checked.verdict),
-            now.map(|now| word(&now.checked.verdict)),
-        );
-        match now {
-            Some(now) if now == stored_word => None,
-            Some(now) => Some(format!(
-                "{} is reported as {stored_word}, but is {now}",
-                stored.name
-            )),
-            None => Some(format!(
-                "{} is reported as {stored_word}, but was not checked",
-                stored.name
-            )),
-        }
+        let (name, stored_word) = (&stored.name, word(&stored.checked.verdict));
+        let actual = match now.map(|now| word(&now.checked.verdict)) {
+            Some(now) if now == stored_word => return None,
+            Some(now) => format!("is {now}"),
+            None => "was not checked".to_owned(),
+        };
+        Some(format!("{name} is reported as {stored_word}, but {actual}"))
     });
     properties.collect()
 }

@@ -153,12 +153,14 @@ impl RunResult {
         self.counts_as() == Outcome::Violation && self.outcome != Outcome::Violation
     }
 
+    pub(crate) fn violated_properties(&self) -> impl Iterator<Item = &Property> {
+        let properties = self.properties.iter();
+        properties.filter(|property| property.is_violated())
+    }
+
     /// The fingerprints of the violated assertions, expected or not.
     pub fn violated(&self) -> impl Iterator<Item = &str> {
-        let violated = self
-            .properties
-            .iter()
-            .filter(|property| property.is_violated());
+        let violated = self.violated_properties();
         violated.map(|property| property.fingerprint.as_deref().unwrap_or(&property.name))
     }
 

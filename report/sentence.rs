@@ -3,7 +3,7 @@
 use checkers::{Checked, Verdict};
 
 use crate::counts;
-use crate::result::{FaultOutcome, Known, Outcome, Property, RunResult, Stage};
+use crate::result::{FaultOutcome, Outcome, Property, RunResult, Stage};
 use crate::text;
 
 /// Summarizes a run's outcome in one sentence. Counts that `coverage` lacks are omitted.
@@ -11,11 +11,8 @@ pub fn sentence(run: &RunResult) -> String {
     match run.outcome {
         Outcome::Violation => describe_violation(&run.properties),
         Outcome::KnownViolation => {
-            format!(
-                "{} {}",
-                describe_violation(&run.properties),
-                describe_known(&run.properties)
-            )
+            let violation = describe_violation(&run.properties);
+            format!("{violation} {}", describe_known(&run.properties))
         }
         Outcome::Passed => describe_pass(run),
         Outcome::Inconclusive => describe_inconclusive(&run.properties, &run.coverage),
@@ -96,12 +93,7 @@ fn describe_known(properties: &[Property]) -> String {
     let known = properties.iter().filter(|property| property.is_violated());
     let known = known.filter_map(|property| property.known.as_ref());
     let each = known.map(|known| {
-        let Known {
-            issue,
-            owner,
-            expires,
-            ..
-        } = known;
+        let (issue, owner, expires) = (&known.issue, &known.owner, known.expires);
         format!("Known until {expires}: {issue} ({owner}).")
     });
     let mut each: Vec<String> = each.collect();

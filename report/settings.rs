@@ -22,11 +22,8 @@ fn flatten(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {
     match value {
         Value::Table(table) => {
             for (key, value) in table {
-                flatten(
-                    format!("{name}.{key}").trim_start_matches('.'),
-                    value,
-                    settings,
-                );
+                let name = format!("{name}.{key}");
+                flatten(name.trim_start_matches('.'), value, settings);
             }
         }
         Value::Array(items) if items.iter().all(Value::is_table) => {

@@ -65,14 +65,8 @@ impl Story {
             }
             let event = history.event(row.event);
             let completion = event.partner().filter(|_| event.kind() == Kind::Invoke);
-            let completed_too = completion.filter(|done| events.contains(&done.index()));
-            rows.push(event_row(
-                history,
-                event,
-                &row.note,
-                completed_too.is_some(),
-                timeline,
-            ));
+            let has_row = completion.is_some_and(|done| events.contains(&done.index()));
+            rows.push(event_row(history, event, &row.note, has_row, timeline));
         }
         let breaking = rows
             .iter()
@@ -167,16 +161,12 @@ fn event_row(
     completion_follows: bool,
     timeline: Option<&Timeline>,
 ) -> StoryRow {
-    let result = match event.kind() {
-        Kind::Invoke if completion_follows => INVOKED.to_owned(),
-        Kind::Invoke => match event.partner() {
-            Some(done) => format!(
-                "{} (after {})",
-                text::result(history, event),
-                text::span(done.time().saturating_sub(event.time()))
-            ),
-            None => text::result(history, event),
-        },
+    let result = match (event.kind(), event.partner()) {
+        (Kind::Invoke, _) if completion_follows => INVOKED.to_owned(),
+        (Kind::Invoke, Some(done)) => {
+            let latency = text::span(done.time().saturating_sub(event.time()));
+            format!("{} (after {latency})", text::result(history, event))
+        }
         _ => text::result(history, event),
     };
     let node = event
@@ -214,14 +204,10 @@ fn prose(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return text::operation(history, event);
     }
-    if event.is_observer() {
-        return format!(
-            "{}: {}",
-            text::actor(history, event),
-            text::result(history, event)
-        );
-    }
     let actor = text::actor(history, event);
+    if event.is_observer() {
+        return format!("{actor}: {}", text::result(history, event));
+    }
     let actor = actor.split(" via ").next().unwrap_or(&actor);
     let op = match event.kind() {
         Kind::Invoke => Some(event.op()),
@@ -242,19 +228,15 @@ fn prose(history: &History, event: EventRef<'_>) -> String {
     let outcome = match op.outcome() {
         Outcome::Ok => "and it was accepted".to_owned(),
         Outcome::Fail => {
-            format!(
-                "and it was refused ({})",
-                op.error().unwrap_or("no reason given")
-            )
+            let reason = op.error().unwrap_or("no reason given");
+            format!("and it was refused ({reason})")
         }
         Outcome::Info => "and the outcome is unknown".to_owned(),
     };
     match (history.header.meaning(op.f()), op.is_ok()) {
         (Meaning::Acquire, true) => {
-            format!(
-                "{actor} acquired {key}{}",
-                with_token(part(op.output(), "token"))
-            )
+            let token = with_token(part(op.output(), "token"));
+            format!("{actor} acquired {key}{token}")
         }
         (Meaning::Acquire, false) => format!("{actor} requested {key}, {outcome}"),
         (Meaning::Release, true) => format!("{actor} released {key}"),

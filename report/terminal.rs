@@ -399,12 +399,11 @@ mod tests {
         anstream::adapter::strip_str(text).to_string()
     }
 
-    fn max_line_width(text: &str) -> usize {
-        strip_colours(text)
-            .lines()
-            .map(|line| line.chars().count())
-            .max()
-            .unwrap_or(0)
+    #[track_caller]
+    fn assert_fits_width(text: &str, width: usize) {
+        let text = strip_colours(text);
+        let fits = text.lines().all(|line| line.chars().count() <= width);
+        assert!(fits, "{width}:\n{text}");
     }
 
     #[test]
@@ -419,11 +418,7 @@ mod tests {
             .collect();
         for width in [40, 72, 100, 160] {
             let table = suite(&cells, width);
-            assert!(
-                max_line_width(&table) <= width,
-                "{width}:\n{}",
-                strip_colours(&table)
-            );
+            assert_fits_width(&table, width);
             let table = strip_colours(&table).replace('\n', " ");
             for part in ["VIOLATION", "passed", "INCONCLUSIVE", "HARNESS"] {
                 assert!(table.contains(part), "{width}: {part} is not in:\n{table}");
@@ -481,11 +476,7 @@ mod tests {
             .collect();
         for width in [50, 120] {
             let table = properties(&rows, width);
-            assert!(
-                max_line_width(&table) <= width,
-                "{width}:\n{}",
-                strip_colours(&table)
-            );
+            assert_fits_width(&table, width);
             for part in [
                 "✗ VIOLATED",
                 "stale-writes",

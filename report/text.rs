@@ -353,14 +353,10 @@ fn observer_result(event: EventRef<'_>) -> String {
         }
         _ => return value(event.value()),
     }
-    let leader = event
-        .value()
-        .get("leader")
-        .filter(|leader| !leader.is_null())
-        .map_or_else(
-            || "no leader".to_owned(),
-            |leader| format!("leader {}", value(leader)),
-        );
+    let leader = match part("leader").filter(|leader| !leader.is_null()) {
+        Some(leader) => format!("leader {}", value(leader)),
+        None => "no leader".to_owned(),
+    };
     match event.value().get("term").filter(|term| !term.is_null()) {
         Some(term) => format!("{leader}, term {}", value(term)),
         None => leader,
@@ -506,16 +502,6 @@ mod tests {
         ]
         .into_iter()
         .collect();
-        let described: Vec<(String, String, String)> = history
-            .events()
-            .map(|event| {
-                (
-                    actor(&history, event),
-                    operation(&history, event),
-                    result(&history, event),
-                )
-            })
-            .collect();
         let expected = [
             ("c1 via n2", "acquire L, ttl 3.00 s", "ok, token 33"),
             ("c1 via n2", "acquire L, ttl 3.00 s", "ok, token 33"),
@@ -534,16 +520,11 @@ mod tests {
                 "7,000 lines, 0 of 2 patterns found",
             ),
         ];
-        assert_eq!(described.len(), expected.len());
-        for (described, expected) in described.iter().zip(expected) {
-            assert_eq!(
-                (
-                    described.0.as_str(),
-                    described.1.as_str(),
-                    described.2.as_str()
-                ),
-                expected
-            );
+        assert_eq!(history.len(), expected.len());
+        for (event, (who, what, outcome)) in history.events().zip(expected) {
+            assert_eq!(actor(&history, event), who);
+            assert_eq!(operation(&history, event), what);
+            assert_eq!(result(&history, event), outcome);
         }
     }
 }

@@ -4,6 +4,7 @@ use history::{Event, Header, HistoryWriter, Process};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::tests::fault_event;
 use crate::{Obligations, Observation};
 
 const MS: u64 = 1_000_000;
@@ -20,13 +21,7 @@ fn unmet_after(source: &str, ops: &[(u64, &str, Kind)]) -> String {
     }
     for (ms, phase) in [(2000, "begin"), (6000, "end")] {
         let value = json!({"id": 1, "phase": phase, "target": "n1", "programs": "frozen", "verified": true});
-        events.push(Event::new(
-            ms * MS,
-            Process::nemesis(),
-            Kind::Info,
-            "freeze",
-            value,
-        ));
+        events.push(fault_event(ms, "freeze", value));
     }
     let fault = FaultObligation {
         id: 1,
@@ -79,10 +74,7 @@ fn a_pause_must_follow_the_renewal_that_precedes_a_write() {
         ),
     ] {
         let unmet = unmet_after("db", &[&cycle, rest].concat());
-        assert_eq!(
-            !unmet.starts_with("no pause fell"),
-            is_met,
-            "{rest:?}: {unmet}"
-        );
+        let is_missed = unmet.starts_with("no pause fell");
+        assert_eq!(!is_missed, is_met, "{rest:?}: {unmet}");
     }
 }

@@ -48,11 +48,8 @@ fn a_violation_report_has_all_sections_in_order() {
     );
     for element in ["line", "rect", "path", "text"] {
         let opened = page.matches(&format!("<{element} ")).count();
-        assert_eq!(
-            opened,
-            page.matches(&format!("</{element}>")).count(),
-            "{element}"
-        );
+        let closed = page.matches(&format!("</{element}>")).count();
+        assert_eq!(opened, closed, "{element}");
     }
     assert!(page.contains("stale leader, term 4"));
     assert!(page.contains("stale holder, token 33"));
@@ -280,27 +277,26 @@ fn run_browser(browser: &Path, dir: &Path, args: &[&str]) -> (String, String) {
     (text(&output.stdout), text(&output.stderr))
 }
 
-fn assert_screenshot_is_not_blank(browser: &Path, page: &str) {
+/// Writes a page into a temporary directory, and returns the directory and the page's URL.
+fn write_temporary_page(page: &str) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("page.html");
     std::fs::write(&file, page).expect("the page is written");
+    (dir, format!("file://{}", file.display()))
+}
+
+fn assert_screenshot_is_not_blank(browser: &Path, page: &str) {
+    let (dir, url) = write_temporary_page(page);
     let image = dir.path().join("page.png");
     let screenshot = format!("--screenshot={}", image.display());
-    let url = format!("file://{}", file.display());
-    run_browser(
-        browser,
-        dir.path(),
-        &["--window-size=1280,1600", &screenshot, &url],
-    );
+    let args = ["--window-size=1280,1600", &screenshot, &url];
+    run_browser(browser, dir.path(), &args);
     let size = std::fs::metadata(&image).map_or(0, |file| file.len());
     assert!(size > 20_000, "a screenshot of {size} bytes");
 }
 
 fn assert_loads_without_errors(browser: &Path, name: &str, run: &RunResult, page: &str) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let file = dir.path().join(format!("{name}.html"));
-    std::fs::write(&file, page).expect("the page is written");
-    let url = format!("file://{}", file.display());
+    let (dir, url) = write_temporary_page(page);
     let (dom, log) = run_browser(browser, dir.path(), &["--dump-dom", &url]);
     assert!(
         dom.contains(&run.sentence),
@@ -313,7 +309,7 @@ fn assert_loads_without_errors(browser: &Path, name: &str, run: &RunResult, page
         .collect();
     assert!(console_errors.is_empty(), "{name}: {console_errors:?}");
     if let Some(keep) = std::env::var_os("SCHISM_KEEP_REPORTS") {
-        std::fs::copy(&file, Path::new(&keep).join(format!("{name}.html")))
+        std::fs::write(Path::new(&keep).join(format!("{name}.html")), page)
             .expect("SCHISM_KEEP_REPORTS is a writable directory");
     }
 }
@@ -380,10 +376,7 @@ fn pages_fit_and_zoom_in_a_real_browser() {
         pre id="said" {}
         script { (maud::PreEscaped(INTERACTION_SCRIPT)) }
     };
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let file = dir.path().join("visit.html");
-    std::fs::write(&file, frames.into_string()).expect("the page is written");
-    let url = format!("file://{}", file.display());
+    let (dir, url) = write_temporary_page(&frames.into_string());
     let (dom, log) = run_browser(&browser, dir.path(), &["--dump-dom", &url]);
     let output = dom
         .rsplit_once("<pre id=\"said\">")

@@ -39,27 +39,17 @@ pub fn parse_timestamp(line: &[u8]) -> Option<DateTime<Utc>> {
 }
 
 fn parse_calendar_time(captures: &Captures<'_>) -> Option<DateTime<Utc>> {
-    let day = match captures.name("month") {
-        None => NaiveDate::from_ymd_opt(
-            captured_number(captures, "y")?.try_into().ok()?,
-            captured_number(captures, "m")?,
-            captured_number(captures, "d")?,
-        ),
+    let number = |name| captured_number(captures, name);
+    let (year, month, day) = match captures.name("month") {
+        None => (number("y")?, number("m")?, number("d")?),
         Some(month) => {
             let month = MONTHS.iter().position(|name| *name == month.as_bytes())?;
-            NaiveDate::from_ymd_opt(
-                captured_number(captures, "y2")?.try_into().ok()?,
-                u32::try_from(month).ok()? + 1,
-                captured_number(captures, "d2")?,
-            )
+            (number("y2")?, u32::try_from(month).ok()? + 1, number("d2")?)
         }
-    }?;
-    let time = day.and_hms_nano_opt(
-        captured_number(captures, "hour")?,
-        captured_number(captures, "min")?,
-        captured_number(captures, "s")?,
-        nanoseconds(captures),
-    )?;
+    };
+    let date = NaiveDate::from_ymd_opt(year.try_into().ok()?, month, day)?;
+    let (hour, minute, second) = (number("hour")?, number("min")?, number("s")?);
+    let time = date.and_hms_nano_opt(hour, minute, second, nanoseconds(captures))?;
     let zone = captures.name("zone");
     let east = zone.map_or(Some(0), |zone| parse_utc_offset(zone.as_bytes()))?;
     let utc = time.checked_sub_signed(TimeDelta::seconds(east))?;

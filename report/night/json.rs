@@ -163,11 +163,7 @@ fn summarize_cell<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSum
         started: run.result.started,
     });
     let shown = night.shown_by(&result.cell).into_iter();
-    let violated = result
-        .properties
-        .iter()
-        .filter(|property| property.is_violated());
-    let violations = violated.map(|property| Violation {
+    let violations = result.violated_properties().map(|property| Violation {
         property: &property.name,
         fingerprint: property.fingerprint.as_deref(),
         known: property.known.as_ref(),

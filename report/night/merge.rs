@@ -105,10 +105,8 @@ pub fn merge_run(
     }
     membership::check(&parts).map_err(MergeError::Suites)?;
     let _lock = lock_directory(&target).map_err(Error::of(&target))?;
-    parts.extend(read_parts(
-        find(std::slice::from_ref(&target)),
-        &mut skipped,
-    ));
+    let earlier_merge = find(std::slice::from_ref(&target));
+    parts.extend(read_parts(earlier_merge, &mut skipped));
     membership::check(&parts).map_err(MergeError::Suites)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;

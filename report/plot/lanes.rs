@@ -69,11 +69,8 @@ fn describe(timeline: &Timeline) -> String {
         .iter()
         .take(20)
         .map(|leadership| {
-            format!(
-                "{} from {} s",
-                leadership.name(),
-                text::clock(leadership.first)
-            )
+            let since = text::clock(leadership.first);
+            format!("{} from {since} s", leadership.name())
         })
         .collect();
     let leaders = if leaders.is_empty() {

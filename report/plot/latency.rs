@@ -93,12 +93,8 @@ fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
     let mut paths = vec![[String::new(), String::new(), String::new()]; STYLES];
     for point in &samples.points {
         let y = point.latency.map_or(UNANSWERED_Y, |ns| scale.y(ns as f64));
-        append_mark(
-            &mut paths[point.style][point.outcome],
-            OUTCOMES[point.outcome],
-            axis.x(point.at),
-            y,
-        );
+        let path = &mut paths[point.style][point.outcome];
+        append_mark(path, OUTCOMES[point.outcome], axis.x(point.at), y);
     }
     let near = samples.near.as_ref();
     let near = near.map(|near| format!("{} {}", near.start, near.end));
@@ -130,15 +126,8 @@ fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
             .rposition(|&least| share >= least)
             .unwrap_or(0);
         let (x, y) = (axis.x(at) - width / 2.0, scale.y(ns as f64));
-        append_to_path(
-            &mut shades[shade],
-            format_args!(
-                "M{} {}h{}",
-                format_decimal(x),
-                format_decimal(y),
-                format_decimal(width)
-            ),
-        );
+        let [x, y, width] = [x, y, width].map(format_decimal);
+        append_to_path(&mut shades[shade], format_args!("M{x} {y}h{width}"));
     }
     html! {
         @for (shade, path) in shades.iter().enumerate() {
@@ -206,10 +195,8 @@ fn quantile_path(
         if let Some(ns) = quantile {
             let (x, y) = (axis.x(samples.bin_middle(bin)), scale.y(ns as f64));
             let command = if pen_down { "L" } else { "M" };
-            append_to_path(
-                &mut path,
-                format_args!("{command}{} {}", format_decimal(x), format_decimal(y)),
-            );
+            let [x, y] = [x, y].map(format_decimal);
+            append_to_path(&mut path, format_args!("{command}{x} {y}"));
         }
         pen_down = quantile.is_some();
     }

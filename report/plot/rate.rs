@@ -44,14 +44,8 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
             let to = LEFT + (RIGHT - LEFT) * (bin + 1) as f64 / bins as f64;
             let command = if pen_down { "L" } else { "M" };
             let height = format_decimal(y(per_second(number(Some(bin)))));
-            append_to_path(
-                &mut path,
-                format_args!(
-                    "{command}{} {height}H{}",
-                    format_decimal(from),
-                    format_decimal(to)
-                ),
-            );
+            let [from, to] = [from, to].map(format_decimal);
+            append_to_path(&mut path, format_args!("{command}{from} {height}H{to}"));
             pen_down = true;
         }
         path

@@ -78,20 +78,12 @@ impl Report {
         let mut violated = checks.iter().filter(|(_, property)| property.is_violated());
         // Runs of different plans are not added up.
         let plans: BTreeSet<_> = checks.iter().map(|(run, _)| plan_key(run)).collect();
-        let (times, all) = match plans.len() {
-            1 => (
-                violated.clone().count(),
-                text::plural(checks.len() as u64, "run"),
-            ),
-            tests => (
-                violated
-                    .clone()
-                    .map(|(run, _)| plan_key(run))
-                    .collect::<BTreeSet<_>>()
-                    .len(),
-                text::plural(tests as u64, "test"),
-            ),
+        let violated_plans: BTreeSet<_> = violated.clone().map(|(run, _)| plan_key(run)).collect();
+        let (times, all, noun) = match plans.len() {
+            1 => (violated.clone().count(), checks.len(), "run"),
+            tests => (violated_plans.len(), tests, "test"),
         };
+        let all = text::plural(all as u64, noun);
         let seen = Span::Text(format!("in {times} of {all}"));
         match (checks.first(), violated.next(), claim.warns) {
             (_, None, _) if is_unsettled => vec![

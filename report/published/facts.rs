@@ -129,8 +129,7 @@ impl Finding {
 
     /// The run's violation that the finding covers, if any.
     pub(super) fn violation_in<'r>(&self, run: &'r RunResult) -> Option<&'r Property> {
-        let mut violated = run.properties.iter().filter(|it| it.is_violated());
-        violated.find(|it| {
+        run.violated_properties().find(|it| {
             let fingerprint = it.fingerprint.as_deref();
             fingerprint.is_some_and(|fingerprint| self.covers_violation(&run.cell, fingerprint))
         })

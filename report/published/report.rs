@@ -67,8 +67,7 @@ impl PublishedRun {
 
     /// The asserted properties that the run violated.
     pub(super) fn violated(&self) -> impl Iterator<Item = &Property> {
-        let properties = self.run.properties.iter();
-        properties.filter(|property| property.is_violated())
+        self.run.violated_properties()
     }
 
     pub(super) fn is_violated(&self) -> bool {

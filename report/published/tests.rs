@@ -94,13 +94,8 @@ fn runs_are_pooled_only_if_their_plans_differ_in_timing_alone() {
         runs: vec![run("1s", "kill"), run("2s", "kill"), run("1s", "cut")],
         ..Report::default()
     };
-    assert!(
-        report
-            .trials()
-            .iter()
-            .map(|trial| trial.runs.len())
-            .eq([2, 1])
-    );
+    let trials = report.trials();
+    assert!(trials.iter().map(|trial| trial.runs.len()).eq([2, 1]));
     assert!(report.markdown().contains("weak evidence"));
 }
 

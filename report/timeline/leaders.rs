@@ -411,21 +411,17 @@ pub fn describe(gaps: &[Gap], bound_ns: Option<u64>) -> String {
     let Some(longest) = gaps.iter().map(|gap| gap.end - gap.begin).max() else {
         return "no gap between leaders was seen".to_owned();
     };
-    let longest = text::span(longest);
-    match bound_ns {
-        None => format!("longest {longest}; no bound is declared"),
-        Some(bound) if gaps.iter().any(|gap| gap.end - gap.begin > bound) => {
-            format!("longest {longest}: over the bound of {}", text::span(bound))
-        }
-        Some(bound) if gaps.iter().all(|gap| gap.to.is_some()) => {
-            format!(
-                "longest {longest}: within the bound of {}",
-                text::span(bound)
-            )
-        }
-        Some(bound) => format!(
-            "longest {longest}: the run ended during a gap, before the bound of {}",
-            text::span(bound)
-        ),
-    }
+    let span = text::span(longest);
+    let Some(bound) = bound_ns else {
+        return format!("longest {span}; no bound is declared");
+    };
+    let relation = if longest > bound {
+        "over"
+    } else if gaps.iter().all(|gap| gap.to.is_some()) {
+        "within"
+    } else {
+        "the run ended during a gap, before"
+    };
+    let bound = text::span(bound);
+    format!("longest {span}: {relation} the bound of {bound}")
 }
