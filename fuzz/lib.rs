@@ -42,7 +42,7 @@ fn place(error: &Error, text: &[u8]) {
     }
 }
 
-/// Wraps operations in the binary file of a killed Jepsen run, which has no checksum over them.
+/// Appends operations to the binary file of a killed Jepsen run, in which no checksum covers them.
 pub fn jepsen_file(operations: &[u8]) -> Vec<u8> {
     [include_bytes!("corpus/jepsen/killed"), operations].concat()
 }

@@ -1,4 +1,4 @@
-//! Reads the obligations of a run, and the facts they are compared with, from its history.
+//! Reads a run's obligations, and the recorded facts that must satisfy them, from its history.
 
 use history::{EventRef, History, Process, RecordedFault};
 
@@ -10,18 +10,18 @@ pub(crate) struct Evidence<'h> {
     pub(crate) obligations: Obligations,
     pub(crate) missed: Vec<MissedFault>,
     pub(crate) recovery: Option<Recovery>,
-    /// When the workload stopped.
+    /// When the workload stopped, in ns since the run began.
     pub(crate) stopped_ns: u64,
     pub(crate) faults: Vec<RecordedFault<'h>>,
 }
 
 /// A fault as the nemesis recorded it.
 pub(crate) struct Injection<'h> {
-    /// The nodes or links that it hit, separated by commas.
+    /// The targeted nodes or links, separated by commas.
     pub(crate) target: &'h str,
     pub(crate) begin_ns: u64,
     pub(crate) end_ns: u64,
-    /// Whether it was verified both after injection and before healing.
+    /// Whether the fault was verified both after injection and before healing.
     pub(crate) verified: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The expected verdict of a cell: the `expect` key.
+//! The expected verdict of a cell (one test case of a suite): its `expect` key.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ pub enum ExpectError {
 }
 
 impl Expect {
-    /// Parses `valid` or `invalid:stale-writes,split-brain`.
+    /// Parses an `expect` value: `valid` or `invalid:stale-writes,split-brain`.
     ///
     /// # Errors
     /// If the text has neither form, or names an unknown property.

@@ -1,4 +1,4 @@
-//! Obligation: the workload and every planned fault took place, for as long as planned.
+//! Checks that the workload and every planned fault ran for their planned durations.
 
 mod contact;
 
@@ -8,10 +8,10 @@ use params::format_ns;
 use crate::FaultObligation;
 use crate::evidence::Evidence;
 
-/// A fault that is short by less than this counts as complete: injection itself takes time.
+/// A fault still counts as complete if it ends this much early, because injection takes time.
 const TOLERANCE_NS: u64 = 100_000_000;
 
-/// Faults that were not injected or did not hold, and a workload that stopped early.
+/// Describes each fault that was not injected or not verified, and a workload that stopped early.
 pub(crate) fn missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let mut unmet = Vec::new();
     let planned_ns = evidence.obligations.workload_ns;
@@ -36,8 +36,8 @@ pub(crate) fn missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
     unmet
 }
 
-/// Faults that the end of the workload stopped before they could take effect, or that did not touch
-/// the system.
+/// Describes the faults that were healed too early to take effect, or that did not affect the
+/// system.
 pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |fault: &FaultObligation| {
         let lasted = lasted_until_stop(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
@@ -53,7 +53,8 @@ pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     too_short.chain(contact::gaps(evidence).unmet).collect()
 }
 
-/// A note for each fault that the end of the workload cut short, and the faults' blind spots.
+/// Notes on the faults that ended early with the workload, and on tolerated faults that did not
+/// affect the system.
 pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
     let blind_spots = contact::gaps(evidence).blind_spots.into_iter();
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
@@ -70,7 +71,8 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
     notes.chain(blind_spots.notes).collect()
 }
 
-/// How long a verified fault had lasted when the workload stopped; `None` if it was complete.
+/// How long a verified fault had lasted when the workload stopped; `None` if it lasted as long as
+/// planned.
 fn lasted_until_stop(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
     let injection = evidence
         .injection(fault)

@@ -1,7 +1,7 @@
 //! Matches the fingerprints in a suite or a `claims.toml` against violations.
 
-/// Whether `written` names the violation whose fingerprint is `found`: exactly, or in the coarse
-/// form that earlier releases printed for it.
+/// Whether the configured fingerprint `written` matches the violation's fingerprint `found`, either
+/// exactly or in the coarser form of earlier releases.
 pub fn covers(written: &str, found: &str) -> bool {
     if written == found {
         return true;

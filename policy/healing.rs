@@ -1,4 +1,4 @@
-//! Obligation: the system lets every fault be healed.
+//! Checks that every fault could be healed.
 
 use serde::{Deserialize, Serialize};
 

@@ -10,33 +10,33 @@ use crate::{Expect, Known, Outcome, Property, Stage, faults, progress, recovery,
 /// The header parameter that is `true` when the cell lists no `asserts` of its own.
 pub const ASSERTS_ALL: &str = "asserts_all";
 
-/// The inputs of a verdict besides the history and the checker results.
+/// The inputs to a run's verdict, other than the history and the checker results.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RunStatus<'a> {
-    /// The stages of the harness.
+    /// The result of each harness stage, such as setup and teardown.
     pub harness: &'a [Stage],
     /// Whether a signal or the suite's deadline ended the run.
     pub interrupted: bool,
-    /// The cell's `expect`.
+    /// The expected verdict, from the cell's `expect` key.
     pub expect: Option<&'a Expect>,
-    /// The cell's `known` violations.
+    /// The tolerated violations, from the cell's `known` key.
     pub known: &'a [Known],
-    /// The day of the run, against which known violations expire.
+    /// The date of the run, which determines whether a known violation has expired.
     pub day: NaiveDate,
 }
 
 /// The verdict on a run.
 #[derive(Debug, Clone)]
 pub struct Judgement {
-    /// The properties without `coverage`, with known violations marked.
+    /// The results of all checkers except `coverage`, with known violations marked.
     pub properties: Vec<Property>,
     /// The result of `coverage`; unknown, with the reasons, if an obligation is unmet.
     pub coverage: Checked,
     /// The stages of the harness, including any harness failure that the history shows.
     pub harness: Vec<Stage>,
-    /// The outcome.
+    /// The overall outcome of the run.
     pub outcome: Outcome,
-    /// Whether `expect` was met, if there is one and that can be decided.
+    /// Whether `expect` was met; `None` without `expect`, or if that is undecided.
     pub as_expected: Option<bool>,
 }
 
@@ -116,7 +116,8 @@ fn has_default_asserts(history: &History) -> bool {
     history.header.params.get(ASSERTS_ALL) == Some(&true.into())
 }
 
-/// Lists the optional default assertions that do not apply to the system, and stops asserting them.
+/// Stops asserting the optional properties that do not apply to the system, and records each as a
+/// blind spot.
 fn waive_inapplicable(
     history: &History,
     evidence: Option<&Evidence<'_>>,
@@ -138,7 +139,7 @@ fn waive_inapplicable(
 
 fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
     let mut unmet_obligations = faults::missed_faults(evidence);
-    // A run that found a violation was strong enough to find one.
+    // A violation proves that the run exercised the system enough.
     if !properties.iter().any(Property::is_red) {
         unmet_obligations.extend(faults::ineffective_faults(evidence));
         unmet_obligations.extend(scenario::unmet(evidence));
@@ -170,7 +171,8 @@ fn mark_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) {
     coverage.verdict = Verdict::Unknown(Reason::Coverage(reasons.join("; ")));
 }
 
-/// A client program that dies is a harness failure, unless the cell names `crash` in `asserts`.
+/// Reports crashed client programs as a harness failure, unless the cell explicitly asserts
+/// `crash`.
 fn client_failure(history: &History, properties: &[Property]) -> Option<Stage> {
     if reports_crash(properties) && !has_default_asserts(history) {
         return None;
@@ -192,7 +194,7 @@ fn conclude(
     let mut as_expected = run
         .expect
         .and_then(|expect| expect.met(properties, coverage));
-    // An expected violation excuses nothing else.
+    // An expected violation does not mask a harness failure or an undecided result.
     if run
         .expect
         .is_some_and(|expect| !expect.has_unexpected_violation(properties))

@@ -1,8 +1,9 @@
 //! Verdict policy: the one place that decides whether a run passed.
 //!
-//! A pass needs evidence. A cell resolves to [`Obligations`], which its run records in the history.
-//! [`judge`] compares them, and the results of the checkers, with the recorded evidence. It is
-//! pure, so `run`, `check`, `publish` and `verify` reach the same [`Outcome`].
+//! A run passes only with evidence that it tested enough. Each test case (cell) has
+//! [`Obligations`], which its run records in the history. [`judge`] combines them with the recorded
+//! events and the checker results. It is pure, so `run`, `check`, `publish` and `verify` reach the
+//! same [`Outcome`].
 //!
 //! This crate starts no cluster and renders no report.
 

@@ -1,4 +1,4 @@
-//! Obligation: a server catches up and is read before it is removed from the cluster.
+//! Checks that each server caught up and was read before its removal from the cluster.
 
 use checkers::Checked;
 use history::{History, MemberRead};
@@ -15,7 +15,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Adds a blind spot for each server that could not be expected to respond.
+/// Notes a coverage blind spot for each removed server that could not be expected to serve a read.
 pub(crate) fn with_blind_spots(history: &History, coverage: Checked) -> Checked {
     missed_reads(history).fold(coverage, |coverage, read| {
         match excuse_for_missed_read(history, &read) {
@@ -38,7 +38,8 @@ fn excuse_for_missed_read(history: &History, read: &MemberRead<'_>) -> Option<&'
         .ops()
         .last()
         .filter(|op| read.is_complete && !op.is_ok())?;
-    // Such a system serves reads only on its leader, and every server may have led at some time.
+    // Some systems serve reads only on the leader. Check each server's last read, because any
+    // server may have led earlier.
     let is_refused_at_the_end = |node: &String| {
         let mut reads = history.ops().filter(|op| op.f() == refused.f());
         let last = reads.rfind(|op| op.node() == Some(node.as_str()));

@@ -1,4 +1,4 @@
-//! What a run must show to pass, and the observer events that record it in the history.
+//! The requirements for a run to pass, and the observer events that record them in the history.
 
 use history::{Event, History, Kind, Process};
 use serde::de::DeserializeOwned;
@@ -7,10 +7,10 @@ use serde_json::json;
 
 /// A value that is stored as an observer event.
 pub trait Observation: Serialize + DeserializeOwned {
-    /// The event's `f`.
+    /// The function name (`f`) of the observer event.
     const FUNCTION: &'static str;
 
-    /// The event; the recorder sets its time.
+    /// Converts the value to an observer event, whose time the history recorder sets.
     fn to_event(&self) -> Event {
         Event::new(
             0,
@@ -34,7 +34,7 @@ pub trait Observation: Serialize + DeserializeOwned {
     }
 }
 
-/// What a run must show besides its asserted properties.
+/// The requirements for a run to pass, in addition to its asserted properties.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obligations {
     /// How long the workload must run.
@@ -45,7 +45,8 @@ pub struct Obligations {
     pub handover: bool,
     /// The longest election timeout, if the system declares one.
     pub election_ns: Option<u64>,
-    /// Default assertions that are listed as not checked where they do not apply to the system.
+    /// The properties asserted by default, which are reported as unchecked if they do not apply to
+    /// the system.
     pub optional: Vec<String>,
 }
 
@@ -56,13 +57,13 @@ impl Observation for Obligations {
 /// One planned fault.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultObligation {
-    /// The `id` of its nemesis events.
+    /// The fault's id in its nemesis events.
     pub id: u64,
     /// The description for messages: `freeze holder at 3s`.
     pub label: String,
     /// The planned duration; `None` if the fault lasts until the workload stops.
     pub for_ns: Option<u64>,
-    /// How long the fault must last to take effect if the end of the workload cuts it short.
+    /// The minimum duration for the fault to count as effective if the workload stops during it.
     pub effective_ns: u64,
     /// Whether the fault's targets stay down for the rest of the run.
     pub permanent: bool,
@@ -70,12 +71,12 @@ pub struct FaultObligation {
     pub scenario: Option<Scenario>,
 }
 
-/// A situation that is necessary to expose a violation. At least one of the faults that aim for it
-/// must create it.
+/// A scenario that must occur for a violation to be detectable. At least one of the faults intended
+/// to create it must do so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
-    /// Another client takes over the victim's lock and uses it while the fault lasts.
+    /// Another client acquires and uses the targeted holder's lock during the fault.
     Takeover,
     /// The isolated server is read after the other servers have had time to make progress.
     IsolatedRead,

@@ -1,5 +1,6 @@
-//! Obligations of a run that observes an application: its work moved to another node and went on
-//! after the faults, a deposed holder reported what it did, and a pause preceded a write.
+//! Checks the obligations of a run that observes an application: its work failed over and continued
+//! after the faults, a deposed lock holder reported its actions, and a pause occurred just before a
+//! write.
 
 use history::{EventRef, History, Kind, Meaning, Op, Outcome, ValueRef};
 
@@ -55,7 +56,7 @@ fn node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'h str> 
     evidence.client(evidence.thread(event)?)
 }
 
-/// The event that begins a fault, if it has this effect on programs.
+/// The `begin` event of a fault, if its effect on processes is `programs`, such as `frozen`.
 fn begin_event_with_effect<'h>(
     evidence: &Evidence<'h>,
     fault: &FaultObligation,
@@ -66,8 +67,8 @@ fn begin_event_with_effect<'h>(
     (recorded.text("programs") == Some(programs)).then_some(recorded.begin)
 }
 
-/// Finds a deposed holder whose own log ends while it holds the lock. An event source on another
-/// node would have recorded its writes.
+/// Finds a deposed lock holder whose own event log ends while it holds the lock, so that stale
+/// writes may be missing. Holders observed through another node's event source are exempt.
 fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let params = &evidence.history.header.params;
     let sources = params.get(EVENT_SOURCES)?.as_array()?;
@@ -94,15 +95,15 @@ fn shows_reaction(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
     let until_ns = event.value().get("until_ns").and_then(ValueRef::as_u64);
     let has_stopped = matches!(event.meaning(), Meaning::Lost | Meaning::Release)
         || event.kind() == Kind::Fail && event.error() == Some("stale-token");
-    // The exit of a service that may not be the holder shows nothing.
+    // The exited service may not be the lock holder, so its exit is no evidence.
     let is_doubtful = event.value().get("service").is_some();
     // An operation that succeeded before a pause may be the first line after it.
     let continued = event.time() >= healed_ns && event.kind() != Kind::Ok;
     !is_doubtful && (continued || has_stopped && until_ns.unwrap_or(event.time()) >= worked_ns)
 }
 
-/// Whether no pause fell between a renewal and the next write. Applies only if the application
-/// renews and writes, and its holder was paused until it was deposed.
+/// Whether every pause missed the window between a lease renewal and the next write. Applies only
+/// if the application renews and writes, and its lock holder was paused until a takeover.
 fn is_write_window_missed(evidence: &Evidence<'_>) -> bool {
     let history = evidence.history;
     let has = |is: fn(EventRef<'_>) -> bool| {
@@ -159,7 +160,7 @@ fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool
     renewals >= per_write.unwrap_or(1)
 }
 
-/// The successful writes and job runs; the grants, if the application reports nothing else.
+/// The application's successful writes and job runs, or its lock grants if it has neither.
 fn work_events(history: &History) -> Vec<EventRef<'_>> {
     let ok = || history.events().filter(|event| event.kind() == Kind::Ok);
     let work: Vec<_> = ok().filter(|&event| is_work(event)).collect();
@@ -190,7 +191,8 @@ fn was_taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
     deposed_holders_last_work(evidence, injection).is_some()
 }
 
-/// The victim's last work before a fault, if another node took over while the fault lasted.
+/// The last write or job run of the targeted lock holder before a fault, if another node took over
+/// during the fault.
 fn deposed_holders_last_work<'h>(
     evidence: &Evidence<'h>,
     injection: &Injection<'_>,
@@ -217,7 +219,8 @@ fn deposed_holders_last_work<'h>(
         .then_some(*last)
 }
 
-/// Whether the application worked at or after this time.
+/// Whether the application completed a write or job at or after this time. If it reports only lock
+/// grants, any grant counts.
 pub(crate) fn worked_since(history: &History, since_ns: u64) -> bool {
     work_events(history)
         .last()

@@ -58,7 +58,7 @@ impl Outcome {
         }
     }
 
-    /// The sort rank by need of attention, from 0 for a pass to 4 for a violation.
+    /// The severity for sorting, from 0 for a pass to 4 for a violation.
     pub fn urgency(self) -> u8 {
         match self {
             Outcome::Violation => 4,
@@ -69,7 +69,7 @@ impl Outcome {
         }
     }
 
-    /// The outcome that counts for the suite, given whether the cell's `expect` was met.
+    /// The effective outcome for the suite, given whether the cell's `expect` was met.
     #[must_use]
     pub fn against(self, as_expected: Option<bool>) -> Outcome {
         match (self, as_expected) {
@@ -127,7 +127,7 @@ pub enum Exit {
     Inconclusive = 3,
     /// The harness or its environment failed.
     Harness = 4,
-    /// Nothing was selected.
+    /// No test case was selected.
     Nothing = 5,
     /// Interrupted by SIGINT; faults healed, partial results kept.
     Interrupted = 130,
@@ -189,7 +189,7 @@ impl Exit {
         }
     }
 
-    /// The worst of several outcomes: 1 > 4 > 3 > 0.
+    /// The exit code for the worst of these outcomes, in the order 1 > 4 > 3 > 0.
     pub fn of(outcomes: impl IntoIterator<Item = Outcome>) -> Exit {
         Exit::worst(outcomes.into_iter().map(|outcome| match outcome {
             Outcome::Passed | Outcome::KnownViolation => Exit::Passed,
@@ -200,7 +200,7 @@ impl Exit {
         }))
     }
 
-    /// The worst of several exit codes, in the same order.
+    /// The worst of several exit codes, ranked as in [`Exit::of`].
     pub fn worst(exits: impl IntoIterator<Item = Exit>) -> Exit {
         let rank = |exit: Exit| match exit {
             Exit::Violation => 5,

@@ -1,5 +1,5 @@
-//! Obligations: clients sent new requests late in the faults, and every unit of the workload made
-//! progress after them.
+//! Checks that clients sent requests in the second half of the faults, and that every part of the
+//! workload made progress after healing.
 
 use checkers::progress::{self, Window};
 use history::{Operations, RecordedFault, ValueRef};
@@ -10,15 +10,16 @@ use crate::evidence::Evidence;
 
 /// A system that declares no election timeout is assumed to need this long to react to a fault.
 const REACTION_NS: u64 = 1_000_000_000;
-/// At most this many stalled units are named; the rest are counted.
+/// The maximum number of stalls that a message describes; the rest are only counted.
 const NAMED_MAX: usize = 2;
 
-/// Describes the units that did not recover, unless a violation reports or explains them.
+/// Describes the parts of the workload that stalled after the faults, unless a violation explains
+/// the stall.
 pub(crate) fn stalled_units(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
     let history = evidence.history;
     let mut stalls = progress::stalls(history, Window::of(history)?);
     let violated = || properties.iter().filter(|property| property.is_violated());
-    // A stuck lock or a lost wake-up silences the workload, but does not make requests fail.
+    // A stuck lock or a lost wake-up explains missing requests, but not failing ones.
     stalls.retain(|stall| stall.is_refused || violated().next().is_none());
     if stalls.is_empty() || violated().any(|property| property.name == "availability") {
         return None;
@@ -79,7 +80,7 @@ pub(crate) fn idle_faults(evidence: &Evidence<'_>) -> Option<String> {
     ))
 }
 
-/// The faults without a late request, if others had one.
+/// Describes the faults with no request in their second half, provided that another fault had one.
 pub(crate) fn blind_spots(evidence: &Evidence<'_>) -> Vec<String> {
     let faults = late_requests(evidence);
     let is_any_tested = faults.iter().any(|fault| fault.1);

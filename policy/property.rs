@@ -11,7 +11,7 @@ pub struct Known {
     pub fingerprint: String,
     /// The URL of the issue that tracks the violation.
     pub issue: String,
-    /// The person or team that is responsible for it.
+    /// The person or team that is responsible for the violation.
     pub owner: String,
     /// The last day on which the violation is tolerated.
     pub expires: NaiveDate,
@@ -31,7 +31,7 @@ impl Known {
             })
     }
 
-    /// Marks the violations that were known on this day.
+    /// Marks each violation that matches an entry of `known` that has not expired by `day`.
     pub fn mark(properties: &mut [Property], known: &[Known], day: NaiveDate) {
         for property in properties {
             let fingerprint = property.fingerprint.as_deref();
@@ -76,10 +76,10 @@ pub struct Property {
     pub asserted: bool,
     /// How long the check took.
     pub took_ms: u64,
-    /// Identifies the violation across runs.
+    /// The fingerprint that identifies the violation across runs.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub fingerprint: Option<String>,
-    /// The known violation that this one matches, if any.
+    /// The matching known violation, if any.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub known: Option<Known>,
     /// The verdict, its counts and its counterexample.

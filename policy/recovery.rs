@@ -1,4 +1,4 @@
-//! Obligation: servers and clients work again after the faults are healed.
+//! Checks that servers and clients recover after the faults are healed.
 
 mod leaders;
 
@@ -13,7 +13,8 @@ use crate::evidence::Evidence;
 
 /// The system must have served a request this close to the end of the workload, or later.
 const RECENT_NS: u64 = 3_000_000_000;
-/// Fewer failed updates than this may all have gone to followers.
+/// The minimum number of failed updates that indicates an outage; fewer may all have gone to
+/// followers.
 const FAILED_UPDATES_MIN: usize = 20;
 /// Errors that the harness records when a client program does not reply.
 const NO_REPLY: &[&str] = &["no answer", "client died", "client is dead"];
@@ -59,7 +60,7 @@ fn last_change_ns(evidence: &Evidence<'_>) -> u64 {
     changes.max().unwrap_or(0)
 }
 
-/// The start of the period in which the system must be seen working.
+/// The start of the run's final period, in which the system must serve a request.
 fn recent_since_ns(evidence: &Evidence<'_>) -> u64 {
     last_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS))
 }
@@ -88,8 +89,8 @@ fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
     recent.any(|op| targets_system(op) && (op.is_ok() || is_held(op)))
 }
 
-/// Detects a system or resource that serves reads but no longer accepts updates. The rule applies
-/// to runs of schism 0.1, which did not record their units of progress.
+/// Detects a system or resource that serves reads but no longer accepts updates. Applies only to
+/// runs of schism 0.1, which recorded no progress window.
 fn updates_stopped(evidence: &Evidence<'_>) -> Option<String> {
     let since_ns = last_change_ns(evidence);
     let is_update = |op: &Op<'_>| {

@@ -1,4 +1,4 @@
-//! Obligation: the run created the scenario that can expose a violation.
+//! Checks that the run created the scenarios that can expose a violation.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Whether verified faults aimed for a scenario, and none of them created it.
+/// Whether some verified faults were intended to create this scenario, and none did.
 pub(crate) fn is_missed(
     evidence: &Evidence<'_>,
     scenario: Scenario,
@@ -60,7 +60,8 @@ pub(crate) fn is_missed(
     injections.peek().is_some() && !injections.any(|injection| created(evidence, &injection))
 }
 
-/// Whether pauses that outlast the lease had to begin at the holder's barrier, and none did.
+/// Whether pauses were meant to stop the lock holder between its lease check and its write (the
+/// barrier), and all missed that point.
 fn is_barrier_missed(evidence: &Evidence<'_>) -> bool {
     let at_barrier = |recorded: &RecordedFault<'_>| {
         let id = recorded.id()?;

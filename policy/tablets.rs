@@ -1,4 +1,4 @@
-//! Obligation of the workload `tablets`: every tablet was leased, and a master was replaced.
+//! Checks, for the `tablets` workload, that every tablet was leased and the master was replaced.
 
 use std::collections::BTreeSet;
 

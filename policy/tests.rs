@@ -1,4 +1,4 @@
-//! Each obligation, met by one history and missed by a variation of it.
+//! Tests each obligation with a history that meets it and a variation that does not.
 
 use checkers::{Checked, Counterexample, Reason};
 use history::{Event, Header, HistoryWriter, Kind, Process};
@@ -117,7 +117,7 @@ impl Run {
         judge(Some(&read.history), self.properties.clone(), status)
     }
 
-    /// Makes the fault last until the workload stops, though it was planned for longer.
+    /// Ends the fault early, when the workload stops.
     fn cut_short(&mut self, effective_ms: u64) {
         self.fault_ms[1] = 10_000;
         self.obligations.faults[0].for_ns = Some(40_000 * MS);

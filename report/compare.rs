@@ -35,7 +35,7 @@ pub fn cells(a: &Night, b: &Night) -> Vec<Vec<String>> {
     rows.into_iter().map(|(_, cell_row)| cell_row).collect()
 }
 
-/// Whether both outcomes are the same, and the cell's row.
+/// Returns whether both runs have the same outcome, and the comparison row for their cell.
 fn cell_row(cell: &str, sides: [Option<&RunResult>; 2]) -> (bool, Vec<String>) {
     let labels = sides.map(|run| run.map_or("–".to_owned(), |run| Label::of(run).to_string()));
     let differs = match sides {

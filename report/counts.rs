@@ -14,7 +14,7 @@ pub fn leader_changes(coverage: &Checked) -> Option<u64> {
     coverage.counted("leader_changes")
 }
 
-/// How often a run's leader changed. The leader of an observed application is its lock holder.
+/// The number of leader changes in a run; for an observed application, of lock handovers.
 pub(crate) fn run_leader_changes(run: &crate::result::RunResult) -> Option<u64> {
     match run.workload.as_str() {
         "observed" => run.coverage.counted("handovers").filter(|&count| count > 0),
@@ -56,7 +56,7 @@ impl FormatCount for Count {
     }
 }
 
-/// The name of a count in words. Names are part of the result format, and some need translating.
+/// The display label for a count's stored name.
 fn label(name: &str) -> String {
     let plain = match name {
         "acts_in_anothers_hold" => "actions while another client held the lock",
@@ -72,12 +72,12 @@ fn label(name: &str) -> String {
     plain.replace('_', " ")
 }
 
-/// Whether two counts have the same name and subject.
+/// Whether two counts have the same name and refer to the same node or function.
 pub fn is_same_metric(one: &Count, other: &Count) -> bool {
     (&one.name, &one.of) == (&other.name, &other.of)
 }
 
-/// Whether `count` is the number of episodes that make up the duration `time`.
+/// Whether `count` is the number of episodes whose total duration is `time`.
 fn is_episodes_of(count: &Count, time: &Count) -> bool {
     time.unit == Unit::Ms && count.name.strip_suffix("_episodes") == Some(&time.name)
 }

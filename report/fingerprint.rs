@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use checkers::{Counterexample, log_pattern};
 use history::{History, Process};
 
-/// Filler words that are dropped from the end of a kind.
+/// Filler words that are dropped from the end of a fingerprint.
 const FILLER_WORDS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "the", "with"];
 /// Words that introduce a name or number, which varies between runs.
 const BEFORE_NAMES: &[&str] = &["key", "process"];
@@ -188,7 +188,7 @@ mod tests {
         }
     }
 
-    /// Each row has the summaries that different runs gave for one bug.
+    /// Each table row lists the summaries of one bug from different runs.
     #[test]
     fn runs_of_one_bug_have_one_fingerprint() {
         let (_, history) = fixtures::frozen_holder();

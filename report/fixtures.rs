@@ -16,7 +16,7 @@ use crate::result::{
 const MS: u64 = 1_000_000;
 const S: u64 = 1_000_000_000;
 
-/// One run of each outcome.
+/// One example run each for a violation, a pass, an inconclusive result and a harness failure.
 pub fn all() -> Vec<(RunResult, History)> {
     vec![
         frozen_holder(),

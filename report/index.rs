@@ -182,7 +182,7 @@ fn is_violation(cell: &Cell<'_>) -> bool {
     cell.run.counts_as() == Outcome::Violation
 }
 
-/// The cells, sorted by descending urgency.
+/// The cells, with the most severe outcome first.
 fn sorted_by_urgency<'c, 'a>(cells: &'c [Cell<'a>]) -> Vec<&'c Cell<'a>> {
     let mut sorted: Vec<&Cell<'_>> = cells.iter().collect();
     sorted.sort_by_key(|cell| Reverse(cell.run.counts_as().urgency()));
@@ -204,7 +204,7 @@ fn describe_expected_violations(night: &Night) -> String {
     }
 }
 
-/// `2026-12-18 03:00 UTC, 341 s, shard 2/3`.
+/// Describes a suite run's start, duration and shard: `2026-12-18 03:00 UTC, 341 s, shard 2/3`.
 fn describe_timing(night: &Night) -> String {
     let began = night.planned.started.format("%Y-%m-%d %H:%M UTC");
     let took = text::span_ms(night.duration_ms());

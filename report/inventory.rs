@@ -15,7 +15,7 @@ const SUITE_RUN_FILES: &str =
     "night.json summary.json summary.md index.html junit.xml metrics.prom .lock";
 const RUN_FILES: &str = "result.json plan.toml smallest.toml history.jsonl history.jsonl.zst faults.jsonl \
     report.html report.md system.path files.json";
-/// Copying a run gives its files slightly different modification times.
+/// The tolerance for modification times, which differ slightly after a run is copied.
 const COPY_SLACK: Duration = Duration::from_secs(2);
 
 /// Records the files in the directory of a run that has ended.
@@ -79,9 +79,9 @@ impl RunFiles {
             }
     }
 
-    /// Guesses whether a run without a record wrote this file. It owns its nodes' logs and its
-    /// copies of systems, unless they are newer than its end. Kept node data is indistinguishable
-    /// from a user's files.
+    /// Guesses whether a run without a file list wrote this file: true for node logs and copied
+    /// system definitions that are not newer than the run's end. Retained node data cannot be
+    /// distinguished from a user's files.
     fn is_probably_own(&self, file: &Path) -> bool {
         let is_expected = match file.starts_with("nodes") {
             true => file.extension().is_some_and(|extension| extension == "log"),

@@ -9,7 +9,8 @@ use crate::result::{Outcome, RunResult};
 pub struct Label {
     /// The symbol: `✓`, `✗`, `?`, `!`, or `~` for a known violation.
     pub sign: &'static str,
-    /// The text, in capitals if it needs attention: `passed`, `expected violation`, `VIOLATION`.
+    /// The label's text, in capitals if it needs attention: `passed`, `expected violation`,
+    /// `VIOLATION`.
     pub words: String,
     /// The class in the style sheet.
     pub(crate) style: &'static str,

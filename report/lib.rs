@@ -66,7 +66,7 @@ pub use text::{plural, printable};
 
 use crate::result::RunResult;
 
-/// A run of a suite and its directory.
+/// The run of one test case (cell) of a suite, and its directory.
 #[derive(Clone, Copy)]
 pub struct Cell<'a> {
     /// The run's result.

@@ -14,20 +14,20 @@ use chrono::{DateTime, Utc};
 
 use crate::night::folders;
 
-/// How far the excerpt reaches back from the point of interest, in ns.
+/// How far the log excerpt extends before the violation, in ns.
 const BEFORE: u64 = 10_000_000_000;
-/// How far the excerpt reaches past the point of interest, in ns.
+/// How far the log excerpt extends after the violation, in ns.
 const AFTER: u64 = 2_000_000_000;
-/// The excerpt has at most this many lines before and after the point of interest.
+/// The maximum numbers of excerpt lines before and after the violation.
 const LINES_BEFORE: usize = 24;
 const LINES_AFTER: usize = 8;
-/// At most this much of each log is scanned.
+/// The maximum number of bytes scanned in each log.
 const BYTES_MAX: u64 = 256 << 20;
-/// A longer line is split.
+/// The maximum length of a log line; longer lines are split.
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// At most this many logs are scanned.
 const LOGS_MAX: usize = 200;
-/// How deep below a node's directory logs are searched for.
+/// The maximum directory depth searched for a node's logs.
 const DEPTH_MAX: usize = 6;
 
 /// The subdirectory of a run that holds the nodes' directories.
@@ -36,7 +36,7 @@ const NODES: &str = "nodes";
 /// A log of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Log {
-    /// The node.
+    /// The name of the node that wrote the log.
     pub node: String,
     /// The path within the node's directory: `etcd.log`.
     pub name: String,
@@ -64,7 +64,7 @@ pub struct Line {
 /// The logs of a run, and an excerpt around a point in time.
 #[derive(Debug, Default)]
 pub struct Logs {
-    /// Every log.
+    /// All log files of the run.
     pub logs: Vec<Log>,
     /// The lines of the excerpt, in time order.
     pub lines: Vec<Line>,

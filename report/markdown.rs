@@ -11,7 +11,7 @@ use crate::{counts, sentence, text};
 /// Tables and lists are truncated to this many rows, to fit a pull request.
 const ROWS_MAX: usize = 30;
 
-/// Renders a run.
+/// Renders the Markdown report of a run.
 pub fn render(run: &RunResult) -> String {
     let mut out = String::new();
     write_report(&mut out, run).expect("writing to a String cannot fail");

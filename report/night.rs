@@ -43,7 +43,7 @@ pub const ATTEMPTS: &str = "attempts";
 pub const RESULT: &str = "result.json";
 /// The file that lists the inputs that `merge` could not read, in JSON.
 pub(crate) const SKIPPED: &str = "skipped.json";
-/// Larger files are rejected.
+/// The maximum size of a result file; larger files are rejected.
 const BYTES_MAX: u64 = 64 << 20;
 /// The most path components that a cell id can have.
 const DEPTH_MAX: usize = 64;
@@ -114,7 +114,7 @@ pub struct SuitePlan {
     /// The id prefixes of excluded matrix combinations, with the reasons.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub without: BTreeMap<String, String>,
-    /// The shard that ran here, if the suite run was sharded.
+    /// The shard that this directory holds, if the suite run was sharded.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub shard: Option<Shard>,
     /// The deadline of the suite run, if it has one.
@@ -196,9 +196,9 @@ pub struct Run {
 }
 
 impl Run {
-    /// The sort key that selects the deciding run of a cell; the greatest wins. A retry never hides
-    /// a violation. A conclusive run outranks an inconclusive or failed one, and an expected
-    /// violation needs to occur only once. Ties go to the earliest run.
+    /// The sort key that selects which of a cell's attempts determines its outcome; the greatest
+    /// wins. A retry never hides a violation. A conclusive run outranks an inconclusive or failed
+    /// one, and an expected violation needs to occur only once. Ties go to the earliest run.
     fn precedence(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
         let precedence = match self.result.counts_as() {
             Outcome::Violation if self.result.missed_its_violation() => 3,
@@ -216,13 +216,13 @@ impl Run {
 /// A suite run, as read from its files.
 #[derive(Debug, Clone)]
 pub struct Night {
-    /// The name of its directory.
+    /// The name of the suite run's directory.
     pub name: String,
     /// The plan from `night.json`.
     pub planned: SuitePlan,
-    /// The deciding run of each cell, in suite order.
+    /// For each cell, the run that determines its outcome (the deciding run), in suite order.
     pub runs: Vec<Run>,
-    /// Other runs of the same cells.
+    /// The remaining runs of the cells: retries and repetitions.
     pub attempts: Vec<Run>,
     /// The unreadable files, with their errors.
     pub skipped: Vec<String>,
@@ -363,7 +363,7 @@ impl Night {
         *self = Night::of(name, planned, runs, std::mem::take(&mut self.skipped));
     }
 
-    /// Counts a cell as absent if it would pass with fewer than `repeat` finished runs.
+    /// Treats a passing cell as having no result if it finished fewer than `repeat` runs.
     pub fn require_runs(&mut self, repeat: usize) {
         if repeat < 2 {
             return;
@@ -383,7 +383,7 @@ impl Night {
             .count()
     }
 
-    /// Why a cell is [absent](Night::absent).
+    /// Explains why a planned cell has no result; see [`Night::absent`].
     pub fn why_absent(&self, cell: &str) -> String {
         match self.finished_attempts(cell) {
             0 => "it was planned, but has no result".to_owned(),
@@ -393,7 +393,7 @@ impl Night {
         }
     }
 
-    /// The deciding runs with their directories, for tables.
+    /// The run that determines each cell's outcome, with its directory.
     pub fn cells(&self) -> Vec<Cell<'_>> {
         let runs = self.runs.iter();
         runs.map(|Run { dir, result }| Cell { run: result, dir })
@@ -427,21 +427,21 @@ impl Night {
         is_late && (!self.absent().is_empty() || self.runs.iter().any(was_interrupted))
     }
 
-    /// All runs, except non-deciding attempts that missed their expected violation.
+    /// All runs, except superseded attempts that missed their expected violation.
     pub(crate) fn reportable_runs(&self) -> impl Iterator<Item = &Run> {
         let attempts = self.attempts.iter();
         let attempts = attempts.filter(|run| !run.result.missed_its_violation());
         self.runs.iter().chain(attempts)
     }
 
-    /// The runs of a cell besides the deciding one.
+    /// The runs of a cell other than the one that determines its outcome.
     pub fn attempts_of<'a>(&'a self, cell: &'a str) -> impl Iterator<Item = &'a Run> {
         let attempts = self.attempts.iter();
         attempts.filter(move |run| run.result.cell == cell)
     }
 
-    /// The verdict. An interrupted or absent cell must run again, and an unreadable file may have
-    /// held a violation.
+    /// The exit code of the suite run. Interrupted cells, missing results and unreadable files
+    /// count as harness failures, because they may hide a violation.
     pub fn exit(&self) -> Exit {
         let outcomes = self.runs.iter().map(|run| match run.result.counts_as() {
             Outcome::Interrupted => Outcome::HarnessFailed,

@@ -30,13 +30,13 @@ pub struct RunResult {
     pub suite: String,
     /// Stable id of the cell of the suite: `frozen-holder/naive`.
     pub cell: String,
-    /// The workload.
+    /// The workload's name.
     pub workload: String,
     /// The system under test.
     pub system: SystemInfo,
     /// The backend that ran the nodes, such as `local`.
     pub backend: String,
-    /// The seed of everything random in this run.
+    /// The random seed of the run.
     pub seed: u64,
     /// When the run started, by the controller's wall clock.
     pub started: DateTime<Utc>,
@@ -46,7 +46,7 @@ pub struct RunResult {
     pub clock_zero: Option<DateTime<Utc>>,
     /// The run's duration, including the checks.
     pub duration_ms: u64,
-    /// The outcome, by the precedence of [`Exit`].
+    /// The overall outcome; see [`Exit`] for the order of precedence.
     pub outcome: Outcome,
     /// The cell's `expect`, if it has one: `invalid:stale-writes`.
     #[serde(skip_serializing_if = "Option::is_none", default)]
@@ -67,7 +67,7 @@ pub struct RunResult {
     pub harness: Vec<Stage>,
     /// The planned faults and their results.
     pub faults: Vec<FaultOutcome>,
-    /// The nodes.
+    /// The nodes of the cluster.
     pub nodes: Vec<NodeInfo>,
     /// Facts about the host: kernel, processors and versions.
     pub environment: BTreeMap<String, String>,
@@ -89,7 +89,7 @@ pub struct RunResult {
 }
 
 impl RunResult {
-    /// The outcome that counts for the suite. An expected violation is a pass, and missing one
+    /// The effective outcome for the suite. An expected violation is a pass, and missing one
     /// despite sufficient coverage is a violation. A harness failure or an interruption is
     /// unaffected by `expect`.
     pub fn counts_as(&self) -> Outcome {
@@ -101,8 +101,8 @@ impl RunResult {
         self.power.iter().chain(&self.notes)
     }
 
-    /// The limits of the verdict: excused failures, suspended bounds, and properties that were not
-    /// checked.
+    /// The caveats of the verdict: tolerated failures, suspended time bounds and unchecked
+    /// properties.
     pub fn blind_spots(&self) -> Vec<&str> {
         let checked = self.properties.iter().filter(|property| property.asserted);
         let results = checked
@@ -215,7 +215,7 @@ pub struct SystemInfo {
 pub struct FaultOutcome {
     /// The fault's number in the plan.
     pub id: u64,
-    /// The fault: `freeze`.
+    /// The fault's name, such as `freeze`.
     pub fault: String,
     /// The target as the plan names it: `holder`.
     pub target: String,
@@ -235,12 +235,12 @@ pub struct FaultOutcome {
     pub evidence: String,
 }
 
-/// One node.
+/// The name, role and address of a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeInfo {
-    /// The node's name: `n1`, `c1`, `vault`.
+    /// The node's name, such as `n1` or `c1`.
     pub name: String,
-    /// The node's role, such as `server`, `client` or `vault`.
+    /// The node's role, such as `server`, `client` or `vault` (the lock-protected resource).
     pub role: String,
     /// The node's address in the test network.
     pub addr: String,

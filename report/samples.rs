@@ -14,13 +14,13 @@ use history::{History, Outcome};
 
 /// Runs with at most this many operations are drawn as individual points.
 const POINTS_MAX: usize = 3000;
-/// A large run keeps individual points within this many ns of the point of interest.
+/// For a large run, operations within this many ns of the first violation are kept individually.
 const NEAR: u64 = 2_000_000_000;
 /// The number of chart styles for functions. All further functions share the last style.
 pub const STYLES: usize = 6;
 /// At most this many distinct error codes are counted per function.
 const REASONS_MAX: usize = 50;
-/// Bins of the time axis.
+/// The number of bins on the time axis.
 pub const TIME_BINS: usize = 220;
 /// How many time bins may be merged into one rate bin. The smallest factor that gives enough
 /// operations per bin is used.
@@ -46,18 +46,18 @@ pub struct Point {
     pub latency: Option<u64>,
     /// Index into [`OUTCOMES`].
     pub outcome: usize,
-    /// The style of its function, below [`STYLES`].
+    /// The index of the chart style for the operation's function, below [`STYLES`].
     pub style: usize,
 }
 
 /// Statistics for the operations of one function.
 #[derive(Debug, Clone)]
 pub struct FunctionStats {
-    /// The function.
+    /// The function's name, such as `read`.
     pub f: String,
     /// The number of operations by outcome.
     pub counts: [u64; 3],
-    /// The longest latency of an `ok`, ns.
+    /// The longest latency of a successful operation, in ns.
     pub max: u64,
     /// The error codes of unsuccessful operations with their counts, most frequent first.
     pub reasons: Vec<(String, u64)>,
@@ -65,7 +65,7 @@ pub struct FunctionStats {
 }
 
 impl FunctionStats {
-    /// The latency, ns, below which this share of the `ok` operations lies.
+    /// The latency quantile of the successful operations in ns, for a `share` from 0 to 1.
     pub fn quantile(&self, share: f64) -> Option<u64> {
         quantile(&self.latencies, share).map(|ns| ns.min(self.max))
     }
@@ -75,22 +75,22 @@ impl FunctionStats {
 pub struct Samples {
     /// The end of the time axis, ns.
     pub end: u64,
-    /// Every operation of a small run, or those near the point of interest of a large one.
+    /// All operations of a small run, or the operations near the first violation of a large run.
     pub points: Vec<Point>,
-    /// The time range of `points` in ns, if they are not all operations.
+    /// The time range that `points` covers in ns; `None` if it includes all operations.
     pub near: Option<Range<u64>>,
-    /// Completions in each bin of time; joined by [`Samples::rates`].
+    /// The completions per time bin and outcome; [`Samples::rates`] merges adjacent bins.
     rates: Vec<[u32; 3]>,
     /// The number of operations without a response in each time bin, by invocation time.
     pub unanswered: Vec<u32>,
     /// One entry for each function, in order of first use.
     pub functions: Vec<FunctionStats>,
-    /// `cells[style][outcome][time * LATENCY_BINS + latency]`.
+    /// The latency histogram, indexed as `cells[style][outcome][time * LATENCY_BINS + latency]`.
     cells: Vec<[Vec<u32>; 3]>,
 }
 
 impl Samples {
-    /// Collects the operations of a history. `moment` is the point of interest, in ns.
+    /// Collects the operations of a history. `moment` is the time of the first violation, in ns.
     pub fn of(history: &History, end: u64, moment: Option<u64>) -> Samples {
         let end = end.max(1);
         let mut samples = Samples {
@@ -230,7 +230,8 @@ impl Samples {
         Some((decade(low), decade(high) + 1))
     }
 
-    /// Completions by outcome in bins of equal length, long enough to hold a few each.
+    /// The completions by outcome, in equal time bins that are wide enough to hold several
+    /// operations.
     pub fn rates(&self) -> Vec<[u32; 3]> {
         let total: u64 = self.totals().iter().sum();
         let enough =
@@ -253,12 +254,12 @@ impl Samples {
             .collect()
     }
 
-    /// The length of a bin of time, ns.
+    /// The width of a time bin, in ns.
     pub fn bin_len(&self) -> u64 {
         (self.end / TIME_BINS as u64).max(1)
     }
 
-    /// The middle of a bin of time, ns.
+    /// The midpoint of a time bin, in ns.
     pub fn bin_middle(&self, bin: usize) -> u64 {
         let end = u128::from(self.end);
         u64::try_from((2 * bin as u128 + 1) * end / (2 * TIME_BINS as u128)).unwrap_or(u64::MAX)

@@ -24,7 +24,7 @@ pub fn sentence(run: &RunResult) -> String {
     }
 }
 
-/// `48,210 ok operations, 3 of 3 faults verified, 5 leader changes`.
+/// Summarizes a run's evidence: `48,210 ok operations, 3 of 3 faults verified, 5 leader changes`.
 pub fn evidence(run: &RunResult) -> String {
     let ok = counts::operations_ok(&run.coverage).map_or_else(
         || "an unknown number of ok operations".to_owned(),
@@ -48,7 +48,7 @@ pub fn brief_evidence(run: &RunResult) -> String {
     evidence
 }
 
-/// `3 of 3 faults verified`, or `no fault was planned`.
+/// Summarizes fault verification: `3 of 3 faults verified`, or `no fault was planned`.
 pub fn faults_verified(faults: &[FaultOutcome]) -> String {
     if faults.is_empty() {
         return "no fault was planned".to_owned();
@@ -88,7 +88,8 @@ fn describe_violation(properties: &[Property]) -> String {
     format!("{told} Also violated: {}.", others.join(", "))
 }
 
-/// `Known until 2026-12-31: https://example.org/issues/7 (storage team).`
+/// Describes the known violations: `Known until 2026-12-31: https://example.org/issues/7 (storage
+/// team).`
 fn describe_known(properties: &[Property]) -> String {
     let known = properties.iter().filter(|property| property.is_violated());
     let known = known.filter_map(|property| property.known.as_ref());

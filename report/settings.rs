@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
-/// At most this many changes are named; the rest are counted.
+/// The maximum number of changed settings that are listed; the rest are only counted.
 const NAMED_MAX: usize = 6;
 
-/// The settings of a plan's cell by dotted name, without its id and the randomly chosen ones.
+/// The settings of a plan's cell by dotted name, excluding the id, seed and resolved fault targets.
 pub(crate) fn of_plan(plan: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let table = plan.parse::<toml::Table>().unwrap_or_default();
@@ -35,7 +35,8 @@ fn flatten(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {
     }
 }
 
-/// `system-params.stale-reads: false → true` for each setting that differs.
+/// Describes each setting that differs between two plans: `system-params.stale-reads: false →
+/// true`.
 pub(crate) fn changes(before: &str, after: &str) -> Vec<String> {
     let sides = [of_plan(before), of_plan(after)];
     let names: BTreeSet<&String> = sides.iter().flat_map(BTreeMap::keys).collect();

@@ -31,7 +31,7 @@ pub struct Entry {
 pub struct Side<'a> {
     /// The path from the root of the site.
     pub path: &'a str,
-    /// The results.
+    /// The results stored at `path`.
     pub night: &'a Night,
 }
 

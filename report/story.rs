@@ -12,7 +12,7 @@ use super::timeline::Timeline;
 
 /// The most rows that a counterexample shows.
 const ROWS_MAX: usize = 10;
-/// The result of an invocation whose completion has a row of its own.
+/// The text in the result column of an invocation whose completion has its own row.
 const INVOKED: &str = "invoked";
 
 /// A counterexample as a table.
@@ -34,7 +34,7 @@ pub struct StoryRow {
     pub event: Option<usize>,
     /// The event's time, in ns.
     pub at: u64,
-    /// The actor, and the server that it used.
+    /// The client that performed the event, and the server that it used.
     pub actor: String,
     /// The request or action.
     pub operation: String,
@@ -264,7 +264,7 @@ fn drop_middle_rows(rows: &mut Vec<StoryRow>) -> usize {
     left_out
 }
 
-/// Adds the begins and ends of faults between the first row and the last, while there is room.
+/// Adds rows for faults that began or ended between the first and last row, up to the row limit.
 fn add_faults(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) {
     let (Some(first), Some(last)) = (
         rows.first().map(|row| row.at),

@@ -19,11 +19,11 @@ use checkers::Count;
 
 /// The table width if the terminal's width is unknown.
 pub const WIDTH_DEFAULT: usize = 100;
-/// A narrower terminal gets a list instead of a table.
+/// The minimum terminal width for a table; a narrower terminal gets a list.
 const TABLE_WIDTH_MIN: usize = 72;
-/// A longer cell id is wrapped after its last `/`.
+/// A cell id with more characters than this is wrapped after its last `/`.
 const CELL_CHARS_MAX: usize = 26;
-/// Counts beyond this length are left to the reports.
+/// The maximum length of the counts shown in a terminal; the reports have all counts.
 const COUNTS_CHARS_MAX: usize = 60;
 
 /// The width of the terminal, if standard output is one.
@@ -225,7 +225,7 @@ fn suite_row(cell: &Cell<'_>, with_dir: bool) -> Vec<String> {
     ]
 }
 
-/// One cell of a suite for a narrow terminal.
+/// Formats a cell's result as a list item, for a narrow terminal.
 fn suite_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
     let run = cell.run;
     let on = format!(
@@ -259,7 +259,7 @@ fn evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     text::printable(&lines.join("\n")).into_owned()
 }
 
-/// Blind spots, coverage notes, missed faults and the mutation score.
+/// The caveats of a run: blind spots, coverage notes, unverified faults and the mutation score.
 fn caveats(run: &RunResult) -> Vec<String> {
     let mut lines: Vec<String> = run.blind_spot_lines().collect();
     let notes = run
@@ -289,7 +289,7 @@ fn deciding_counts(run: &RunResult) -> Option<String> {
     (!counts.is_empty()).then(|| format!("{}: {counts}", property.name))
 }
 
-/// The first counts, as many as fit.
+/// Formats as many leading counts as fit in [`COUNTS_CHARS_MAX`].
 fn truncate_counts(counts: &[Count]) -> String {
     let fits = |number: &usize| {
         *number == 1 || counts::in_words(&counts[..*number]).len() <= COUNTS_CHARS_MAX

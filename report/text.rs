@@ -14,7 +14,7 @@ use serde_json::Value;
 const TEXT_CHARS_MAX: usize = 600;
 const VALUE_CHARS_MAX: usize = 60;
 
-/// `48,210`.
+/// Formats a number with thousands separators: `48,210`.
 pub fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
@@ -27,18 +27,18 @@ pub fn thousands(number: u64) -> String {
     out
 }
 
-/// `1 fault`, `2 faults`.
+/// Formats a number with a singular or plural noun: `1 fault`, `2 faults`.
 pub fn plural(number: u64, noun: &str) -> String {
     let s = if number == 1 { "" } else { "s" };
     format!("{} {noun}{s}", thousands(number))
 }
 
-/// A point in time since the run began, in seconds, as tables show it: `20.61`.
+/// Formats a time since the start of the run in seconds: `20.61`.
 pub fn clock(ns: u64) -> String {
     format!("{}.{:02}", ns / 1_000_000_000, ns / 10_000_000 % 100)
 }
 
-/// A duration: `0.34 ms`, `350 ms`, `1.24 s`, `75 s`.
+/// Formats a duration: `0.34 ms`, `350 ms`, `1.24 s`, `75 s`.
 pub fn span(ns: u64) -> String {
     let ms = ns / 1_000_000;
     match ns {
@@ -126,7 +126,7 @@ fn format_settings(settings: &[Setting], given: bool) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-/// The text with a capital letter, unless it begins with a name.
+/// Capitalises the first word, unless it looks like an identifier.
 pub fn capitalised(text: &str) -> String {
     let first_word = text.split_whitespace().next().unwrap_or_default();
     let is_plain = first_word.len() > 1 && first_word.chars().all(|c| c.is_ascii_lowercase());

@@ -21,15 +21,15 @@ pub use leaders::{Gap, Leadership, describe as describe_gaps};
 pub struct Timeline {
     /// The end of the time axis, ns since the run began.
     pub end: u64,
-    /// The faults that began, in order of their numbers.
+    /// The injected faults, sorted by start time.
     pub bands: Vec<Band>,
     /// One lane for each server, in the order of the nodes.
     pub servers: Vec<Lane>,
     /// One lane for each client and lock that was held.
     pub holders: Vec<Lane>,
-    /// How many lanes of holders were left out because there are too many.
+    /// The number of lock holder lanes omitted from the chart.
     pub holders_left_out: usize,
-    /// The leaderships that were seen, in order.
+    /// The observed leaderships, in time order.
     pub leaderships: Vec<Leadership>,
     /// The gaps between leaderships.
     pub gaps: Vec<Gap>,
@@ -38,22 +38,22 @@ pub struct Timeline {
     views: Vec<leaders::Views>,
 }
 
-/// One line of the timeline.
+/// One row of the timeline chart, for a server or a lock holder.
 pub struct Lane {
     /// The node, or the client and its lock.
     pub name: String,
     /// The lane's states, in order and without overlaps.
     pub segments: Vec<Segment>,
-    /// The expiry times of leases that the holder outlived, in ns.
+    /// The lease expiry times at which the client still believed that it held the lock, in ns.
     pub outlived: Vec<u64>,
 }
 
 /// An interval of a lane with one state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment {
-    /// Begin, ns.
+    /// The start time, in ns.
     pub from: u64,
-    /// End, ns.
+    /// The end time, in ns.
     pub to: u64,
     /// The state during the interval.
     pub state: State,

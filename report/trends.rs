@@ -16,7 +16,7 @@ use crate::results::is_night;
 /// How many suite runs a trend shows by default.
 pub const NIGHTS_SHOWN: usize = 30;
 
-/// Stands in for the fingerprint of a run that missed its expected violation.
+/// The placeholder fingerprint for a run that missed its expected violation.
 const NOT_AS_EXPECTED: &str = "not as expected";
 
 /// The runs of a suite, oldest first.
@@ -124,7 +124,7 @@ impl Trends {
         cells.filter(|cell| seen.insert(*cell)).collect()
     }
 
-    /// The deciding run of a cell in each suite run.
+    /// The run that determines a cell's outcome in each suite run.
     pub fn of_cell<'a>(
         &'a self,
         cell: &'a str,
@@ -242,7 +242,7 @@ pub(crate) fn violations(run: &RunResult) -> Vec<&str> {
     run.violated().collect()
 }
 
-/// `etcd 3.4.23, schism 0.1.0`.
+/// The versions of the system and of schism: `etcd 3.4.23, schism 0.1.0`.
 pub fn versions(run: &RunResult) -> String {
     let schism = run.environment.get("schism").map_or("?", String::as_str);
     format!(

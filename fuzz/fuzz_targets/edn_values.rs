@@ -35,7 +35,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
         .as_bytes()
         .windows(2)
         .any(|two| two[0] == b'0' && two[1].is_ascii_digit());
-    // Radix literals such as `3r21` and `0x3`: in EDN, only these letters can follow a digit.
+    // Skip radix literals such as `3r21` and `0x3`: in EDN, only these letters can follow a digit.
     let is_other = |letter: u8| letter.is_ascii_alphabetic() && !b"eENM".contains(&letter);
     let has_radix = text
         .as_bytes()
@@ -53,7 +53,8 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     assert_eq!(found, expected, "{text}");
 });
 
-/// Converts an EDN value to schism's JSON form; `None` where the parsers differ on purpose.
+/// Converts an EDN value to schism's JSON form; `None` if the two parsers intentionally differ on
+/// it.
 fn plain(edn: &Edn<'_>, depth: usize) -> Option<Value> {
     if depth > 100 {
         return None;

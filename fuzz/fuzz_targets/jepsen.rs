@@ -1,5 +1,5 @@
-//! Fuzzes the parser for Jepsen's binary format, with the input as a whole file and as its
-//! operations.
+//! Fuzzes the parser for Jepsen's binary format, using the input both as a whole file and as its
+//! operations section.
 
 #![no_main]
 

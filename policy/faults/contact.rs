@@ -1,7 +1,8 @@
-//! Obligation: each fault touched the system itself, and not only the probes that verified it.
+//! Checks that each fault affected the system under test, and not only the verification probes.
 //!
-//! The nemesis records a count in the field `touched` of a fault's `end` event, with a `gap` if
-//! the fault missed the system and a `remedy` if the suite is the cause.
+//! The `touched` field of a fault's `end` event counts what the fault affected, such as packets. It
+//! includes a `gap` message if the fault missed the system, and a `remedy` if the suite's
+//! configuration is the cause.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::evidence::Evidence;
 use crate::{FaultObligation, Obligations};
 
 impl Obligations {
-    /// The header parameter that lists the ids of the faults that a random plan drew.
+    /// The header parameter that lists the ids of the randomly generated faults.
     pub const RANDOM_FAULTS: &str = "random_faults";
 }
 
@@ -24,7 +25,7 @@ struct Touched {
     remedy: Option<String>,
 }
 
-/// A verified fault with its contact count. A fault with nothing to count has no gap.
+/// A verified fault, and its measured effect on the system.
 struct FaultContact<'a> {
     fault: &'a FaultObligation,
     name: &'a str,
@@ -32,16 +33,16 @@ struct FaultContact<'a> {
     touched: Touched,
 }
 
-/// Descriptions of the faults that did not touch the system.
+/// Descriptions of the faults that did not affect the system.
 #[derive(Default)]
 pub(crate) struct Gaps {
     pub(crate) unmet: Vec<String>,
     pub(crate) blind_spots: Vec<String>,
 }
 
-/// Finds the faults that did not touch the system. Each leaves the obligation unmet, unless the
-/// suite is not the cause or another fault covered the case: one of the same kind, or any fault of
-/// a random plan.
+/// Finds the faults that did not affect the system. Each is an unmet obligation, unless the suite
+/// did not cause the miss or another fault compensates: one of the same kind or, in a random plan,
+/// any other.
 pub(crate) fn gaps(evidence: &Evidence<'_>) -> Gaps {
     let all = contact_counts(evidence);
     let mut gaps = Gaps::default();
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
     use crate::Observation;
 
-    /// The numbers of unmet obligations and of blind spots.
+    /// Counts the unmet obligations and blind spots for these faults.
     fn count_gaps(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
         let mut header = Header::new("register", &[]);
         header

@@ -1,4 +1,4 @@
-//! The obligations of observed runs, on small histories.
+//! Tests the obligations of runs that observe an application, on small histories.
 
 use history::{Event, Header, HistoryWriter, Process};
 use serde_json::{Value, json};

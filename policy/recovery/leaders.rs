@@ -1,5 +1,5 @@
-//! Obligation of a run without operations: every consensus group had a leader before the faults,
-//! and has one after them.
+//! Checks, for a run without client operations, that every consensus group had a leader before and
+//! after the faults.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use history::{History, Operations, ValueRef};
 
 use crate::evidence::Evidence;
 
-/// Whether leader reports are the only evidence that the system works.
+/// Whether the servers' leader reports are the only evidence of availability in this run.
 pub(super) fn applies(history: &History) -> bool {
     Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty())
         && !crate::observed::applies(history)

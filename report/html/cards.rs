@@ -10,7 +10,7 @@ use crate::result::{HOST, Outcome};
 use crate::trends::{self, ViolationTrend};
 use crate::{counts, link, text};
 
-/// At most this many faults are named; the ledger lists all.
+/// The maximum number of faults on the summary card; the fault table lists all.
 const FAULTS_MAX: usize = 4;
 /// At most this many violation trends are shown.
 const TRENDS_MAX: usize = 3;
@@ -112,7 +112,7 @@ impl Page<'_> {
         }
     }
 
-    /// The cell's violation trends, split into those that this run shows and the others.
+    /// The cell's violation trends, split by whether the violation occurred in this run.
     fn violation_trends(&self) -> (Vec<ViolationTrend<'_>>, Vec<ViolationTrend<'_>>) {
         let own = trends::violations(self.run);
         let all = self.trends.seen().into_iter();
@@ -144,8 +144,8 @@ impl Page<'_> {
         Some(format!("{}{path}", "../".repeat(up)))
     }
 
-    /// The age of this run's newest violation: `new` or `since 2026-12-04`. `None` if there is no
-    /// earlier suite run to compare with.
+    /// When this run's newest violation first occurred: `new` or `since 2026-12-04`. `None` if
+    /// there is no earlier suite run to compare with.
     pub(super) fn violation_age(&self) -> Option<String> {
         let (own, _) = self.violation_trends();
         let newest = own.iter().max_by_key(|seen| seen.first.night)?;

@@ -277,7 +277,7 @@ fn per_subject_table(counts: &[Count]) -> Markup {
     }
 }
 
-/// The most frequent reasons: `not-leader 1,329, timeout 12`.
+/// Formats the most frequent error codes with their counts: `not-leader 1,329, timeout 12`.
 fn format_errors(reasons: &[(String, u64)]) -> String {
     let formatted = reasons.iter().take(REASONS_MAX);
     let formatted = formatted.map(|(code, number)| format!("{code} {}", text::thousands(*number)));

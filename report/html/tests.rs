@@ -78,7 +78,7 @@ fn a_pass_shows_counts_and_claims_no_proof() {
     assert!(page.contains("two leaders"));
 }
 
-/// Four suite runs of a cell, of which the second and the last have a violation.
+/// Uses four suite runs of one cell, with a violation in the second and the last.
 #[test]
 fn a_report_shows_first_occurrence_frequency_and_log_links() {
     let suite = tempfile::tempdir().expect("a temporary directory");

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::counts::{self, FormatCount};
 use crate::{Cell, markdown, text};
 
-/// The most columns that are readable side by side.
+/// The maximum number of cells compared side by side.
 const COLUMNS_MAX: usize = 9;
 
 /// The property name under which coverage counts are listed.
@@ -40,7 +40,7 @@ impl Row<'_> {
     }
 }
 
-/// Renders the main rows as a Markdown table.
+/// Renders the non-zero property counts as a Markdown table.
 pub fn markdown(comparison: &Comparison<'_>) -> String {
     let mut out = format!("\n### {}\n\n| count |", markdown::text(comparison.group));
     for column in &comparison.columns {
@@ -122,7 +122,7 @@ fn format_count(number: &Option<Count>) -> String {
         .map_or_else(|| "–".to_owned(), Count::formatted)
 }
 
-/// Groups of at least two cells, in order of first appearance.
+/// Builds a comparison for each group of at least two related cells, in order of first appearance.
 pub fn compare<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
     let mut groups: Vec<(&str, Vec<Cell<'a>>)> = Vec::new();
     for cell in cells {

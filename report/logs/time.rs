@@ -17,7 +17,7 @@ static CALENDAR: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!("{day}[T ]{time}{zone}")).expect("the pattern is a constant")
 });
 
-/// `"ts":1734415186.0577047`: seconds since 1970, as structured logs write them.
+/// Matches Unix timestamps in structured logs: `"ts":1734415186.0577047`.
 static EPOCH: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r#""(?:ts|time|timestamp)": ?(?<s>\d{10})(?:\.(?<part>\d{1,9}))?"#)
         .expect("the pattern is a constant")

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{NIGHT, Shard, SuitePlan, read_file};
 use crate::results::{Error, write_whole};
 
-/// The identity and extent of a suite run. Earlier releases recorded none of it.
+/// Identifies a suite run and records its scope. Earlier releases did not store these fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Identity {
@@ -17,9 +17,9 @@ pub struct Identity {
     pub run_id: Option<String>,
     /// The requested number of runs per cell.
     pub repeat: usize,
-    /// Whether only selected cells or a stored plan ran.
+    /// Whether the run was limited to selected cells or replayed a stored plan.
     pub partial: bool,
-    /// Whether `merge` made the directory.
+    /// Whether `schism merge` created the directory.
     pub merged: bool,
 }
 

@@ -53,7 +53,7 @@ struct CellSummary<'a> {
     /// The run's directory, relative to `summary.json`.
     dir: &'a str,
     outcome: Outcome,
-    /// The outcome that counts for the suite: an expected violation is a pass.
+    /// The effective outcome for the suite, in which an expected violation is a pass.
     counts_as: Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     expect: Option<&'a str>,
@@ -101,7 +101,7 @@ struct Attempt<'a> {
 /// How often a violation occurred among the conclusive runs, with its 95 % confidence interval.
 #[derive(Serialize)]
 struct RateSummary<'a> {
-    /// The violation; `None` if no run had one.
+    /// The violation's fingerprint; `None` if no run had a violation.
     #[serde(skip_serializing_if = "Option::is_none")]
     fingerprint: Option<&'a str>,
     times: u64,

@@ -1,4 +1,5 @@
-//! Decides whether shards belong to one suite run, so that an old pass cannot fill a gap.
+//! Checks that shards belong to the same suite run, so that an old passing result cannot replace a
+//! missing one.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -9,10 +10,10 @@ use super::Night;
 use super::identity::Identity;
 use crate::result::Exit;
 
-/// Without a run id, shards of one run start within this time of each other.
+/// The maximum difference between the start times of one run's shards, if they have no run id.
 const SPREAD_MAX: TimeDelta = TimeDelta::hours(12);
 
-/// A directory to merge.
+/// One input of a merge: a shard, a retry or an earlier merge.
 pub(super) struct Part {
     pub(super) dir: PathBuf,
     pub(super) night: Night,

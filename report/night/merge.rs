@@ -15,7 +15,7 @@ use super::unfinished::SUMMARY;
 use super::{NIGHT, Night, SKIPPED, SuitePlan, folders, place};
 use crate::results::{Error, is_night, is_suite, short_id, write_whole};
 
-/// How deep below the given directories suite runs are looked for.
+/// The maximum directory depth searched for suite runs.
 const DEPTH_MAX: usize = 6;
 
 /// An error that prevents a merge.
@@ -126,7 +126,8 @@ pub fn merge_run(
     Ok((target, night))
 }
 
-/// Reads suite runs. One whose names would lead out of the results directory is skipped.
+/// Reads the suite runs to merge, skipping any whose name or suite name would escape the results
+/// directory.
 fn read_parts(dirs: Vec<PathBuf>, skipped: &mut Vec<String>) -> Vec<Part> {
     let mut parts = Vec::new();
     for dir in dirs {
@@ -201,7 +202,8 @@ fn add_runs(target: &Path, parts: &[Part]) -> io::Result<()> {
     Ok(())
 }
 
-/// Swaps the deciding run of each cell with the run that is in `<cell>/`.
+/// Moves the run that determines each cell's outcome to `<cell>/`, swapping it with the run stored
+/// there.
 fn promote_deciding_runs(target: &Path) -> io::Result<()> {
     let runs = Night::read(target).into_iter().flat_map(|night| night.runs);
     for run in runs.filter(|run| run.dir != run.result.cell) {

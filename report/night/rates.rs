@@ -30,7 +30,7 @@ impl Rate {
     }
 }
 
-/// `3 of 10 runs (11 to 60 %)`.
+/// Formats the rate with its confidence interval: `3 of 10 runs (11 to 60 %)`.
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (low, high) = self.interval();
@@ -42,11 +42,11 @@ impl fmt::Display for Rate {
 /// How often a violation, expected or not, occurred in the runs of a cell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViolationRate<'a> {
-    /// The cell.
+    /// The id of the cell.
     pub cell: &'a str,
-    /// The violation; `None` if no run had one.
+    /// The violation's fingerprint; `None` if no run had a violation.
     pub fingerprint: Option<&'a str>,
-    /// How often it occurred.
+    /// How often the violation occurred.
     pub rate: Rate,
     /// The total duration of the runs up to and including the first occurrence.
     pub first_after_ms: Option<u64>,
@@ -56,7 +56,7 @@ pub struct ViolationRate<'a> {
 #[deprecated(note = "use `ViolationRate`")]
 pub type Shown<'a> = ViolationRate<'a>;
 
-/// `split-brain:two-leaders-at-once in 3 of 10 runs (11 to 60 %), first after 42 s`.
+/// Formats as `split-brain:two-leaders-at-once in 3 of 10 runs (11 to 60 %), first after 42 s`.
 impl fmt::Display for ViolationRate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fingerprint = self.fingerprint.unwrap_or("a violation");

@@ -9,7 +9,7 @@ use super::Night;
 
 /// The file that is written when a suite run ends.
 pub const SUMMARY: &str = "summary.json";
-/// No stage of a run goes longer than this without writing a file.
+/// A suite run that has written no file for this many minutes is considered dead.
 const QUIET_MINUTES_MAX: i64 = 6;
 
 /// The progress of a suite run that has no summary yet.

@@ -22,7 +22,7 @@ const FAULT_STYLES: usize = 6;
 pub struct Axis<'a> {
     /// The run's timeline.
     pub timeline: &'a Timeline,
-    /// Times of violations, ns, in order.
+    /// The times of the violations in ns, sorted.
     pub violations: &'a [u64],
     kinds: Vec<&'a str>,
 }
@@ -59,7 +59,8 @@ impl<'a> Axis<'a> {
         format!("f{}", kind % FAULT_STYLES)
     }
 
-    /// Fault bands from `top` to `bottom`; with their numbers above if there is room.
+    /// Draws each fault as a band from `top` to `bottom`, optionally labelled with its id where
+    /// there is room.
     pub(super) fn bands(&self, top: f64, bottom: f64, numbers: bool) -> Markup {
         let drawn = &self.timeline.bands;
         if drawn.len() > BANDS_MAX {

@@ -18,7 +18,7 @@ const UNANSWERED_Y: f64 = 11.0;
 const QUANTILE_OPERATIONS_MIN: u32 = 20;
 /// The width and height of an area in which equal marks are drawn only once.
 const MARK_SPACING: (f64, f64) = (14.0, 9.0);
-/// The thresholds of the shades, as fractions of the fullest bin.
+/// The thresholds of the heat map's shades, as fractions of the largest bin count.
 const SHADES: [f64; 3] = [0.0, 0.03, 0.25];
 
 /// Draws the latency chart; `None` if no operation completed.
@@ -42,7 +42,7 @@ pub fn latency(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
     Some(chart(BOTTOM + 16.0, &describe(samples), axis, &content))
 }
 
-/// The logarithmic scale: powers of ten, ns.
+/// The logarithmic latency scale, with its bounds as powers of ten in ns.
 struct Scale {
     low: i32,
     high: i32,
@@ -149,7 +149,8 @@ fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
     }
 }
 
-/// The path of failure or unknown marks for one style, with nearby marks merged.
+/// The SVG path that marks failed or indeterminate operations of one function style, merging nearby
+/// marks.
 fn thinned_marks(
     axis: &Axis<'_>,
     samples: &Samples,

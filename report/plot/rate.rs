@@ -74,7 +74,7 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
     chart(BOTTOM + 16.0, &about, axis, &content)
 }
 
-/// The next round number: 1, 2 or 5 times a power of ten.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_up(rate: f64) -> f64 {
     if rate <= 0.0 {
         return 1.0;

@@ -8,10 +8,10 @@ use super::runs::system;
 use super::trials::Trial;
 use crate::text;
 
-/// Larger groups of tests are left to the table.
+/// The maximum number of tests that a conclusion links to; larger groups appear only in the table.
 const TESTS_NAMED_MAX: usize = 3;
 
-/// The conclusion of a trial about its system, most serious first.
+/// The conclusion about a system from one repeated test, most serious first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Conclusion {
     BrokenPromise,

@@ -1,10 +1,10 @@
-//! A small model of a document, written once and rendered twice: as HTML and as Markdown.
+//! A small document model that renders as both HTML and Markdown.
 
 use maud::{Markup, html};
 
 use crate::markdown;
 
-/// A piece of a line.
+/// An inline element of a document, such as text, code or a link.
 #[derive(Debug, Clone)]
 pub(super) enum Span {
     Text(String),
@@ -13,9 +13,9 @@ pub(super) enum Span {
     Code(String),
     /// A verbatim quotation.
     Quote(String),
-    /// A text and its target: a URL, or `#` and the id of a [`Block::Fold`].
+    /// A link's text and target: a URL, or `#` and the id of a [`Block::Fold`].
     Link(String, String),
-    /// A CSS class, and a symbol with text.
+    /// A verdict label: its CSS class, and its symbol and text.
     Verdict(&'static str, String),
 }
 

@@ -79,7 +79,7 @@ pub struct Setting {
     pub name: String,
     /// The upstream default.
     pub default: String,
-    /// The tested value.
+    /// The value used in the tests.
     pub here: String,
     /// The reason for the difference.
     pub why: String,
@@ -95,13 +95,13 @@ pub struct About {
     /// The introductory paragraphs.
     #[serde(default)]
     pub summary: Vec<String>,
-    /// Remarks on the reliability of the harness, in addition to the generated ones.
+    /// The author's notes on the reliability of the harness, in addition to the generated notes.
     #[serde(default)]
     pub doubts: Vec<String>,
     /// Cases that were not tested.
     #[serde(default)]
     pub untested: Vec<String>,
-    /// The reasons why runs do not count, by run id.
+    /// The author's reasons for excluding runs, by run id.
     #[serde(default)]
     pub voided: BTreeMap<String, String>,
 }

@@ -93,7 +93,8 @@ impl Report {
         rows.collect()
     }
 
-    /// `3 of 4 runs (30 to 95 %)`: how often the plan of the first of these runs shows the finding.
+    /// Describes how often the finding reproduces with the first run's plan: `3 of 4 runs (30 to 95
+    /// %)`.
     fn rate(&self, runs: &[&PublishedRun]) -> String {
         let (first, key) = (&runs[0].run, plan_key(&runs[0].run));
         let has_plan =
@@ -173,7 +174,7 @@ impl Report {
     }
 }
 
-/// The summary of a violation, and its events if it is the first of its property.
+/// Renders a violation's summary, followed by its events if it is the property's first violation.
 fn counterexample(entry: &PublishedRun, violated: &Property) -> impl Iterator<Item = Block> {
     let summary = violated
         .checked

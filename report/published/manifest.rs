@@ -125,7 +125,7 @@ impl Manifest {
     }
 }
 
-/// The pieces of a page that match `unit`, without its style sheet and script.
+/// Extracts the matches of the regex `unit` from a page, ignoring its style sheet and script.
 fn extract_statements(page: &str, unit: &str) -> Vec<String> {
     let text = pattern(r"(?s)<style>.*?</style>|<script>.*?</script>").replacen(page, 2, "");
     let unit = pattern(unit);

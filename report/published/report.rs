@@ -164,7 +164,7 @@ impl Report {
         }
     }
 
-    /// `84 runs of 7 systems, 2026-12-19`.
+    /// The report's subtitle: `84 runs of 7 systems, 2026-12-19`.
     fn subtitle(&self) -> String {
         let systems = self.runs.iter().map(|entry| &entry.run.system.name);
         let systems: BTreeSet<&String> = systems.collect();

@@ -35,7 +35,7 @@ pub(super) fn faults(run: &RunResult) -> String {
     }
 }
 
-/// Sums the evidence counts of a checker's passes: `1,204 writes that were accepted`.
+/// Sums a checker's evidence counts over its passing results: `1,204 writes that were accepted`.
 pub(super) fn evidence_totals<'a>(name: &str, passes: impl Iterator<Item = &'a Checked>) -> String {
     let Some(checker) = checkers::find(name) else {
         return String::new();

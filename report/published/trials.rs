@@ -1,4 +1,4 @@
-//! The runs of one cell with one plan, and the evidence that they give together.
+//! Trials: repeated runs of one cell with the same plan, whose results are pooled.
 //!
 //! Runs are pooled only if they differ in nothing but their seed and the start times of faults.
 
@@ -20,7 +20,7 @@ use crate::{settings, text};
 const RUNS_MIN: usize = 5;
 const HANDOVERS_MIN: u64 = 20;
 
-/// Runs that repeat one test.
+/// The repeated runs of one cell with the same plan.
 pub(super) struct Trial<'r> {
     pub(super) runs: Vec<&'r PublishedRun>,
 }
@@ -69,8 +69,8 @@ impl<'r> Trial<'r> {
             && !self.runs.iter().any(|entry| entry.is_violated())
     }
 
-    /// Whether the only violations are stale writes to a resource that checks no fencing token, by
-    /// holders whose lease had properly ended.
+    /// Whether the only violations are stale writes, after a correct lease expiry, to a resource
+    /// that checks no fencing token.
     pub(super) fn is_unfenced_lease(&self) -> bool {
         let settings = settings::of_plan(&self.first().plan);
         let is_unfenced = settings
@@ -94,7 +94,7 @@ impl<'r> Trial<'r> {
         Span::Link(text.into(), format!("#run-{}", self.first().id))
     }
 
-    /// The verdict and the number of runs behind it.
+    /// The trial's verdict and the number of runs that support it.
     pub(super) fn summary(&self) -> Line {
         let names: BTreeSet<&str> = self
             .violations()

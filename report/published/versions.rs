@@ -7,7 +7,7 @@ use super::report::Report;
 use super::runs::system;
 use crate::result::RunResult;
 
-/// The values that each name had across several runs.
+/// The distinct values of each parameter or program digest across runs, by name.
 type Values = BTreeMap<String, BTreeSet<String>>;
 
 impl Report {
@@ -75,7 +75,7 @@ fn describe_environment(run: &RunResult) -> String {
     )
 }
 
-/// `pre-vote = false or true, ttl = 3s`.
+/// Formats each parameter with its values: `pre-vote = false or true, ttl = 3s`.
 fn format_values(values: &Values) -> String {
     let each = values.iter().map(|(name, values)| {
         let values: Vec<&str> = values.iter().map(String::as_str).collect();

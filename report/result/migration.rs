@@ -67,7 +67,8 @@ fn migrate_checked(checked: &mut Value) -> Result<(), Error> {
     Ok(())
 }
 
-/// Schema 1 has the unit and the subject in the name: `early_ms_max`, `ok_before:put`.
+/// Converts a schema 1 count, whose name includes its unit and function: `early_ms_max`,
+/// `ok_before:put`.
 fn migrate_count(label: &str, number: u64) -> Count {
     let (name, of) = match label.split_once(':') {
         Some((name, of)) => (name, Some(of.to_owned())),

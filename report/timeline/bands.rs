@@ -7,18 +7,18 @@ use history::{EventRef, History, RecordedFault, ValueRef};
 use crate::result::RunResult;
 use crate::text;
 
-/// One fault that began.
+/// An injected fault and its time interval, drawn as a band in charts.
 #[derive(Debug, Clone)]
 pub struct Band {
     /// The fault's number in the plan.
     pub id: u64,
-    /// The fault: `freeze`.
+    /// The fault's name, such as `freeze`.
     pub fault: String,
     /// The resolved target: `c2`.
     pub target: String,
-    /// Begin, ns.
+    /// The start time, in ns.
     pub begin: u64,
-    /// End, ns; `None` if none was recorded.
+    /// The end time in ns; `None` if none was recorded.
     pub end: Option<u64>,
     /// Whether the fault was verified.
     pub landed: bool,
@@ -31,7 +31,7 @@ pub struct Band {
 }
 
 impl Band {
-    /// `#1 freeze c2`.
+    /// The fault's id, name and target: `#1 freeze c2`.
     pub fn name(&self) -> String {
         format!("#{} {} {}", self.id, self.fault, self.target)
     }
@@ -52,7 +52,8 @@ impl Band {
         self.landed && self.begin <= to && self.end.is_none_or(|end| end >= from)
     }
 
-    /// `#1 freeze c2 healed 15 ms ago`, if the fault was healed shortly before this time.
+    /// Describes the fault if it was healed shortly before this time: `#1 freeze c2 healed 15 ms
+    /// ago`.
     pub fn healed_just_before(&self, time: u64) -> Option<String> {
         const JUST_NS: u64 = 2_000_000_000;
         let ago = time.checked_sub(self.end.filter(|_| self.landed)?)?;
@@ -67,7 +68,7 @@ impl Band {
     }
 }
 
-/// The faults that began, by number.
+/// The injected faults, sorted by start time.
 pub fn fault_bands(run: &RunResult, history: &History) -> Vec<Band> {
     let recorded = history.faults();
     let by_id: HashMap<u64, &RecordedFault<'_>> = recorded
@@ -112,7 +113,7 @@ pub fn fault_bands(run: &RunResult, history: &History) -> Vec<Band> {
     bands
 }
 
-/// The start of a fault that acts during its injection, before the ledger records its begin.
+/// When the injection of a gradual fault started, which is earlier than its recorded begin.
 fn gradual_since(begin: ValueRef<'_>) -> Option<u64> {
     let programs = begin.get("programs")?.as_str()?;
     let is_gradual = matches!(programs, "degraded" | "running") || begin.get("data").is_some();
@@ -136,7 +137,7 @@ fn details(begin: ValueRef<'_>) -> Vec<String> {
     .collect()
 }
 
-/// `triggered by leader-change on n2 at 4.12 s`.
+/// Describes a fault's trigger: `triggered by leader-change on n2 at 4.12 s`.
 fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
     let event = trigger.get("event")?;
     let kinds = [
@@ -161,7 +162,7 @@ fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
     ))
 }
 
-/// The band of a fault that has a number, for a run without a ledger.
+/// Builds a fault's band from its history events; `None` if the fault has no id.
 fn band_from_history(fault: &RecordedFault<'_>) -> Option<Band> {
     let target = fault.begin.value().get("target");
     Some(Band {

@@ -14,11 +14,11 @@ use crate::text;
 
 /// The most holder lanes that are drawn.
 const LANES_MAX: usize = 12;
-/// The error codes that tell a holder that it lost the lock. A failed renewal without a code does
-/// too.
+/// The error codes that mean that the holder lost the lock, as does a failed renewal without a
+/// code.
 const LOSSES: &[&str] = &["not-held", "stale-token", "deadline-passed"];
 
-/// The lanes of holders that are drawn.
+/// The lock holder lanes to draw, and the number omitted.
 pub struct Holders {
     pub lanes: Vec<Lane>,
     pub left_out: usize,
@@ -28,11 +28,11 @@ struct Track {
     process: u32,
     key: u32,
     segments: Vec<Segment>,
-    /// The start time, label and state of the current hold.
+    /// The start time, label and state of the unfinished segment, while the client holds the lock.
     open: Option<(u64, String, State)>,
     /// When the current lease expires unless it is renewed.
     lease: Option<u64>,
-    /// The expiry times of leases that the holder outlived.
+    /// The lease expiry times at which the client still believed that it held the lock.
     outlived: Vec<u64>,
 }
 
@@ -48,7 +48,7 @@ impl Track {
         self.open = Some((at, label, state));
     }
 
-    /// Ends the current hold, and records an outlived lease.
+    /// Ends the client's ownership of the lock, and records the lease expiry if it came earlier.
     fn end(&mut self, at: u64) {
         self.close(at);
         self.outlived

@@ -15,25 +15,25 @@ use crate::text;
 /// A leadership: one node in one term.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leadership {
-    /// The node.
+    /// The name of the leader node.
     pub leader: String,
     /// The term, if the nodes reported one.
     pub term: Option<u64>,
     /// When the node was first observed as the leader, in ns.
     pub first: u64,
-    /// The node's last claim to lead before its successor's first, in ns.
+    /// The node's last leadership claim before its successor's first claim, in ns.
     last: u64,
-    /// The last time that any node named it as the leader, before it stepped down or was replaced,
+    /// When any node last reported this node as the leader before it stepped down or was replaced,
     /// in ns.
     last_named: u64,
-    /// Whether the node's own last response was that it does not lead.
+    /// Whether the node's latest status response said that it is not the leader.
     denies: bool,
     /// How long the node kept claiming leadership after another was elected, in ns.
     deposed: u64,
 }
 
 impl Leadership {
-    /// `n1 / term 4`.
+    /// The leader and its term: `n1 / term 4`.
     pub fn name(&self) -> String {
         match self.term {
             Some(term) => format!("{} / term {term}", self.leader),
@@ -49,9 +49,9 @@ pub struct Gap {
     pub from: String,
     /// The next leader; `None` if there was none until the end of the run.
     pub to: Option<String>,
-    /// Begin, ns.
+    /// The start time, in ns.
     pub begin: u64,
-    /// End, ns.
+    /// The end time, in ns.
     pub end: u64,
     /// How long the old leader's claim overlapped the new leader's, in ns.
     pub both_led: u64,
@@ -83,7 +83,7 @@ pub struct Views {
 }
 
 impl Views {
-    /// The node's last report at or before this time.
+    /// The leader that the node last reported at or before this time.
     pub fn at(&self, time: u64) -> Option<String> {
         let next = self.reported.partition_point(|(at, _)| *at <= time);
         self.reported
@@ -127,7 +127,8 @@ impl Track {
         }
     }
 
-    /// Extends the latest state up to `at`, but for at most `hold` ns; the rest is unobserved.
+    /// Extends the latest state up to `at`, but for at most `hold` ns; the rest is marked as
+    /// unobserved.
     fn advance(&mut self, at: u64, hold: u64) {
         let drawn = self.segments.last().map_or(0, |last| last.to);
         match &self.now {
@@ -188,7 +189,7 @@ struct LeadershipTracker<'h> {
 }
 
 impl LeadershipTracker<'_> {
-    /// Begins the leaderships up to this time.
+    /// Adds the leaderships that began up to this time, and the gaps before them.
     fn advance(&mut self, to: u64) {
         while let Some(next) = self.leaders.leaderships.get(self.begun.len())
             && next.from <= to
@@ -334,7 +335,7 @@ pub fn leader_timeline(
     }
 }
 
-/// Relabels a node's unresponsive time while it was not a member. Its responses stay visible.
+/// Labels a node's unresponsive intervals as `not a member` where it was not in the cluster.
 fn mark_absences(segments: Vec<Segment>, absences: &[(u64, u64)]) -> Vec<Segment> {
     let mut marked = Vec::with_capacity(segments.len());
     for Segment {
