@@ -43,7 +43,7 @@ type Actions = Vec<(usize, Action<Call>)>;
 
 /// Converts the successful and indeterminate operations. The latter complete at the end, as
 /// `todc-utils` requires.
-pub fn register(history: &History) -> Actions {
+pub fn register_actions(history: &History) -> Actions {
     let mut values = vec![Value::Null];
     let mut number = |value: &Value| {
         let known = values.iter().position(|other| other == value);

@@ -6,12 +6,12 @@ use history::{Event, Header, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
 use crate::Random;
-use crate::registers::{generate, register};
+use crate::registers::{generate, register_load};
 
 const EVENTS: u64 = 1_000_000;
 
 /// Runs the checker benchmarks.
-pub fn rows(table: &mut Table) {
+pub fn run_benchmarks(table: &mut Table) {
     for checker in CHECKERS {
         let name = checker.name();
         let is_measured = HISTORIES.iter().any(|(_, _, names)| names.contains(&name));
@@ -75,47 +75,59 @@ const WEAK: &[&str] = &[
 ];
 
 const HISTORIES: &[Case] = &[
-    ("lock, one key", locks, LOCKS),
+    ("lock, one key", lock_history, LOCKS),
     (
         "unique writes, 1000 keys",
-        || generate(register(EVENTS / 2, 20, 1_000, None)),
+        || generate(register_load(EVENTS / 2, 20, 1_000, None)),
         REGISTERS,
     ),
-    ("stale reads, one key", || stale_reads(1), WEAK),
+    ("stale reads, one key", || stale_read_history(1), WEAK),
     (
         "set, 3 final reads",
-        set,
+        set_history,
         &["lost-writes", "set-full", "convergence"],
     ),
     (
         "queue, 1000 keys",
-        || queue(1_000),
+        || queue_history(1_000),
         &["queue", "total-queue"],
     ),
-    ("counter, 1000 keys", || counter(1_000), &["counter"]),
+    (
+        "counter, 1000 keys",
+        || counter_history(1_000),
+        &["counter"],
+    ),
     (
         "8 increasing counters",
-        increasing_counters,
+        increasing_counter_history,
         &["monotonic-counters"],
     ),
-    ("messages, 1000 logs", || messages(1_000), &["message-log"]),
-    ("bank, 8 accounts", bank, &["bank"]),
-    ("long fork, groups of 3", long_fork, &["long-fork"]),
-    ("exits and logs", exits_and_logs, &["crash", "log-pattern"]),
-    ("inserts, full reads", inserts, &["causal-reverse"]),
+    (
+        "messages, 1000 logs",
+        || message_log_history(1_000),
+        &["message-log"],
+    ),
+    ("bank, 8 accounts", bank_history, &["bank"]),
+    ("long fork, groups of 3", long_fork_history, &["long-fork"]),
+    (
+        "exits and logs",
+        exit_and_log_history,
+        &["crash", "log-pattern"],
+    ),
+    ("inserts, full reads", insert_history, &["causal-reverse"]),
     (
         "registers, 3 final reads",
-        registers_at_end,
+        final_read_history,
         &["lost-writes", "convergence"],
     ),
-    ("ids", || unique_calls("generate"), &["unique-ids"]),
-    ("jobs", || unique_calls("run"), &["job-once"]),
-    ("firings", firings, &["job-skipped"]),
-    ("failovers", failovers, &["wake-ups"]),
-    ("watch", watch, &["watch"]),
+    ("ids", || unique_id_history("generate"), &["unique-ids"]),
+    ("jobs", || unique_id_history("run"), &["job-once"]),
+    ("firings", scheduled_job_history, &["job-skipped"]),
+    ("failovers", failover_history, &["wake-ups"]),
+    ("watch", watch_history, &["watch"]),
     (
         "observations",
-        observations,
+        leader_poll_history,
         &["split-brain", "election-churn", "availability"],
     ),
 ];
@@ -138,15 +150,15 @@ impl Builder {
         }
     }
 
-    fn below(&mut self, limit: u64) -> u64 {
+    fn random_below(&mut self, limit: u64) -> u64 {
         self.random.below(limit)
     }
 
     fn push(&mut self, process: Process, kind: Kind, f: &str, key: Option<u64>, value: Value) {
-        self.push_at(None, process, kind, f, key, value);
+        self.push_on_node(None, process, kind, f, key, value);
     }
 
-    fn push_at(
+    fn push_on_node(
         &mut self,
         node: Option<&str>,
         process: Process,
@@ -162,20 +174,20 @@ impl Builder {
         self.builder.push(&event).expect("a consistent history");
     }
 
-    fn call(&mut self, process: u64, f: &str, key: Option<u64>, input: Value, output: Value) {
+    fn push_ok_op(&mut self, process: u64, f: &str, key: Option<u64>, input: Value, output: Value) {
         self.push(Process::Number(process), Kind::Invoke, f, key, input);
         self.push(Process::Number(process), Kind::Ok, f, key, output);
     }
 
-    fn final_read(&mut self, node: &str, key: Option<u64>, output: Value) {
+    fn push_final_read(&mut self, node: &str, key: Option<u64>, output: Value) {
         for (kind, value) in [(Kind::Invoke, Value::Null), (Kind::Ok, output)] {
             let reader = Process::Number(99);
-            self.push_at(Some(node), reader, kind, "final-read", key, value);
+            self.push_on_node(Some(node), reader, kind, "final-read", key, value);
         }
     }
 
-    fn observe(&mut self, node: &str, f: &str, value: Value) {
-        self.push_at(Some(node), Process::observer(), Kind::Info, f, None, value);
+    fn push_observation(&mut self, node: &str, f: &str, value: Value) {
+        self.push_on_node(Some(node), Process::observer(), Kind::Info, f, None, value);
     }
 
     fn finish(self) -> History {
@@ -183,39 +195,39 @@ impl Builder {
     }
 }
 
-fn locks() -> History {
+fn lock_history() -> History {
     let mut builder = Builder::new("lock", json!({"ttl_ms": 1000, "bound_ms": 5000}));
     for round in 0..EVENTS / 12 {
         let (key, process, token) = (Some(0), round % 97, round + 1);
         let ttl = || json!({"ttl_ms": 1000});
         let put = json!({"v": round, "token": token});
         let accepted = json!({"v": round, "token": token, "seq": round});
-        builder.call(process, "acquire", key, ttl(), json!({"token": token}));
-        builder.call(process + 100, "acquire", key, Value::Null, json!(false));
-        builder.call(process, "renew", key, ttl(), Value::Null);
-        builder.call(process, "put", key, put, accepted);
-        builder.call(process, "act", key, Value::Null, Value::Null);
-        builder.call(process, "release", key, Value::Null, Value::Null);
+        builder.push_ok_op(process, "acquire", key, ttl(), json!({"token": token}));
+        builder.push_ok_op(process + 100, "acquire", key, Value::Null, json!(false));
+        builder.push_ok_op(process, "renew", key, ttl(), Value::Null);
+        builder.push_ok_op(process, "put", key, put, accepted);
+        builder.push_ok_op(process, "act", key, Value::Null, Value::Null);
+        builder.push_ok_op(process, "release", key, Value::Null, Value::Null);
     }
     builder.finish()
 }
 
 /// Twenty clients of a service that orders all writes and serves reads from lagging replicas, with
 /// monotonic reads and read-your-writes.
-fn stale_reads(keys: u64) -> History {
+fn stale_read_history(keys: u64) -> History {
     let mut builder = Builder::new("register", Value::Null);
     let mut written: Vec<Vec<(u64, u64)>> = vec![Vec::new(); keys as usize];
     let mut seen = [0u64; 20];
     let mut log = 0;
     for _ in 0..EVENTS / 2 {
-        let client = builder.below(20);
-        let key = builder.below(keys);
+        let client = builder.random_below(20);
+        let key = builder.random_below(keys);
         let of_key = &mut written[key as usize];
-        if builder.below(3) == 0 {
+        if builder.random_below(3) == 0 {
             log += 1;
             of_key.push((log, log));
             seen[client as usize] = log;
-            builder.call(client, "write", Some(key), json!(log), json!(log));
+            builder.push_ok_op(client, "write", Some(key), json!(log), json!(log));
             continue;
         }
         let at = &mut seen[client as usize];
@@ -224,59 +236,59 @@ fn stale_reads(keys: u64) -> History {
         let value = until
             .checked_sub(1)
             .map_or(Value::Null, |last| json!(of_key[last].1));
-        builder.call(client, "read", Some(key), Value::Null, value);
+        builder.push_ok_op(client, "read", Some(key), Value::Null, value);
     }
     builder.finish()
 }
 
 /// 500 inserts for each key, with a full read of the key after every 50.
-fn inserts() -> History {
+fn insert_history() -> History {
     let mut builder = Builder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
         let key = Some(value / 500);
-        builder.call(value % 50, "insert", key, json!(value), json!(value));
+        builder.push_ok_op(value % 50, "insert", key, json!(value), json!(value));
         if value % 50 == 49 {
             let all: Value = (value / 500 * 500..=value).collect();
-            builder.call(99, "read", key, Value::Null, all);
+            builder.push_ok_op(99, "read", key, Value::Null, all);
         }
     }
     builder.finish()
 }
 
-fn set() -> History {
+fn set_history() -> History {
     let mut builder = Builder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
-        builder.call(value % 50, "add", None, json!(value), json!(value));
+        builder.push_ok_op(value % 50, "add", None, json!(value), json!(value));
     }
     let all: Value = (0..EVENTS / 2).collect();
     for node in ["n1", "n2", "n3"] {
-        builder.final_read(node, None, all.clone());
+        builder.push_final_read(node, None, all.clone());
     }
     builder.finish()
 }
 
-fn queue(keys: u64) -> History {
+fn queue_history(keys: u64) -> History {
     let mut builder = Builder::new("queue", Value::Null);
     for value in 0..EVENTS / 4 {
         let key = Some(value % keys);
-        builder.call(1, "enqueue", key, json!(value), json!(value));
-        builder.call(2, "dequeue", key, Value::Null, json!(value));
+        builder.push_ok_op(1, "enqueue", key, json!(value), json!(value));
+        builder.push_ok_op(2, "dequeue", key, Value::Null, json!(value));
     }
     builder.finish()
 }
 
-fn counter(keys: u64) -> History {
+fn counter_history(keys: u64) -> History {
     let mut builder = Builder::new("counter", Value::Null);
     for round in 0..EVENTS / 4 {
         let key = Some(round % keys);
-        builder.call(1, "add", key, json!(1), json!(1));
-        builder.call(2, "read", key, Value::Null, json!(round / keys + 1));
+        builder.push_ok_op(1, "add", key, json!(1), json!(1));
+        builder.push_ok_op(2, "read", key, Value::Null, json!(round / keys + 1));
     }
     builder.finish()
 }
 
 /// Increments of eight counters, each followed by a read of two of them.
-fn increasing_counters() -> History {
+fn increasing_counter_history() -> History {
     let mut builder = Builder::new("counters", Value::Null);
     let mut counters = [0u64; 8];
     for round in 0..EVENTS / 4 {
@@ -284,15 +296,15 @@ fn increasing_counters() -> History {
         counters[one] += 1;
         let name = |at: usize| at.to_string();
         let is = json!({name(one): counters[one]});
-        builder.call(1, "inc", None, json!(name(one)), is);
+        builder.push_ok_op(1, "inc", None, json!(name(one)), is);
         let read = json!({name(one): counters[one], name(other): counters[other]});
-        builder.call(2 + round % 9, "read", None, Value::Null, read);
+        builder.push_ok_op(2 + round % 9, "read", None, Value::Null, read);
     }
     builder.finish()
 }
 
 /// Messages sent to `logs` logs. Three consumers poll each log after every ten messages.
-fn messages(logs: u64) -> History {
+fn message_log_history(logs: u64) -> History {
     let mut builder = Builder::new("log", Value::Null);
     let rounds = EVENTS / (2 * 13 * logs);
     for round in 0..rounds {
@@ -301,19 +313,19 @@ fn messages(logs: u64) -> History {
             for at in 0..10 {
                 let value = message(at)[1].clone();
                 let sent = json!([["send", log, message(at)]]);
-                builder.call(at, "send", None, json!([["send", log, value]]), sent);
+                builder.push_ok_op(at, "send", None, json!([["send", log, value]]), sent);
             }
             let all: Value = (0..10).map(message).collect();
             let polled = json!([["poll", {log.to_string(): all}]]);
             for consumer in 20..23 {
-                builder.call(consumer, "poll", None, json!([["poll"]]), polled.clone());
+                builder.push_ok_op(consumer, "poll", None, json!([["poll"]]), polled.clone());
             }
         }
     }
     builder.finish()
 }
 
-fn bank() -> History {
+fn bank_history() -> History {
     let mut builder = Builder::new("bank", Value::Null);
     let mut balances = [10u64; 8];
     for round in 0..EVENTS / 4 {
@@ -322,101 +334,101 @@ fn bank() -> History {
         balances[from] -= amount;
         balances[to] += amount;
         let moved = json!({"from": from, "to": to, "amount": amount});
-        builder.call(1, "transfer", None, moved.clone(), moved);
+        builder.push_ok_op(1, "transfer", None, moved.clone(), moved);
         let read: serde_json::Map<String, Value> = (0..8)
             .map(|account| (account.to_string(), json!(balances[account])))
             .collect();
-        builder.call(2, "read", None, Value::Null, read.into());
+        builder.push_ok_op(2, "read", None, Value::Null, read.into());
     }
     builder.finish()
 }
 
 /// Groups of three keys. Each key is written once, and the group is read after each write.
-fn long_fork() -> History {
+fn long_fork_history() -> History {
     let mut builder = Builder::new("txn", Value::Null);
     for round in 0..EVENTS / 4 {
         let (group, done) = (round / 3 * 3, round % 3);
         let write = json!([["w", round, 1]]);
-        builder.call(1, "txn", None, write.clone(), write);
+        builder.push_ok_op(1, "txn", None, write.clone(), write);
         let seen = |key: u64| if key <= done { json!(1) } else { Value::Null };
         let request: Value = (0..3).map(|key| json!(["r", group + key, null])).collect();
         let read: Value = (0..3)
             .map(|key| json!(["r", group + key, seen(key)]))
             .collect();
-        builder.call(2, "txn", None, request, read);
+        builder.push_ok_op(2, "txn", None, request, read);
     }
     builder.finish()
 }
 
 /// A million log scans of three nodes. One event in a hundred is a kill, and one its exit.
-fn exits_and_logs() -> History {
+fn exit_and_log_history() -> History {
     let mut builder = Builder::new("register", json!({"log_must_not": ["panicked"]}));
     for round in 0..EVENTS {
         let node = ["n1", "n2", "n3"][round as usize % 3];
         match round % 100 {
-            0 => builder.observe(node, "start", json!({"service": "db"})),
+            0 => builder.push_observation(node, "start", json!({"service": "db"})),
             1 => {
                 let kill = json!({"target": node, "phase": "begin"});
                 builder.push(Process::nemesis(), Kind::Info, "kill", None, kill);
             }
             2 => {
                 let exit = json!({"service": "db", "how": "signal 9"});
-                builder.observe(["n3", "n1", "n2"][round as usize % 3], "exit", exit);
+                builder.push_observation(["n3", "n1", "n2"][round as usize % 3], "exit", exit);
             }
             _ => {
                 let log = json!({"file": "db.log", "lines": round, "looked_for": ["panicked"], "found": []});
-                builder.observe(node, "log", log);
+                builder.push_observation(node, "log", log);
             }
         }
     }
     builder.finish()
 }
 
-fn registers_at_end() -> History {
+fn final_read_history() -> History {
     let mut builder = Builder::new("register", Value::Null);
     let keys = 1_000;
     let rounds = EVENTS / 2 / keys;
     for value in 0..rounds * keys {
         let key = Some(value % keys);
-        builder.call(value % 50, "write", key, json!(value), json!(value));
+        builder.push_ok_op(value % 50, "write", key, json!(value), json!(value));
     }
     for node in ["n1", "n2", "n3"] {
         for key in 0..keys {
             let last = json!((rounds - 1) * keys + key);
-            builder.final_read(node, Some(key), last);
+            builder.push_final_read(node, Some(key), last);
         }
     }
     builder.finish()
 }
 
-fn unique_calls(f: &str) -> History {
+fn unique_id_history(f: &str) -> History {
     let mut builder = Builder::new("ids", Value::Null);
     for id in 0..EVENTS / 2 {
-        builder.call(id % 50, f, Some(id % 7), json!(id), json!(id));
+        builder.push_ok_op(id % 50, f, Some(id % 7), json!(id), json!(id));
     }
     builder.finish()
 }
 
-fn firings() -> History {
+fn scheduled_job_history() -> History {
     let mut builder = Builder::new("job", Value::Null);
     for id in 0..EVENTS / 2 {
-        builder.call(id % 50, "run", Some(id % 7), json!(id / 7), json!(id / 7));
+        builder.push_ok_op(id % 50, "run", Some(id % 7), json!(id / 7), json!(id / 7));
     }
     builder.finish()
 }
 
-fn failovers() -> History {
+fn failover_history() -> History {
     let mut builder = Builder::new("herd", Value::Null);
     for token in 0..EVENTS / 4 {
         for (process, f) in [(token, "acquire"), (token + 1, "wait")] {
             let grant = json!({ "token": token });
-            builder.call(process % 100, f, Some(0), Value::Null, grant);
+            builder.push_ok_op(process % 100, f, Some(0), Value::Null, grant);
         }
     }
     builder.finish()
 }
 
-fn watch() -> History {
+fn watch_history() -> History {
     let committed: Value = (0..EVENTS / 10).collect();
     let mut builder = Builder::new("watch", json!({"committed_revisions": committed}));
     for revision in 0..EVENTS / 10 {
@@ -428,14 +440,14 @@ fn watch() -> History {
     builder.finish()
 }
 
-fn observations() -> History {
+fn leader_poll_history() -> History {
     let mut builder = Builder::new("register", json!({"max_terms": 10, "bound_ms": 100_000}));
-    builder.call(1, "write", Some(0), json!(1), json!(1));
+    builder.push_ok_op(1, "write", Some(0), json!(1), json!(1));
     for poll in 0..EVENTS {
         let (node, term) = (["n1", "n2", "n3"][poll as usize % 3], poll / 300_000);
         let leader = ["n1", "n2", "n3"][term as usize % 3];
-        builder.observe(node, "leader", json!({"leader": leader, "term": term}));
+        builder.push_observation(node, "leader", json!({"leader": leader, "term": term}));
     }
-    builder.call(1, "write", Some(0), json!(2), json!(2));
+    builder.push_ok_op(1, "write", Some(0), json!(2), json!(2));
     builder.finish()
 }

@@ -15,17 +15,17 @@ const REGISTERS: &[(&str, &str, Load)] = &[
     (
         "counterexample: register, one key, 5 values",
         "register",
-        registers::register(100_000, 10, 1, Some(5)),
+        registers::register_load(100_000, 10, 1, Some(5)),
     ),
     (
         "counterexample: register, one key, unique values",
         "register",
-        registers::register(1_000_000, 20, 1, None),
+        registers::register_load(1_000_000, 20, 1, None),
     ),
     (
         "counterexample: kv, 1,000 keys, unique appends",
         "kv",
-        registers::many_keys(DataType::Log, None),
+        registers::many_keys_load(DataType::Log, None),
     ),
 ];
 
@@ -33,7 +33,7 @@ const REGISTERS: &[(&str, &str, Load)] = &[
 const OBJECTS: &[&str] = &["fenced-mutex", "fifo-queue", "semaphore, 5 permits"];
 
 /// Runs the counterexample benchmarks.
-pub fn rows(table: &mut Table) {
+pub fn run_benchmarks(table: &mut Table) {
     for &(name, model, load) in table.selected(REGISTERS, |row| row.0) {
         let load = load.with_a_stale_read();
         measure_counterexample(table, name, model, registers::generate(load));

@@ -86,7 +86,7 @@ pub fn measure<T>(threads: usize, mut work: impl FnMut() -> T) -> (Cost, T) {
     loop {
         let before = ALLOCATED.load(Ordering::Relaxed);
         PEAK.store(before, Ordering::Relaxed);
-        let (ms, result) = timed(threads, &mut work);
+        let (ms, result) = measure_once(threads, &mut work);
         best.ms = best.ms.min(ms);
         best.peak_bytes = PEAK.load(Ordering::Relaxed) - before;
         repeats += 1;
@@ -98,7 +98,7 @@ pub fn measure<T>(threads: usize, mut work: impl FnMut() -> T) -> (Cost, T) {
     }
 }
 
-fn timed<T>(threads: usize, work: impl FnOnce() -> T) -> (f64, T) {
+fn measure_once<T>(threads: usize, work: impl FnOnce() -> T) -> (f64, T) {
     let (clock, before) = (Clock::start(), thread_cpu_ms());
     let result = work();
     let ms = if threads == 1 {
@@ -166,7 +166,7 @@ impl Table {
                 .skip(1)
                 .filter(|arg| !arg.starts_with("--"))
                 .collect(),
-            bytes_per_ms: bytes_per_ms(),
+            bytes_per_ms: measure_bytes_per_ms(),
             rows: 0,
             failures: Vec::new(),
         };
@@ -207,7 +207,7 @@ impl Table {
     pub fn row(&mut self, benchmark: Benchmark<'_>, cost: Cost, outcome: &dyn Display) {
         let passes = cost.ms * self.bytes_per_ms / benchmark.data_bytes as f64;
         let bytes_per_op = (benchmark.held_bytes + cost.peak_bytes) as f64 / benchmark.ops as f64;
-        let limits = limits(benchmark.name);
+        let limits = benchmark_limits(benchmark.name);
         let [passes_max, bytes_max] = limits.unwrap_or_default();
         println!(
             "{:<58} {:>8} {:>8.1} {passes:>7.0} {passes_max:>7} {bytes_per_op:>8.0} {bytes_max:>7}  {outcome}",
@@ -247,7 +247,7 @@ impl Table {
 }
 
 /// The budget of a benchmark: passes, and bytes per operation.
-fn limits(name: &str) -> Option<[f64; 2]> {
+fn benchmark_limits(name: &str) -> Option<[f64; 2]> {
     LIMITS.lines().find_map(|line| {
         let mut columns = line.splitn(3, '\t');
         let limits = [columns.next()?, columns.next()?].map(str::parse);
@@ -259,7 +259,7 @@ fn limits(name: &str) -> Option<[f64; 2]> {
 }
 
 /// Single-core memory read bandwidth, on a buffer larger than the caches.
-fn bytes_per_ms() -> f64 {
+fn measure_bytes_per_ms() -> f64 {
     let words = vec![1u64; 16 << 20];
     let (cost, _) = measure(1, || {
         black_box(black_box(&words).iter().fold(0, |sum, word| sum ^ word))

@@ -23,13 +23,13 @@ mod whole_map;
 
 fn main() -> ExitCode {
     let mut table = Table::from_args();
-    public::rows(&mut table);
-    registers::rows(&mut table);
-    objects::rows(&mut table);
-    counterexamples::rows(&mut table);
-    transactions::rows(&mut table);
-    reading::rows(&mut table);
-    checkers::rows(&mut table);
+    public::run_benchmarks(&mut table);
+    registers::run_benchmarks(&mut table);
+    objects::run_benchmarks(&mut table);
+    counterexamples::run_benchmarks(&mut table);
+    transactions::run_benchmarks(&mut table);
+    reading::run_benchmarks(&mut table);
+    checkers::run_benchmarks(&mut table);
     table.end()
 }
 

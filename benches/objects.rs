@@ -27,31 +27,39 @@ pub type Verdict = fn(&History, &Budget) -> Option<bool>;
 pub type Row = (&'static str, fn() -> History, Verdict);
 
 pub const ROWS: &[Row] = &[
-    ("mutex", || lock("mutex", 1), is_linearizable::<Mutex>),
+    (
+        "mutex",
+        || lock_history("mutex", 1),
+        is_linearizable::<Mutex>,
+    ),
     (
         "owner-aware-mutex",
-        || lock("owner-aware-mutex", 1),
+        || lock_history("owner-aware-mutex", 1),
         is_linearizable::<OwnerAwareMutex>,
     ),
     (
         "reentrant-mutex",
-        || lock("reentrant-mutex", 1),
+        || lock_history("reentrant-mutex", 1),
         is_linearizable::<ReentrantMutex>,
     ),
     (
         "fenced-mutex",
-        || lock("fenced-mutex", 1),
+        || lock_history("fenced-mutex", 1),
         is_linearizable::<FencedMutex>,
     ),
     (
         "semaphore, 5 permits",
-        || lock("semaphore", 5),
+        || lock_history("semaphore", 5),
         is_linearizable::<Semaphore>,
     ),
-    ("fifo-queue", || queue(true), is_linearizable::<FifoQueue>),
+    (
+        "fifo-queue",
+        || queue_history(true),
+        is_linearizable::<FifoQueue>,
+    ),
     (
         "unordered-queue",
-        || queue(false),
+        || queue_history(false),
         is_linearizable::<UnorderedQueue>,
     ),
     (
@@ -64,36 +72,36 @@ pub const ROWS: &[Row] = &[
         set_with_lookups,
         is_linearizable::<Set>,
     ),
-    ("counter, ones", counter, is_linearizable::<Counter>),
+    ("counter, ones", counter_history, is_linearizable::<Counter>),
     (
         "append-log, 3 final reads",
-        log,
+        append_log_history,
         is_linearizable::<AppendLog>,
     ),
     (
         "versioned-register",
-        versions,
+        versioned_register_history,
         is_linearizable::<VersionedRegister>,
     ),
-    ("etcd, 100 keys", etcd_keys, is_linearizable::<Etcd>),
+    ("etcd, 100 keys", etcd_history, is_linearizable::<Etcd>),
 ];
 
 /// Histories with indeterminate operations.
 const LOSSY_ROWS: &[Row] = &[
     (
         "fenced-mutex, 1 response in 20 lost",
-        || lossy_lock(20, "fenced-mutex", 1),
+        || lossy_lock_history(20, "fenced-mutex", 1),
         is_linearizable::<FencedMutex>,
     ),
     (
         "fifo-queue, 1 response in 20 lost",
-        || lossy_queue(20, true),
+        || lossy_queue_history(20, true),
         is_linearizable::<FifoQueue>,
     ),
 ];
 
 /// Runs the benchmarks of non-register models.
-pub fn rows(table: &mut Table) {
+pub fn run_benchmarks(table: &mut Table) {
     for &(name, make, check) in table.selected(&[ROWS, LOSSY_ROWS].concat(), |row| row.0) {
         let history = make();
         let benchmark = Benchmark::of_history(name, &history);
@@ -178,7 +186,7 @@ fn simulate_lossy(
     builder.finish()
 }
 
-fn header(model: &str) -> Header {
+fn model_header(model: &str) -> Header {
     Header::new(model, &[])
 }
 
@@ -190,18 +198,18 @@ struct Lock {
     token: u64,
 }
 
-fn lock(model: &'static str, permits: usize) -> History {
-    lossy_lock(0, model, permits)
+fn lock_history(model: &'static str, permits: usize) -> History {
+    lossy_lock_history(0, model, permits)
 }
 
-fn lossy_lock(every: usize, model: &'static str, permits: usize) -> History {
+fn lossy_lock_history(every: usize, model: &'static str, permits: usize) -> History {
     let lock = Lock {
         model,
         permits,
         holders: Vec::new(),
         token: 0,
     };
-    let mut header = header(model);
+    let mut header = model_header(model);
     header.params.insert("permits".to_owned(), json!(permits));
     simulate_lossy(every, header, lock, &[])
 }
@@ -251,11 +259,11 @@ struct Queue {
     next: u64,
 }
 
-fn queue(ordered: bool) -> History {
-    lossy_queue(0, ordered)
+fn queue_history(ordered: bool) -> History {
+    lossy_queue_history(0, ordered)
 }
 
-fn lossy_queue(every: usize, ordered: bool) -> History {
+fn lossy_queue_history(every: usize, ordered: bool) -> History {
     let model = if ordered {
         "fifo-queue"
     } else {
@@ -266,7 +274,7 @@ fn lossy_queue(every: usize, ordered: bool) -> History {
         elements: VecDeque::new(),
         next: 0,
     };
-    simulate_lossy(every, header(model), queue, &[])
+    simulate_lossy(every, model_header(model), queue, &[])
 }
 
 impl Object for Queue {
@@ -293,41 +301,41 @@ impl Object for Queue {
 }
 
 /// A set or log of integers.
-struct Numbers {
+struct IntegerCollection {
     elements: Vec<u64>,
     next: u64,
     functions: &'static [&'static str],
     values: Option<usize>,
 }
 
-fn numbers(
+fn collection_history(
     model: &str,
     functions: &'static [&'static str],
     values: Option<usize>,
     last: &[&'static str],
 ) -> History {
-    let numbers = Numbers {
+    let numbers = IntegerCollection {
         elements: vec![0; values.unwrap_or(0)],
         next: 0,
         functions,
         values,
     };
-    simulate(header(model), numbers, last)
+    simulate(model_header(model), numbers, last)
 }
 
 fn set_with_final_reads() -> History {
-    numbers("set", &["add"], None, &["read"; 3])
+    collection_history("set", &["add"], None, &["read"; 3])
 }
 
 fn set_with_lookups() -> History {
-    numbers("set", &["add", "contains", "contains"], Some(1_000), &[])
+    collection_history("set", &["add", "contains", "contains"], Some(1_000), &[])
 }
 
-fn log() -> History {
-    numbers("append-log", &["append"], None, &["read"; 3])
+fn append_log_history() -> History {
+    collection_history("append-log", &["append"], None, &["read"; 3])
 }
 
-impl Object for Numbers {
+impl Object for IntegerCollection {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         self.next += 1;
         let f = self.functions[random.index(self.functions.len())];
@@ -347,13 +355,13 @@ impl Object for Numbers {
     }
 }
 
-struct Count(u64);
+struct SimulatedCounter(u64);
 
-fn counter() -> History {
-    simulate(header("counter"), Count(0), &[])
+fn counter_history() -> History {
+    simulate(model_header("counter"), SimulatedCounter(0), &[])
 }
 
-impl Object for Count {
+impl Object for SimulatedCounter {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         Some(match random.index(3) {
             0 => ("read", Value::Null),
@@ -371,13 +379,17 @@ impl Object for Count {
 }
 
 /// A value and its revision.
-struct Version(Value, u64);
+struct SimulatedRegister(Value, u64);
 
-fn versions() -> History {
-    simulate(header("versioned-register"), Version(Value::Null, 0), &[])
+fn versioned_register_history() -> History {
+    simulate(
+        model_header("versioned-register"),
+        SimulatedRegister(Value::Null, 0),
+        &[],
+    )
 }
 
-impl Object for Version {
+impl Object for SimulatedRegister {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         Some(match random.index(3) {
             0 => ("read", Value::Null),
@@ -399,13 +411,13 @@ impl Object for Version {
 }
 
 /// A simulated etcd: the `get` result of each key, and the store's revision.
-struct Keys(Vec<Option<Value>>, u64);
+struct SimulatedEtcd(Vec<Option<Value>>, u64);
 
-fn etcd_keys() -> History {
-    simulate(header("etcd"), Keys(vec![None; 100], 1), &[])
+fn etcd_history() -> History {
+    simulate(model_header("etcd"), SimulatedEtcd(vec![None; 100], 1), &[])
 }
 
-impl Object for Keys {
+impl Object for SimulatedEtcd {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         let key = random.index(self.0.len());
         Some(match random.index(3) {

@@ -31,47 +31,47 @@ const KV_WHOLE: &[(&str, &str)] = &[
 ];
 
 /// Runs the benchmarks on public histories.
-pub fn rows(table: &mut Table) {
-    let root = root();
+pub fn run_benchmarks(table: &mut Table) {
+    let root = histories_dir();
     if table.is_selected(ETCD) {
-        let logs = read_all(&root.join("porcupine/jepsen"), "log");
-        check::<Register>(table, ETCD, &logs);
-        check_with_baseline(table, &logs);
+        let logs = read_histories(&root.join("porcupine/jepsen"), "log");
+        measure_model::<Register>(table, ETCD, &logs);
+        measure_baseline(table, &logs);
     }
     for &(name, file) in table.selected(KV, |row| row.0) {
-        let log = read_all(&root.join("porcupine/kv").join(file), "edn");
-        check::<Kv>(table, name, &log);
+        let log = read_histories(&root.join("porcupine/kv").join(file), "edn");
+        measure_model::<Kv>(table, name, &log);
     }
     for &(name, file) in table.selected(KV_WHOLE, |row| row.0) {
-        let log = read_all(&root.join("porcupine/kv").join(file), "edn");
+        let log = read_histories(&root.join("porcupine/kv").join(file), "edn");
         let log: Vec<History> = log.iter().map(unpartitioned).collect();
-        check::<WholeMap>(table, name, &log);
+        measure_model::<WholeMap>(table, name, &log);
     }
     if table.is_selected(KNOSSOS) {
-        let mut histories = read_all(&root.join("knossos"), "edn");
+        let mut histories = read_histories(&root.join("knossos"), "edn");
         for history in &mut histories {
             let params = &mut history.header.params;
             params.insert("nil_reads".to_owned(), "unknown".into());
         }
-        check::<Register>(table, KNOSSOS, &histories);
+        measure_model::<Register>(table, KNOSSOS, &histories);
     }
 }
 
 /// `$SCHISM_HISTORIES`, or the public histories in the repository.
-fn root() -> PathBuf {
+fn histories_dir() -> PathBuf {
     let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../checkers/tests/public");
     std::env::var_os("SCHISM_HISTORIES").map_or(bundled, PathBuf::from)
 }
 
 /// Reads a file, or a directory recursively. Skips missing paths and histories without a successful
 /// operation.
-fn read_all(path: &Path, format: &str) -> Vec<History> {
+fn read_histories(path: &Path, format: &str) -> Vec<History> {
     if let Ok(directory) = std::fs::read_dir(path) {
         let mut paths: Vec<PathBuf> = directory.flatten().map(|entry| entry.path()).collect();
         paths.sort();
         return paths
             .iter()
-            .flat_map(|path| read_all(path, format))
+            .flat_map(|path| read_histories(path, format))
             .collect();
     }
     if !path.exists() {
@@ -88,8 +88,8 @@ fn read_all(path: &Path, format: &str) -> Vec<History> {
 }
 
 /// Benchmarks `todc-utils` on register histories.
-fn check_with_baseline(table: &mut Table, histories: &[History]) {
-    let actions: Vec<_> = histories.iter().map(baseline::register).collect();
+fn measure_baseline(table: &mut Table, histories: &[History]) {
+    let actions: Vec<_> = histories.iter().map(baseline::register_actions).collect();
     let (cost, valid) = measure(1, || {
         actions
             .iter()
@@ -104,7 +104,7 @@ fn check_with_baseline(table: &mut Table, histories: &[History]) {
 }
 
 /// Checks each history separately, and prints the total cost.
-fn check<M: Model>(table: &mut Table, name: &str, histories: &[History]) {
+fn measure_model<M: Model>(table: &mut Table, name: &str, histories: &[History]) {
     if histories.is_empty() {
         println!("{name}: skipped, histories not found");
         return;

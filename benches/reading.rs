@@ -11,7 +11,7 @@ use crate::temp_file;
 const OPS: u64 = 300_000;
 
 /// Runs a parsing benchmark for each format.
-pub fn rows(table: &mut Table) {
+pub fn run_benchmarks(table: &mut Table) {
     for &(name, make) in table.selected(FORMATS, |row| row.0) {
         let text = make();
         let bytes = text.len();
@@ -32,15 +32,17 @@ pub fn rows(table: &mut Table) {
 type Case = (&'static str, fn() -> Vec<u8>);
 
 const FORMATS: &[Case] = &[
-    ("reading history.jsonl, lock", || jsonl(lock)),
-    ("reading edn, list-append", || lists(false)),
-    ("reading json, list-append", || lists(true)),
-    ("reading plume", plume),
-    ("reading test.jepsen", jepsen),
-    ("reading operations.json of etcd", etcd),
+    ("reading history.jsonl, lock", || {
+        generate_jsonl(acquire_events)
+    }),
+    ("reading edn, list-append", || generate_list_append(false)),
+    ("reading json, list-append", || generate_list_append(true)),
+    ("reading plume", generate_plume),
+    ("reading test.jepsen", generate_jepsen_file),
+    ("reading operations.json of etcd", generate_etcd_json),
 ];
 
-fn jsonl(op: fn(u64) -> (Event, Event)) -> Vec<u8> {
+fn generate_jsonl(op: fn(u64) -> (Event, Event)) -> Vec<u8> {
     let header = Header::new("register", &["linearizable"]);
     let mut writer = HistoryWriter::new(Vec::new(), &header).expect("memory");
     for i in 0..OPS {
@@ -60,14 +62,14 @@ fn op_events(i: u64, f: &str, input: Value, output: Value) -> (Event, Event) {
     )
 }
 
-fn lock(i: u64) -> (Event, Event) {
+fn acquire_events(i: u64) -> (Event, Event) {
     let (invoke, complete) =
         op_events(i, "acquire", json!({"ttl_ms": 10_000}), json!({"token": i}));
     (invoke.with_key("L"), complete.with_key("L").with_node("n1"))
 }
 
 /// A `test.jepsen` file of a killed run, which ends with its operations.
-fn jepsen() -> Vec<u8> {
+fn generate_jepsen_file() -> Vec<u8> {
     let mut text = include_bytes!("../fuzz/corpus/jepsen/killed").to_vec();
     let mut words: Vec<&str> = Vec::new();
     for i in 0..2 * OPS {
@@ -101,7 +103,7 @@ fn jepsen() -> Vec<u8> {
     text
 }
 
-fn etcd() -> Vec<u8> {
+fn generate_etcd_json() -> Vec<u8> {
     let mut text = String::new();
     for i in 0..OPS {
         let (client, call, key) = (i % 20, i * 12_345, i % 100);
@@ -120,7 +122,7 @@ fn etcd() -> Vec<u8> {
 
 /// Serial transactions as in Elle's generator: one to four micro-operations over ten keys, with 32
 /// appends for each key.
-fn lists(as_json: bool) -> Vec<u8> {
+fn generate_list_append(as_json: bool) -> Vec<u8> {
     let mut random: u64 = 88_172_645_463_325_252;
     let mut next = |below: u64| {
         random ^= random << 13;
@@ -168,7 +170,7 @@ fn lists(as_json: bool) -> Vec<u8> {
     text.into_bytes()
 }
 
-fn plume() -> Vec<u8> {
+fn generate_plume() -> Vec<u8> {
     let mut text = String::new();
     for i in 0..OPS {
         for at in 0..5 {

@@ -9,7 +9,7 @@ use crate::Random;
 
 /// Serial transactions in 50 sessions, each with five reads or writes over 10,000 keys: the load on
 /// which AWDIT was measured.
-pub fn plume(txns: u64) -> String {
+pub fn generate_plume(txns: u64) -> String {
     let mut random = Random(42);
     let mut state = vec![0u64; 10_000];
     let mut text = String::new();
@@ -37,7 +37,7 @@ type Pending = (Vec<(u64, Option<u64>)>, Option<Value>);
 
 /// Ten clients of a strictly serializable store. As in Elle's generator, a transaction has one to
 /// four reads and writes over ten keys, and a key is replaced after 32 writes.
-pub fn strict_serializable(txns: u64) -> History {
+pub fn strict_serializable_history(txns: u64) -> History {
     let mut random = Random(7);
     let mut header = Header::new("wr", &["wr"]);
     header

@@ -46,7 +46,7 @@ impl Load {
 }
 
 /// Registers with reads and writes, and cas if the values repeat.
-pub const fn register(ops: u64, clients: u64, keys: u64, values: Option<u64>) -> Load {
+pub const fn register_load(ops: u64, clients: u64, keys: u64, values: Option<u64>) -> Load {
     Load {
         data_type: DataType::Register,
         ops,
@@ -58,10 +58,10 @@ pub const fn register(ops: u64, clients: u64, keys: u64, values: Option<u64>) ->
     }
 }
 
-pub const fn many_keys(data_type: DataType, values: Option<u64>) -> Load {
+pub const fn many_keys_load(data_type: DataType, values: Option<u64>) -> Load {
     Load {
         data_type,
-        ..register(300_000, 20, 1_000, values)
+        ..register_load(300_000, 20, 1_000, values)
     }
 }
 
@@ -69,27 +69,27 @@ const ROWS: &[(&str, Load)] = &[
     // A quarter of the operations are failed cas operations, which the checker drops.
     (
         "register, one key, 5 values, 10 clients",
-        register(112_000, 10, 1, Some(5)),
+        register_load(112_000, 10, 1, Some(5)),
     ),
     (
         "register, one key, 5 values, 30 clients",
-        register(11_270, 30, 1, Some(5)),
+        register_load(11_270, 30, 1, Some(5)),
     ),
     (
         "register, one key, unique values",
-        register(1_000_000, 20, 1, None),
+        register_load(1_000_000, 20, 1, None),
     ),
     (
         "register, one key, 5 values, 1,000 crashed writes",
         Load {
             crashes: 1_000,
-            ..register(10_000, 10, 1, Some(5))
+            ..register_load(10_000, 10, 1, Some(5))
         },
     ),
-    (ON_TWO_CORES, many_keys(DataType::Register, Some(5))),
+    (ON_TWO_CORES, many_keys_load(DataType::Register, Some(5))),
     (
         "kv, 1,000 keys, unique appends",
-        many_keys(DataType::Log, None),
+        many_keys_load(DataType::Log, None),
     ),
 ];
 
@@ -97,7 +97,7 @@ const ROWS: &[(&str, Load)] = &[
 const ON_TWO_CORES: &str = "register, 1,000 keys, 5 values";
 
 /// Runs the register benchmarks.
-pub fn rows(table: &mut Table) {
+pub fn run_benchmarks(table: &mut Table) {
     for &(name, load) in table.selected(ROWS, |row| row.0) {
         let history = generate(load);
         let check = match load.data_type {

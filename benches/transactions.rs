@@ -32,7 +32,7 @@ type MakeHistory = fn() -> History;
 const REGISTERS: &[(&str, MakeHistory, &[&str])] = &[
     (
         "rw-register, sequential keys",
-        || register_transactions::strict_serializable(100_000),
+        || register_transactions::strict_serializable_history(100_000),
         &["strict-serializable"],
     ),
     (
@@ -68,23 +68,25 @@ const INTERMEDIATE_LEVELS: &[&str] = &[
 ];
 
 /// Runs the transaction benchmarks.
-pub fn rows(table: &mut Table) {
+pub fn run_benchmarks(table: &mut Table) {
     for &(name, database) in table.selected(LISTS, |row| row.0) {
         let history = simulator::history(Load::of(database, TXNS));
         let benchmark = Benchmark::of_history(name, &history);
-        table.measure(benchmark, || describe(&check("append", &history)));
+        table.measure(benchmark, || {
+            describe_verdict(&run_checker("append", &history))
+        });
     }
     let make = || simulator::history(Load::of(Database::SnapshotIsolation, TXNS));
     measure_levels(table, "append", "list-append, ", make, INTERMEDIATE_LEVELS);
     if table.is_selected(FROM_TEXT) {
-        from_text(table);
+        measure_from_edn(table);
     }
     for &(name, history, levels) in REGISTERS {
         measure_levels(table, "wr", &format!("{name}: "), history, levels);
     }
     let selected = table.selected(WEAK, |row| row.0);
     if !selected.is_empty() {
-        weak_levels(table, &selected);
+        measure_weak_levels(table, &selected);
     }
 }
 
@@ -109,17 +111,19 @@ fn measure_levels(
         let params = &mut history.header.params;
         params.insert("level".to_owned(), (*level).into());
         let benchmark = Benchmark::of_history(name, &history);
-        table.measure(benchmark, || describe(&check(checker, &history)));
+        table.measure(benchmark, || {
+            describe_verdict(&run_checker(checker, &history))
+        });
     }
 }
 
-fn check(checker: &str, history: &History) -> Checked {
+fn run_checker(checker: &str, history: &History) -> Checked {
     let checker = find(checker).expect("a checker of this name");
     let budget = Budget::unlimited().on_threads(1);
     checkers::run(checker, history, &budget)
 }
 
-fn describe(checked: &Checked) -> String {
+fn describe_verdict(checked: &Checked) -> String {
     let anomalies = checked.counts.iter().filter_map(|count| {
         let name = count.of.as_ref().filter(|_| count.name == "anomalies")?;
         Some(format!(" {name}={}", count.number))
@@ -128,20 +132,20 @@ fn describe(checked: &Checked) -> String {
 }
 
 /// Benchmarks parsing and checking a list-append history in EDN.
-fn from_text(table: &mut Table) {
+fn measure_from_edn(table: &mut Table) {
     let history = simulator::history(Load::of(Database::StrictSerializable, TXNS));
-    let text = edn(&history);
+    let text = format_edn(&history);
     let benchmark = Benchmark::of_text(FROM_TEXT, TXNS as usize, text.len());
     let file = temp_file(text.as_bytes());
     drop((history, text));
     table.measure(benchmark, || {
         let read = history::read_path(file.path()).expect("a history");
-        describe(&check("append", &read.history))
+        describe_verdict(&run_checker("append", &read.history))
     });
 }
 
 /// Formats a history as Jepsen's EDN.
-fn edn(history: &History) -> String {
+fn format_edn(history: &History) -> String {
     let mut text = String::new();
     for (index, event) in history.events().enumerate() {
         write!(
@@ -180,8 +184,8 @@ fn write_edn(text: &mut String, value: &Value) {
 }
 
 /// Benchmarks parsing Plume's format and checking weak isolation levels.
-fn weak_levels(table: &mut Table, selected: &[&(&str, &str)]) {
-    let text = register_transactions::plume(TXNS);
+fn measure_weak_levels(table: &mut Table, selected: &[&(&str, &str)]) {
+    let text = register_transactions::generate_plume(TXNS);
     let bytes = text.len();
     let file = temp_file(text.as_bytes());
     drop(text);
@@ -192,7 +196,7 @@ fn weak_levels(table: &mut Table, selected: &[&(&str, &str)]) {
             let params = &mut history.header.params;
             params.insert("level".to_owned(), level.into());
             params.insert("session_order".to_owned(), "always".into());
-            describe(&check("wr", &history))
+            describe_verdict(&run_checker("wr", &history))
         });
     }
 }

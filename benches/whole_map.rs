@@ -21,22 +21,22 @@ pub enum MapOp {
 
 /// A string with a cached hash, because successive states share most of their strings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Text {
+pub struct HashedText {
     hash: u64,
     text: Arc<str>,
 }
 
-impl Text {
-    fn of(text: Arc<str>) -> Text {
+impl HashedText {
+    fn of(text: Arc<str>) -> HashedText {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        Text {
+        HashedText {
             hash: hasher.hash_one(&text),
             text,
         }
     }
 }
 
-impl Hash for Text {
+impl Hash for HashedText {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.hash.hash(hasher);
     }
@@ -49,7 +49,7 @@ impl Model for WholeMap {
     const METHOD: &'static str = "By search.";
 
     /// The non-empty strings, sorted by key.
-    type State = Vec<(u32, Text)>;
+    type State = Vec<(u32, HashedText)>;
     type Op = MapOp;
 
     fn of_header(_: &Header) -> Result<WholeMap, String> {
@@ -95,8 +95,8 @@ impl Model for WholeMap {
         let before = at.map_or("", |at| &*state[at].1.text);
         let after = match op {
             MapOp::Get(..) => return (before == &**text).then(|| state.clone()),
-            MapOp::Put(..) => Text::of(text.clone()),
-            MapOp::Append(..) => Text::of([before, &**text].concat().into()),
+            MapOp::Put(..) => HashedText::of(text.clone()),
+            MapOp::Append(..) => HashedText::of([before, &**text].concat().into()),
         };
         let mut state = state.clone();
         match at {
