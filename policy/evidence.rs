@@ -60,7 +60,7 @@ impl<'h> Evidence<'h> {
     }
 
     /// The client thread of an event.
-    pub(crate) fn thread(&self, event: EventRef<'_>) -> Option<u64> {
+    pub(crate) fn thread_of(&self, event: EventRef<'_>) -> Option<u64> {
         match event.process() {
             Process::Number(process) => {
                 process.checked_rem(self.history.header.param_u64("threads")?)
@@ -70,7 +70,7 @@ impl<'h> Evidence<'h> {
     }
 
     /// The client node that runs a thread.
-    pub(crate) fn client(&self, thread: u64) -> Option<&'h str> {
+    pub(crate) fn client_node(&self, thread: u64) -> Option<&'h str> {
         let clients = self.history.header.params.get("clients")?;
         clients.get(thread.to_string())?.as_str()
     }

@@ -40,7 +40,8 @@ pub(crate) fn missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
 /// system.
 pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |fault: &FaultObligation| {
-        let lasted = lasted_until_stop(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
+        let lasted =
+            truncated_duration_ns(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
         Some(format!(
             "fault {} ({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
             fault.id,
@@ -50,20 +51,24 @@ pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
         ))
     };
     let too_short = evidence.obligations.faults.iter().filter_map(describe);
-    too_short.chain(contact::gaps(evidence).unmet).collect()
+    too_short
+        .chain(contact::find_missed_targets(evidence).unmet)
+        .collect()
 }
 
 /// Notes on the faults that ended early with the workload, and on tolerated faults that did not
 /// affect the system.
 pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
-    let blind_spots = contact::gaps(evidence).blind_spots.into_iter();
+    let blind_spots = contact::find_missed_targets(evidence)
+        .blind_spots
+        .into_iter();
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
     let describe = |fault: &FaultObligation| {
         Some(format!(
             "fault {} ({}) was cut short when the workload stopped: it lasted {} of {}",
             fault.id,
             fault.label,
-            format_ns(lasted_until_stop(evidence, fault)?),
+            format_ns(truncated_duration_ns(evidence, fault)?),
             format_ns(fault.for_ns?),
         ))
     };
@@ -73,7 +78,7 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// How long a verified fault had lasted when the workload stopped; `None` if it lasted as long as
 /// planned.
-fn lasted_until_stop(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
+fn truncated_duration_ns(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
     let injection = evidence
         .injection(fault)
         .filter(|injection| injection.verified)?;

@@ -37,7 +37,7 @@ mod tests {
     use super::covers;
 
     #[test]
-    fn coarse_fingerprints_cover_their_anomalies_and_precise_ones_only_themselves() {
+    fn coarse_fingerprints_match_refinements_and_precise_ones_match_exactly() {
         let (stale, lost) = ("linearizable:stale-read", "linearizable:lost-write");
         let wal = "log-pattern:panic:wal";
         assert!(covers("linearizable:read+write", stale));

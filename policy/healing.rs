@@ -27,7 +27,7 @@ impl Observation for RefusedHeal {
     const FUNCTION: &'static str = "refused-heal";
 }
 
-pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn describe_refused_heals(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |RefusedHeal { id, reason }| {
         format!("the system did not recover from fault {id} ({reason}): see its logs")
     };

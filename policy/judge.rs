@@ -70,16 +70,16 @@ pub fn judge(
     if let Some(history) = history {
         let evidence = Evidence::read(history).unwrap_or_else(|error| {
             let reason = format!("the recorded obligations are malformed: {error}");
-            mark_insufficient(&mut coverage, vec![reason]);
+            mark_coverage_insufficient(&mut coverage, vec![reason]);
             None
         });
-        waive_inapplicable(history, evidence.as_ref(), &mut properties, &mut coverage);
+        waive_inapplicable_assertions(history, evidence.as_ref(), &mut properties, &mut coverage);
         if let Some(evidence) = &evidence {
             coverage.notes.extend(faults::coverage_notes(evidence));
-            coverage = crate::member_reads::with_blind_spots(history, coverage);
-            let idle = progress::blind_spots(evidence).into_iter();
+            coverage = crate::member_reads::add_blind_spots(history, coverage);
+            let idle = progress::idle_fault_blind_spots(evidence).into_iter();
             coverage = idle.fold(coverage, Checked::blind_spot);
-            mark_insufficient(&mut coverage, unmet_obligations(evidence, &properties));
+            mark_coverage_insufficient(&mut coverage, unmet_obligations(evidence, &properties));
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
             harness.extend(client_failure(history, &properties));
@@ -94,7 +94,7 @@ pub fn judge(
         harness: &harness,
         ..*run
     };
-    let (outcome, as_expected) = conclude(judged, &coverage, &status);
+    let (outcome, as_expected) = decide_outcome(judged, &coverage, &status);
     Judgement {
         properties,
         coverage,
@@ -118,7 +118,7 @@ fn has_default_asserts(history: &History) -> bool {
 
 /// Stops asserting the optional properties that do not apply to the system, and records each as a
 /// blind spot.
-fn waive_inapplicable(
+fn waive_inapplicable_assertions(
     history: &History,
     evidence: Option<&Evidence<'_>>,
     properties: &mut [Property],
@@ -142,26 +142,26 @@ fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<St
     // A violation proves that the run exercised the system enough.
     if !properties.iter().any(Property::is_red) {
         unmet_obligations.extend(faults::ineffective_faults(evidence));
-        unmet_obligations.extend(scenario::unmet(evidence));
-        unmet_obligations.extend(progress::idle_faults(evidence));
-        unmet_obligations.extend(crate::member_reads::unmet(evidence));
+        unmet_obligations.extend(scenario::unmet_obligations(evidence));
+        unmet_obligations.extend(progress::describe_all_faults_idle(evidence));
+        unmet_obligations.extend(crate::member_reads::unmet_obligations(evidence));
     }
     // A crashed process cannot recover, and its crash is already reported.
-    if !reports_crash(properties) {
-        unmet_obligations.extend(crate::healing::unmet(evidence));
-        unmet_obligations.extend(recovery::unmet(evidence));
-        unmet_obligations.extend(progress::stalled_units(evidence, properties));
+    if !has_crash_violation(properties) {
+        unmet_obligations.extend(crate::healing::describe_refused_heals(evidence));
+        unmet_obligations.extend(recovery::unmet_obligations(evidence));
+        unmet_obligations.extend(progress::describe_stalls(evidence, properties));
     }
     unmet_obligations
 }
 
-fn reports_crash(properties: &[Property]) -> bool {
+fn has_crash_violation(properties: &[Property]) -> bool {
     properties
         .iter()
         .any(|property| property.name == "crash" && property.is_violated())
 }
 
-fn mark_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) {
+fn mark_coverage_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) {
     if reasons.is_empty() {
         return;
     }
@@ -174,7 +174,7 @@ fn mark_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) {
 /// Reports crashed client programs as a harness failure, unless the cell explicitly asserts
 /// `crash`.
 fn client_failure(history: &History, properties: &[Property]) -> Option<Stage> {
-    if reports_crash(properties) && !has_default_asserts(history) {
+    if has_crash_violation(properties) && !has_default_asserts(history) {
         return None;
     }
     let crashes = checkers::client_crashes(history);
@@ -185,7 +185,7 @@ fn client_failure(history: &History, properties: &[Property]) -> Option<Stage> {
     })
 }
 
-fn conclude(
+fn decide_outcome(
     properties: &[Property],
     coverage: &Checked,
     run: &RunStatus<'_>,
@@ -215,9 +215,9 @@ fn conclude(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{property, violated};
+    use crate::tests::{property, violated_property};
 
-    fn expecting(expect: &Expect) -> RunStatus<'_> {
+    fn status_with_expectation(expect: &Expect) -> RunStatus<'_> {
         RunStatus {
             expect: Some(expect),
             ..RunStatus::default()
@@ -237,7 +237,11 @@ mod tests {
         let names = ["stale-writes", "linearizable"];
         let properties: Vec<Property> = names.into_iter().zip(verdicts).map(property).collect();
         let expect = Expect::parse(expect).expect("an expectation");
-        conclude(&properties, &checked(coverage), &expecting(&expect))
+        decide_outcome(
+            &properties,
+            &checked(coverage),
+            &status_with_expectation(&expect),
+        )
     }
 
     #[test]
@@ -279,12 +283,16 @@ mod tests {
             assert_eq!(outcome_for(expect, verdicts, coverage), wanted, "{case}");
         }
         // Nothing was asserted.
-        let nothing = conclude(&[], &Checked::valid(), &expecting(&Expect::Valid));
+        let nothing = decide_outcome(
+            &[],
+            &Checked::valid(),
+            &status_with_expectation(&Expect::Valid),
+        );
         assert_eq!(nothing, (Inconclusive, None));
     }
 
     #[test]
-    fn an_expired_known_violation_is_named() {
+    fn an_expired_known_violation_produces_a_warning() {
         let day = |day| NaiveDate::from_ymd_opt(2026, 1, day).expect("a date");
         let known = [Known {
             fingerprint: "watch:missing-event".to_owned(),
@@ -293,7 +301,7 @@ mod tests {
             expires: day(2),
         }];
         let notes = |day| {
-            let mut property = violated("watch");
+            let mut property = violated_property("watch");
             property.fingerprint = Some(known[0].fingerprint.clone());
             let status = RunStatus {
                 known: &known,

@@ -6,20 +6,27 @@ use params::format_ns;
 
 use crate::evidence::Evidence;
 
-pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let history = evidence.history;
     let missed =
         missed_reads(history).filter(|read| excuse_for_missed_read(history, read).is_none());
     missed
-        .map(|read| format!("{}: see its logs, or raise `settle`", describe(&read)))
+        .map(|read| {
+            format!(
+                "{}: see its logs, or raise `settle`",
+                describe_missed_read(&read)
+            )
+        })
         .collect()
 }
 
 /// Notes a coverage blind spot for each removed server that could not be expected to serve a read.
-pub(crate) fn with_blind_spots(history: &History, coverage: Checked) -> Checked {
+pub(crate) fn add_blind_spots(history: &History, coverage: Checked) -> Checked {
     missed_reads(history).fold(coverage, |coverage, read| {
         match excuse_for_missed_read(history, &read) {
-            Some(why) => coverage.blind_spot(format!("{}, because {why}", describe(&read))),
+            Some(why) => {
+                coverage.blind_spot(format!("{}, because {why}", describe_missed_read(&read)))
+            }
             None => coverage,
         }
     })
@@ -51,7 +58,7 @@ fn excuse_for_missed_read(history: &History, read: &MemberRead<'_>) -> Option<&'
         .then_some("not every server of this system answers reads")
 }
 
-fn describe(read: &MemberRead<'_>) -> String {
+fn describe_missed_read(read: &MemberRead<'_>) -> String {
     format!(
         "{} was not read up to date before its removal at {}",
         read.node,

@@ -5,22 +5,22 @@
 use history::{EventRef, History, Kind, Meaning, Op, Outcome, ValueRef};
 
 use crate::evidence::{Evidence, Injection};
-use crate::scenario::is_missed;
+use crate::scenario::is_scenario_missed;
 use crate::{FaultObligation, Scenario};
 
 /// The header parameter that lists the nodes with an event source.
 pub const EVENT_SOURCES: &str = "sources";
 
-pub(crate) fn applies(history: &History) -> bool {
+pub(crate) fn is_observed_run(history: &History) -> bool {
     // Earlier releases did not record the sources.
     let header = &history.header;
     header.params.contains_key(EVENT_SOURCES) || header.rules() < 2 && header.workload == "observed"
 }
 
-pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let work = work_events(evidence.history);
-    let author = |event| (evidence.thread(event), token(event));
-    let reason = if is_missed(evidence, Scenario::Takeover, was_taken_over) {
+    let author = |event| (evidence.thread_of(event), fencing_token(event));
+    let reason = if is_scenario_missed(evidence, Scenario::Takeover, had_failover_during_fault) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
          application's lease and startup, and give it work throughout the run"
     } else if evidence.obligations.handover
@@ -29,16 +29,16 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
             .all(|pair| author(pair[0]) == author(pair[1]))
     {
         "one holder did all the work, so no failover was tested: add a fault with `target = \"holder\"`"
-    } else if evidence.obligations.handover && writes_are_disjoint(&work) {
+    } else if evidence.obligations.handover && each_key_has_one_token(&work) {
         "no `key` was written with two different tokens, so no write could be stale: give all writes \
          to the resource one `key`, and each the `token` of its own grant"
-    } else if let Some(node) = silent_holder(evidence) {
+    } else if let Some(node) = find_silent_deposed_holder(evidence) {
         return vec![format!(
             "{node} lost the lock during a fault and reported nothing more, so its stale writes may be \
              missing: flush each line, report `lost`, or observe the resource; if it exits instead, \
              name its `service` in `[events]`"
         )];
-    } else if is_write_window_missed(evidence) {
+    } else if no_pause_preceded_write(evidence) {
         "no pause fell between a renewal of the holder and its next write: print each event at once, \
          add more pauses, use a less busy host, or make the application sleep for a few milliseconds \
          before it writes"
@@ -48,12 +48,12 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
     vec![reason.to_owned()]
 }
 
-fn is_work(event: EventRef<'_>) -> bool {
+fn is_write_or_job(event: EventRef<'_>) -> bool {
     event.meaning() == Meaning::Guarded || event.f() == "run"
 }
 
-fn node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'h str> {
-    evidence.client(evidence.thread(event)?)
+fn client_node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'h str> {
+    evidence.client_node(evidence.thread_of(event)?)
 }
 
 /// The `begin` event of a fault, if its effect on processes is `programs`, such as `frozen`.
@@ -69,7 +69,7 @@ fn begin_event_with_effect<'h>(
 
 /// Finds a deposed lock holder whose own event log ends while it holds the lock, so that stale
 /// writes may be missing. Holders observed through another node's event source are exempt.
-fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
+fn find_silent_deposed_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let params = &evidence.history.header.params;
     let sources = params.get(EVENT_SOURCES)?.as_array()?;
     let faults = evidence.obligations.faults.iter();
@@ -77,21 +77,23 @@ fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
         faults.filter(|fault| begin_event_with_effect(evidence, fault, "ended").is_none());
     survived.find_map(|fault| {
         let injection = evidence.injection(fault)?;
-        let last_work = deposed_holders_last_work(evidence, &injection)?;
-        let node = node_of(evidence, last_work)?;
+        let last_work = last_work_before_failover(evidence, &injection)?;
+        let node = client_node_of(evidence, last_work)?;
         let mut own = evidence
             .history
             .events()
-            .filter(|&event| node_of(evidence, event) == Some(node));
+            .filter(|&event| client_node_of(evidence, event) == Some(node));
         let is_silent = sources.iter().any(|source| source == node)
-            && !own.any(|event| shows_reaction(event, last_work.time(), injection.end_ns));
+            && !own.any(|event| {
+                shows_holder_stopped_or_resumed(event, last_work.time(), injection.end_ns)
+            });
         is_silent.then_some(node)
     })
 }
 
 /// Whether an event shows that a holder stopped after its last work, or continued after the fault
 /// was healed.
-fn shows_reaction(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
+fn shows_holder_stopped_or_resumed(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
     let until_ns = event.value().get("until_ns").and_then(ValueRef::as_u64);
     let has_stopped = matches!(event.meaning(), Meaning::Lost | Meaning::Release)
         || event.kind() == Kind::Fail && event.error() == Some("stale-token");
@@ -104,7 +106,7 @@ fn shows_reaction(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
 
 /// Whether every pause missed the window between a lease renewal and the next write. Applies only
 /// if the application renews and writes, and its lock holder was paused until a takeover.
-fn is_write_window_missed(evidence: &Evidence<'_>) -> bool {
+fn no_pause_preceded_write(evidence: &Evidence<'_>) -> bool {
     let history = evidence.history;
     let has = |is: fn(EventRef<'_>) -> bool| {
         history
@@ -113,7 +115,7 @@ fn is_write_window_missed(evidence: &Evidence<'_>) -> bool {
     };
     if history.header.rules() < 2
         || !has(|event| event.meaning() == Meaning::Renew)
-        || !has(is_work)
+        || !has(is_write_or_job)
     {
         return false;
     }
@@ -121,19 +123,19 @@ fn is_write_window_missed(evidence: &Evidence<'_>) -> bool {
     let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
     let in_window = takeovers.filter_map(|fault| {
         let paused = begin_event_with_effect(evidence, fault, "frozen")?;
-        let last_work = deposed_holders_last_work(evidence, &evidence.injection(fault)?)?;
-        let node = node_of(evidence, last_work)?;
+        let last_work = last_work_before_failover(evidence, &evidence.injection(fault)?)?;
+        let node = client_node_of(evidence, last_work)?;
         let own = history
             .ops()
-            .filter(|op| node_of(evidence, op.invoke) == Some(node));
-        Some(precedes_write(own, paused.time()))
+            .filter(|op| client_node_of(evidence, op.invoke) == Some(node));
+        Some(pause_precedes_write(own, paused.time()))
     });
     in_window.max() == Some(false)
 }
 
 /// Whether a pause at `paused_ns` came before a write, given the holder's operations: the holder
 /// attempted a write afterwards, or had renewed as often as it usually does before a write.
-fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool {
+fn pause_precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool {
     let (mut renewals, mut per_write) = (0, None::<u64>);
     for op in ops {
         let meaning = op.invoke.meaning();
@@ -143,7 +145,7 @@ fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool
         {
             break;
         }
-        if is_work(op.invoke) {
+        if is_write_or_job(op.invoke) {
             let is_refused = op.outcome() == Outcome::Fail
                 && op.completion.is_some_and(|end| end.time() >= paused_ns);
             if op.start() >= paused_ns || is_refused {
@@ -163,7 +165,7 @@ fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool
 /// The application's successful writes and job runs, or its lock grants if it has neither.
 fn work_events(history: &History) -> Vec<EventRef<'_>> {
     let ok = || history.events().filter(|event| event.kind() == Kind::Ok);
-    let work: Vec<_> = ok().filter(|&event| is_work(event)).collect();
+    let work: Vec<_> = ok().filter(|&event| is_write_or_job(event)).collect();
     if work.is_empty() {
         return ok()
             .filter(|event| event.meaning() == Meaning::Acquire)
@@ -172,28 +174,30 @@ fn work_events(history: &History) -> Vec<EventRef<'_>> {
     work
 }
 
-fn token(event: EventRef<'_>) -> Option<u64> {
+fn fencing_token(event: EventRef<'_>) -> Option<u64> {
     event.value().get("token").and_then(ValueRef::as_u64)
 }
 
 /// Whether there are writes, and each key was written with a single token.
-fn writes_are_disjoint(work: &[EventRef<'_>]) -> bool {
+fn each_key_has_one_token(work: &[EventRef<'_>]) -> bool {
     let mut first = std::collections::BTreeMap::new();
     let mut writes = work
         .iter()
         .filter(|event| event.meaning() == Meaning::Guarded)
         .peekable();
     writes.peek().is_some()
-        && writes.all(|&write| *first.entry(write.key_id()).or_insert(token(write)) == token(write))
+        && writes.all(|&write| {
+            *first.entry(write.key_id()).or_insert(fencing_token(write)) == fencing_token(write)
+        })
 }
 
-fn was_taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
-    deposed_holders_last_work(evidence, injection).is_some()
+fn had_failover_during_fault(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+    last_work_before_failover(evidence, injection).is_some()
 }
 
 /// The last write or job run of the targeted lock holder before a fault, if another node took over
 /// during the fault.
-fn deposed_holders_last_work<'h>(
+fn last_work_before_failover<'h>(
     evidence: &Evidence<'h>,
     injection: &Injection<'_>,
 ) -> Option<EventRef<'h>> {
@@ -207,7 +211,7 @@ fn deposed_holders_last_work<'h>(
     let (before, after): (Vec<_>, Vec<_>) = work_events(evidence.history)
         .into_iter()
         .partition(|event| event.time() <= injection.begin_ns);
-    let node = |event: &EventRef<'_>| node_of(evidence, *event);
+    let node = |event: &EventRef<'_>| client_node_of(evidence, *event);
     let last = before
         .iter()
         .rfind(|event| node(event).is_some_and(is_victim))?;
@@ -221,7 +225,7 @@ fn deposed_holders_last_work<'h>(
 
 /// Whether the application completed a write or job at or after this time. If it reports only lock
 /// grants, any grant counts.
-pub(crate) fn worked_since(history: &History, since_ns: u64) -> bool {
+pub(crate) fn application_worked_since(history: &History, since_ns: u64) -> bool {
     work_events(history)
         .last()
         .is_some_and(|last| last.time() >= since_ns || last.meaning() == Meaning::Acquire)

@@ -230,11 +230,11 @@ mod tests {
         }
     }
 
-    fn invalid() -> Checked {
-        crate::tests::violated("p").checked
+    fn invalid_result() -> Checked {
+        crate::tests::violated_property("p").checked
     }
 
-    fn unknown() -> Checked {
+    fn unknown_result() -> Checked {
         Checked::unknown(Reason::Budget("b".to_owned()))
     }
 
@@ -247,16 +247,22 @@ mod tests {
         }];
         let valid = Checked::valid();
         let asserting = |checked, harness| Outcome::of(&[property(true, checked)], &valid, harness);
-        assert_eq!(asserting(invalid(), &failed), Outcome::Violation);
-        assert_eq!(asserting(unknown(), &failed), Outcome::HarnessFailed);
-        assert_eq!(asserting(unknown(), &[]), Outcome::Inconclusive);
-        let passed = [property(true, Checked::valid()), property(false, invalid())];
+        assert_eq!(asserting(invalid_result(), &failed), Outcome::Violation);
+        assert_eq!(asserting(unknown_result(), &failed), Outcome::HarnessFailed);
+        assert_eq!(asserting(unknown_result(), &[]), Outcome::Inconclusive);
+        let passed = [
+            property(true, Checked::valid()),
+            property(false, invalid_result()),
+        ];
         assert_eq!(Outcome::of(&passed, &valid, &[]), Outcome::Passed);
         assert_eq!(
             Outcome::of(&passed[1..], &valid, &[]),
             Outcome::Inconclusive
         );
-        assert_eq!(Outcome::of(&[], &unknown(), &[]), Outcome::Inconclusive);
+        assert_eq!(
+            Outcome::of(&[], &unknown_result(), &[]),
+            Outcome::Inconclusive
+        );
     }
 
     #[test]
@@ -267,7 +273,10 @@ mod tests {
             owner: "o".to_owned(),
             expires: "2026-12-31".parse().unwrap(),
         };
-        let mut properties = [property(true, invalid()), property(true, Checked::valid())];
+        let mut properties = [
+            property(true, invalid_result()),
+            property(true, Checked::valid()),
+        ];
         properties[0].fingerprint = Some("p:x".to_owned());
         let mut on = |day: &str, known: &Known| {
             let day = day.parse().unwrap();

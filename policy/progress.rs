@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 2;
 
 /// Describes the parts of the workload that stalled after the faults, unless a violation explains
 /// the stall.
-pub(crate) fn stalled_units(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
+pub(crate) fn describe_stalls(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
     let history = evidence.history;
     let mut stalls = progress::stalls(history, Window::of(history)?);
     let violated = || properties.iter().filter(|property| property.is_violated());
@@ -37,7 +37,7 @@ pub(crate) fn stalled_units(evidence: &Evidence<'_>, properties: &[Property]) ->
 
 /// The faults that lasted long enough for the system to react and left it a majority, each with
 /// whether a request was sent in its second half.
-fn late_requests<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
+fn faults_with_late_request_flags<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
     let history = evidence.history;
     if Operations::of(&history.header).is_none_or(|declared| declared.functions.is_empty()) {
         return Vec::new();
@@ -67,28 +67,28 @@ fn late_requests<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> 
 }
 
 /// Describes the unmet obligation if no fault had a request in its second half.
-pub(crate) fn idle_faults(evidence: &Evidence<'_>) -> Option<String> {
-    let faults = late_requests(evidence);
+pub(crate) fn describe_all_faults_idle(evidence: &Evidence<'_>) -> Option<String> {
+    let faults = faults_with_late_request_flags(evidence);
     let (first, _) = faults
         .first()
         .filter(|_| !faults.iter().any(|fault| fault.1))?;
     let lasted_ns = first.end_time().min(evidence.stopped_ns) - first.begin.time();
     Some(format!(
         "{}: use an `op-timeout` below {}, more `processes` or a higher `rate`",
-        describe_idle(first),
+        describe_idle_fault(first),
         format_ns((lasted_ns / 2).next_multiple_of(100_000_000))
     ))
 }
 
 /// Describes the faults with no request in their second half, provided that another fault had one.
-pub(crate) fn blind_spots(evidence: &Evidence<'_>) -> Vec<String> {
-    let faults = late_requests(evidence);
+pub(crate) fn idle_fault_blind_spots(evidence: &Evidence<'_>) -> Vec<String> {
+    let faults = faults_with_late_request_flags(evidence);
     let is_any_tested = faults.iter().any(|fault| fault.1);
     let idle = faults.iter().filter(|fault| is_any_tested && !fault.1);
-    idle.map(|(fault, _)| describe_idle(fault)).collect()
+    idle.map(|(fault, _)| describe_idle_fault(fault)).collect()
 }
 
-fn describe_idle(fault: &RecordedFault<'_>) -> String {
+fn describe_idle_fault(fault: &RecordedFault<'_>) -> String {
     format!(
         "no request was sent in the second half of fault {} ({})",
         fault.id().unwrap_or(0),
@@ -109,7 +109,7 @@ mod tests {
 
     /// The unmet obligations of a run of 20 s with a partition from 2 s to 6 s. `reply` gives the
     /// outcome of the write that is due at a time, if one is sent.
-    fn unmet(reply: impl Fn(u64) -> Option<Kind>) -> [Option<String>; 2] {
+    fn unmet_obligations_for(reply: impl Fn(u64) -> Option<Kind>) -> [Option<String>; 2] {
         let mut events = Vec::new();
         for ms in (0..20_000).step_by(100) {
             let event = |kind| Event::new(ms * MS, Process::Number(ms), kind, "write", Value::Null);
@@ -138,18 +138,23 @@ mod tests {
         }
         let history = builder.finish();
         let evidence = Evidence::read(&history).unwrap().unwrap();
-        [idle_faults(&evidence), stalled_units(&evidence, &[])]
+        [
+            describe_all_faults_idle(&evidence),
+            describe_stalls(&evidence, &[]),
+        ]
     }
 
     #[test]
-    fn a_pass_needs_late_requests_and_progress_after_the_faults() {
-        assert_eq!(unmet(|_| Some(Kind::Ok)), [None, None]);
-        let [idle, stalled] = unmet(|ms| (!(2200..6100).contains(&ms)).then_some(Kind::Ok));
+    fn a_pass_needs_requests_during_faults_and_progress_afterwards() {
+        assert_eq!(unmet_obligations_for(|_| Some(Kind::Ok)), [None, None]);
+        let [idle, stalled] =
+            unmet_obligations_for(|ms| (!(2200..6100).contains(&ms)).then_some(Kind::Ok));
         assert!(idle.unwrap().contains("second half of fault 1"));
         assert_eq!(stalled, None);
-        let [_, refused] = unmet(|ms| Some(if ms < 8000 { Kind::Ok } else { Kind::Fail }));
+        let [_, refused] =
+            unmet_obligations_for(|ms| Some(if ms < 8000 { Kind::Ok } else { Kind::Fail }));
         assert!(refused.unwrap().contains("write failed for the last"));
-        let [_, silent] = unmet(|ms| (ms < 8000).then_some(Kind::Ok));
+        let [_, silent] = unmet_obligations_for(|ms| (ms < 8000).then_some(Kind::Ok));
         assert!(silent.unwrap().contains("write has not succeeded since"));
     }
 }

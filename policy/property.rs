@@ -126,10 +126,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_precise_fingerprint_excuses_a_custom_violation() {
+    fn a_known_custom_violation_must_match_its_exact_fingerprint() {
         const PRECISE: &str = "ours:order:was-late";
         for (written, is_red) in [("ours:order", true), (PRECISE, false)] {
-            let mut properties = [crate::tests::violated("ours")];
+            let mut properties = [crate::tests::violated_property("ours")];
             properties[0].fingerprint = Some(PRECISE.to_owned());
             let known = Known {
                 fingerprint: written.to_owned(),

@@ -19,36 +19,36 @@ const FAILED_UPDATES_MIN: usize = 20;
 /// Errors that the harness records when a client program does not reply.
 const NO_REPLY: &[&str] = &["no answer", "client died", "client is dead"];
 
-pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let servers = match &evidence.recovery {
         None => Some("the run ended before recovery was checked".to_owned()),
         Some(Recovery::NoQuorum) => None,
         Some(Recovery::Failed(why)) => Some(format!(
             "the cluster did not recover ({why}): see its logs, or raise `settle`"
         )),
-        Some(Recovery::Ready) if leaders::applies(evidence.history) => {
-            leaders::unmet(evidence, recent_since_ns(evidence))
+        Some(Recovery::Ready) if leaders::has_only_leader_reports(evidence.history) => {
+            leaders::unmet_obligation(evidence, final_period_start_ns(evidence))
         }
-        Some(Recovery::Ready) if !served_at_the_end(evidence) => Some(
+        Some(Recovery::Ready) if !served_request_after_faults(evidence) => Some(
             "the system served no request at the end of the run: see its logs, or raise `settle`"
                 .to_owned(),
         ),
         Some(Recovery::Ready) if Window::of(evidence.history).is_some() => None,
-        Some(Recovery::Ready) => updates_stopped(evidence),
+        Some(Recovery::Ready) => describe_update_outage(evidence),
     };
     servers
         .into_iter()
-        .chain(silent_clients(evidence))
+        .chain(describe_unresponsive_clients(evidence))
         .collect()
 }
 
 /// Whether a history, which may still be growing, shows the system serving requests after healing.
 pub fn is_serving(history: &History) -> bool {
-    matches!(Evidence::read(history), Ok(Some(evidence)) if served_at_the_end(&evidence))
+    matches!(Evidence::read(history), Ok(Some(evidence)) if served_request_after_faults(&evidence))
 }
 
 /// When the last fault was healed, or the last permanent one began.
-fn last_change_ns(evidence: &Evidence<'_>) -> u64 {
+fn last_fault_change_ns(evidence: &Evidence<'_>) -> u64 {
     let changes = evidence.obligations.faults.iter().filter_map(|fault| {
         let injection = evidence.injection(fault)?;
         Some(if fault.permanent {
@@ -61,14 +61,14 @@ fn last_change_ns(evidence: &Evidence<'_>) -> u64 {
 }
 
 /// The start of the run's final period, in which the system must serve a request.
-fn recent_since_ns(evidence: &Evidence<'_>) -> u64 {
-    last_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS))
+fn final_period_start_ns(evidence: &Evidence<'_>) -> u64 {
+    last_fault_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS))
 }
 
-fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
-    let since_ns = recent_since_ns(evidence);
-    if crate::observed::applies(evidence.history) {
-        return crate::observed::worked_since(evidence.history, since_ns);
+fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
+    let since_ns = final_period_start_ns(evidence);
+    if crate::observed::is_observed_run(evidence.history) {
+        return crate::observed::application_worked_since(evidence.history, since_ns);
     }
     let has_locks = evidence.history.meanings().contains(&Meaning::Acquire);
     // In a lock workload, reads and writes go to the protected resource.
@@ -91,8 +91,8 @@ fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
 
 /// Detects a system or resource that serves reads but no longer accepts updates. Applies only to
 /// runs of schism 0.1, which recorded no progress window.
-fn updates_stopped(evidence: &Evidence<'_>) -> Option<String> {
-    let since_ns = last_change_ns(evidence);
+fn describe_update_outage(evidence: &Evidence<'_>) -> Option<String> {
+    let since_ns = last_fault_change_ns(evidence);
     let is_update = |op: &Op<'_>| {
         use Meaning::{Add, CompareAndSet, Guarded, Write};
         matches!(op.invoke.meaning(), Write | CompareAndSet | Add | Guarded)
@@ -128,7 +128,7 @@ fn last_restarts<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
 }
 
 /// Client programs that stopped replying although no fault killed them.
-fn silent_clients(evidence: &Evidence<'_>) -> Vec<String> {
+fn describe_unresponsive_clients(evidence: &Evidence<'_>) -> Vec<String> {
     let permanent = evidence
         .obligations
         .faults
@@ -140,13 +140,13 @@ fn silent_clients(evidence: &Evidence<'_>) -> Vec<String> {
         .collect();
     let mut last_ops: BTreeMap<u64, Op<'_>> = BTreeMap::new();
     for op in evidence.history.ops() {
-        last_ops.extend(evidence.thread(op.invoke).map(|thread| (thread, op)));
+        last_ops.extend(evidence.thread_of(op.invoke).map(|thread| (thread, op)));
     }
     // A restart includes a handshake, which counts as a reply.
     let restarts = last_restarts(evidence);
     let mut replies: BTreeMap<&str, bool> = BTreeMap::new();
     for (thread, op) in last_ops {
-        if let Some(client) = evidence.client(thread) {
+        if let Some(client) = evidence.client_node(thread) {
             *replies.entry(client).or_default() |= restarts
                 .get(client)
                 .is_some_and(|&at_ns| op.start() <= at_ns)

@@ -7,9 +7,9 @@ use history::{EventRef, Kind, Meaning, Op, Operations, RecordedFault};
 use crate::Scenario;
 use crate::evidence::{Evidence, Injection};
 
-pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
-    if crate::observed::applies(evidence.history) {
-        return crate::observed::unmet(evidence);
+pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
+    if crate::observed::is_observed_run(evidence.history) {
+        return crate::observed::unmet_obligations(evidence);
     }
     let mut unmet = Vec::new();
     if evidence.obligations.handover && checkers::handovers(evidence.history) == 0 {
@@ -18,26 +18,26 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
              longer `time-limit`",
         );
     }
-    if is_missed(evidence, Scenario::Takeover, was_taken_over) {
+    if is_scenario_missed(evidence, Scenario::Takeover, had_lock_takeover_during_fault) {
         unmet.push(
             "no other client took over and used the lock during the fault on its holder: make \
              `for` outlast the granted lease while the servers are healthy, and use at least two \
              `clients` per key",
         );
     }
-    if is_barrier_missed(evidence) {
+    if all_pauses_missed_barrier(evidence) {
         unmet.push(
             "the holder was not paused between its lease check and its write: use a shorter \
              `write-every`, a longer `ttl` or a less busy host",
         );
     }
-    if is_missed(evidence, Scenario::IsolatedRead, was_isolated_server_read) {
+    if is_scenario_missed(evidence, Scenario::IsolatedRead, was_isolated_server_read) {
         unmet.push(
             "the isolated server was not read after the others had time to make progress: use \
              `route = \"fixed\"`, more `processes`, a higher `rate` or a longer `for`",
         );
     }
-    let tablets = crate::tablets::unmet(evidence.history, evidence.obligations.handover);
+    let tablets = crate::tablets::unmet_obligation(evidence.history, evidence.obligations.handover);
     unmet
         .into_iter()
         .map(str::to_owned)
@@ -46,7 +46,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
 }
 
 /// Whether some verified faults were intended to create this scenario, and none did.
-pub(crate) fn is_missed(
+pub(crate) fn is_scenario_missed(
     evidence: &Evidence<'_>,
     scenario: Scenario,
     created: fn(&Evidence<'_>, &Injection<'_>) -> bool,
@@ -62,7 +62,7 @@ pub(crate) fn is_missed(
 
 /// Whether pauses were meant to stop the lock holder between its lease check and its write (the
 /// barrier), and all missed that point.
-fn is_barrier_missed(evidence: &Evidence<'_>) -> bool {
+fn all_pauses_missed_barrier(evidence: &Evidence<'_>) -> bool {
     let at_barrier = |recorded: &RecordedFault<'_>| {
         let id = recorded.id()?;
         let mut faults = evidence.obligations.faults.iter();
@@ -78,12 +78,12 @@ pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
         && history::is_grant(event.value())
 }
 
-fn was_taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+fn had_lock_takeover_during_fault(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
     let victims: Vec<&str> = injection.target.split([',', '-', '>']).collect();
     let is_victim = |event| {
         let client = evidence
-            .thread(event)
-            .and_then(|thread| evidence.client(thread));
+            .thread_of(event)
+            .and_then(|thread| evidence.client_node(thread));
         client.is_some_and(|client| victims.contains(&client))
     };
     let mut held_by_victim = BTreeMap::new();

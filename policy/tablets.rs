@@ -8,7 +8,7 @@ use crate::scenario::is_grant;
 
 /// Describes the unmet obligation. A tablet's handover does not count as a handover of the master's
 /// lock.
-pub(crate) fn unmet(history: &History, needs_handover: bool) -> Option<String> {
+pub(crate) fn unmet_obligation(history: &History, needs_handover: bool) -> Option<String> {
     let tablets = history.header.param_u64("tablets")?;
     let master = history.header.param_str("holder_key")?;
     let grants = history.events().filter(|&event| is_grant(event));
@@ -32,7 +32,7 @@ mod tests {
 
     use super::*;
 
-    fn unmet_after(keys: &[&str]) -> Option<String> {
+    fn unmet_obligation_after_grants(keys: &[&str]) -> Option<String> {
         let params = json!({"tablets": 2, "holder_key": "M0"});
         let mut text =
             json!({"schism": 1, "kind": "history", "workload": "tablets", "params": params})
@@ -43,15 +43,18 @@ mod tests {
             text = format!("{text}\n{event}");
         }
         text.push('\n');
-        unmet(&history::read_bytes(text.as_bytes()).unwrap().history, true)
+        unmet_obligation(&history::read_bytes(text.as_bytes()).unwrap().history, true)
     }
 
     #[test]
     fn a_pass_needs_every_tablet_and_a_second_master() {
-        assert_eq!(unmet_after(&["M0", "T0", "T1", "M0"]), None);
-        let one_tablet = unmet_after(&["M0", "T0", "T0", "M0"]).unwrap();
+        assert_eq!(
+            unmet_obligation_after_grants(&["M0", "T0", "T1", "M0"]),
+            None
+        );
+        let one_tablet = unmet_obligation_after_grants(&["M0", "T0", "T0", "M0"]).unwrap();
         assert!(one_tablet.starts_with("only 1 of 2"));
-        let one_master = unmet_after(&["M0", "T0", "T1", "T1"]).unwrap();
+        let one_master = unmet_obligation_after_grants(&["M0", "T0", "T1", "T1"]).unwrap();
         assert!(one_master.contains("never replaced"));
     }
 }

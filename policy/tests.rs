@@ -9,7 +9,7 @@ use crate::*;
 const MS: u64 = 1_000_000;
 
 /// A run of 10 s in which c1 holds a lock, is paused from 2 s to 6 s, and c2 takes over.
-struct Run {
+struct TestRun {
     obligations: Obligations,
     /// Time, thread, function, and the error if the operation did not succeed.
     ops: Vec<(u64, u64, &'static str, Option<&'static str>)>,
@@ -41,7 +41,7 @@ pub(crate) fn property(name: &str, checked: Checked) -> Property {
     }
 }
 
-pub(crate) fn violated(name: &str) -> Property {
+pub(crate) fn violated_property(name: &str) -> Property {
     let counterexample = Counterexample {
         summary: String::new(),
         rows: Vec::new(),
@@ -49,8 +49,8 @@ pub(crate) fn violated(name: &str) -> Property {
     property(name, Checked::invalid(counterexample))
 }
 
-impl Run {
-    fn new() -> Run {
+impl TestRun {
+    fn new() -> TestRun {
         let fault = FaultObligation {
             id: 1,
             label: "freeze holder at 2s".to_owned(),
@@ -59,7 +59,7 @@ impl Run {
             permanent: false,
             scenario: Some(Scenario::Takeover),
         };
-        Run {
+        TestRun {
             obligations: Obligations {
                 workload_ns: 10_000 * MS,
                 faults: vec![fault],
@@ -118,14 +118,14 @@ impl Run {
     }
 
     /// Ends the fault early, when the workload stops.
-    fn cut_short(&mut self, effective_ms: u64) {
+    fn end_fault_early(&mut self, effective_ms: u64) {
         self.fault_ms[1] = 10_000;
         self.obligations.faults[0].for_ns = Some(40_000 * MS);
         self.obligations.faults[0].effective_ns = effective_ms * MS;
     }
 
     /// Turns the run into a register test that isolates n1 and reads it at this time.
-    fn isolate(&mut self, read_ms: u64) {
+    fn isolate_and_read_server(&mut self, read_ms: u64) {
         self.target = "n1-n2,n1-n3";
         self.obligations.handover = false;
         self.obligations.faults[0].scenario = Some(Scenario::IsolatedRead);
@@ -138,8 +138,8 @@ impl Run {
 }
 
 #[track_caller]
-fn assert_passes(change: impl FnOnce(&mut Run)) -> Vec<String> {
-    let mut run = Run::new();
+fn assert_passes(change: impl FnOnce(&mut TestRun)) -> Vec<String> {
+    let mut run = TestRun::new();
     change(&mut run);
     let judged = run.judge(&RunStatus::default());
     assert_eq!(judged.outcome, Outcome::Passed, "{:?}", judged.coverage);
@@ -147,8 +147,8 @@ fn assert_passes(change: impl FnOnce(&mut Run)) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_inconclusive(reason: &str, change: impl FnOnce(&mut Run)) {
-    let mut run = Run::new();
+fn assert_inconclusive(reason: &str, change: impl FnOnce(&mut TestRun)) {
+    let mut run = TestRun::new();
     change(&mut run);
     let judged = run.judge(&RunStatus::default());
     assert_eq!(judged.outcome, Outcome::Inconclusive);
@@ -157,7 +157,7 @@ fn assert_inconclusive(reason: &str, change: impl FnOnce(&mut Run)) {
 }
 
 #[test]
-fn every_fault_must_be_injected_and_hold() {
+fn every_fault_must_be_injected_and_verified() {
     assert_eq!(assert_passes(|_| ()), [""; 0]);
     assert_inconclusive("fault 1 (freeze holder at 2s) did not take effect", |run| {
         run.verified[0] = false
@@ -176,17 +176,21 @@ fn every_fault_must_be_injected_and_hold() {
 
 #[test]
 fn a_fault_that_is_cut_short_is_reported_and_must_have_taken_effect() {
-    assert!(assert_passes(|run| run.cut_short(2000))[0].contains("lasted 8s of 40s"));
-    assert_inconclusive("needs 30s to take effect", |run| run.cut_short(30_000));
+    assert!(assert_passes(|run| run.end_fault_early(2000))[0].contains("lasted 8s of 40s"));
+    assert_inconclusive("needs 30s to take effect", |run| {
+        run.end_fault_early(30_000)
+    });
 }
 
 #[test]
-fn the_scenario_must_be_created() {
+fn a_run_without_its_intended_scenario_is_inconclusive() {
     assert_inconclusive("no lock changed hands", |run| run.ops[1].1 = 0);
     assert_inconclusive("no other client took over", |run| run.ops[2].0 = 6100);
     assert_inconclusive("no other client took over", |run| run.target = "c3");
-    assert_passes(|run| run.isolate(5000));
-    assert_inconclusive("isolated server was not read", |run| run.isolate(2100));
+    assert_passes(|run| run.isolate_and_read_server(5000));
+    assert_inconclusive("isolated server was not read", |run| {
+        run.isolate_and_read_server(2100)
+    });
 }
 
 #[test]
@@ -226,7 +230,7 @@ fn only_optional_assertions_may_be_inapplicable_and_they_are_listed() {
 }
 
 #[test]
-fn an_expected_violation_excuses_nothing_else() {
+fn an_expected_violation_does_not_mask_other_failures() {
     let expect = Expect::parse("invalid:stale-writes").unwrap();
     let control = RunStatus {
         expect: Some(&expect),
@@ -241,12 +245,12 @@ fn an_expected_violation_excuses_nothing_else() {
         harness: &stages,
         ..control
     };
-    let counts_as = |run: &Run, status| {
+    let counts_as = |run: &TestRun, status| {
         let judged = run.judge(&status);
         judged.outcome.against(judged.as_expected)
     };
-    let mut run = Run::new();
-    run.properties = vec![violated("stale-writes")];
+    let mut run = TestRun::new();
+    run.properties = vec![violated_property("stale-writes")];
     assert_eq!(counts_as(&run, control), Outcome::Passed);
     assert_eq!(counts_as(&run, failed), Outcome::HarnessFailed);
     let interrupted = RunStatus {
@@ -256,6 +260,6 @@ fn an_expected_violation_excuses_nothing_else() {
     assert_eq!(counts_as(&run, interrupted), Outcome::Interrupted);
     run.recovery = Recovery::Failed(String::new());
     assert_eq!(counts_as(&run, control), Outcome::Inconclusive);
-    run.properties.push(violated("split-brain"));
+    run.properties.push(violated_property("split-brain"));
     assert_eq!(counts_as(&run, failed), Outcome::Violation);
 }

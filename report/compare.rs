@@ -67,11 +67,11 @@ fn differences(a: &RunResult, b: &RunResult) -> Vec<String> {
             .difference(&after)
             .map(|gone| format!("gone: {gone}")),
     );
-    changes.extend(crate::settings::changes(&a.plan, &b.plan));
+    changes.extend(crate::settings::describe_changes(&a.plan, &b.plan));
     changes
 }
 
 /// One row for each count that differs: its property and name, and both values.
 pub fn counts(a: &RunResult, b: &RunResult) -> Vec<Vec<String>> {
-    index::numbers::side_by_side([a, b].map(|run| Cell { run, dir: "" }))
+    index::numbers::differing_count_rows([a, b].map(|run| Cell { run, dir: "" }))
 }

@@ -5,7 +5,7 @@ use checkers::{Checked, Count, Unit};
 use crate::text::{span_ms, thousands};
 
 /// The number of successful operations, as counted by `coverage`.
-pub fn operations_ok(coverage: &Checked) -> Option<u64> {
+pub fn successful_operations(coverage: &Checked) -> Option<u64> {
     coverage.counted("ok")
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn run_leader_changes(run: &crate::result::RunResult) -> Option<u64> 
 }
 
 /// The checker's description of a count.
-pub fn about(property: &str, count: &Count) -> Option<&'static str> {
+pub fn metric_description(property: &str, count: &Count) -> Option<&'static str> {
     let mut declared = checkers::find(property)?.counts().iter();
     let metric = declared.find(|metric| metric.is_of(count));
     metric.map(|metric| metric.about)
@@ -40,7 +40,7 @@ pub trait FormatCount {
 
 impl FormatCount for Count {
     fn title(&self) -> String {
-        let name = label(&self.name);
+        let name = display_label(&self.name);
         match &self.of {
             Some(of) => format!("{name}, {of}"),
             None => name,
@@ -57,7 +57,7 @@ impl FormatCount for Count {
 }
 
 /// The display label for a count's stored name.
-fn label(name: &str) -> String {
+fn display_label(name: &str) -> String {
     let plain = match name {
         "acts_in_anothers_hold" => "actions while another client held the lock",
         "guarded_ok" => "protected writes accepted",
@@ -78,33 +78,33 @@ pub fn is_same_metric(one: &Count, other: &Count) -> bool {
 }
 
 /// Whether `count` is the number of episodes whose total duration is `time`.
-fn is_episodes_of(count: &Count, time: &Count) -> bool {
+fn is_episode_count_of(count: &Count, time: &Count) -> bool {
     time.unit == Unit::Ms && count.name.strip_suffix("_episodes") == Some(&time.name)
 }
 
 /// Formats all counts in one line, with related counts grouped: `keys 2, ops (read 26, write 17),
 /// overlapping holders: 7.82 s in 2 episodes`.
-pub fn in_words(counts: &[Count]) -> String {
+pub fn format_all(counts: &[Count]) -> String {
     let mut parts: Vec<String> = Vec::new();
     for (at, count) in counts.iter().enumerate() {
         let before = &counts[..at];
         let is_listed = match &count.of {
-            Some(_) => per_subject(&count.name, before).next().is_some(),
+            Some(_) => format_per_subject(&count.name, before).next().is_some(),
             None => before
                 .last()
-                .is_some_and(|last| is_episodes_of(count, last)),
+                .is_some_and(|last| is_episode_count_of(count, last)),
         };
         if is_listed {
             continue;
         }
         let episodes = counts
             .get(at + 1)
-            .filter(|next| is_episodes_of(next, count));
+            .filter(|next| is_episode_count_of(next, count));
         parts.push(match (&count.of, episodes) {
             (Some(_), _) => {
-                let each = per_subject(&count.name, counts);
+                let each = format_per_subject(&count.name, counts);
                 let each: Vec<String> = each.collect();
-                format!("{} ({})", label(&count.name), each.join(", "))
+                format!("{} ({})", display_label(&count.name), each.join(", "))
             }
             (None, Some(episodes)) => match episodes.number {
                 0 => format!("{}: none", count.title()),
@@ -121,7 +121,7 @@ pub fn in_words(counts: &[Count]) -> String {
 }
 
 /// Formats the counts of this name for each node or function: `read 26`.
-fn per_subject<'a>(name: &'a str, counts: &'a [Count]) -> impl Iterator<Item = String> + 'a {
+fn format_per_subject<'a>(name: &'a str, counts: &'a [Count]) -> impl Iterator<Item = String> + 'a {
     let named = counts.iter().filter(move |count| count.name == name);
     named.filter_map(|count| Some(format!("{} {}", count.of.as_ref()?, count.formatted())))
 }
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn related_counts_are_grouped() {
-        let line = in_words(&[
+        let line = format_all(&[
             Count::number("keys", 2),
             Count::number("ops", 26).of("read"),
             Count::number("fails", 0).of("read"),
@@ -166,7 +166,7 @@ mod tests {
             "keys 2, ops (read 26, write 1,700), fails (read 0), gap 12 ms"
         );
         let overlap = |ms, episodes| {
-            in_words(&[
+            format_all(&[
                 Count::number("grants", 3),
                 Count::ms("overlapping_holders", ms),
                 Count::number("overlapping_holders_episodes", episodes),

@@ -17,9 +17,9 @@ const BEFORE_NAMES: &[&str] = &["key", "process"];
 
 /// The fingerprint of a violation of this property.
 pub fn fingerprint(property: &str, counterexample: &Counterexample, history: &History) -> String {
-    let kind = kind(&counterexample.summary, history);
+    let kind = violation_kind(&counterexample.summary, history);
     let suffix = if kind.is_empty() {
-        named_functions(counterexample, history)
+        functions_in_summary(counterexample, history)
             .into_iter()
             .collect::<Vec<_>>()
             .join("+")
@@ -47,7 +47,7 @@ pub fn precise_fingerprint(
             .rsplit_once(": ")
             .map(|(_, how)| slug(how)),
         _ if checkers::find(property).is_none() && history.header.rules() >= 2 => {
-            Some(custom_detail(&counterexample.summary, history))
+            Some(normalize_custom_message(&counterexample.summary, history))
         }
         _ => None,
     };
@@ -62,11 +62,12 @@ pub fn precise_fingerprint(
     }
 }
 
-/// The words of a custom checker's message after its [`kind`], without numbers, ids and names.
+/// The words of a custom checker's message after its [`violation_kind`], without numbers, ids and names.
 /// Lines that differ only in those count once, in any order.
-fn custom_detail(message: &str, history: &History) -> String {
-    let is_fixed =
-        |word: &&str| !word.contains(|c: char| c.is_ascii_digit()) && !is_name(word, history);
+fn normalize_custom_message(message: &str, history: &History) -> String {
+    let is_fixed = |word: &&str| {
+        !word.contains(|c: char| c.is_ascii_digit()) && !is_node_client_or_key(word, history)
+    };
     let wording = |line: &str| {
         let words = line
             .split_whitespace()
@@ -76,13 +77,13 @@ fn custom_detail(message: &str, history: &History) -> String {
     let lines: BTreeSet<String> = message.lines().map(wording).collect();
     let whole = slug(&Vec::from_iter(lines).join(" "));
     let rest = whole
-        .strip_prefix(&kind(message, history))
+        .strip_prefix(&violation_kind(message, history))
         .filter(|rest| rest.is_empty() || rest.starts_with('-'));
     slug(rest.unwrap_or(&whole))
 }
 
 /// The kind of violation: the summary's words before the first one that varies between runs.
-fn kind(summary: &str, history: &History) -> String {
+fn violation_kind(summary: &str, history: &History) -> String {
     // A quoted pattern comes from the configuration, so it is the same in every run.
     if let Some((title, rest)) = summary.split_once(" `")
         && let Some((pattern, _)) = rest.split_once('`')
@@ -95,7 +96,7 @@ fn kind(summary: &str, history: &History) -> String {
         !word.starts_with(|c: char| c.is_ascii_digit())
             && !word.is_empty()
             && !BEFORE_NAMES.contains(&word)
-            && !is_name(word, history)
+            && !is_node_client_or_key(word, history)
     });
     let mut words: Vec<&str> = words.collect();
     while words.last().is_some_and(|word| FILLER_WORDS.contains(word)) {
@@ -105,7 +106,7 @@ fn kind(summary: &str, history: &History) -> String {
 }
 
 /// Whether the word is the name of a node, client or key.
-fn is_name(word: &str, history: &History) -> bool {
+fn is_node_client_or_key(word: &str, history: &History) -> bool {
     let clients = history.header.params.get("clients");
     let mut clients = clients
         .and_then(|clients| clients.as_object())
@@ -120,7 +121,10 @@ fn is_name(word: &str, history: &History) -> bool {
 }
 
 /// The client functions that occur in both the counterexample's rows and its summary.
-fn named_functions<'h>(counterexample: &Counterexample, history: &'h History) -> BTreeSet<&'h str> {
+fn functions_in_summary<'h>(
+    counterexample: &Counterexample,
+    history: &'h History,
+) -> BTreeSet<&'h str> {
     let events = counterexample
         .rows
         .iter()
@@ -154,8 +158,8 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn the_whole_message_of_a_custom_checker_counts_except_in_earlier_runs() {
-        let (_, mut history) = fixtures::frozen_holder();
+    fn custom_fingerprints_use_the_whole_message_except_in_old_histories() {
+        let (_, mut history) = fixtures::stale_write_run();
         for (rules, message, expected) in [
             (2, "order 7 was late", "ours:order:was-late"),
             (
@@ -191,7 +195,7 @@ mod tests {
     /// Each table row lists the summaries of one bug from different runs.
     #[test]
     fn runs_of_one_bug_have_one_fingerprint() {
-        let (_, history) = fixtures::frozen_holder();
+        let (_, history) = fixtures::stale_write_run();
         let rows: Vec<Row> = (0..history.len().min(9))
             .map(|event| Row {
                 event,

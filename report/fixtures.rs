@@ -17,17 +17,17 @@ const MS: u64 = 1_000_000;
 const S: u64 = 1_000_000_000;
 
 /// One example run each for a violation, a pass, an inconclusive result and a harness failure.
-pub fn all() -> Vec<(RunResult, History)> {
+pub fn all_outcomes() -> Vec<(RunResult, History)> {
     vec![
-        frozen_holder(),
-        register(),
-        inconclusive(),
-        harness_failed(),
+        stale_write_run(),
+        passing_register_run(),
+        inconclusive_run(),
+        harness_failure_run(),
     ]
 }
 
 /// A suite run that consists of exactly these runs.
-pub fn night(runs: Vec<RunResult>) -> Night {
+pub fn suite_run_of(runs: Vec<RunResult>) -> Night {
     let planned = SuitePlan::starting_at(
         DateTime::<Utc>::from_timestamp(1_796_000_000, 0).expect("a time"),
         "first",
@@ -43,18 +43,18 @@ pub fn night(runs: Vec<RunResult>) -> Night {
 }
 
 /// Builds a history from events in any order. Events with equal times keep their insertion order.
-struct Script {
+struct HistoryScript {
     header: Header,
     events: Vec<Event>,
     random: u64,
 }
 
-impl Script {
-    fn new(workload: &str, servers: usize) -> Script {
+impl HistoryScript {
+    fn new(workload: &str, servers: usize) -> HistoryScript {
         let mut header = Header::new(workload, &[]);
         header.nodes = (1..=servers).map(|n| format!("n{n}")).collect();
         header.params.insert("bound_ms".to_owned(), json!(5000));
-        Script {
+        HistoryScript {
             header,
             events: Vec::new(),
             random: 7,
@@ -62,7 +62,7 @@ impl Script {
     }
 
     /// A deterministic pseudo-random number below `below`.
-    fn random(&mut self, below: u64) -> u64 {
+    fn random_below(&mut self, below: u64) -> u64 {
         self.random = self
             .random
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -74,7 +74,7 @@ impl Script {
         self.events.push(event);
     }
 
-    fn op(
+    fn push_op(
         &mut self,
         actor: &str,
         time: Range<u64>,
@@ -87,7 +87,7 @@ impl Script {
             .parse()
             .map_or(Process::Name(actor.to_owned()), Process::Number);
         let [input, output] = io;
-        let node = format!("n{}", self.random(3) + 1);
+        let node = format!("n{}", self.random_below(3) + 1);
         let error = (kind != Kind::Ok).then_some(match kind {
             Kind::Fail => "stale-token",
             _ => "timeout",
@@ -102,7 +102,7 @@ impl Script {
         self.push(completion);
     }
 
-    fn fault(&mut self, at: u64, f: &str, value: Value) {
+    fn push_fault(&mut self, at: u64, f: &str, value: Value) {
         self.push(Event::new(at, Process::nemesis(), Kind::Info, f, value));
     }
 
@@ -143,22 +143,22 @@ impl Script {
 
 /// A run in which a holder and the leader are paused, another client takes over, and the former
 /// holder's write is accepted.
-pub fn frozen_holder() -> (RunResult, History) {
+pub fn stale_write_run() -> (RunResult, History) {
     lock_run("frozen-holder/naive", false)
 }
 
-/// Like [`frozen_holder`], but the resource checks fencing tokens and rejects the stale writes.
-pub fn fenced_holder() -> (RunResult, History) {
+/// Like [`stale_write_run`], but the resource checks fencing tokens and rejects the stale writes.
+pub fn fenced_lock_run() -> (RunResult, History) {
     lock_run("frozen-holder/fenced", true)
 }
 
 fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
-    let mut script = Script::new("lock", 3);
+    let mut script = HistoryScript::new("lock", 3);
     let clients = json!({"7": "c3"});
     script.header.params.insert("clients".to_owned(), clients);
-    let acquire = |script: &mut Script, actor: &str, time: Range<u64>, token: u64| {
+    let acquire = |script: &mut HistoryScript, actor: &str, time: Range<u64>, token: u64| {
         let io = [json!({"ttl_ms": 3000}), json!({"token": token})];
-        script.op(actor, time, Kind::Ok, "acquire", "L", io);
+        script.push_op(actor, time, Kind::Ok, "acquire", "L", io);
     };
     acquire(&mut script, "c1", S / 5..S / 5 + 40 * MS, 33);
     acquire(&mut script, "c2", 4 * S..8 * S + 900 * MS, 34);
@@ -179,7 +179,7 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         let io = json!({"v": v, "token": token});
         let refused = is_refused(time, *token);
         let kind = if refused { Kind::Fail } else { Kind::Ok };
-        script.op(actor, time.clone(), kind, "put", "r", [io.clone(), io]);
+        script.push_op(actor, time.clone(), kind, "put", "r", [io.clone(), io]);
     }
     let c1 = Process::Name("c1".to_owned());
     script.push(Event::new(12 * S, c1, Kind::Info, "lost", Value::Null).with_key("L"));
@@ -192,14 +192,14 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         let output = json!(last.map(|(_, _, v, token)| json!({"v": v, "token": token})));
         let is_timed_out = (6..14).contains(&n);
         let kind = if is_timed_out { Kind::Info } else { Kind::Ok };
-        script.op("7", time, kind, "get", "r", [Value::Null, output]);
+        script.push_op("7", time, kind, "get", "r", [Value::Null, output]);
     }
     let event = |phase| {
         json!({"id": 1, "phase": phase, "target": ["c1", "n1"], "majority": true,
             "verified": true, "programs": "frozen"})
     };
-    script.fault(4 * S, "freeze", event("begin"));
-    script.fault(11 * S + 300 * MS, "freeze", event("end"));
+    script.push_fault(4 * S, "freeze", event("begin"));
+    script.push_fault(11 * S + 300 * MS, "freeze", event("end"));
     script.poll_leaders(20 * S, |node, at| {
         let frozen = (4 * S..11 * S + 300 * MS).contains(&at);
         match node {
@@ -211,7 +211,7 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         }
     });
     let history = script.finish();
-    let mut run = run(cell, "lock", &history);
+    let mut run = base_result(cell, "lock", &history);
     run.faults = vec![FaultOutcome {
         id: 1,
         fault: "freeze".to_owned(),
@@ -232,27 +232,27 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
 }
 
 /// A passing register run with three faults and two elections.
-pub fn register() -> (RunResult, History) {
-    register_with("register/faults", &["linearizable"])
+pub fn passing_register_run() -> (RunResult, History) {
+    register_run_asserting("register/faults", &["linearizable"])
 }
 
-/// Like [`register`], but with an inapplicable property and an unverified fault.
-pub fn inconclusive() -> (RunResult, History) {
+/// Like [`passing_register_run`], but with an inapplicable property and an unverified fault.
+pub fn inconclusive_run() -> (RunResult, History) {
     let names = ["linearizable", "mutual-exclusion"];
-    let (mut run, history) = register_with("register/partition", &names);
+    let (mut run, history) = register_run_asserting("register/partition", &names);
     run.faults[1].landed = false;
     run.faults[1].evidence = "the probe still went through: 5 of 5 packets".to_owned();
     set_outcome(&mut run);
     (run, history)
 }
 
-fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
-    let mut script = Script::new("register", 5);
+fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History) {
+    let mut script = HistoryScript::new("register", 5);
     let mut writes: Vec<(u64, u64)> = Vec::new();
     for n in 0..6000u64 {
         let from = n * 10 * MS;
         let slow = u64::from((12 * S..20 * S).contains(&from)) * 30 + 1;
-        let to = from + (2 * MS + script.random(4 * MS)) * slow;
+        let to = from + (2 * MS + script.random_below(4 * MS)) * slow;
         let no_leader = (27 * S..28 * S).contains(&from) || (44 * S..45 * S).contains(&from);
         let kind = match (no_leader, n % 5) {
             (true, 0) => Kind::Info,
@@ -272,7 +272,7 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
             }
             ("write", [json!(n), json!(n)])
         };
-        script.op(&n.to_string(), from..to, kind, f, "x", io);
+        script.push_op(&n.to_string(), from..to, kind, f, "x", io);
     }
     let faults = [
         (1, "slow", "n1-n2", 12 * S, 20 * S),
@@ -287,7 +287,7 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
                 "cut" => value["links"] = json!("cut"),
                 _ => value["programs"] = json!("ended"),
             }
-            script.fault(at, f, value);
+            script.push_fault(at, f, value);
         }
     }
     script.poll_leaders(60 * S, |node, at| match (node, at / MS) {
@@ -301,7 +301,7 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
         _ => Some((Some("n5"), 9)),
     });
     let history = script.finish();
-    let mut run = run(cell, "register", &history);
+    let mut run = base_result(cell, "register", &history);
     run.faults = faults
         .iter()
         .map(|&(id, f, target, from, to)| FaultOutcome {
@@ -321,9 +321,9 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
 }
 
 /// A run in which a server did not start.
-pub fn harness_failed() -> (RunResult, History) {
+pub fn harness_failure_run() -> (RunResult, History) {
     let history = HistoryBuilder::new(Header::new("register", &[])).finish();
-    let mut run = run("register/kill", "register", &history);
+    let mut run = base_result("register/kill", "register", &history);
     let why = "n2: conclave was not ready after 10 s\nlast lines of its log:\n  \
                listening on 10.9.0.2:2379\n  error: data directory is locked by process 71";
     run.harness = vec![
@@ -373,7 +373,7 @@ fn set_outcome(run: &mut RunResult) {
 /// A run too large to chart in detail: `ops` operations on 25 servers, an election every second and
 /// 400 faults.
 pub fn huge_run(ops: u64) -> (RunResult, History) {
-    let mut script = Script::new("register", 25);
+    let mut script = HistoryScript::new("register", 25);
     let end = 600 * S;
     let mut faults = Vec::new();
     script.poll_leaders(end, |node, at| {
@@ -384,8 +384,8 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
     for id in 0..400u64 {
         let begin = id * 1500 * MS;
         let value = |phase| json!({"id": id, "phase": phase, "target": "n1", "verified": true});
-        script.fault(begin, "cut", value("begin"));
-        script.fault(begin + S, "cut", value("end"));
+        script.push_fault(begin, "cut", value("begin"));
+        script.push_fault(begin + S, "cut", value("end"));
         faults.push(FaultOutcome {
             id,
             fault: ["cut", "slow", "freeze"][(id % 3) as usize].to_owned(),
@@ -400,7 +400,7 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
     }
     for n in 0..ops {
         let from = n * (end / ops);
-        let took = 1 + script.random(1 << (n % 34));
+        let took = 1 + script.random_below(1 << (n % 34));
         let kind = [Kind::Ok, Kind::Ok, Kind::Fail, Kind::Info][(n % 4) as usize];
         let process = Process::Number(n);
         let event = |at, kind| Event::new(at, process.clone(), kind, "write", json!(n));
@@ -408,13 +408,13 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
         script.push(event(from + took, kind));
     }
     let history = script.finish();
-    let mut run = run("big/one", "register", &history);
+    let mut run = base_result("big/one", "register", &history);
     run.faults = faults;
     (run, history)
 }
 
 /// A result with the fields that all fixtures share.
-fn run(cell: &str, workload: &str, history: &History) -> RunResult {
+fn base_result(cell: &str, workload: &str, history: &History) -> RunResult {
     let node = |name: &str, role: &str, host: usize| NodeInfo {
         name: name.to_owned(),
         role: role.to_owned(),

@@ -133,19 +133,19 @@ impl Page<'_> {
             (self.banner())
             (self.table_of_contents())
             main {
-                (self.cards())
-                (self.counterexamples())
-                (self.charts())
-                (self.logs())
-                (self.properties())
-                (self.elections())
-                (self.ledger())
-                (self.operations())
-                (self.coverage())
-                (self.harness())
-                (self.environment())
-                (self.files())
-                (self.notes())
+                (self.summary_cards())
+                (self.counterexample_sections())
+                (self.charts_section())
+                (self.logs_section())
+                (self.properties_section())
+                (self.elections_section())
+                (self.faults_section())
+                (self.operations_section())
+                (self.coverage_section())
+                (self.harness_section())
+                (self.environment_section())
+                (self.files_section())
+                (self.notes_section())
                 footer {
                     "schism, run " code { (self.run.id) } "; " code { "schism check" } " in the directory of this \
                      file checks the history again."
@@ -163,7 +163,7 @@ impl Page<'_> {
                     h1 { (label) }
                     span.what { a href=[self.suite_run_link()] { (run.suite) } " / " (run.cell) " · " (run.workload) " on "
                         (run.system.name) " " (run.system.version)
-                        @if let Some(violation_age) = self.violation_age() { " · " b { (violation_age) } } }
+                        @if let Some(violation_age) = self.first_seen_label() { " · " b { (violation_age) } } }
                     p { (text::clip(&run.sentence)) }
                     @for spot in run.blind_spot_lines() { p { (spot) } }
                     @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.verdict_caveats()) }

@@ -58,14 +58,14 @@ pub fn render(
                     th scope="col" { "evidence" } th.n scope="col" { "took" }
                 } }
                 tbody {
-                    @let (failed, rest): (Vec<_>, Vec<_>) = sorted_by_urgency(&cells).into_iter().partition(|cell| is_violation(cell));
+                    @let (failed, rest): (Vec<_>, Vec<_>) = sorted_by_severity(&cells).into_iter().partition(|cell| is_violation(cell));
                     @for cell in failed { (cell_row(cell, night)) }
-                    @for cell in night.absent() { (absent_row(cell, night, unfinished)) }
+                    @for cell in night.absent() { (missing_result_row(cell, night, unfinished)) }
                     @for cell in rest { (cell_row(cell, night)) }
                 }
             } }
-            (trends::grid(trends, "../", &night.name))
-            @for comparison in numbers::compare(&cells) { (numbers::table(&comparison)) }
+            (trends::render_outcome_grid(trends, "../", &night.name))
+            @for comparison in numbers::compare_related_cells(&cells) { (numbers::render_html(&comparison)) }
             (unreadable_section(&night.skipped))
             footer { "schism; each cell has its own report, history and ledger in its directory." }
         }
@@ -85,7 +85,7 @@ pub(crate) fn unreadable_section(skipped: &[String]) -> Markup {
 }
 
 /// The row of a planned cell without a result.
-fn absent_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgress>) -> Markup {
+fn missing_result_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgress>) -> Markup {
     let running = unfinished.filter(|unfinished| unfinished.is_going_on);
     let mut begun = unfinished.iter().flat_map(|unfinished| &unfinished.begun);
     let since = begun
@@ -130,7 +130,7 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
         let (why, cell) = (night.why_absent(cell), markdown::text(cell));
         sections.push(format!("\n- **{cell}**: {why}"));
     }
-    let sorted = sorted_by_urgency(&cells);
+    let sorted = sorted_by_severity(&cells);
     let (not_passed, passed): (Vec<&Cell<'_>>, Vec<&Cell<'_>>) =
         (sorted.iter()).partition(|cell| cell.run.outcome != Outcome::Passed);
     sections.extend(not_passed.iter().map(|cell| {
@@ -146,7 +146,7 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
         let known = cell
             .run
             .not_seen()
-            .map(not_seen_message)
+            .map(describe_unreproduced_violation)
             .chain(cell.run.warnings().cloned())
             .chain(cell.run.blind_spot_lines());
         let name = markdown::text(&cell.run.cell);
@@ -162,11 +162,15 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
             "| {} | {} | {}{power} | {} |\n",
             markdown::text(&cell.run.cell),
             Label::of(cell.run),
-            sentence::evidence(cell.run),
+            sentence::describe_evidence(cell.run),
             text::span_ms(cell.run.duration_ms),
         )
     }));
-    sections.extend(numbers::compare(&cells).iter().map(numbers::markdown));
+    sections.extend(
+        numbers::compare_related_cells(&cells)
+            .iter()
+            .map(numbers::render_markdown),
+    );
     for section in sections {
         if out.len() + section.len() > MARKDOWN_BYTES_MAX {
             out.push_str("\n\nThere is more in `index.html`.\n");
@@ -183,7 +187,7 @@ fn is_violation(cell: &Cell<'_>) -> bool {
 }
 
 /// The cells, with the most severe outcome first.
-fn sorted_by_urgency<'c, 'a>(cells: &'c [Cell<'a>]) -> Vec<&'c Cell<'a>> {
+fn sorted_by_severity<'c, 'a>(cells: &'c [Cell<'a>]) -> Vec<&'c Cell<'a>> {
     let mut sorted: Vec<&Cell<'_>> = cells.iter().collect();
     sorted.sort_by_key(|cell| Reverse(cell.run.counts_as().urgency()));
     sorted
@@ -238,11 +242,11 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
             }
             td.any {
                 (text::clip(&run.sentence))
-                @for fingerprint in fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
+                @for fingerprint in violation_fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
                 @for spot in run.blind_spot_lines() { br; small { (spot) } }
-                @for known in run.not_seen() { br; b { (not_seen_message(known)) } }
+                @for known in run.not_seen() { br; b { (describe_unreproduced_violation(known)) } }
             }
-            td { (sentence::evidence(run)) br; small { "seed " (run.seed) }
+            td { (sentence::describe_evidence(run)) br; small { "seed " (run.seed) }
                 @if let Some(power) = &run.power { br; small { (power) } } }
             td.n { (text::span_ms(run.duration_ms)) }
         }
@@ -281,13 +285,13 @@ pub(crate) fn status_headline(
 }
 
 /// The fingerprints of the violated assertions, which a suite can list under `known`.
-fn fingerprints(run: &RunResult) -> impl Iterator<Item = &str> {
+fn violation_fingerprints(run: &RunResult) -> impl Iterator<Item = &str> {
     run.violated_properties()
         .filter_map(|property| property.fingerprint.as_deref())
 }
 
 /// The message for a known violation that did not occur.
-fn not_seen_message(known: &Known) -> String {
+fn describe_unreproduced_violation(known: &Known) -> String {
     let (fingerprint, issue, owner) = (&known.fingerprint, &known.issue, &known.owner);
     format!("Not seen this time: {fingerprint}, known as {issue} ({owner}). It may be fixed.")
 }
@@ -324,27 +328,27 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn related_cells_are_compared_name_by_name() {
+    fn counts_of_related_cells_are_matched_by_name() {
         let stories = [
-            fixtures::frozen_holder(),
-            fixtures::fenced_holder(),
-            fixtures::register(),
+            fixtures::stale_write_run(),
+            fixtures::fenced_lock_run(),
+            fixtures::passing_register_run(),
         ];
         let runs = stories.map(|(run, _)| run);
         let cells: Vec<Cell<'_>> = runs.iter().map(|run| Cell { run, dir: "a b/x" }).collect();
-        let compared = numbers::compare(&cells);
+        let compared = numbers::compare_related_cells(&cells);
         assert_eq!(compared.len(), 1);
         assert_eq!(compared[0].columns, ["naive", "fenced"]);
         let numbers = |name: &str| -> Vec<Option<u64>> {
             let mut rows = compared[0].rows.iter();
             let row = rows.find(|row| row.count.name == name).expect(name);
-            assert!(row.differs(), "{name}");
+            assert!(row.has_differing_values(), "{name}");
             let numbers = row.numbers.iter();
             numbers.map(|count| Some(count.as_ref()?.number)).collect()
         };
         assert_eq!(numbers("stale_accepted"), [Some(2), Some(0)]);
         assert_eq!(numbers("stale_refused"), [Some(0), Some(2)]);
-        let night = fixtures::night(runs.to_vec());
+        let night = fixtures::suite_run_of(runs.to_vec());
         let page = render(&night, night.exit(), &Trends::default(), None);
         assert!(page.contains("✗ VIOLATION") && page.contains("frozen-holder/naive/report.html"));
         let page = markdown(&night, night.exit());
@@ -354,9 +358,9 @@ mod tests {
 
     #[test]
     fn an_expected_violation_does_not_fail_the_suite_run() {
-        let (mut run, _) = fixtures::frozen_holder();
+        let (mut run, _) = fixtures::stale_write_run();
         let headline_of = |runs: Vec<RunResult>| {
-            let night = fixtures::night(runs);
+            let night = fixtures::suite_run_of(runs);
             headline(&night.cells(), night.exit())
         };
         run.expect = Some("invalid:stale-writes".to_owned());
@@ -369,7 +373,7 @@ mod tests {
 
     #[test]
     fn truncated_markdown_lists_failures_first() {
-        let passed = fixtures::register().0;
+        let passed = fixtures::passing_register_run().0;
         let named = |run: &RunResult, cell: String| RunResult {
             cell,
             ..run.clone()
@@ -377,8 +381,8 @@ mod tests {
         let mut runs: Vec<RunResult> = (0..20_000)
             .map(|n| named(&passed, format!("cell-{n}")))
             .collect();
-        runs.push(named(&fixtures::frozen_holder().0, "red".to_owned()));
-        let night = fixtures::night(runs);
+        runs.push(named(&fixtures::stale_write_run().0, "red".to_owned()));
+        let night = fixtures::suite_run_of(runs);
         let page = markdown(&night, night.exit());
         assert!(page.len() <= 1 << 20, "{}", page.len());
         let position = |words: &str| page.find(words).expect(words);

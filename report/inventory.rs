@@ -29,7 +29,7 @@ pub fn record(run: &Path) -> Result<(), Error> {
 }
 
 /// Whether schism wrote every file below the directory of a suite run. False if one cannot be listed.
-pub(crate) fn has_only_own_files(dir: &Path, night: &Night) -> bool {
+pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
     let Ok(files) = files_below(dir) else {
         return false;
     };
@@ -75,14 +75,14 @@ impl RunFiles {
         is_listed_in(file, RUN_FILES)
             || match &self.recorded {
                 Some(recorded) => recorded.contains(file),
-                None => self.is_probably_own(file),
+                None => self.is_probably_generated(file),
             }
     }
 
     /// Guesses whether a run without a file list wrote this file: true for node logs and copied
     /// system definitions that are not newer than the run's end. Retained node data cannot be
     /// distinguished from a user's files.
-    fn is_probably_own(&self, file: &Path) -> bool {
+    fn is_probably_generated(&self, file: &Path) -> bool {
         let is_expected = match file.starts_with("nodes") {
             true => file.extension().is_some_and(|extension| extension == "log"),
             false => {
@@ -94,12 +94,12 @@ impl RunFiles {
         };
         let end = [RESULT, "history.jsonl"]
             .into_iter()
-            .find_map(|name| self.modified(name.as_ref()));
-        let times = self.modified(file).zip(end);
+            .find_map(|name| self.modified_time(name.as_ref()));
+        let times = self.modified_time(file).zip(end);
         is_expected && times.is_some_and(|(written, end)| written <= end + COPY_SLACK)
     }
 
-    fn modified(&self, file: &Path) -> Option<SystemTime> {
+    fn modified_time(&self, file: &Path) -> Option<SystemTime> {
         fs::symlink_metadata(self.dir.join(file))
             .ok()?
             .modified()
@@ -135,7 +135,7 @@ mod tests {
     use crate::night::SuitePlan;
 
     #[test]
-    fn a_file_of_the_user_is_noticed_anywhere_with_or_without_a_record() {
+    fn user_files_are_detected_with_or_without_an_inventory() {
         for is_recorded in [true, false] {
             let dir = tempfile::tempdir().unwrap();
             let dir = dir.path();
@@ -154,7 +154,7 @@ mod tests {
             create("summary.json");
             let planned = SuitePlan::now("s", vec!["a/b".to_owned()], None);
             let night = Night::of(String::new(), planned, Vec::new(), Vec::new());
-            assert!(has_only_own_files(dir, &night));
+            assert!(has_only_generated_files(dir, &night));
             let later = SystemTime::from(crate::results::wall_clock()) + 5 * COPY_SLACK;
             for file in [
                 "notes.md",
@@ -167,7 +167,7 @@ mod tests {
                 "attempts/2/a/b/notes.md",
             ] {
                 create(file).set_modified(later).unwrap();
-                assert!(!has_only_own_files(dir, &night), "{file}");
+                assert!(!has_only_generated_files(dir, &night), "{file}");
                 fs::remove_file(dir.join(file)).unwrap();
             }
         }

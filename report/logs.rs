@@ -81,21 +81,21 @@ impl Logs {
                 lines: Vec::new(),
             };
         };
-        let mut window = Window {
+        let mut window = ExcerptBuilder {
             zero,
             around,
             before: Vec::new(),
             after: Vec::new(),
         };
         for (index, log) in logs.iter_mut().enumerate() {
-            log.warning = match window.scan(index, &run.join(&log.path)) {
+            log.warning = match window.scan_log(index, &run.join(&log.path)) {
                 Ok(warning) => warning,
                 Err(error) => Some(error.to_string()),
             };
         }
         Logs {
             logs,
-            lines: window.lines(),
+            lines: window.into_lines(),
         }
     }
 }
@@ -150,16 +150,16 @@ fn list_logs(run: &Path) -> Vec<Log> {
 }
 
 /// Collects the log lines nearest to a point in time.
-struct Window {
+struct ExcerptBuilder {
     zero: DateTime<Utc>,
     around: u64,
     before: Vec<Line>,
     after: Vec<Line>,
 }
 
-impl Window {
+impl ExcerptBuilder {
     /// Scans a log, and returns a warning if it has no timestamps or is too large.
-    fn scan(&mut self, log: usize, path: &Path) -> io::Result<Option<String>> {
+    fn scan_log(&mut self, log: usize, path: &Path) -> io::Result<Option<String>> {
         let file = File::open(path)?;
         let bytes = file.metadata()?.len();
         let mut reader = BufReader::new(file.take(BYTES_MAX));
@@ -182,7 +182,7 @@ impl Window {
                 timed = true;
                 last = elapsed_ns(self.zero, time);
             }
-            let Some(at) = last.filter(|at| self.is_near(*at)) else {
+            let Some(at) = last.filter(|at| self.contains_time(*at)) else {
                 continue;
             };
             let text = String::from_utf8_lossy(&line);
@@ -214,12 +214,12 @@ impl Window {
         })
     }
 
-    fn is_near(&self, at: u64) -> bool {
+    fn contains_time(&self, at: u64) -> bool {
         at + BEFORE >= self.around && at <= self.around.saturating_add(AFTER)
     }
 
     /// The nearest lines of all logs, in time order.
-    fn lines(mut self) -> Vec<Line> {
+    fn into_lines(mut self) -> Vec<Line> {
         let sort_key = |line: &Line| (line.at, line.log, line.number);
         self.before.sort_by_key(sort_key);
         self.after.sort_by_key(sort_key);
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_are_merged_on_the_clock_of_the_run() {
+    fn logs_are_merged_by_timestamp() {
         let dir = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = dir.path().join(path);

@@ -30,13 +30,13 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
     for spot in run.blind_spot_lines().take(ROWS_MAX) {
         writeln!(out, "> {}\n", text(&spot))?;
     }
-    write_facts(out, run)?;
+    write_run_details(out, run)?;
     write_properties(out, &run.properties)?;
     let is_invalid = |property: &&Property| property.checked.verdict == Verdict::Invalid;
     for property in run.properties.iter().filter(is_invalid) {
         write_counterexample(out, property)?;
     }
-    write_ledger(out, &run.faults)?;
+    write_fault_table(out, &run.faults)?;
     write_coverage(out, &run.coverage)?;
     for stage in &run.harness {
         if let Some(error) = &stage.error {
@@ -50,9 +50,9 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
     Ok(())
 }
 
-fn write_facts(out: &mut String, run: &RunResult) -> fmt::Result {
+fn write_run_details(out: &mut String, run: &RunResult) -> fmt::Result {
     let rows = [
-        ("evidence", sentence::evidence(run)),
+        ("evidence", sentence::describe_evidence(run)),
         (
             "system",
             format!("{} {}", run.system.name, run.system.version),
@@ -77,11 +77,11 @@ fn write_facts(out: &mut String, run: &RunResult) -> fmt::Result {
     let facts = facts.filter_map(|name| Some((name, run.environment.get(name)?.clone())));
     writeln!(out, "| | |\n|---|---|")?;
     for (name, value) in rows.into_iter().chain(facts) {
-        writeln!(out, "| {name} | {} |", cell(&value))?;
+        writeln!(out, "| {name} | {} |", escape_table_cell(&value))?;
     }
     if let Some(expect) = &run.expect {
         let label = Label::of(run);
-        writeln!(out, "| expected | {}: {label} |", cell(expect))?;
+        writeln!(out, "| expected | {}: {label} |", escape_table_cell(expect))?;
     }
     writeln!(out, "\nRun it again:\n\n{}\n", code_block(&run.replay))?;
     if !run.plan.is_empty() {
@@ -108,16 +108,16 @@ fn write_properties(out: &mut String, properties: &[Property]) -> fmt::Result {
         writeln!(
             out,
             "| {} | {asserted} | {} {} | {} |",
-            cell(&property.name),
+            escape_table_cell(&property.name),
             text::sign(&property.checked.verdict),
-            cell(&verdict(&property.checked)),
-            cell(&counts::in_words(&property.checked.counts)),
+            escape_table_cell(&describe_verdict(&property.checked)),
+            escape_table_cell(&counts::format_all(&property.checked.counts)),
         )?;
     }
     writeln!(out)
 }
 
-fn verdict(checked: &Checked) -> String {
+fn describe_verdict(checked: &Checked) -> String {
     match &checked.verdict {
         Verdict::Valid => "no violation found".to_owned(),
         Verdict::Invalid => "**violated**".to_owned(),
@@ -142,8 +142,12 @@ fn write_counterexample(out: &mut String, property: &Property) -> fmt::Result {
     writeln!(out)
 }
 
-fn write_ledger(out: &mut String, faults: &[FaultOutcome]) -> fmt::Result {
-    writeln!(out, "### Faults: {}\n", sentence::faults_verified(faults))?;
+fn write_fault_table(out: &mut String, faults: &[FaultOutcome]) -> fmt::Result {
+    writeln!(
+        out,
+        "### Faults: {}\n",
+        sentence::describe_verified_faults(faults)
+    )?;
     if faults.is_empty() {
         return Ok(());
     }
@@ -162,8 +166,8 @@ fn write_ledger(out: &mut String, faults: &[FaultOutcome]) -> fmt::Result {
             out,
             "| {} | {} | {} | {} | {} | {} | {} |",
             fault.id,
-            cell(&format!("{} {}", fault.fault, fault.target)),
-            cell(&fault.resolved),
+            escape_table_cell(&format!("{} {}", fault.fault, fault.target)),
+            escape_table_cell(&fault.resolved),
             time(fault.begin_ms),
             time(fault.end_ms),
             yes(fault.landed),
@@ -195,7 +199,7 @@ fn write_coverage(out: &mut String, coverage: &Checked) -> fmt::Result {
     let mut counts = coverage.counts.clone();
     counts.retain(|count| count.of.is_none());
     if !counts.is_empty() {
-        writeln!(out, "{}\n", text(&counts::in_words(&counts)))?;
+        writeln!(out, "{}\n", text(&counts::format_all(&counts)))?;
     }
     Ok(())
 }
@@ -220,7 +224,7 @@ pub fn text(raw: &str) -> String {
 }
 
 /// Escapes text for a table cell, but keeps `**` around the whole text.
-fn cell(raw: &str) -> String {
+fn escape_table_cell(raw: &str) -> String {
     match raw
         .strip_prefix("**")
         .and_then(|inner| inner.strip_suffix("**"))
@@ -244,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_violation_report_has_its_events_and_replay_command() {
-        let (run, _) = fixtures::frozen_holder();
+        let (run, _) = fixtures::stale_write_run();
         let page = render(&run);
         for part in [
             "## ✗ VIOLATION: first / frozen-holder/naive",
@@ -261,7 +265,7 @@ mod tests {
 
     #[test]
     fn text_from_the_run_is_escaped() {
-        let (mut run, _) = fixtures::harness_failed();
+        let (mut run, _) = fixtures::harness_failure_run();
         run.sentence = "<script>alert(1)</script> | **x**".to_owned();
         run.harness[0].error = Some("```\n# not a heading".to_owned());
         let page = render(&run);

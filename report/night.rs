@@ -169,7 +169,7 @@ impl SuitePlan {
     }
 
     /// The cells of this shard; all cells if there are no shards.
-    fn own_cells(&self) -> impl Iterator<Item = &String> {
+    fn cells_of_this_shard(&self) -> impl Iterator<Item = &String> {
         let is_own = |index| self.shard.is_none_or(|shard| shard.has(index));
         let cells = self.cells.iter().enumerate();
         cells
@@ -371,13 +371,13 @@ impl Night {
         let (short, complete): (Vec<Run>, Vec<Run>) =
             std::mem::take(&mut self.runs).into_iter().partition(|run| {
                 Exit::of([run.result.counts_as()]) == Exit::Passed
-                    && 1 + self.finished_attempts(&run.result.cell) < repeat
+                    && 1 + self.finished_attempt_count(&run.result.cell) < repeat
             });
         self.runs = complete;
         self.attempts.extend(short);
     }
 
-    fn finished_attempts(&self, cell: &str) -> usize {
+    fn finished_attempt_count(&self, cell: &str) -> usize {
         self.attempts_of(cell)
             .filter(|run| run.result.outcome != Outcome::Interrupted)
             .count()
@@ -385,7 +385,7 @@ impl Night {
 
     /// Explains why a planned cell has no result; see [`Night::absent`].
     pub fn why_absent(&self, cell: &str) -> String {
-        match self.finished_attempts(cell) {
+        match self.finished_attempt_count(cell) {
             0 => "it was planned, but has no result".to_owned(),
             finished => {
                 format!("it finished only {finished} of the runs that `--repeat` asked for")
@@ -405,7 +405,7 @@ impl Night {
         let ran: BTreeSet<&str> = (self.runs.iter())
             .map(|run| run.result.cell.as_str())
             .collect();
-        let planned = self.planned.own_cells().map(String::as_str);
+        let planned = self.planned.cells_of_this_shard().map(String::as_str);
         planned.filter(|cell| !ran.contains(cell)).collect()
     }
 

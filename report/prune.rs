@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::inventory::has_only_own_files;
+use crate::inventory::has_only_generated_files;
 use crate::night::identity::Identity;
 use crate::night::{Night, folders};
 use crate::result::{Exit, Outcome};
@@ -47,9 +47,9 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
                 && now.signed_duration_since(night.planned.started) < RUNNING_MAX;
             if !(is_recent
                 || may_run
-                || has_violation_or_damage(&night)
+                || has_violation_or_unreadable_file(&night)
                 || is_cited(&night, &published)
-                || !has_only_own_files(&dir, &night))
+                || !has_only_generated_files(&dir, &night))
             {
                 prunable.push(dir);
             }
@@ -59,7 +59,7 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
 }
 
 /// Whether any run has a violation, known or not, or is unreadable.
-fn has_violation_or_damage(night: &Night) -> bool {
+fn has_violation_or_unreadable_file(night: &Night) -> bool {
     let is_violation = |outcome| matches!(outcome, Outcome::Violation | Outcome::KnownViolation);
     !night.skipped.is_empty()
         || night
@@ -119,7 +119,7 @@ mod tests {
             let name = format!("202612{day:02}T030000Z-aaaa{day}");
             let night = results.join("s").join(&name);
             fs::create_dir_all(night.join("a")).unwrap();
-            let (mut run, _) = fixtures::register();
+            let (mut run, _) = fixtures::passing_register_run();
             run.cell = "a".to_owned();
             run.outcome = outcome;
             run.id = format!("run-of-{day}");

@@ -142,15 +142,15 @@ pub fn link_latest(night: &Path) -> Result<(), Error> {
 pub fn digest(path: &Path) -> io::Result<String> {
     let mut hash = Sha256::new();
     io::copy(&mut fs::File::open(path)?, &mut hash)?;
-    Ok(hexadecimal(&hash.finalize()))
+    Ok(to_hex(&hash.finalize()))
 }
 
 /// SHA-256 of bytes, in hexadecimal.
 pub fn digest_of(text: &[u8]) -> String {
-    hexadecimal(&Sha256::digest(text))
+    to_hex(&Sha256::digest(text))
 }
 
-fn hexadecimal(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -187,12 +187,12 @@ pub fn read_result(dir: &Path) -> Result<Option<RunResult>, Error> {
     let path = dir.join("result.json");
     match fs::read(&path) {
         Ok(text) => Ok(Some(RunResult::from_json(&text)?)),
-        Err(error) if is_absent(&error) => Ok(None),
+        Err(error) if is_not_found(&error) => Ok(None),
         Err(error) => Err(Error::of(&path)(error)),
     }
 }
 
-fn is_absent(error: &io::Error) -> bool {
+fn is_not_found(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory

@@ -115,9 +115,9 @@ impl Samples {
             let latency = op
                 .completion
                 .map(|event| event.time().saturating_sub(start));
-            let style = samples.add_to_function(op.f(), outcome, latency);
+            let style = samples.count_operation(op.f(), outcome, latency);
             if outcome > 0 {
-                samples.add_reason(op.f(), op.error());
+                samples.count_error_code(op.f(), op.error());
             }
             let at = samples.time_bin(start);
             match latency {
@@ -143,7 +143,7 @@ impl Samples {
             }
         }
         if total > POINTS_MAX {
-            samples.points = near.points();
+            samples.points = near.into_points();
             let ends = samples.points.first().zip(samples.points.last());
             samples.near = ends.map(|(first, last)| first.at..last.at);
         }
@@ -196,7 +196,7 @@ impl Samples {
                 |cells: &[Vec<u32>; 3]| -> u32 { cells[outcome][from..from + JOIN].iter().sum() };
             let number: u32 = cells.iter().map(of_style).sum();
             (number > 0).then(|| {
-                let ns = bin_ns(latency as f64 + 0.5, DECADE_BINS);
+                let ns = bin_midpoint_ns(latency as f64 + 0.5, DECADE_BINS);
                 (self.bin_middle(time), ns, number)
             })
         })
@@ -273,7 +273,7 @@ impl Samples {
     }
 
     /// Counts the error code of an unsuccessful operation.
-    fn add_reason(&mut self, f: &str, error: Option<&str>) {
+    fn count_error_code(&mut self, f: &str, error: Option<&str>) {
         let Some(stats) = self.functions.iter_mut().find(|stats| stats.f == f) else {
             return;
         };
@@ -292,7 +292,7 @@ impl Samples {
     }
 
     /// Counts an operation, and returns its function's style.
-    fn add_to_function(&mut self, f: &str, outcome: usize, latency: Option<u64>) -> usize {
+    fn count_operation(&mut self, f: &str, outcome: usize, latency: Option<u64>) -> usize {
         let at = self
             .functions
             .iter()
@@ -346,7 +346,7 @@ impl NearbyPoints {
         }
     }
 
-    fn points(self) -> Vec<Point> {
+    fn into_points(self) -> Vec<Point> {
         self.before.into_iter().chain(self.after).collect()
     }
 }
@@ -376,7 +376,7 @@ fn latency_bin(ns: u64, of_decade: usize) -> usize {
     clippy::cast_sign_loss,
     reason = "at most a thousand seconds, never negative"
 )]
-fn bin_ns(bin: f64, of_decade: usize) -> u64 {
+fn bin_midpoint_ns(bin: f64, of_decade: usize) -> u64 {
     (LATENCY_MIN_NS * 10f64.powf((bin + 0.5) / of_decade as f64)) as u64
 }
 
@@ -394,7 +394,7 @@ fn quantile(bins: &[u32], share: f64) -> Option<u64> {
         seen += u64::from(count);
         seen >= rank
     })?;
-    Some(bin_ns(bin as f64, bins.len() / DECADES))
+    Some(bin_midpoint_ns(bin as f64, bins.len() / DECADES))
 }
 
 #[cfg(test)]

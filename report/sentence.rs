@@ -12,34 +12,35 @@ pub fn sentence(run: &RunResult) -> String {
         Outcome::Violation => describe_violation(&run.properties),
         Outcome::KnownViolation => {
             let violation = describe_violation(&run.properties);
-            format!("{violation} {}", describe_known(&run.properties))
+            format!("{violation} {}", describe_known_violations(&run.properties))
         }
         Outcome::Passed => describe_pass(run),
         Outcome::Inconclusive => describe_inconclusive(&run.properties, &run.coverage),
         Outcome::HarnessFailed => describe_harness_failure(&run.harness),
         Outcome::Interrupted => format!(
             "The run was interrupted after {}; it has no verdict.",
-            evidence(run)
+            describe_evidence(run)
         ),
     }
 }
 
 /// Summarizes a run's evidence: `48,210 ok operations, 3 of 3 faults verified, 5 leader changes`.
-pub fn evidence(run: &RunResult) -> String {
-    let ok = counts::operations_ok(&run.coverage).map_or_else(
+pub fn describe_evidence(run: &RunResult) -> String {
+    let ok = counts::successful_operations(&run.coverage).map_or_else(
         || "an unknown number of ok operations".to_owned(),
         |ok| text::plural(ok, "ok operation"),
     );
-    let mut parts = vec![ok, faults_verified(&run.faults)];
+    let mut parts = vec![ok, describe_verified_faults(&run.faults)];
     if let Some(changes) = counts::run_leader_changes(run) {
         parts.push(text::plural(changes, "leader change"));
     }
     parts.join(", ")
 }
 
-/// A short form of [`evidence`]: `48,210 ok, 3/3 faults, 5 leader changes`.
+/// A short form of [`describe_evidence`]: `48,210 ok, 3/3 faults, 5 leader changes`.
 pub fn brief_evidence(run: &RunResult) -> String {
-    let ok = counts::operations_ok(&run.coverage).map_or_else(|| "?".to_owned(), text::thousands);
+    let ok = counts::successful_operations(&run.coverage)
+        .map_or_else(|| "?".to_owned(), text::thousands);
     let landed = run.faults.iter().filter(|fault| fault.landed).count();
     let mut evidence = format!("{ok} ok, {landed}/{} faults", run.faults.len());
     if let Some(changes) = counts::run_leader_changes(run) {
@@ -49,7 +50,7 @@ pub fn brief_evidence(run: &RunResult) -> String {
 }
 
 /// Summarizes fault verification: `3 of 3 faults verified`, or `no fault was planned`.
-pub fn faults_verified(faults: &[FaultOutcome]) -> String {
+pub fn describe_verified_faults(faults: &[FaultOutcome]) -> String {
     if faults.is_empty() {
         return "no fault was planned".to_owned();
     }
@@ -90,7 +91,7 @@ fn describe_violation(properties: &[Property]) -> String {
 
 /// Describes the known violations: `Known until 2026-12-31: https://example.org/issues/7 (storage
 /// team).`
-fn describe_known(properties: &[Property]) -> String {
+fn describe_known_violations(properties: &[Property]) -> String {
     let known = properties.iter().filter(|property| property.is_violated());
     let known = known.filter_map(|property| property.known.as_ref());
     let each = known.map(|known| {
@@ -109,7 +110,7 @@ fn describe_pass(run: &RunResult) -> String {
         .filter(|property| !property.asserted && property.checked.verdict == Verdict::Invalid)
         .map(|property| property.name.as_str())
         .collect();
-    let found = format!("No violation found in {}.", evidence(run));
+    let found = format!("No violation found in {}.", describe_evidence(run));
     if others.is_empty() {
         return found;
     }
@@ -172,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_violation_is_summarized_by_its_first_asserted_counterexample() {
-        let (run, _) = fixtures::frozen_holder();
+        let (run, _) = fixtures::stale_write_run();
         let checked = &run.properties[0].checked;
         let told = checked.counterexample.as_ref().expect("a violation");
         assert_eq!(
@@ -183,11 +184,11 @@ mod tests {
 
     #[test]
     fn a_pass_is_summarized_with_its_evidence() {
-        let (mut run, _) = fixtures::register();
+        let (mut run, _) = fixtures::passing_register_run();
         let ok = text::plural(run.coverage.counted("ok").expect("a count"), "ok operation");
         let evidence = format!("{ok}, 3 of 3 faults verified, 2 leader changes.");
         assert_eq!(run.sentence, format!("No violation found in {evidence}"));
-        run.properties[1] = fixtures::frozen_holder().0.properties[0].clone();
+        run.properties[1] = fixtures::stale_write_run().0.properties[0].clone();
         run.properties[1].asserted = false;
         let more = "Violated, but not asserted in this cell: stale-writes.";
         assert!(sentence(&run).ends_with(more), "{}", sentence(&run));
@@ -195,10 +196,10 @@ mod tests {
 
     #[test]
     fn a_run_without_a_verdict_is_summarized_with_the_reason() {
-        let (run, _) = fixtures::inconclusive();
+        let (run, _) = fixtures::inconclusive_run();
         let expected = "mutual-exclusion could not be decided: not applicable: ";
         assert!(run.sentence.contains(expected), "{}", run.sentence);
-        let (mut run, _) = fixtures::harness_failed();
+        let (mut run, _) = fixtures::harness_failure_run();
         assert!(
             run.sentence
                 .starts_with("The harness failed in stage system: n2")

@@ -8,27 +8,27 @@ use toml::Value;
 const NAMED_MAX: usize = 6;
 
 /// The settings of a plan's cell by dotted name, excluding the id, seed and resolved fault targets.
-pub(crate) fn of_plan(plan: &str) -> BTreeMap<String, String> {
+pub(crate) fn parse_settings(plan: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let table = plan.parse::<toml::Table>().unwrap_or_default();
     if let Some(cell) = table.get("cell").and_then(|cells| cells.get(0)) {
-        flatten("", cell, &mut settings);
+        flatten_toml("", cell, &mut settings);
     }
     settings.retain(|name, _| name != "seed" && name != "id" && !name.ends_with("].hit"));
     settings
 }
 
-fn flatten(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {
+fn flatten_toml(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {
     match value {
         Value::Table(table) => {
             for (key, value) in table {
                 let name = format!("{name}.{key}");
-                flatten(name.trim_start_matches('.'), value, settings);
+                flatten_toml(name.trim_start_matches('.'), value, settings);
             }
         }
         Value::Array(items) if items.iter().all(Value::is_table) => {
             for (number, item) in (1..).zip(items) {
-                flatten(&format!("{name}[{number}]"), item, settings);
+                flatten_toml(&format!("{name}[{number}]"), item, settings);
             }
         }
         _ => drop(settings.insert(name.to_owned(), value.to_string())),
@@ -37,8 +37,8 @@ fn flatten(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {
 
 /// Describes each setting that differs between two plans: `system-params.stale-reads: false →
 /// true`.
-pub(crate) fn changes(before: &str, after: &str) -> Vec<String> {
-    let sides = [of_plan(before), of_plan(after)];
+pub(crate) fn describe_changes(before: &str, after: &str) -> Vec<String> {
+    let sides = [parse_settings(before), parse_settings(after)];
     let names: BTreeSet<&String> = sides.iter().flat_map(BTreeMap::keys).collect();
     let changes = names.into_iter().filter_map(|name| {
         let [old, new] = sides

@@ -121,7 +121,7 @@ pub fn suite(suite: &Suite) -> String {
                 p { "Latest suite run: " a.v.(style) href={ (link::to_path(&last.name)) "/index.html" } { (label) } " "
                     (index::describe_outcomes(last, Some(unfinished))) }
             }
-            (trends::grid(trends, "", ""))
+            (trends::render_outcome_grid(trends, "", ""))
             @if trends.nights.len() > 1 {
                 h2 { "Compare" }
                 form action="/" { (choice("a", 1)) " with " (choice("b", 0)) " " button { "compare" } }

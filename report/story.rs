@@ -77,7 +77,7 @@ impl Story {
         let violated_at = breaking.map(|at| rows[at].at);
         let left_out = drop_middle_rows(&mut rows);
         if let Some(timeline) = timeline {
-            add_faults(&mut rows, history, timeline);
+            insert_fault_rows(&mut rows, history, timeline);
         }
         Story {
             summary: text::capitalised(&counterexample.summary),
@@ -108,7 +108,7 @@ impl Story {
                 Some(_) if row.result == INVOKED => {
                     format!("{} invoked {}", row.actor, row.operation)
                 }
-                Some(event) => prose(history, event),
+                Some(event) => describe_lock_event(history, event),
                 None => row.operation.clone(),
             };
             sentences.push(format!("At {} s {sentence}.", text::clock(row.at)));
@@ -200,7 +200,7 @@ fn event_row(
 }
 
 /// Describes an event of a lock counterexample, without its time or a full stop.
-fn prose(history: &History, event: EventRef<'_>) -> String {
+fn describe_lock_event(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return text::operation(history, event);
     }
@@ -265,7 +265,7 @@ fn drop_middle_rows(rows: &mut Vec<StoryRow>) -> usize {
 }
 
 /// Adds rows for faults that began or ended between the first and last row, up to the row limit.
-fn add_faults(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) {
+fn insert_fault_rows(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) {
     let (Some(first), Some(last)) = (
         rows.first().map(|row| row.at),
         rows.last().map(|row| row.at),

@@ -107,10 +107,12 @@ pub fn suite(cells: &[Cell<'_>], width: usize) -> String {
     let mut out = if width < TABLE_WIDTH_MIN {
         let items = cells
             .iter()
-            .map(|cell| suite_item(cell, width, parent.is_none()));
+            .map(|cell| cell_list_item(cell, width, parent.is_none()));
         items.collect()
     } else {
-        let rows = cells.iter().map(|cell| suite_row(cell, parent.is_none()));
+        let rows = cells
+            .iter()
+            .map(|cell| cell_table_row(cell, parent.is_none()));
         let head = ["cell", "result", "took", "evidence"];
         table(&head, rows, width)
     };
@@ -129,7 +131,7 @@ pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
             continue;
         }
         let (id, evidence) = (text::printable(&run.cell), sentence::brief_evidence(run));
-        out.push_str(&format!("{}  {id}: {evidence}\n", label(run)));
+        out.push_str(&format!("{}  {id}: {evidence}\n", outcome_label(run)));
         for caveat in caveats(run) {
             out.push_str(&wrap_indented(&text::printable(&caveat), width));
         }
@@ -209,7 +211,7 @@ fn common_parent<'a>(cells: &[Cell<'a>]) -> Option<&'a str> {
         .then_some(first)
 }
 
-fn suite_row(cell: &Cell<'_>, with_dir: bool) -> Vec<String> {
+fn cell_table_row(cell: &Cell<'_>, with_dir: bool) -> Vec<String> {
     let run = cell.run;
     let id = match run.cell.rsplit_once('/') {
         Some((group, name)) if run.cell.chars().count() > CELL_CHARS_MAX => {
@@ -219,14 +221,14 @@ fn suite_row(cell: &Cell<'_>, with_dir: bool) -> Vec<String> {
     };
     vec![
         format!("{id}\n{} on {}", run.workload, run.system.name),
-        label(run),
+        outcome_label(run),
         text::span_ms(run.duration_ms),
-        evidence(cell, with_dir),
+        describe_evidence(cell, with_dir),
     ]
 }
 
 /// Formats a cell's result as a list item, for a narrow terminal.
-fn suite_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
+fn cell_list_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
     let run = cell.run;
     let on = format!(
         "{} on {}, {}",
@@ -234,24 +236,27 @@ fn suite_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
         run.system.name,
         text::span_ms(run.duration_ms)
     );
-    let rest = wrap_indented(&format!("{on}\n{}", evidence(cell, with_dir)), width);
-    format!("{}  {}\n{rest}", label(run), run.cell)
+    let rest = wrap_indented(
+        &format!("{on}\n{}", describe_evidence(cell, with_dir)),
+        width,
+    );
+    format!("{}  {}\n{rest}", outcome_label(run), run.cell)
 }
 
-fn label(run: &RunResult) -> String {
+fn outcome_label(run: &RunResult) -> String {
     let label = Label::of(run);
     colorize(&label.to_string(), label.style)
 }
 
 /// The evidence for a result, preceded by its summary unless it is a pass.
-fn evidence(cell: &Cell<'_>, with_dir: bool) -> String {
+fn describe_evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     let run = cell.run;
     let mut lines = Vec::new();
     if run.outcome != Outcome::Passed {
         lines.push(text::clip(&run.sentence));
     }
     lines.push(sentence::brief_evidence(run));
-    lines.extend(deciding_counts(run));
+    lines.extend(main_assertion_counts(run));
     lines.extend(caveats(run));
     if with_dir {
         lines.push(cell.dir.to_owned());
@@ -280,7 +285,7 @@ fn caveats(run: &RunResult) -> Vec<String> {
 }
 
 /// The counts of the first violated assertion, or else of the first assertion.
-fn deciding_counts(run: &RunResult) -> Option<String> {
+fn main_assertion_counts(run: &RunResult) -> Option<String> {
     let mut asserted = run.properties.iter().filter(|property| property.asserted);
     let first = asserted.clone().next()?;
     let decided = asserted.find(|property| property.checked.verdict == Verdict::Invalid);
@@ -292,11 +297,11 @@ fn deciding_counts(run: &RunResult) -> Option<String> {
 /// Formats as many leading counts as fit in [`COUNTS_CHARS_MAX`].
 fn truncate_counts(counts: &[Count]) -> String {
     let fits = |number: &usize| {
-        *number == 1 || counts::in_words(&counts[..*number]).len() <= COUNTS_CHARS_MAX
+        *number == 1 || counts::format_all(&counts[..*number]).len() <= COUNTS_CHARS_MAX
     };
     let number = (1..=counts.len()).take_while(fits).last().unwrap_or(0);
     let rest = if number < counts.len() { ", …" } else { "" };
-    format!("{}{rest}", counts::in_words(&counts[..number]))
+    format!("{}{rest}", counts::format_all(&counts[..number]))
 }
 
 /// Renders checker results as a table. Each row is a property's name, whether it is asserted, and
@@ -305,14 +310,14 @@ pub fn properties(rows: &[(&str, bool, &Checked)], width: usize) -> String {
     if width < TABLE_WIDTH_MIN {
         let item = |&(name, asserted, checked): &(&str, bool, &Checked)| {
             let rest = wrap_indented(&checker_details(checked), width);
-            format!("{}  {name}\n{rest}", verdict(checked, asserted))
+            format!("{}  {name}\n{rest}", verdict_label(checked, asserted))
         };
         return rows.iter().map(item).collect();
     }
     let records = rows.iter().map(|&(name, asserted, checked)| {
         vec![
             name.to_owned(),
-            verdict(checked, asserted),
+            verdict_label(checked, asserted),
             checker_details(checked),
         ]
     });
@@ -325,7 +330,7 @@ fn checker_details(checked: &Checked) -> String {
     let notes = checked.notes.iter().map(|note| text::clip(note));
     let lines: Vec<String> = finding_summary(checked)
         .into_iter()
-        .chain([counts::in_words(&checked.counts)])
+        .chain([counts::format_all(&checked.counts)])
         .chain(notes)
         .chain([text::parameters(&checked.checked_with)])
         .filter(|text| !text.is_empty())
@@ -342,7 +347,7 @@ fn finding_summary(checked: &Checked) -> Option<String> {
     }
 }
 
-fn verdict(checked: &Checked, asserted: bool) -> String {
+fn verdict_label(checked: &Checked, asserted: bool) -> String {
     let sign = text::sign(&checked.verdict);
     match &checked.verdict {
         Verdict::Valid => colorize(&format!("{sign} no violation"), "good"),
@@ -407,8 +412,11 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_fits_every_terminal_and_reads_without_colour() {
-        let runs: Vec<_> = fixtures::all().into_iter().map(|(run, _)| run).collect();
+    fn a_suite_table_fits_any_width_and_is_readable_without_colour() {
+        let runs: Vec<_> = fixtures::all_outcomes()
+            .into_iter()
+            .map(|(run, _)| run)
+            .collect();
         let cells: Vec<Cell<'_>> = runs
             .iter()
             .map(|run| Cell {
@@ -432,8 +440,8 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_takes_one_line_but_keeps_its_caveats() {
-        let (mut run, _) = fixtures::frozen_holder();
+    fn a_passing_cell_prints_one_line_plus_its_caveats() {
+        let (mut run, _) = fixtures::stale_write_run();
         let brief = |run: &RunResult| strip_colours(&brief_suite(&[Cell { run, dir: "x" }], 100));
         assert!(brief(&run).contains("evidence"));
         (run.outcome, run.as_expected) = (Outcome::Passed, None);
@@ -447,8 +455,8 @@ mod tests {
     }
 
     #[test]
-    fn the_last_line_counts_every_cell_once() {
-        let (violated, _) = fixtures::frozen_holder();
+    fn the_summary_counts_every_cell_once() {
+        let (violated, _) = fixtures::stale_write_run();
         let mut expected = violated.clone();
         expected.as_expected = Some(true);
         expected.started += chrono::TimeDelta::seconds(70);
@@ -467,7 +475,7 @@ mod tests {
 
     #[test]
     fn the_property_table_shows_verdicts_and_notes_within_its_width() {
-        let (mut run, _) = fixtures::frozen_holder();
+        let (mut run, _) = fixtures::stale_write_run();
         run.properties[0].checked.notes = vec!["one assumption".to_owned()];
         let rows: Vec<(&str, bool, &Checked)> = run
             .properties
@@ -493,7 +501,7 @@ mod tests {
 
     #[test]
     fn a_counterexample_marks_the_violating_line() {
-        let (run, history) = fixtures::frozen_holder();
+        let (run, history) = fixtures::stale_write_run();
         let counterexample = run.properties[0]
             .checked
             .counterexample

@@ -88,10 +88,10 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 
 /// Truncates a very long text, and appends its full length.
 pub fn clip(text: &str) -> String {
-    clip_at(text, TEXT_CHARS_MAX)
+    truncate_chars(text, TEXT_CHARS_MAX)
 }
 
-fn clip_at(text: &str, chars_max: usize) -> String {
+fn truncate_chars(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}… ({} bytes in total)", &text[..end], text.len()),
         None => text.to_owned(),
@@ -151,7 +151,7 @@ pub fn sign(verdict: &Verdict) -> &'static str {
 /// Formats a value, truncated if it is long.
 pub fn value(value: ValueRef<'_>) -> String {
     let text = value.in_words();
-    clip_at(&text, VALUE_CHARS_MAX)
+    truncate_chars(&text, VALUE_CHARS_MAX)
 }
 
 /// The client node of a process, from the header's `clients` or else the process's name; `None` if
@@ -218,7 +218,7 @@ pub fn key(event: EventRef<'_>) -> String {
 /// query`.
 pub fn operation(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
-        return fault_event(event);
+        return describe_fault_event(event);
     }
     if event.is_observer() {
         let part = |name: &str| event.value().get(name).map(value).unwrap_or_default();
@@ -251,7 +251,7 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
             Some(ttl) => format!("{f} {key}, ttl {}", span_ms(ttl)),
             None => format!("{f} {key}"),
         },
-        Meaning::Guarded => describe_guarded_request(f, &key, input),
+        Meaning::Guarded => describe_resource_request(f, &key, input),
         Meaning::Write | Meaning::Add if !key.is_empty() => format!("{f} {key} = {}", value(input)),
         Meaning::CompareAndSet => {
             match input.as_list().map(Iterator::collect::<Vec<_>>).as_deref() {
@@ -266,7 +266,7 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
 }
 
 /// Describes a request to the protected resource. A request with a value is a write.
-fn describe_guarded_request(f: &str, key: &str, input: ValueRef<'_>) -> String {
+fn describe_resource_request(f: &str, key: &str, input: ValueRef<'_>) -> String {
     let mut text = match input.get("v") {
         Some(v) => format!("write {key} = {}", value(v)),
         None => format!("{f} {key}"),
@@ -277,7 +277,7 @@ fn describe_guarded_request(f: &str, key: &str, input: ValueRef<'_>) -> String {
     text
 }
 
-fn fault_event(event: EventRef<'_>) -> String {
+fn describe_fault_event(event: EventRef<'_>) -> String {
     let target = event.value().get("target");
     let target = target
         .map(|target| format!("of {}", targets(target)))
@@ -309,7 +309,7 @@ pub fn result(history: &History, event: EventRef<'_>) -> String {
         };
     }
     if event.is_observer() {
-        return observer_result(event);
+        return describe_observer_result(event);
     }
     if event.is_unasked() {
         return String::new();
@@ -321,12 +321,12 @@ pub fn result(history: &History, event: EventRef<'_>) -> String {
             None => return String::new(),
         },
     };
-    op_result(history, op)
+    describe_op_result(history, op)
 }
 
-fn observer_result(event: EventRef<'_>) -> String {
+fn describe_observer_result(event: EventRef<'_>) -> String {
     if let Some(error) = event.error() {
-        return format!("no response: {}", clip_at(error, VALUE_CHARS_MAX));
+        return format!("no response: {}", truncate_chars(error, VALUE_CHARS_MAX));
     }
     let part = |name: &str| event.value().get(name);
     let count = |name: &str| {
@@ -363,8 +363,10 @@ fn observer_result(event: EventRef<'_>) -> String {
     }
 }
 
-fn op_result(history: &History, op: Op<'_>) -> String {
-    let error = op.error().map(|error| clip_at(error, VALUE_CHARS_MAX));
+fn describe_op_result(history: &History, op: Op<'_>) -> String {
+    let error = op
+        .error()
+        .map(|error| truncate_chars(error, VALUE_CHARS_MAX));
     match op.outcome() {
         OpOutcome::Ok if op.input().as_txn().is_some() => "ok".to_owned(),
         OpOutcome::Ok => match op
@@ -407,7 +409,7 @@ fn describe_response(history: &History, op: Op<'_>, output: ValueRef<'_>) -> Str
             name => format!("{name} {}", value(part)),
         })
         .collect();
-    clip_at(&parts.join(", "), VALUE_CHARS_MAX)
+    truncate_chars(&parts.join(", "), VALUE_CHARS_MAX)
 }
 
 fn normalize_spaces(text: &str) -> String {
@@ -449,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_spans_are_readable() {
+    fn numbers_and_durations_are_formatted() {
         assert_eq!(thousands(0), "0");
         assert_eq!(thousands(999), "999");
         assert_eq!(thousands(48_210), "48,210");
@@ -470,7 +472,7 @@ mod tests {
     fn events_are_described_by_actor_operation_and_result() {
         let process = || Process::Name("c1".to_owned());
         let event = |kind, f: &str, value| Event::new(0, process(), kind, f, value);
-        let observer_result = |f: &str, value| {
+        let observation = |f: &str, value| {
             Event::new(0, Process::observer(), Kind::Info, f, value).with_node("n3")
         };
         let history: History = [
@@ -493,9 +495,9 @@ mod tests {
                 "freeze",
                 json!({"id": 1, "phase": "begin", "target": "c1", "verified": false}),
             ),
-            observer_result("leader", json!({"leader": "n1", "term": 4})),
-            observer_result("exit", json!({"service": "db", "how": "signal 6"})),
-            observer_result(
+            observation("leader", json!({"leader": "n1", "term": 4})),
+            observation("exit", json!({"service": "db", "how": "signal 6"})),
+            observation(
                 "log",
                 json!({"file": "db.log", "lines": 7000, "looked_for": ["a", "b"], "found": []}),
             ),

@@ -35,7 +35,7 @@ pub struct Timeline {
     pub gaps: Vec<Gap>,
     /// The typical interval between two polls of a node, in ns; 0 if no node was polled.
     pub sampling: u64,
-    views: Vec<leaders::Views>,
+    views: Vec<leaders::ReportedLeaders>,
 }
 
 /// One row of the timeline chart, for a server or a lock holder.

@@ -165,7 +165,7 @@ impl Trends {
                     plan: run.plan_without_seed(),
                 };
                 for &run in &decided {
-                    for fingerprint in violations(run) {
+                    for fingerprint in unexpected_fingerprints(run) {
                         if !of_cell.iter().any(|seen| seen.fingerprint == fingerprint) {
                             of_cell.push(ViolationTrend {
                                 cell,
@@ -179,7 +179,9 @@ impl Trends {
                 }
                 for seen in &mut of_cell {
                     seen.rate.runs += decided.len() as u64;
-                    let shows = |run: &&&RunResult| violations(run).contains(&seen.fingerprint);
+                    let shows = |run: &&&RunResult| {
+                        unexpected_fingerprints(run).contains(&seen.fingerprint)
+                    };
                     seen.rate.times += decided.iter().filter(shows).count() as u64;
                 }
                 before = Some(side(last));
@@ -197,7 +199,8 @@ impl ViolationTrend<'_> {
             None => format!("unknown: no earlier suite run ({})", self.first.versions),
             Some(before) => {
                 let (old, new) = (&before.versions, &self.first.versions);
-                let changes = crate::settings::changes(&before.plan, &self.first.plan).join(", ");
+                let changes =
+                    crate::settings::describe_changes(&before.plan, &self.first.plan).join(", ");
                 match (old == new, changes.is_empty()) {
                     (true, true) => format!("nothing ({new})"),
                     (true, false) => format!("the plan ({new}): {changes}"),
@@ -229,7 +232,7 @@ pub(crate) fn date_of(night: &str) -> String {
 }
 
 /// The fingerprints of a run's violations, known or not, unless they were expected.
-pub(crate) fn violations(run: &RunResult) -> Vec<&str> {
+pub(crate) fn unexpected_fingerprints(run: &RunResult) -> Vec<&str> {
     if !matches!(
         run.counts_as(),
         Outcome::Violation | Outcome::KnownViolation
@@ -253,7 +256,7 @@ pub fn versions(run: &RunResult) -> String {
 
 /// Renders the outcomes and violations of the suite runs; empty if `own` is the only one. `up` is
 /// the path from the page to the suite's directory.
-pub(crate) fn grid(trends: &Trends, up: &str, own: &str) -> Markup {
+pub(crate) fn render_outcome_grid(trends: &Trends, up: &str, own: &str) -> Markup {
     let nights = &trends.nights;
     let seen = trends.seen();
     if nights.iter().all(|night| night.name == own) {
@@ -321,15 +324,15 @@ mod tests {
     use crate::fixtures;
 
     /// A suite run of one cell with this system version and outcome.
-    fn night(day: u32, version: &str, outcome: Outcome) -> Night {
+    fn suite_run_with_outcome(day: u32, version: &str, outcome: Outcome) -> Night {
         let (mut run, _) = match outcome {
-            Outcome::Violation => fixtures::frozen_holder(),
-            _ => fixtures::register(),
+            Outcome::Violation => fixtures::stale_write_run(),
+            _ => fixtures::passing_register_run(),
         };
         run.cell = "a".to_owned();
         run.outcome = outcome;
         run.system.version = version.to_owned();
-        let mut night = fixtures::night(vec![run]);
+        let mut night = fixtures::suite_run_of(vec![run]);
         night.name = format!("2026120{day}");
         night
     }
@@ -338,12 +341,12 @@ mod tests {
     fn a_first_violation_is_reported_with_the_versions_before_and_after() {
         use Outcome::{HarnessFailed, Passed, Violation};
         let nights = vec![
-            night(1, "1.0", Passed),
-            night(2, "1.0", Passed),
-            night(3, "1.1", HarnessFailed),
-            night(4, "1.1", Violation),
-            night(5, "1.1", Passed),
-            night(6, "1.1", Violation),
+            suite_run_with_outcome(1, "1.0", Passed),
+            suite_run_with_outcome(2, "1.0", Passed),
+            suite_run_with_outcome(3, "1.1", HarnessFailed),
+            suite_run_with_outcome(4, "1.1", Violation),
+            suite_run_with_outcome(5, "1.1", Passed),
+            suite_run_with_outcome(6, "1.1", Violation),
         ];
         let trends = Trends {
             nights,

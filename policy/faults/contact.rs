@@ -18,7 +18,7 @@ impl Obligations {
 }
 
 #[derive(Default, Deserialize)]
-struct Touched {
+struct MeasuredEffect {
     count: Option<u64>,
     unit: String,
     gap: Option<String>,
@@ -30,12 +30,12 @@ struct FaultContact<'a> {
     fault: &'a FaultObligation,
     name: &'a str,
     is_random: bool,
-    touched: Touched,
+    touched: MeasuredEffect,
 }
 
 /// Descriptions of the faults that did not affect the system.
 #[derive(Default)]
-pub(crate) struct Gaps {
+pub(crate) struct MissedTargets {
     pub(crate) unmet: Vec<String>,
     pub(crate) blind_spots: Vec<String>,
 }
@@ -43,9 +43,9 @@ pub(crate) struct Gaps {
 /// Finds the faults that did not affect the system. Each is an unmet obligation, unless the suite
 /// did not cause the miss or another fault compensates: one of the same kind or, in a random plan,
 /// any other.
-pub(crate) fn gaps(evidence: &Evidence<'_>) -> Gaps {
-    let all = contact_counts(evidence);
-    let mut gaps = Gaps::default();
+pub(crate) fn find_missed_targets(evidence: &Evidence<'_>) -> MissedTargets {
+    let all = measured_effects(evidence);
+    let mut gaps = MissedTargets::default();
     let mut tolerated: BTreeMap<&str, Vec<&FaultObligation>> = BTreeMap::new();
     for one in &all {
         let (fault, Some(gap)) = (one.fault, &one.touched.gap) else {
@@ -77,7 +77,7 @@ pub(crate) fn gaps(evidence: &Evidence<'_>) -> Gaps {
     gaps
 }
 
-fn contact_counts<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
+fn measured_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
     let random = evidence
         .history
         .header
@@ -109,7 +109,7 @@ mod tests {
     use crate::Observation;
 
     /// Counts the unmet obligations and blind spots for these faults.
-    fn count_gaps(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
+    fn count_unmet_and_blind_spots(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
         let mut header = Header::new("register", &[]);
         header
             .params
@@ -129,26 +129,44 @@ mod tests {
         }
         builder.push(&obligations.to_event()).unwrap();
         let history = builder.finish();
-        let gaps = gaps(&Evidence::read(&history).unwrap().unwrap());
+        let gaps = find_missed_targets(&Evidence::read(&history).unwrap().unwrap());
         (gaps.unmet.len(), gaps.blind_spots.len())
     }
 
     #[test]
-    fn a_fault_without_contact_is_tolerated_only_if_another_covers_its_case() {
+    fn an_ineffective_fault_is_tolerated_only_if_a_comparable_one_took_effect() {
         let missed = |unit| json!({"count": 0, "unit": unit, "gap": "none", "remedy": "aim"});
         let (idle, typo) = (missed("packets"), missed("packets on port 1"));
         let hit = json!({"count": 5, "unit": "packets"});
         let uncounted = json!({"count": null, "unit": "packets", "gap": "not counted"});
         let kill = ("kill", &Value::Null);
-        assert_eq!(count_gaps(&[("cut", &hit), kill], &[]), (0, 0));
-        assert_eq!(count_gaps(&[("cut", &idle), kill], &[]), (1, 0));
-        assert_eq!(count_gaps(&[("cut", &idle), kill], &[1, 2]), (0, 1));
         assert_eq!(
-            count_gaps(&[("cut", &idle), ("cut", &idle)], &[1, 2]),
+            count_unmet_and_blind_spots(&[("cut", &hit), kill], &[]),
+            (0, 0)
+        );
+        assert_eq!(
+            count_unmet_and_blind_spots(&[("cut", &idle), kill], &[]),
+            (1, 0)
+        );
+        assert_eq!(
+            count_unmet_and_blind_spots(&[("cut", &idle), kill], &[1, 2]),
+            (0, 1)
+        );
+        assert_eq!(
+            count_unmet_and_blind_spots(&[("cut", &idle), ("cut", &idle)], &[1, 2]),
             (2, 0)
         );
-        assert_eq!(count_gaps(&[("cut", &idle), ("cut", &hit)], &[]), (0, 1));
-        assert_eq!(count_gaps(&[("cut", &typo), ("cut", &hit)], &[]), (1, 0));
-        assert_eq!(count_gaps(&[("cut", &uncounted)], &[]), (0, 1));
+        assert_eq!(
+            count_unmet_and_blind_spots(&[("cut", &idle), ("cut", &hit)], &[]),
+            (0, 1)
+        );
+        assert_eq!(
+            count_unmet_and_blind_spots(&[("cut", &typo), ("cut", &hit)], &[]),
+            (1, 0)
+        );
+        assert_eq!(
+            count_unmet_and_blind_spots(&[("cut", &uncounted)], &[]),
+            (0, 1)
+        );
     }
 }

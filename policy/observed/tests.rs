@@ -10,7 +10,7 @@ use crate::{Obligations, Observation};
 const MS: u64 = 1_000_000;
 
 /// The unmet obligations if n1 performs `ops`, is paused from 2 s to 6 s, and n2 takes over.
-fn unmet_after(source: &str, ops: &[(u64, &str, Kind)]) -> String {
+fn unmet_obligations_for(source: &str, ops: &[(u64, &str, Kind)]) -> String {
     let mut events = Vec::new();
     let ops = ops.iter().map(|&op| (0, op));
     for (thread, (ms, f, kind)) in ops.chain([(1, (4000, "put", Kind::Ok))]) {
@@ -47,16 +47,22 @@ fn unmet_after(source: &str, ops: &[(u64, &str, Kind)]) -> String {
     let history = history::read_bytes(&writer.into_inner().unwrap())
         .unwrap()
         .history;
-    unmet(&Evidence::read(&history).unwrap().unwrap()).concat()
+    unmet_obligations(&Evidence::read(&history).unwrap().unwrap()).concat()
 }
 
 #[test]
 fn a_deposed_holder_must_report_again_unless_the_resource_is_observed() {
     let write = (1000, "put", Kind::Ok);
-    assert!(unmet_after("n1", &[write]).contains("reported nothing more"));
-    assert_eq!(unmet_after("db", &[write]), "");
-    assert_eq!(unmet_after("n1", &[write, (6010, "lost", Kind::Info)]), "");
-    assert_eq!(unmet_after("n1", &[write, (6010, "put", Kind::Fail)]), "");
+    assert!(unmet_obligations_for("n1", &[write]).contains("reported nothing more"));
+    assert_eq!(unmet_obligations_for("db", &[write]), "");
+    assert_eq!(
+        unmet_obligations_for("n1", &[write, (6010, "lost", Kind::Info)]),
+        ""
+    );
+    assert_eq!(
+        unmet_obligations_for("n1", &[write, (6010, "put", Kind::Fail)]),
+        ""
+    );
 }
 
 #[test]
@@ -73,7 +79,7 @@ fn a_pause_must_follow_the_renewal_that_precedes_a_write() {
             false,
         ),
     ] {
-        let unmet = unmet_after("db", &[&cycle, rest].concat());
+        let unmet = unmet_obligations_for("db", &[&cycle, rest].concat());
         let is_missed = unmet.starts_with("no pause fell");
         assert_eq!(!is_missed, is_met, "{rest:?}: {unmet}");
     }

@@ -8,14 +8,14 @@ use history::{History, Operations, ValueRef};
 use crate::evidence::Evidence;
 
 /// Whether the servers' leader reports are the only evidence of availability in this run.
-pub(super) fn applies(history: &History) -> bool {
+pub(super) fn has_only_leader_reports(history: &History) -> bool {
     Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty())
-        && !crate::observed::applies(history)
+        && !crate::observed::is_observed_run(history)
 }
 
 /// Describes the unmet obligation. `since_ns` starts the final period of the run, after the last
 /// fault.
-pub(super) fn unmet(evidence: &Evidence<'_>, since_ns: u64) -> Option<String> {
+pub(super) fn unmet_obligation(evidence: &Evidence<'_>, since_ns: u64) -> Option<String> {
     let begins = evidence.faults.iter().map(|fault| fault.begin_time());
     let first_fault_ns = begins.min().unwrap_or(u64::MAX);
     let mut groups: BTreeMap<Option<u32>, [bool; 2]> = BTreeMap::new();
@@ -53,7 +53,7 @@ mod tests {
 
     /// Whether the obligation is met, with one leader report before a fault and one at the end of
     /// the run.
-    fn is_met(reports: [(&str, &str); 2]) -> bool {
+    fn meets_leader_obligation(reports: [(&str, &str); 2]) -> bool {
         let report = |time, (node, leader): (&str, &str)| {
             let value = json!({ "leader": leader });
             Event::new(time, Process::observer(), Kind::Info, "leader", value).with_node(node)
@@ -69,15 +69,15 @@ mod tests {
             builder.push(&event).unwrap();
         }
         let history = builder.finish();
-        unmet(&Evidence::read(&history).unwrap().unwrap(), 20).is_none()
+        unmet_obligation(&Evidence::read(&history).unwrap().unwrap(), 20).is_none()
     }
 
     #[test]
     fn a_server_must_lead_before_and_after_the_faults() {
         let (claim, follower_report) = (("n1", "n1"), ("n2", "n1"));
-        assert!(is_met([claim, claim]));
-        assert!(!is_met([claim, follower_report]));
-        assert!(!is_met([follower_report, claim]));
-        assert!(!is_met([follower_report, follower_report]));
+        assert!(meets_leader_obligation([claim, claim]));
+        assert!(!meets_leader_obligation([claim, follower_report]));
+        assert!(!meets_leader_obligation([follower_report, claim]));
+        assert!(!meets_leader_obligation([follower_report, follower_report]));
     }
 }

@@ -16,7 +16,7 @@ const FAULTS_MAX: usize = 4;
 const TRENDS_MAX: usize = 3;
 
 impl Page<'_> {
-    pub(super) fn cards(&self) -> Markup {
+    pub(super) fn summary_cards(&self) -> Markup {
         html! {
             div.cards {
                 (self.evidence_card())
@@ -114,7 +114,7 @@ impl Page<'_> {
 
     /// The cell's violation trends, split by whether the violation occurred in this run.
     fn violation_trends(&self) -> (Vec<ViolationTrend<'_>>, Vec<ViolationTrend<'_>>) {
-        let own = trends::violations(self.run);
+        let own = trends::unexpected_fingerprints(self.run);
         let all = self.trends.seen().into_iter();
         all.partition(|seen| own.contains(&seen.fingerprint))
     }
@@ -146,7 +146,7 @@ impl Page<'_> {
 
     /// When this run's newest violation first occurred: `new` or `since 2026-12-04`. `None` if
     /// there is no earlier suite run to compare with.
-    pub(super) fn violation_age(&self) -> Option<String> {
+    pub(super) fn first_seen_label(&self) -> Option<String> {
         let (own, _) = self.violation_trends();
         let newest = own.iter().max_by_key(|seen| seen.first.night)?;
         match (newest.first.night == self.suite_run_name(), &newest.before) {
@@ -174,7 +174,7 @@ impl Page<'_> {
                     "no other suite runs found for this cell"
                 } @else {
                     @if seen.is_empty() {
-                        (nights.iter().filter(|night| has_passed(night)).count()) " of "
+                        (nights.iter().filter(|night| has_passing_run(night)).count()) " of "
                         (text::plural(nights.len() as u64, "suite run")) " had the expected result"
                     }
                     div.strip { @for night in nights { (self.outcome_link(night)) } }
@@ -210,7 +210,7 @@ impl Page<'_> {
     }
 }
 
-fn has_passed(night: &Night) -> bool {
+fn has_passing_run(night: &Night) -> bool {
     let mut runs = night.runs.iter();
     runs.any(|run| run.result.counts_as() == Outcome::Passed)
 }

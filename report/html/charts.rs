@@ -12,7 +12,7 @@ use crate::timeline::{Band, State};
 const FAULTS_NAMED_MAX: usize = 9;
 
 impl Page<'_> {
-    pub(super) fn charts(&self) -> Markup {
+    pub(super) fn charts_section(&self) -> Markup {
         if self.history.is_empty() {
             return html! {
                 h2 id="timeline" { "Timeline" }
@@ -51,8 +51,8 @@ impl Page<'_> {
             h3 { "Rate" small { "operations per second, in bins of " (text::span(self.samples.end / self.samples.rates().len().max(1) as u64)) } }
             figure {
                 div.legend {
-                    span { (swatch_line("ok")) "ok" } span { (swatch_line("fail")) "failed" }
-                    span { (swatch_line("info")) "unknown" }
+                    span { (legend_line_swatch("ok")) "ok" } span { (legend_line_swatch("fail")) "failed" }
+                    span { (legend_line_swatch("info")) "unknown" }
                 }
                 div.scroll { (plot::rate(&axis, &self.samples)) }
             }
@@ -174,7 +174,7 @@ fn latency_legend(samples: &Samples) -> Markup {
     }
 }
 
-fn swatch_line(class: &str) -> Markup {
+fn legend_line_swatch(class: &str) -> Markup {
     html! {
         svg viewBox="0 0 16 12" aria-hidden="true" { path class={ "line " (class) } d="M0 6h16" {} }
     }

@@ -13,7 +13,7 @@ use crate::text;
 const STORIES_MAX: usize = 6;
 
 impl Page<'_> {
-    pub(super) fn counterexamples(&self) -> Markup {
+    pub(super) fn counterexample_sections(&self) -> Markup {
         let all = self.samples.totals().iter().sum();
         html! {
             @for (at, (property, story)) in self.stories.iter().take(STORIES_MAX).enumerate() {
@@ -23,7 +23,7 @@ impl Page<'_> {
                     small { (shown) " out of a run of " (text::plural(all, "operation"))
                         @if !property.asserted { " · not asserted in this cell" } }
                 }
-                (self.counterexample(property, story))
+                (self.render_counterexample(property, story))
             }
             @if self.stories.len() > STORIES_MAX {
                 p.muted { (self.stories.len() - STORIES_MAX) " more in result.json." }
@@ -31,7 +31,7 @@ impl Page<'_> {
         }
     }
 
-    fn counterexample(&self, property: &Property, story: &Story) -> Markup {
+    fn render_counterexample(&self, property: &Property, story: &Story) -> Markup {
         html! {
             p { b { (text::clip(&story.summary)) } }
             @if let Some(promise) = guarantee_of(&property.name) {
@@ -49,7 +49,7 @@ impl Page<'_> {
                         th scope="col" { "fault" } th scope="col" { "explanation" }
                         th.n scope="col" { "event" }
                     } }
-                    tbody { @for row in &story.rows { (story_row(row)) } }
+                    tbody { @for row in &story.rows { (counterexample_row(row)) } }
                 }
             }
             @if story.left_out > 0 {
@@ -58,7 +58,7 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn properties(&self) -> Markup {
+    pub(super) fn properties_section(&self) -> Markup {
         html! {
             h2 id="properties" { "Properties" small { "guarantees and their verdicts" } }
             @if self.run.properties.is_empty() {
@@ -77,7 +77,7 @@ impl Page<'_> {
     }
 }
 
-fn story_row(row: &StoryRow) -> Markup {
+fn counterexample_row(row: &StoryRow) -> Markup {
     let class = match (row.is_violation, row.event) {
         (true, _) => "bad",
         (false, None) => "context",
@@ -104,14 +104,14 @@ fn property_row(property: &Property) -> Markup {
             td { (guarantee_of(&property.name).unwrap_or("unknown")) }
             td data-l="asserted" { @if property.asserted { "yes" } @else { "no" } }
             td {
-                (verdict(&property.checked, property.asserted))
+                (verdict_label(&property.checked, property.asserted))
                 @if let Some(known) = &property.known {
                     br; small { "known until " (known.expires) " as " (issue_link(known)) ", " (known.owner) }
                 }
                 @if let Some(fingerprint) = &property.fingerprint { br; small { code { (fingerprint) } } }
             }
             td.any {
-                (counts::in_words(&property.checked.counts))
+                (counts::format_all(&property.checked.counts))
                 @for note in &property.checked.notes { br; small { (text::clip(note)) } }
                 @let parameters = text::all_parameters(&property.checked.checked_with);
                 @if !parameters.is_empty() { br; small { (parameters) } }
@@ -122,7 +122,7 @@ fn property_row(property: &Property) -> Markup {
 }
 
 /// The label for a verdict. A pass states only that no violation was found.
-pub(super) fn verdict(checked: &Checked, asserted: bool) -> Markup {
+pub(super) fn verdict_label(checked: &Checked, asserted: bool) -> Markup {
     match &checked.verdict {
         Verdict::Valid => html! { span.v.good { "✓ no violation found" } },
         Verdict::Invalid if asserted => html! { span.v.bad { "✗ violated" } },

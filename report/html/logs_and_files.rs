@@ -21,7 +21,7 @@ const FILES: [(&str, &str); 4] = [
 
 impl Page<'_> {
     /// The section with the log lines around the first violation.
-    pub(super) fn logs(&self) -> Markup {
+    pub(super) fn logs_section(&self) -> Markup {
         let Some(&moment) = self.violations.first() else {
             return html! {};
         };
@@ -58,7 +58,7 @@ impl Page<'_> {
     }
 
     /// The section with links to the run's files and logs.
-    pub(super) fn files(&self) -> Markup {
+    pub(super) fn files_section(&self) -> Markup {
         let Some(dir) = self.dir else {
             return html! {};
         };

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::Page;
-use super::evidence::verdict;
+use super::evidence::verdict_label;
 use crate::counts::FormatCount;
 use crate::result::{FaultOutcome, NodeInfo};
 use crate::text;
@@ -16,7 +16,7 @@ const ROWS_MAX: usize = 100;
 const REASONS_MAX: usize = 6;
 
 impl Page<'_> {
-    pub(super) fn elections(&self) -> Markup {
+    pub(super) fn elections_section(&self) -> Markup {
         let timeline = &self.timeline;
         let bound = self.history.header.param_ms("bound_ms");
         html! {
@@ -40,7 +40,7 @@ impl Page<'_> {
                         th.n scope="col" { "no successful write" } th scope="col" { "active fault" }
                         th scope="col" { "bound" }
                     } }
-                    tbody { @for gap in timeline.gaps.iter().take(ROWS_MAX) { (gap_row(gap, bound)) } }
+                    tbody { @for gap in timeline.gaps.iter().take(ROWS_MAX) { (leader_gap_row(gap, bound)) } }
                 } }
                 (truncation_note(timeline.gaps.len(), "the history"))
             }
@@ -61,10 +61,10 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn ledger(&self) -> Markup {
+    pub(super) fn faults_section(&self) -> Markup {
         let faults = &self.run.faults;
         html! {
-            h2 id="faults" { "Fault ledger" small { (crate::sentence::faults_verified(faults)) } }
+            h2 id="faults" { "Fault ledger" small { (crate::sentence::describe_verified_faults(faults)) } }
             @if !faults.is_empty() {
                 div.scroll { table.wide {
                     thead { tr {
@@ -79,7 +79,7 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn operations(&self) -> Markup {
+    pub(super) fn operations_section(&self) -> Markup {
         let quantile = |ns: Option<u64>| ns.map_or_else(|| "–".to_owned(), text::span);
         html! {
             h2 id="operations" { "Operations" small { "latency percentiles of successful operations" } }
@@ -108,7 +108,7 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn coverage(&self) -> Markup {
+    pub(super) fn coverage_section(&self) -> Markup {
         let coverage = &self.run.coverage;
         let counts = coverage.counts.clone();
         html! {
@@ -116,7 +116,7 @@ impl Page<'_> {
             p { @match &coverage.verdict {
                 checkers::Verdict::Valid => span.v.good { "✓ coverage sufficient" },
                 checkers::Verdict::Invalid => span.v.warn { "? coverage insufficient" },
-                checkers::Verdict::Unknown(_) => (verdict(coverage, true)),
+                checkers::Verdict::Unknown(_) => (verdict_label(coverage, true)),
             } }
             @if counts.is_empty() {
                 p.muted { "Nothing was counted." }
@@ -130,7 +130,7 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn harness(&self) -> Markup {
+    pub(super) fn harness_section(&self) -> Markup {
         let stages = &self.run.harness;
         let longest = stages
             .iter()
@@ -167,7 +167,7 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn environment(&self) -> Markup {
+    pub(super) fn environment_section(&self) -> Markup {
         let run = self.run;
         html! {
             h2 id="environment" { "Environment" small { "details for reproducing this run" } }
@@ -193,7 +193,7 @@ impl Page<'_> {
                         }
                     } }
                     h3 { "Nodes" }
-                    (nodes(&run.nodes))
+                    (nodes_table(&run.nodes))
                 }
             }
             @if !run.plan.is_empty() {
@@ -214,7 +214,7 @@ impl Page<'_> {
         }
     }
 
-    pub(super) fn notes(&self) -> Markup {
+    pub(super) fn notes_section(&self) -> Markup {
         html! {
             @if self.run.remarks().next().is_some() {
                 h2 { "Notes" }
@@ -288,7 +288,7 @@ fn format_errors(reasons: &[(String, u64)]) -> String {
     formatted.join(", ")
 }
 
-fn gap_row(gap: &Gap, bound: Option<u64>) -> Markup {
+fn leader_gap_row(gap: &Gap, bound: Option<u64>) -> Markup {
     let length = gap.end - gap.begin;
     html! {
         tr {
@@ -348,7 +348,7 @@ fn fault_row(fault: &FaultOutcome, bands: &[Band]) -> Markup {
     }
 }
 
-fn nodes(nodes: &[NodeInfo]) -> Markup {
+fn nodes_table(nodes: &[NodeInfo]) -> Markup {
     html! {
         @if nodes.is_empty() { p.muted { "unknown" } } @else {
             table {
@@ -378,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unfinished_gap_is_over_the_bound_only_if_it_is_longer() {
+    fn a_final_leaderless_gap_exceeds_the_bound_only_if_longer() {
         let gaps = [Gap {
             from: "n1".to_owned(),
             to: None,
@@ -390,7 +390,7 @@ mod tests {
         }];
         for (bound, expected) in [(4, "over"), (5, "run ended")] {
             assert!(
-                gap_row(&gaps[0], Some(bound))
+                leader_gap_row(&gaps[0], Some(bound))
                     .into_string()
                     .contains(expected)
             );

@@ -13,7 +13,7 @@ const SIZE_MAX: usize = 2_000_000;
 
 #[test]
 fn a_violation_report_has_all_sections_in_order() {
-    let (run, history) = fixtures::frozen_holder();
+    let (run, history) = fixtures::stale_write_run();
     let page = render(&run, &history, None);
     let mut last = 0;
     for part in [
@@ -66,7 +66,7 @@ fn a_violation_report_has_all_sections_in_order() {
 
 #[test]
 fn a_pass_shows_counts_and_claims_no_proof() {
-    let (run, history) = fixtures::register();
+    let (run, history) = fixtures::passing_register_run();
     let page = render(&run, &history, None);
     assert!(page.contains("<header class=\"good\">"));
     assert!(page.contains(&run.sentence) && page.contains("3 of 3 faults verified"));
@@ -82,7 +82,7 @@ fn a_pass_shows_counts_and_claims_no_proof() {
 #[test]
 fn a_report_shows_first_occurrence_frequency_and_log_links() {
     let suite = tempfile::tempdir().expect("a temporary directory");
-    let (mut last, history) = fixtures::frozen_holder();
+    let (mut last, history) = fixtures::stale_write_run();
     let cell = last.cell.clone();
     let dir = |day: u32| {
         let night = format!("2026120{day}T030000Z-3vc94ss6");
@@ -90,8 +90,8 @@ fn a_report_shows_first_occurrence_frequency_and_log_links() {
     };
     for day in 1..4 {
         let (mut run, _) = match day {
-            2 => fixtures::frozen_holder(),
-            _ => fixtures::fenced_holder(),
+            2 => fixtures::stale_write_run(),
+            _ => fixtures::fenced_lock_run(),
         };
         run.cell.clone_from(&cell);
         run.id = format!("run{day}");
@@ -130,13 +130,13 @@ fn a_report_shows_first_occurrence_frequency_and_log_links() {
 
 #[test]
 fn inconclusive_and_failed_runs_are_not_styled_as_passes() {
-    let (run, history) = fixtures::inconclusive();
+    let (run, history) = fixtures::inconclusive_run();
     let page = render(&run, &history, None);
     assert!(page.contains("<header class=\"warn\">"));
     assert!(page.contains("not applicable: no lock was granted"));
     assert!(page.contains("#2 cut n2 27.00–38.00 s, not verified"));
 
-    let (run, history) = fixtures::harness_failed();
+    let (run, history) = fixtures::harness_failure_run();
     let page = render(&run, &history, None);
     assert!(page.contains("<header class=\"dull\">"));
     for part in [
@@ -156,7 +156,7 @@ fn inconclusive_and_failed_runs_are_not_styled_as_passes() {
 
 #[test]
 fn an_expected_violation_is_styled_as_success_and_a_missed_one_as_failure() {
-    let (mut run, history) = fixtures::frozen_holder();
+    let (mut run, history) = fixtures::stale_write_run();
     run.expect = Some("invalid:stale-writes".to_owned());
     run.as_expected = Some(true);
     let page = render(&run, &history, None);
@@ -171,7 +171,7 @@ fn an_expected_violation_is_styled_as_success_and_a_missed_one_as_failure() {
 fn every_text_of_the_run_is_escaped() {
     const EVIL: &str = "</script></style></title><script>alert('x')</script>\"'><img src=x>";
     let evil = || EVIL.to_owned();
-    let (mut run, mut history) = fixtures::frozen_holder();
+    let (mut run, mut history) = fixtures::stale_write_run();
     run.suite = evil();
     run.cell = evil();
     run.workload = evil();
@@ -208,7 +208,7 @@ fn every_text_of_the_run_is_escaped() {
         "only the page's own script"
     );
     assert!(!page.contains("<img"));
-    let mut night = fixtures::night(vec![run]);
+    let mut night = fixtures::suite_run_of(vec![run]);
     night.planned.suite = evil();
     night.planned.cells.push(format!("{EVIL}2"));
     night.runs[0].dir = evil();
@@ -236,7 +236,7 @@ fn a_million_events_fit_into_a_small_page() {
 
 #[test]
 fn a_report_renders_with_an_empty_history() {
-    let (mut run, _) = fixtures::frozen_holder();
+    let (mut run, _) = fixtures::stale_write_run();
     let empty = history::HistoryBuilder::new(history::Header::new("", &[])).finish();
     run.nodes.clear();
     run.faults[0].end_ms = None;
@@ -318,11 +318,11 @@ fn assert_loads_without_errors(browser: &Path, name: &str, run: &RunResult, page
 #[ignore = "needs chromium"]
 fn a_real_browser_draws_the_pages() {
     let browser = find_chromium().expect("chromium is installed");
-    let (run, history) = fixtures::frozen_holder();
+    let (run, history) = fixtures::stale_write_run();
     assert_screenshot_is_not_blank(&browser, &render(&run, &history, None));
     for (name, (run, history)) in ["violation", "passed", "inconclusive", "failed"]
         .into_iter()
-        .zip(fixtures::all())
+        .zip(fixtures::all_outcomes())
     {
         assert_loads_without_errors(&browser, name, &run, &render(&run, &history, None));
     }
@@ -359,8 +359,13 @@ addEventListener('load', () => {
 #[ignore = "needs chromium"]
 fn pages_fit_and_zoom_in_a_real_browser() {
     let browser = find_chromium().expect("chromium is installed");
-    let (run, history) = fixtures::frozen_holder();
-    let night = fixtures::night(fixtures::all().into_iter().map(|(run, _)| run).collect());
+    let (run, history) = fixtures::stale_write_run();
+    let night = fixtures::suite_run_of(
+        fixtures::all_outcomes()
+            .into_iter()
+            .map(|(run, _)| run)
+            .collect(),
+    );
     let mut other = night.clone();
     other.name = "20261130T000000Z-efgh".to_owned();
     let trends = crate::trends::Trends {
@@ -400,7 +405,7 @@ fn pages_fit_and_zoom_in_a_real_browser() {
 
 #[test]
 fn a_triggered_membership_change_is_shown_from_its_start() {
-    let (run, original) = fixtures::frozen_holder();
+    let (run, original) = fixtures::stale_write_run();
     let mut builder = history::HistoryBuilder::new(original.header.clone());
     for mut event in original.events().map(|event| event.to_event()) {
         if event.value["phase"] == "begin" {

@@ -28,27 +28,31 @@ pub(super) struct Row<'a> {
 }
 
 impl Row<'_> {
-    pub(super) fn differs(&self) -> bool {
+    pub(super) fn has_differing_values(&self) -> bool {
         self.numbers.windows(2).any(|pair| pair[0] != pair[1])
     }
 
     /// Whether the row belongs in the main table: it is not a coverage count, and not 0 in every
     /// cell.
-    fn is_significant(&self) -> bool {
+    fn is_nonzero_property_count(&self) -> bool {
         let is_nonzero = |count: &Count| count.number > 0;
         self.property != COVERAGE && self.numbers.iter().flatten().any(is_nonzero)
     }
 }
 
 /// Renders the non-zero property counts as a Markdown table.
-pub fn markdown(comparison: &Comparison<'_>) -> String {
+pub fn render_markdown(comparison: &Comparison<'_>) -> String {
     let mut out = format!("\n### {}\n\n| count |", markdown::text(comparison.group));
     for column in &comparison.columns {
         out.push_str(&format!(" {} |", markdown::text(column)));
     }
     let numbers = "--:|".repeat(comparison.columns.len());
     out.push_str(&format!("\n|---|{numbers}\n"));
-    for row in comparison.rows.iter().filter(|row| row.is_significant()) {
+    for row in comparison
+        .rows
+        .iter()
+        .filter(|row| row.is_nonzero_property_count())
+    {
         let title = markdown::text(&row.count.title());
         out.push_str(&format!("| {}: {title} |", markdown::text(row.property)));
         for number in &row.numbers {
@@ -60,9 +64,11 @@ pub fn markdown(comparison: &Comparison<'_>) -> String {
 }
 
 /// Renders the comparison as HTML.
-pub fn table(comparison: &Comparison<'_>) -> Markup {
-    let (first, rest): (Vec<&Row<'_>>, Vec<&Row<'_>>) =
-        comparison.rows.iter().partition(|row| row.is_significant());
+pub fn render_html(comparison: &Comparison<'_>) -> Markup {
+    let (first, rest): (Vec<&Row<'_>>, Vec<&Row<'_>>) = comparison
+        .rows
+        .iter()
+        .partition(|row| row.is_nonzero_property_count());
     html! {
         h2 { (comparison.group) small { "counts by cell; differences in bold" } }
         div.scroll { (counts_table(comparison, &first)) }
@@ -90,9 +96,9 @@ fn counts_table(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
                     tr { th.group scope="rowgroup" colspan=(comparison.columns.len() + 1) { (group[0].property) } }
                     @for row in group {
                         tr {
-                            th scope="row" title=[counts::about(row.property, &row.count)] { (row.count.title()) }
+                            th scope="row" title=[counts::metric_description(row.property, &row.count)] { (row.count.title()) }
                             @for number in &row.numbers {
-                                td.n { @if row.differs() { b { (format_count(number)) } }
+                                td.n { @if row.has_differing_values() { b { (format_count(number)) } }
                                     @else { (format_count(number)) } }
                             }
                         }
@@ -104,9 +110,12 @@ fn counts_table(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
 }
 
 /// One row for each count that differs between two cells.
-pub fn side_by_side(cells: [Cell<'_>; 2]) -> Vec<Vec<String>> {
-    let compared = comparison("", &cells);
-    let differing = compared.rows.iter().filter(|row| row.differs());
+pub fn differing_count_rows(cells: [Cell<'_>; 2]) -> Vec<Vec<String>> {
+    let compared = compare_group("", &cells);
+    let differing = compared
+        .rows
+        .iter()
+        .filter(|row| row.has_differing_values());
     let row = |row: &Row<'_>| {
         let name = format!("{}: {}", row.property, row.count.title());
         std::iter::once(name)
@@ -123,7 +132,7 @@ fn format_count(number: &Option<Count>) -> String {
 }
 
 /// Builds a comparison for each group of at least two related cells, in order of first appearance.
-pub fn compare<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
+pub fn compare_related_cells<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
     let mut groups: Vec<(&str, Vec<Cell<'a>>)> = Vec::new();
     for cell in cells {
         let Some((group, _)) = cell.run.cell.rsplit_once('/') else {
@@ -137,11 +146,11 @@ pub fn compare<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
     groups
         .into_iter()
         .filter(|(_, members)| members.len() > 1)
-        .map(|(group, members)| comparison(group, &members))
+        .map(|(group, members)| compare_group(group, &members))
         .collect()
 }
 
-fn comparison<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
+fn compare_group<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
     let included = &members[..members.len().min(COLUMNS_MAX)];
     let counted: Vec<Vec<(&str, Vec<Count>)>> = included.iter().map(counts_by_property).collect();
     let mut rows: Vec<Row<'_>> = Vec::new();

@@ -35,7 +35,7 @@ pub fn parse_timestamp(line: &[u8]) -> Option<DateTime<Utc>> {
     }
     let captures = EPOCH.captures(head)?;
     let seconds = i64::from(captured_number(&captures, "s")?);
-    DateTime::from_timestamp(seconds, nanoseconds(&captures))
+    DateTime::from_timestamp(seconds, fractional_nanoseconds(&captures))
 }
 
 fn parse_calendar_time(captures: &Captures<'_>) -> Option<DateTime<Utc>> {
@@ -49,7 +49,7 @@ fn parse_calendar_time(captures: &Captures<'_>) -> Option<DateTime<Utc>> {
     };
     let date = NaiveDate::from_ymd_opt(year.try_into().ok()?, month, day)?;
     let (hour, minute, second) = (number("hour")?, number("min")?, number("s")?);
-    let time = date.and_hms_nano_opt(hour, minute, second, nanoseconds(captures))?;
+    let time = date.and_hms_nano_opt(hour, minute, second, fractional_nanoseconds(captures))?;
     let zone = captures.name("zone");
     let east = zone.map_or(Some(0), |zone| parse_utc_offset(zone.as_bytes()))?;
     let utc = time.checked_sub_signed(TimeDelta::seconds(east))?;
@@ -69,7 +69,7 @@ fn captured_number(captures: &Captures<'_>, name: &str) -> Option<u32> {
 }
 
 /// The fractional seconds, as nanoseconds.
-fn nanoseconds(captures: &Captures<'_>) -> u32 {
+fn fractional_nanoseconds(captures: &Captures<'_>) -> u32 {
     let digits = captures
         .name("part")
         .map_or(&b""[..], |part| part.as_bytes());
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_of_all_systems_are_read() {
+    fn timestamps_of_all_supported_systems_are_parsed() {
         let time = |line: &str| parse_timestamp(line.as_bytes()).map(|time| time.to_rfc3339());
         for line in [
             "2026-12-17T05:59:46.057Z INFO n1 did not run for a while ms=4003",

@@ -26,7 +26,7 @@ pub struct Identity {
 impl Identity {
     /// Reads the identity from the directory of a suite run.
     pub fn read(dir: &Path) -> Identity {
-        parse(dir).unwrap_or_default()
+        read_plan_file(dir).unwrap_or_default()
     }
 
     /// Writes `night.json`.
@@ -55,7 +55,10 @@ pub fn supersedes(dir: &Path, latest: &Path) -> bool {
     let is_complete = |dir, shard: Option<Shard>| {
         shard.is_none_or(|shard| shard.of == 1) && !Identity::read(dir).partial
     };
-    match (parse::<SuitePlan>(dir), parse::<SuitePlan>(latest)) {
+    match (
+        read_plan_file::<SuitePlan>(dir),
+        read_plan_file::<SuitePlan>(latest),
+    ) {
         (Some(new), Some(old)) if is_complete(latest, old.shard) => {
             is_complete(dir, new.shard) && new.started >= old.started
         }
@@ -64,10 +67,10 @@ pub fn supersedes(dir: &Path, latest: &Path) -> bool {
 }
 
 /// Whether `night.json` exists and parses.
-pub(super) fn is_readable(dir: &Path) -> bool {
-    parse::<SuitePlan>(dir).is_some() && parse::<Identity>(dir).is_some()
+pub(super) fn has_readable_plan(dir: &Path) -> bool {
+    read_plan_file::<SuitePlan>(dir).is_some() && read_plan_file::<Identity>(dir).is_some()
 }
 
-fn parse<T: serde::de::DeserializeOwned>(dir: &Path) -> Option<T> {
+fn read_plan_file<T: serde::de::DeserializeOwned>(dir: &Path) -> Option<T> {
     serde_json::from_slice(&read_file(&dir.join(NIGHT)).ok()??).ok()
 }

@@ -18,14 +18,14 @@ pub fn render(night: &Night) -> Result<String, Error> {
     let mut suite = TestSuite::new(night.planned.suite.as_str());
     suite.set_timestamp(night.planned.started);
     suite.set_time(Duration::from_millis(night.duration_ms()));
-    suite.add_test_cases(night.runs.iter().map(|run| test_case(night, run)));
+    suite.add_test_cases(night.runs.iter().map(|run| test_case_for_run(night, run)));
     for cell in night.absent() {
         let status = failure_status(NonSuccessKind::Error, "absent", &night.why_absent(cell));
-        suite.add_test_case(named_case(night, cell, status));
+        suite.add_test_case(new_test_case(night, cell, status));
     }
     if !night.skipped.is_empty() {
         let status = failure_status(NonSuccessKind::Error, "damaged", &night.skipped.join("\n"));
-        suite.add_test_case(named_case(night, "unreadable results", status));
+        suite.add_test_case(new_test_case(night, "unreadable results", status));
     }
     let mut report = Report::new("schism");
     report.set_timestamp(night.planned.started);
@@ -34,7 +34,7 @@ pub fn render(night: &Night) -> Result<String, Error> {
     Ok(report.to_string()?)
 }
 
-fn named_case(night: &Night, cell: &str, status: TestCaseStatus) -> TestCase {
+fn new_test_case(night: &Night, cell: &str, status: TestCaseStatus) -> TestCase {
     let mut case = TestCase::new(cell, status);
     case.set_classname(night.planned.suite.as_str());
     case
@@ -46,7 +46,7 @@ fn failure_status(kind: NonSuccessKind, type_name: &str, message: &str) -> TestC
     status
 }
 
-fn test_case(night: &Night, run: &Run) -> TestCase {
+fn test_case_for_run(night: &Night, run: &Run) -> TestCase {
     let result = &run.result;
     let failure = |kind, named| failure_status(kind, named, &result.sentence);
     let status = match result.counts_as() {
@@ -67,7 +67,7 @@ fn test_case(night: &Night, run: &Run) -> TestCase {
         Outcome::HarnessFailed => failure(NonSuccessKind::Error, "harness"),
         Outcome::Interrupted => failure(NonSuccessKind::Error, "interrupted"),
     };
-    let mut case = named_case(night, &result.cell, status);
+    let mut case = new_test_case(night, &result.cell, status);
     case.set_timestamp(result.started);
     case.set_time(Duration::from_millis(result.duration_ms));
     for known in result.not_seen() {
@@ -76,7 +76,7 @@ fn test_case(night: &Night, run: &Run) -> TestCase {
     for spot in result.blind_spots() {
         case.add_property(("blind-spot", spot));
     }
-    let evidence = sentence::evidence(result);
+    let evidence = sentence::describe_evidence(result);
     let (seed, dir) = (result.seed, &run.dir);
     case.set_system_out(format!("{evidence}\nseed {seed}\nfiles in {dir}\n"));
     case

@@ -14,16 +14,16 @@ use crate::result::Exit;
 const SPREAD_MAX: TimeDelta = TimeDelta::hours(12);
 
 /// One input of a merge: a shard, a retry or an earlier merge.
-pub(super) struct Part {
+pub(super) struct MergeInput {
     pub(super) dir: PathBuf,
     pub(super) night: Night,
     pub(super) identity: Identity,
 }
 
 /// Checks that all parts belong to one run; the error names two that do not, and the remedy.
-pub(super) fn check(parts: &[Part]) -> Result<(), String> {
+pub(super) fn check_same_suite_run(parts: &[MergeInput]) -> Result<(), String> {
     for (a, b) in parts.iter().flat_map(|a| parts.iter().map(move |b| (a, b))) {
-        if let Some(why) = conflict(a, b) {
+        if let Some(why) = mismatch_reason(a, b) {
             return Err(format!(
                 "{} and {} {why}\nhint: give all shards of a run the same `schism run --run-id ID`, and \
                  select them with `schism merge --run-id ID`",
@@ -35,7 +35,7 @@ pub(super) fn check(parts: &[Part]) -> Result<(), String> {
     Ok(())
 }
 
-fn conflict(a: &Part, b: &Part) -> Option<&'static str> {
+fn mismatch_reason(a: &MergeInput, b: &MergeInput) -> Option<&'static str> {
     let digests = a
         .identity
         .suite_digest
@@ -52,7 +52,7 @@ fn conflict(a: &Part, b: &Part) -> Option<&'static str> {
     } else if b.night.planned.started - a.night.planned.started > SPREAD_MAX {
         Some("belong to different runs: they started more than 12 hours apart")
     } else {
-        repeats_without_cause(&a.night, &b.night).then_some(
+        reruns_completed_cells(&a.night, &b.night).then_some(
             "belong to different runs: the second repeats cells after the first had completed them",
         )
     }
@@ -60,12 +60,15 @@ fn conflict(a: &Part, b: &Part) -> Option<&'static str> {
 
 /// Whether `later` repeats cells although `earlier` gave no reason to retry them. Repeating them
 /// after a violation is harmless, because the violation is kept.
-fn repeats_without_cause(earlier: &Night, later: &Night) -> bool {
+fn reruns_completed_cells(earlier: &Night, later: &Night) -> bool {
     if later.planned.started <= earlier.finished()
         || !matches!(earlier.exit(), Exit::Passed | Exit::Inconclusive)
     {
         return false;
     }
-    let cells: BTreeSet<&String> = earlier.planned.own_cells().collect();
-    later.planned.own_cells().any(|cell| cells.contains(cell))
+    let cells: BTreeSet<&String> = earlier.planned.cells_of_this_shard().collect();
+    later
+        .planned
+        .cells_of_this_shard()
+        .any(|cell| cells.contains(cell))
 }

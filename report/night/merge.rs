@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::identity::{self, Identity};
-use super::membership::{self, Part};
+use super::membership::{self, MergeInput};
 use super::unfinished::SUMMARY;
 use super::{NIGHT, Night, SKIPPED, SuitePlan, folders, place};
 use crate::results::{Error, is_night, is_suite, short_id, write_whole};
@@ -76,7 +76,7 @@ pub fn merge_run(
     }
     let (mut found, unidentified): (Vec<_>, Vec<_>) = find(dirs)
         .into_iter()
-        .partition(|dir| identity::is_readable(dir));
+        .partition(|dir| identity::has_readable_plan(dir));
     let describe = |dir: &PathBuf| {
         let path = dir.join(NIGHT);
         format!(
@@ -86,7 +86,7 @@ pub fn merge_run(
     };
     let mut skipped: Vec<String> = unidentified.iter().map(describe).collect();
     found.retain(|dir| run_id.is_none() || Identity::read(dir).run_id.as_deref() == run_id);
-    let mut parts = read_parts(found, &mut skipped);
+    let mut parts = read_merge_inputs(found, &mut skipped);
     parts.sort_by_key(|part| (part.night.planned.started, part.night.name.clone()));
     let Some(first) = parts.first() else {
         let dirs = dirs.iter().map(|dir| dir.display().to_string());
@@ -103,15 +103,15 @@ pub fn merge_run(
         // The first shard itself is stored there.
         target.as_mut_os_string().push("m");
     }
-    membership::check(&parts).map_err(MergeError::Suites)?;
+    membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
     let _lock = lock_directory(&target).map_err(Error::of(&target))?;
     let earlier_merge = find(std::slice::from_ref(&target));
-    parts.extend(read_parts(earlier_merge, &mut skipped));
-    membership::check(&parts).map_err(MergeError::Suites)?;
+    parts.extend(read_merge_inputs(earlier_merge, &mut skipped));
+    membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
     add_runs(&target, &parts)
-        .and_then(|()| promote_deciding_runs(&target))
+        .and_then(|()| move_deciding_runs_to_cell_dirs(&target))
         .map_err(Error::of(&target))?;
     if !skipped.is_empty() {
         // Record the errors, so that reading or merging the result again cannot yield a pass.
@@ -128,13 +128,13 @@ pub fn merge_run(
 
 /// Reads the suite runs to merge, skipping any whose name or suite name would escape the results
 /// directory.
-fn read_parts(dirs: Vec<PathBuf>, skipped: &mut Vec<String>) -> Vec<Part> {
+fn read_merge_inputs(dirs: Vec<PathBuf>, skipped: &mut Vec<String>) -> Vec<MergeInput> {
     let mut parts = Vec::new();
     for dir in dirs {
         match Night::read(&dir) {
             Some(mut night) if is_night(&night.name) && is_suite(&night.planned.suite) => {
                 skipped.append(&mut night.skipped);
-                parts.push(Part {
+                parts.push(MergeInput {
                     identity: Identity::read(&dir),
                     dir,
                     night,
@@ -158,7 +158,7 @@ fn lock_directory(target: &Path) -> io::Result<fs::File> {
     Ok(file)
 }
 
-fn merged_plan(parts: &[Part]) -> (SuitePlan, Identity) {
+fn merged_plan(parts: &[MergeInput]) -> (SuitePlan, Identity) {
     let plans = || parts.iter().map(|part| &part.night.planned);
     let mut seen = BTreeSet::new();
     let cells = plans().flat_map(|planned| &planned.cells);
@@ -182,7 +182,7 @@ fn merged_plan(parts: &[Part]) -> (SuitePlan, Identity) {
 }
 
 /// Copies the runs that the target lacks. Each run appears atomically.
-fn add_runs(target: &Path, parts: &[Part]) -> io::Result<()> {
+fn add_runs(target: &Path, parts: &[MergeInput]) -> io::Result<()> {
     let present = Night::read(target)
         .into_iter()
         .flat_map(|night| night.runs.into_iter().chain(night.attempts));
@@ -204,7 +204,7 @@ fn add_runs(target: &Path, parts: &[Part]) -> io::Result<()> {
 
 /// Moves the run that determines each cell's outcome to `<cell>/`, swapping it with the run stored
 /// there.
-fn promote_deciding_runs(target: &Path) -> io::Result<()> {
+fn move_deciding_runs_to_cell_dirs(target: &Path) -> io::Result<()> {
     let runs = Night::read(target).into_iter().flat_map(|night| night.runs);
     for run in runs.filter(|run| run.dir != run.result.cell) {
         let (first, attempt) = (target.join(&run.result.cell), target.join(&run.dir));

@@ -157,8 +157,8 @@ mod tests {
         let runs = |outcomes: &[Outcome]| {
             let run = |(number, outcome): (usize, &Outcome)| {
                 let (mut run, _) = match outcome {
-                    Outcome::Violation => fixtures::frozen_holder(),
-                    _ => fixtures::register(),
+                    Outcome::Violation => fixtures::stale_write_run(),
+                    _ => fixtures::passing_register_run(),
                 };
                 run.cell = "a".to_owned();
                 run.id = number.to_string();
@@ -167,7 +167,7 @@ mod tests {
                 run.started += TimeDelta::seconds(10 * number as i64);
                 run
             };
-            fixtures::night(outcomes.iter().enumerate().map(run).collect())
+            fixtures::suite_run_of(outcomes.iter().enumerate().map(run).collect())
         };
         use Outcome::{HarnessFailed, Passed, Violation};
         let describe_rates = |outcomes: &[Outcome]| {

@@ -6,8 +6,8 @@ use super::*;
 use crate::fixtures;
 use crate::results::write_result;
 
-fn run(cell: &str, outcome: Outcome, id: &str) -> RunResult {
-    let (mut run, _) = fixtures::register();
+fn run_result(cell: &str, outcome: Outcome, id: &str) -> RunResult {
+    let (mut run, _) = fixtures::passing_register_run();
     run.cell = cell.to_owned();
     run.outcome = outcome;
     run.id = id.to_owned();
@@ -24,7 +24,7 @@ fn suite_run_dir(runs: &[RunResult]) -> tempfile::TempDir {
     dir
 }
 
-fn planned(cells: &[&str], shard: Option<&str>) -> SuitePlan {
+fn suite_plan(cells: &[&str], shard: Option<&str>) -> SuitePlan {
     let cells = cells.iter().map(|&cell| cell.to_owned()).collect();
     SuitePlan {
         shard: shard.map(|shard| shard.parse().unwrap()),
@@ -46,14 +46,14 @@ fn each_cell_belongs_to_exactly_one_shard() {
 #[test]
 fn a_planned_cell_without_a_result_is_a_harness_failure() {
     let dir = suite_run_dir(&[
-        run("a", Outcome::Passed, "1"),
-        run("b/x", Outcome::Passed, "2"),
+        run_result("a", Outcome::Passed, "1"),
+        run_result("b/x", Outcome::Passed, "2"),
     ]);
-    planned(&["a", "b/x"], None).write(dir.path()).unwrap();
+    suite_plan(&["a", "b/x"], None).write(dir.path()).unwrap();
     let night = Night::read(dir.path()).unwrap();
     assert_eq!((night.exit(), night.absent()), (Exit::Passed, Vec::new()));
     assert_eq!(night.runs[1].dir, "b/x");
-    planned(&["a", "c", "b/x", "d"], None)
+    suite_plan(&["a", "c", "b/x", "d"], None)
         .write(dir.path())
         .unwrap();
     let night = Night::read(dir.path()).unwrap();
@@ -62,7 +62,7 @@ fn a_planned_cell_without_a_result_is_a_harness_failure() {
         (Exit::Harness, vec!["c", "d"])
     );
     // Cells of other shards do not count as absent.
-    planned(&["a", "c", "b/x", "d"], Some("1/2"))
+    suite_plan(&["a", "c", "b/x", "d"], Some("1/2"))
         .write(dir.path())
         .unwrap();
     assert_eq!(Night::read(dir.path()).unwrap().exit(), Exit::Passed);
@@ -78,9 +78,9 @@ fn a_retry_overrides_a_harness_failure_but_not_a_violation() {
         ([Inconclusive, HarnessFailed], Exit::Inconclusive),
     ] {
         let runs = outcomes
-            .map(|outcome| run("a", outcome, outcome.id()))
+            .map(|outcome| run_result("a", outcome, outcome.id()))
             .to_vec();
-        let night = fixtures::night(runs);
+        let night = fixtures::suite_run_of(runs);
         assert_eq!(
             (night.exit(), night.runs.len(), night.attempts.len()),
             (exit, 1, 1)
@@ -93,7 +93,7 @@ fn an_expected_violation_needs_to_occur_only_once() {
     let attempt = |id: &str, outcome, as_expected| RunResult {
         expect: Some("invalid:linearizable".to_owned()),
         as_expected: Some(as_expected),
-        ..run("a", outcome, id)
+        ..run_result("a", outcome, id)
     };
     let missed = attempt("1", Outcome::Passed, false);
     let found = attempt("2", Outcome::Violation, true);
@@ -103,7 +103,7 @@ fn an_expected_violation_needs_to_occur_only_once() {
         (vec![missed.clone(), found.clone()], Exit::Passed),
         (vec![missed, found, surprise], Exit::Violation),
     ] {
-        let night = fixtures::night(runs);
+        let night = fixtures::suite_run_of(runs);
         assert_eq!(night.exit(), exit);
         // A missed violation is reported only for the deciding run.
         let missed = night
@@ -117,7 +117,7 @@ fn an_expected_violation_needs_to_occur_only_once() {
 fn corrupt_files_are_listed_and_skipped() {
     let dir = suite_run_dir(
         &["good", "torn", "foreign", "moved", "binary"]
-            .map(|cell| run(cell, Outcome::Passed, cell)),
+            .map(|cell| run_result(cell, Outcome::Passed, cell)),
     );
     let at = |cell: &str| dir.path().join(cell).join(RESULT);
     let whole = fs::read(at("good")).unwrap();
@@ -141,10 +141,10 @@ fn corrupt_files_are_listed_and_skipped() {
 
 #[test]
 fn summaries_render_with_overflowing_times() {
-    let mut result = run("a", Outcome::Passed, "1");
+    let mut result = run_result("a", Outcome::Passed, "1");
     result.duration_ms = u64::MAX;
     result.started = DateTime::<Utc>::MAX_UTC;
-    let night = fixtures::night(vec![result]);
+    let night = fixtures::suite_run_of(vec![result]);
     assert!(json::render(&night, night.exit()).is_ok());
     assert!(junit::render(&night).is_ok());
 }
@@ -174,7 +174,7 @@ fn summaries_render_from_randomly_corrupted_results() {
         serde_json::json!("+262142-12-31T23:59:59Z"),
         serde_json::json!("violation"),
     ];
-    let (good, _) = fixtures::frozen_holder();
+    let (good, _) = fixtures::stale_write_run();
     let good = RunResult {
         cell: "a".to_owned(),
         ..good
@@ -216,7 +216,7 @@ fn merge_skips_names_that_escape_the_results_directory() {
         fs::create_dir_all(at(night)).unwrap();
         let planned = SuitePlan {
             suite: suite.to_owned(),
-            ..planned(&["a"], None)
+            ..suite_plan(&["a"], None)
         };
         planned.write(&at(night)).unwrap();
     };

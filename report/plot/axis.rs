@@ -61,10 +61,10 @@ impl<'a> Axis<'a> {
 
     /// Draws each fault as a band from `top` to `bottom`, optionally labelled with its id where
     /// there is room.
-    pub(super) fn bands(&self, top: f64, bottom: f64, numbers: bool) -> Markup {
+    pub(super) fn draw_fault_bands(&self, top: f64, bottom: f64, numbers: bool) -> Markup {
         let drawn = &self.timeline.bands;
         if drawn.len() > BANDS_MAX {
-            return self.dense_bands(top, bottom);
+            return self.draw_merged_fault_bands(top, bottom);
         }
         let room = labels_that_fit(drawn.iter().map(|band| self.x(band.begin)), 30.0);
         let height = format_decimal(bottom - top);
@@ -84,7 +84,7 @@ impl<'a> Axis<'a> {
     }
 
     /// Draws one path per kind of fault, covering the times at which one was active.
-    fn dense_bands(&self, top: f64, bottom: f64) -> Markup {
+    fn draw_merged_fault_bands(&self, top: f64, bottom: f64) -> Markup {
         let (y, height) = (format_decimal(top), format_decimal(bottom - top));
         let paths = self.kinds.iter().map(|&kind| {
             let mut columns = vec![false; WIDTH as usize + 1];
@@ -120,7 +120,7 @@ impl<'a> Axis<'a> {
     }
 
     /// Grid lines at round times from `top` to `bottom`, with labels below.
-    pub(super) fn ticks(&self, top: f64, bottom: f64) -> Markup {
+    pub(super) fn draw_ticks(&self, top: f64, bottom: f64) -> Markup {
         let step = tick_step(self.timeline.end);
         html! {
             @for tick in 0..=self.timeline.end / step {
@@ -133,7 +133,12 @@ impl<'a> Axis<'a> {
     }
 
     /// Vertical lines at the violations, labelled with their times if there is room.
-    pub(super) fn violation_marks(&self, top: f64, bottom: f64, label_y: Option<f64>) -> Markup {
+    pub(super) fn draw_violation_marks(
+        &self,
+        top: f64,
+        bottom: f64,
+        label_y: Option<f64>,
+    ) -> Markup {
         let room = labels_that_fit(self.violations.iter().map(|&at| self.x(at)), 110.0);
         html! {
             @for (&at, has_room) in self.violations.iter().zip(room) {
@@ -152,7 +157,7 @@ impl<'a> Axis<'a> {
 }
 
 /// Wraps content in an SVG of this height, with a description for screen readers.
-pub(super) fn chart(height: f64, about: &str, axis: &Axis<'_>, content: &Markup) -> Markup {
+pub(super) fn wrap_in_svg(height: f64, about: &str, axis: &Axis<'_>, content: &Markup) -> Markup {
     html! {
         svg.plot viewBox={ "0 0 " (format_decimal(WIDTH)) " " (format_decimal(height)) } role="img" aria-label=(about)
             data-end=(axis.timeline.end) data-left=(format_decimal(LEFT)) data-right=(format_decimal(RIGHT)) {

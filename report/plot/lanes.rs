@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, WIDTH, append_to_path, chart, format_decimal};
+use super::axis::{Axis, LEFT, RIGHT, WIDTH, append_to_path, format_decimal, wrap_in_svg};
 use crate::text;
 use crate::timeline::{Lane, Segment, State, Timeline};
 
@@ -29,8 +29,8 @@ pub fn lanes(axis: &Axis<'_>) -> Markup {
             pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse"
                 patternTransform="rotate(45)" { rect.hatch width="2" height="6" {} }
         }
-        (axis.bands(14.0, bottom, true))
-        (axis.ticks(14.0, bottom))
+        (axis.draw_fault_bands(14.0, bottom, true))
+        (axis.draw_ticks(14.0, bottom))
         @for (at, lane) in timeline.servers.iter().enumerate() {
             (draw_lane(axis, lane, TOP + STEP * at as f64))
         }
@@ -41,9 +41,9 @@ pub fn lanes(axis: &Axis<'_>) -> Markup {
         @for (at, lane) in timeline.holders.iter().enumerate() {
             (draw_lane(axis, lane, TOP + STEP * (servers + at as f64) + gap))
         }
-        (axis.violation_marks(14.0, bottom, Some(26.0)))
+        (axis.draw_violation_marks(14.0, bottom, Some(26.0)))
     };
-    chart(bottom + 16.0, &describe(timeline), axis, &content)
+    wrap_in_svg(bottom + 16.0, &alt_text(timeline), axis, &content)
 }
 
 /// The states that appear on any lane, for the legend. Unobserved time counts only if it is long.
@@ -63,7 +63,7 @@ pub fn states(timeline: &Timeline) -> Vec<State> {
 }
 
 /// Describes the chart for screen readers. The elections table has the same information.
-fn describe(timeline: &Timeline) -> String {
+fn alt_text(timeline: &Timeline) -> String {
     let leaders: Vec<String> = timeline
         .leaderships
         .iter()
@@ -87,7 +87,7 @@ fn describe(timeline: &Timeline) -> String {
 
 fn draw_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
     html! {
-        text class="name" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(y + 13.0)) { (short_name(&lane.name)) }
+        text class="name" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(y + 13.0)) { (truncate_name(&lane.name)) }
         rect class="lane" x=(format_decimal(LEFT)) y=(format_decimal(y)) width=(format_decimal(RIGHT - LEFT))
             height=(format_decimal(LANE)) {}
         @if lane.segments.len() > SEGMENTS_MAX {
@@ -205,7 +205,7 @@ pub fn is_hatched(state: State) -> bool {
     )
 }
 
-fn short_name(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     const MAX: usize = 13;
     if name.chars().count() <= MAX {
         return name.to_owned();

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use history::Outcome;
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, append_to_path, chart, format_decimal};
+use super::axis::{Axis, LEFT, RIGHT, append_to_path, format_decimal, wrap_in_svg};
 use crate::samples::{OUTCOMES, STYLES, Samples};
 use crate::text;
 
@@ -23,10 +23,10 @@ const SHADES: [f64; 3] = [0.0, 0.03, 0.25];
 
 /// Draws the latency chart; `None` if no operation completed.
 pub fn latency(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
-    let scale = Scale::of(samples)?;
+    let scale = LogScale::of(samples)?;
     let content = html! {
-        (axis.bands(TOP - 26.0, BOTTOM, false))
-        (axis.ticks(TOP - 26.0, BOTTOM))
+        (axis.draw_fault_bands(TOP - 26.0, BOTTOM, false))
+        (axis.draw_ticks(TOP - 26.0, BOTTOM))
         @for decade in scale.low..=scale.high {
             @let y = scale.y(10f64.powi(decade));
             line class="grid" x1=(format_decimal(LEFT)) x2=(format_decimal(RIGHT)) y1=(format_decimal(y)) y2=(format_decimal(y)) {}
@@ -37,21 +37,26 @@ pub fn latency(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
         }
         @if samples.is_binned() { (draw_bins(axis, samples, &scale)) }
         (draw_points(axis, samples, &scale))
-        (axis.violation_marks(TOP - 26.0, BOTTOM, None))
+        (axis.draw_violation_marks(TOP - 26.0, BOTTOM, None))
     };
-    Some(chart(BOTTOM + 16.0, &describe(samples), axis, &content))
+    Some(wrap_in_svg(
+        BOTTOM + 16.0,
+        &alt_text(samples),
+        axis,
+        &content,
+    ))
 }
 
 /// The logarithmic latency scale, with its bounds as powers of ten in ns.
-struct Scale {
+struct LogScale {
     low: i32,
     high: i32,
 }
 
-impl Scale {
-    fn of(samples: &Samples) -> Option<Scale> {
+impl LogScale {
+    fn of(samples: &Samples) -> Option<LogScale> {
         let (low, high) = samples.decades()?;
-        Some(Scale { low, high })
+        Some(LogScale { low, high })
     }
 
     fn y(&self, ns: f64) -> f64 {
@@ -70,7 +75,7 @@ fn decade_label(decade: i32) -> String {
 }
 
 /// The CSS class of an outcome.
-pub(super) fn class(outcome: Outcome) -> &'static str {
+pub(super) fn outcome_class(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Ok => "ok",
         Outcome::Fail => "fail",
@@ -89,7 +94,7 @@ fn append_mark(path: &mut String, outcome: Outcome, x: f64, y: f64) {
 }
 
 /// Draws individual operations. In a binned chart they are visible only after zooming in.
-fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
+fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &LogScale) -> Markup {
     let mut paths = vec![[String::new(), String::new(), String::new()]; STYLES];
     for point in &samples.points {
         let y = point.latency.map_or(UNANSWERED_Y, |ns| scale.y(ns as f64));
@@ -103,7 +108,7 @@ fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
         @for (outcome, kind) in OUTCOMES.into_iter().enumerate().rev() {
             @for (style, path) in paths.iter().map(|paths| &paths[outcome]).enumerate() {
                 @if !path.is_empty() {
-                    path class={ "mark " (class(kind)) " g" (style) @if near.is_some() { " near" } }
+                    path class={ "mark " (outcome_class(kind)) " g" (style) @if near.is_some() { " near" } }
                         data-near=[near.as_deref()] d=(path) {}
                 }
             }
@@ -112,7 +117,7 @@ fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
 }
 
 /// Draws a large run as a heat map with quantile lines.
-fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
+fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &LogScale) -> Markup {
     let width = axis.x(samples.bin_len()) - LEFT;
     let height = (BOTTOM - TOP) / f64::from((scale.high - scale.low) * 8);
     let styles = samples.styles().len();
@@ -139,22 +144,22 @@ fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
                 @if !path.is_empty() { path class={ "far quantile " (name) " g" (style) } d=(path) {} }
             }
             @for outcome in [1, 2] {
-                @let path = thinned_marks(axis, samples, scale, style, outcome);
+                @let path = deduplicated_marks_path(axis, samples, scale, style, outcome);
                 @if !path.is_empty() {
-                    path class={ "far mark " (class(OUTCOMES[outcome])) " g" (style) } d=(path) {}
+                    path class={ "far mark " (outcome_class(OUTCOMES[outcome])) " g" (style) } d=(path) {}
                 }
             }
         }
-        path class="far mark info" d=(unanswered_marks(axis, samples)) {}
+        path class="far mark info" d=(no_response_marks_path(axis, samples)) {}
     }
 }
 
 /// The SVG path that marks failed or indeterminate operations of one function style, merging nearby
 /// marks.
-fn thinned_marks(
+fn deduplicated_marks_path(
     axis: &Axis<'_>,
     samples: &Samples,
-    scale: &Scale,
+    scale: &LogScale,
     style: usize,
     outcome: usize,
 ) -> String {
@@ -168,7 +173,7 @@ fn thinned_marks(
     path
 }
 
-fn unanswered_marks(axis: &Axis<'_>, samples: &Samples) -> String {
+fn no_response_marks_path(axis: &Axis<'_>, samples: &Samples) -> String {
     let mut path = String::new();
     for (bin, &number) in samples.unanswered.iter().enumerate() {
         if number > 0 {
@@ -183,7 +188,7 @@ fn unanswered_marks(axis: &Axis<'_>, samples: &Samples) -> String {
 fn quantile_path(
     axis: &Axis<'_>,
     samples: &Samples,
-    scale: &Scale,
+    scale: &LogScale,
     style: usize,
     share: f64,
 ) -> String {
@@ -205,7 +210,7 @@ fn quantile_path(
 }
 
 /// Describes the chart for screen readers. The operations table has the numbers.
-fn describe(samples: &Samples) -> String {
+fn alt_text(samples: &Samples) -> String {
     let [ok, fail, info] = samples.totals();
     format!(
         "Latency over time, logarithmic: {} ok, {} failed, {} unknown; quantiles are in the table \

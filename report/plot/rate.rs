@@ -3,8 +3,8 @@
 use history::Outcome;
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, append_to_path, chart, format_decimal};
-use super::latency::class;
+use super::axis::{Axis, LEFT, RIGHT, append_to_path, format_decimal, wrap_in_svg};
+use super::latency::outcome_class;
 use crate::samples::{OUTCOMES, Samples};
 use crate::text;
 
@@ -24,7 +24,7 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
         }
     };
     let most = rates.iter().flatten().copied().max().unwrap_or(0);
-    let top = round_up(per_second(most));
+    let top = round_up_axis_maximum(per_second(most));
     let y = |rate: f64| BOTTOM - (BOTTOM - TOP) * (rate / top).clamp(0.0, 1.0);
     // Failure lines are omitted where they would lie on the axis.
     let steps = |outcome: usize, broken: bool| {
@@ -51,31 +51,31 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
         path
     };
     let content = html! {
-        (axis.bands(TOP - 6.0, BOTTOM, false))
-        (axis.ticks(TOP - 6.0, BOTTOM))
+        (axis.draw_fault_bands(TOP - 6.0, BOTTOM, false))
+        (axis.draw_ticks(TOP - 6.0, BOTTOM))
         @for share in [0.0, 0.5, 1.0] {
             @let height = y(top * share);
             line class="grid" x1=(format_decimal(LEFT)) x2=(format_decimal(RIGHT)) y1=(format_decimal(height)) y2=(format_decimal(height)) {}
-            text class="axis" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(height + 4.0)) { (label(top * share)) }
+            text class="axis" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(height + 4.0)) { (format_rate(top * share)) }
         }
         path class="area" d={ (steps(0, false)) "V" (format_decimal(BOTTOM)) "H" (format_decimal(LEFT)) "z" } {}
         @for (at, outcome) in OUTCOMES.into_iter().enumerate() {
             @if rates.iter().any(|rates| rates[at] > 0) || outcome == Outcome::Ok {
-                path class={ "line " (class(outcome)) } d=(steps(at, outcome != Outcome::Ok)) {}
+                path class={ "line " (outcome_class(outcome)) } d=(steps(at, outcome != Outcome::Ok)) {}
             }
         }
-        (axis.violation_marks(TOP - 6.0, BOTTOM, None))
+        (axis.draw_violation_marks(TOP - 6.0, BOTTOM, None))
     };
     let about = format!(
         "Operations per second over time; at most {} of one outcome in a bin of {}.",
-        label(per_second(most)),
+        format_rate(per_second(most)),
         text::span(samples.end / bins.max(1) as u64)
     );
-    chart(BOTTOM + 16.0, &about, axis, &content)
+    wrap_in_svg(BOTTOM + 16.0, &about, axis, &content)
 }
 
 /// Rounds up to 1, 2 or 5 times a power of ten.
-fn round_up(rate: f64) -> f64 {
+fn round_up_axis_maximum(rate: f64) -> f64 {
     if rate <= 0.0 {
         return 1.0;
     }
@@ -92,7 +92,7 @@ fn round_up(rate: f64) -> f64 {
     clippy::cast_sign_loss,
     reason = "rates are never negative"
 )]
-fn label(rate: f64) -> String {
+fn format_rate(rate: f64) -> String {
     if rate == 0.0 || rate >= 10.0 {
         text::thousands(rate.round() as u64)
     } else {
@@ -102,7 +102,7 @@ fn label(rate: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::round_up;
+    use super::round_up_axis_maximum;
 
     #[test]
     fn axes_end_at_round_numbers() {
@@ -113,7 +113,7 @@ mod tests {
             (734.0, 1000.0),
             (0.03, 0.05),
         ] {
-            assert!((round_up(rate) - round).abs() < 1e-9, "{rate}");
+            assert!((round_up_axis_maximum(rate) - round).abs() < 1e-9, "{rate}");
         }
     }
 }

@@ -4,54 +4,56 @@ use std::collections::BTreeSet;
 
 use checkers::Verdict;
 
-use super::document::{Block, Line, Span, failure_span, line, pass_span, titles, warning_span};
+use super::document::{
+    Block, Line, Span, column_titles, failure_span, line, pass_span, warning_span,
+};
 use super::facts::Claim;
 use super::report::Report;
 use super::runs::{evidence_totals, plan_link};
-use super::trials::plan_key;
+use super::trials::pooling_key;
 use crate::result::{Property, RunResult};
 use crate::text;
 
 impl Report {
-    pub(super) fn claims(&self) -> Vec<Block> {
+    pub(super) fn claims_section(&self) -> Vec<Block> {
         let claims = self.facts.iter().flat_map(|(system, facts)| {
             let claims = facts.claims.iter();
             claims.map(move |claim| (system, claim))
         });
-        let claims = claims.filter(|(system, claim)| self.is_tested(system, claim));
+        let claims = claims.filter(|(system, claim)| self.should_list_claim(system, claim));
         let rows = claims.map(|(system, claim)| {
             let by = claim.property.as_deref().unwrap_or("–");
             vec![
-                quotation(system, claim),
+                quote_claim(system, claim),
                 line(by),
-                self.result(system, claim),
+                self.claim_verdict(system, claim),
             ]
         });
         let rows: Vec<Vec<Line>> = rows.collect();
         vec![match rows.is_empty() {
             true => Block::Text(line("No claims are recorded for this system.")),
-            false => Block::Table(titles(&["claim", "checked by", "result"]), rows),
+            false => Block::Table(column_titles(&["claim", "checked by", "result"]), rows),
         }]
     }
 
     /// Whether a run tested the claim, or the claim is untestable or withheld. Claims for other
     /// suites are omitted.
-    fn is_tested(&self, system: &str, claim: &Claim) -> bool {
+    fn should_list_claim(&self, system: &str, claim: &Claim) -> bool {
         let runs = self.runs.iter().map(|entry| &entry.run);
         let mut runs = runs.filter(|run| run.system.name == system && claim.applies_to(&run.cell));
-        self.is_withheld(claim)
+        self.has_withheld_results(claim)
             || claim.property.as_ref().is_none_or(|name| {
                 let asserts = |it: &Property| it.asserted && it.name == *name;
                 runs.any(|run| run.properties.iter().any(asserts))
             })
     }
 
-    fn is_withheld(&self, claim: &Claim) -> bool {
+    fn has_withheld_results(&self, claim: &Claim) -> bool {
         self.withheld.iter().any(|cell| claim.applies_to(cell))
     }
 
     /// Summarizes the results of the runs that test a claim.
-    fn result(&self, system: &str, claim: &Claim) -> Line {
+    fn claim_verdict(&self, system: &str, claim: &Claim) -> Line {
         let runs = self
             .runs
             .iter()
@@ -67,7 +69,7 @@ impl Report {
                 && property.asserted
                 && !matches!(property.checked.verdict, Verdict::Unknown(_))
         });
-        let is_unsettled = self.is_withheld(claim)
+        let is_unsettled = self.has_withheld_results(claim)
             || uncounted
                 .iter()
                 .any(|(_, property)| property.checked.verdict == Verdict::Invalid);
@@ -77,8 +79,9 @@ impl Report {
             .collect();
         let mut violated = checks.iter().filter(|(_, property)| property.is_violated());
         // Runs of different plans are not added up.
-        let plans: BTreeSet<_> = checks.iter().map(|(run, _)| plan_key(run)).collect();
-        let violated_plans: BTreeSet<_> = violated.clone().map(|(run, _)| plan_key(run)).collect();
+        let plans: BTreeSet<_> = checks.iter().map(|(run, _)| pooling_key(run)).collect();
+        let violated_plans: BTreeSet<_> =
+            violated.clone().map(|(run, _)| pooling_key(run)).collect();
         let (times, all, noun) = match plans.len() {
             1 => (violated.clone().count(), checks.len(), "run"),
             tests => (violated_plans.len(), tests, "test"),
@@ -111,7 +114,7 @@ impl Report {
     }
 }
 
-fn quotation(system: &str, claim: &Claim) -> Line {
+fn quote_claim(system: &str, claim: &Claim) -> Line {
     let source = format!("documentation of {system} {}", claim.version);
     let mut quotation = vec![
         Span::Quote(claim.quote.clone()),

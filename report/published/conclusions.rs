@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{Block, Line, Span, failure_span, line, pass_span, warning_span};
 use super::report::{NO_RESULT, Report};
-use super::runs::system;
+use super::runs::system_and_version;
 use super::trials::Trial;
 use crate::text;
 
@@ -23,7 +23,7 @@ enum Conclusion {
 }
 
 impl Report {
-    pub(super) fn conclusions(&self, trials: &[Trial<'_>]) -> Vec<Block> {
+    pub(super) fn conclusions_section(&self, trials: &[Trial<'_>]) -> Vec<Block> {
         let mut blocks = Vec::new();
         if let others @ 1.. = self.cells_in_other_shards() {
             let cells = text::plural(others as u64, "cell");
@@ -53,15 +53,15 @@ impl Report {
         let mut groups: BTreeMap<Conclusion, Vec<&Trial<'_>>> = BTreeMap::new();
         for trial in trials {
             groups
-                .entry(self.conclusion(trial))
+                .entry(self.classify_trial(trial))
                 .or_default()
                 .push(trial);
         }
         let mut items: Vec<Line> = groups
             .iter()
-            .map(|(&conclusion, trials)| describe(conclusion, trials))
+            .map(|(&conclusion, trials)| describe_conclusion(conclusion, trials))
             .collect();
-        let uncounted = (self.runs.len() - self.decided().count()) as u64;
+        let uncounted = (self.runs.len() - self.conclusive_runs().count()) as u64;
         if uncounted > 0 {
             let runs = format!(
                 "{} (inconclusive, failed or voided)",
@@ -83,7 +83,7 @@ impl Report {
         blocks
     }
 
-    fn conclusion(&self, trial: &Trial<'_>) -> Conclusion {
+    fn classify_trial(&self, trial: &Trial<'_>) -> Conclusion {
         let run = trial.first();
         let claims = self
             .facts
@@ -102,7 +102,7 @@ impl Report {
         match warnings.first() {
             _ if trial.passed() => Conclusion::Passed,
             _ if trial.violations().next().is_none() => Conclusion::Unsettled,
-            _ if trial.is_unfenced_lease() => Conclusion::UnfencedLease,
+            _ if trial.has_only_unfenced_stale_writes() => Conclusion::UnfencedLease,
             Some(false) => Conclusion::BrokenPromise,
             Some(true) => Conclusion::DocumentedLimit,
             None => Conclusion::OtherViolation,
@@ -110,9 +110,12 @@ impl Report {
     }
 }
 
-fn describe(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
+fn describe_conclusion(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
     let tests = text::plural(trials.len() as u64, "test");
-    let systems: BTreeSet<String> = trials.iter().map(|trial| system(trial.first())).collect();
+    let systems: BTreeSet<String> = trials
+        .iter()
+        .map(|trial| system_and_version(trial.first()))
+        .collect();
     let systems = Vec::from_iter(systems).join(", ");
     let (label, text) = match conclusion {
         Conclusion::BrokenPromise => (
@@ -142,6 +145,6 @@ fn describe(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
     let links = trials
         .iter()
         .filter(|_| is_named)
-        .map(|trial| trial.link(&trial.first().cell));
+        .map(|trial| trial.details_link(&trial.first().cell));
     [label, Span::Text(text)].into_iter().chain(links).collect()
 }

@@ -26,7 +26,7 @@ pub(super) fn line(text: impl Into<String>) -> Line {
     vec![Span::Text(text.into())]
 }
 
-pub(super) fn titles(titles: &[&str]) -> Vec<String> {
+pub(super) fn column_titles(titles: &[&str]) -> Vec<String> {
     titles.iter().map(|&title| title.to_owned()).collect()
 }
 
@@ -61,7 +61,11 @@ pub(super) enum Block {
     Story(Vec<String>),
 }
 
-pub(super) fn fold(title: impl Into<String>, id: impl Into<String>, blocks: Vec<Block>) -> Block {
+pub(super) fn collapsible_section(
+    title: impl Into<String>,
+    id: impl Into<String>,
+    blocks: Vec<Block>,
+) -> Block {
     Block::Fold {
         title: title.into(),
         id: id.into(),

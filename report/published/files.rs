@@ -15,7 +15,7 @@ use crate::results::{Error, digest, read_result, write_whole};
 const PLAN: &str = "plan.toml";
 
 /// The files that an earlier `publish` wrote and that are unchanged.
-fn own_files(report: &Path) -> BTreeSet<String> {
+fn unmodified_generated_files(report: &Path) -> BTreeSet<String> {
     let is_ours = |page: &&str| {
         fs::read_to_string(report.join(page)).is_ok_and(|text| text.contains("schism verify"))
     };
@@ -33,7 +33,7 @@ fn own_files(report: &Path) -> BTreeSet<String> {
 
 /// A file that publishing these runs would replace, but that schism did not write or that was edited.
 pub fn foreign_file(report: &Path, runs: &[PublishedRun]) -> Option<PathBuf> {
-    let mut own = own_files(report);
+    let mut own = unmodified_generated_files(report);
     // An earlier release wrote no manifest, and listed the user's files with its own.
     if Manifest::read(report).is_err() {
         own.remove(MANIFEST);
@@ -57,7 +57,7 @@ pub fn foreign_file(report: &Path, runs: &[PublishedRun]) -> Option<PathBuf> {
 /// # Errors
 /// If a file cannot be removed.
 pub fn forget_others(report: &Path, runs: &[PublishedRun]) -> Result<(), Error> {
-    let own = own_files(report);
+    let own = unmodified_generated_files(report);
     for dir in kept(report) {
         let Ok(Some(run)) = read_result(&dir) else {
             continue;
@@ -101,7 +101,7 @@ pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Resu
     write_whole(&dir.join(RESULT), &serde_json::to_vec(&run)?)?;
     write_whole(
         &dir.join(PLAN),
-        replay::relative_to_run_directory(&run.plan).as_bytes(),
+        replay::make_paths_relative_to_run(&run.plan).as_bytes(),
     )?;
     let Some(history) = history_of(from) else {
         return Ok(());

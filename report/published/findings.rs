@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Block, Line, Span, failure_span, line, pass_span, titles};
+use super::document::{Block, Line, Span, column_titles, failure_span, line, pass_span};
 use super::facts::Finding;
 use super::report::{PublishedRun, Report};
-use super::runs::{plan_link, system};
-use super::trials::plan_key;
+use super::runs::{plan_link, system_and_version};
+use super::trials::pooling_key;
 use crate::night::rates::Rate;
 use crate::result::{Property, RunResult};
 use crate::text;
@@ -23,23 +23,26 @@ impl Report {
             let shows = |entry: &&PublishedRun| {
                 entry.run.system.name == *name && finding.violation_in(&entry.run).is_some()
             };
-            let mut runs: Vec<&PublishedRun> = self.decided().filter(shows).collect();
+            let mut runs: Vec<&PublishedRun> = self.conclusive_runs().filter(shows).collect();
             runs.sort_by_key(|entry| (entry.run.faults.len(), entry.run.duration_ms));
             (finding, runs)
         });
         found.filter(|(_, runs)| !runs.is_empty()).collect()
     }
 
-    pub(super) fn known_bugs(&self) -> Vec<Block> {
+    pub(super) fn known_bug_tables(&self) -> Vec<Block> {
         let reproduced = self
             .observed_findings()
             .into_iter()
             .filter_map(|(finding, runs)| {
                 Some(vec![
                     vec![Span::Link(finding.title.clone(), finding.url.clone())],
-                    line(system(&runs[0].run)),
+                    line(system_and_version(&runs[0].run)),
                     line(finding.fixed_in.clone()?),
-                    vec![Span::Text(self.rate(&runs)), plan_link(&runs[0].run)],
+                    vec![
+                        Span::Text(self.describe_reproduction_rate(&runs)),
+                        plan_link(&runs[0].run),
+                    ],
                 ])
             });
         let reproduced: Vec<Vec<Line>> = reproduced.collect();
@@ -47,7 +50,7 @@ impl Report {
         if !reproduced.is_empty() {
             blocks.push(Block::Heading("Known bugs that were reproduced".to_owned()));
             blocks.push(Block::Table(
-                titles(&["bug", "found in", "fixed in", "how often"]),
+                column_titles(&["bug", "found in", "fixed in", "how often"]),
                 reproduced,
             ));
         }
@@ -57,7 +60,7 @@ impl Report {
                 "Expected violations in the reference system".to_owned(),
             ));
             blocks.push(Block::Table(
-                titles(&["cell", "expected violation", "result"]),
+                column_titles(&["cell", "expected violation", "result"]),
                 planted,
             ));
         }
@@ -67,7 +70,7 @@ impl Report {
     /// The table rows for the expected violations of seeded bugs.
     fn seeded_bug_rows(&self) -> Vec<Vec<Line>> {
         let mut cells: BTreeMap<(&str, &str), Vec<&RunResult>> = BTreeMap::new();
-        for run in self.decided().map(|entry| &entry.run) {
+        for run in self.conclusive_runs().map(|entry| &entry.run) {
             let is_planted = self
                 .facts
                 .get(&run.system.name)
@@ -95,14 +98,14 @@ impl Report {
 
     /// Describes how often the finding reproduces with the first run's plan: `3 of 4 runs (30 to 95
     /// %)`.
-    fn rate(&self, runs: &[&PublishedRun]) -> String {
-        let (first, key) = (&runs[0].run, plan_key(&runs[0].run));
+    fn describe_reproduction_rate(&self, runs: &[&PublishedRun]) -> String {
+        let (first, key) = (&runs[0].run, pooling_key(&runs[0].run));
         let has_plan =
-            |entry: &&PublishedRun| entry.run.cell == first.cell && plan_key(&entry.run) == key;
+            |entry: &&PublishedRun| entry.run.cell == first.cell && pooling_key(&entry.run) == key;
         let times = runs.iter().copied().filter(has_plan).count() as u64;
         Rate {
             times,
-            runs: self.decided().filter(has_plan).count() as u64,
+            runs: self.conclusive_runs().filter(has_plan).count() as u64,
         }
         .to_string()
     }
@@ -110,7 +113,7 @@ impl Report {
     /// Describes the first run of each system and kind of violation that no finding covers.
     fn unlisted_violations(&self) -> Vec<Block> {
         let (mut blocks, mut seen) = (Vec::new(), BTreeSet::new());
-        for entry in self.decided() {
+        for entry in self.conclusive_runs() {
             let run = &entry.run;
             for violated in entry.violated() {
                 let kind = violated.fingerprint.as_ref().unwrap_or(&violated.name);
@@ -122,8 +125,11 @@ impl Report {
                 if !findings.any(|finding| finding.covers_violation(&run.cell, kind))
                     && seen.insert((&run.system.name, kind))
                 {
-                    blocks.push(Block::Heading(format!("{}: {kind}", system(run))));
-                    blocks.extend(counterexample(entry, violated));
+                    blocks.push(Block::Heading(format!(
+                        "{}: {kind}",
+                        system_and_version(run)
+                    )));
+                    blocks.extend(counterexample_blocks(entry, violated));
                     blocks.push(Block::Text(vec![
                         Span::Code(run.cell.clone()),
                         plan_link(run),
@@ -134,7 +140,7 @@ impl Report {
         blocks
     }
 
-    pub(super) fn findings(&self) -> Vec<Block> {
+    pub(super) fn findings_section(&self) -> Vec<Block> {
         let mut blocks = self.unlisted_violations();
         let found = self.observed_findings();
         if found.is_empty() && blocks.is_empty() {
@@ -147,17 +153,17 @@ impl Report {
         }
         for (finding, runs) in found {
             let run = &runs[0].run;
-            let title = format!("{}: {}", system(run), finding.title);
+            let title = format!("{}: {}", system_and_version(run), finding.title);
             blocks.push(Block::Heading(title));
             if let Some(violated) = finding.violation_in(run) {
-                blocks.extend(counterexample(runs[0], violated));
+                blocks.extend(counterexample_blocks(runs[0], violated));
             }
             let upstream = vec![
                 Span::Text(finding.upstream.clone()),
                 Span::Link(finding.url.clone(), finding.url.clone()),
             ];
             let rate = vec![
-                Span::Text(format!("{} of", self.rate(&runs))),
+                Span::Text(format!("{} of", self.describe_reproduction_rate(&runs))),
                 Span::Code(run.cell.clone()),
                 plan_link(run),
             ];
@@ -168,14 +174,14 @@ impl Report {
                 ("seen in", rate),
             ];
             let rows = rows.map(|(name, content)| vec![line(name), content]);
-            blocks.push(Block::Table(titles(&["", ""]), rows.into()));
+            blocks.push(Block::Table(column_titles(&["", ""]), rows.into()));
         }
         blocks
     }
 }
 
 /// Renders a violation's summary, followed by its events if it is the property's first violation.
-fn counterexample(entry: &PublishedRun, violated: &Property) -> impl Iterator<Item = Block> {
+fn counterexample_blocks(entry: &PublishedRun, violated: &Property) -> impl Iterator<Item = Block> {
     let summary = violated
         .checked
         .counterexample

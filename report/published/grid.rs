@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::document::{Block, Line, Span, line, titles, warning_span};
+use super::document::{Block, Line, Span, column_titles, line, warning_span};
 use super::report::{NO_RESULT, OTHER_SHARD, Report};
-use super::runs::{faults, system};
+use super::runs::{describe_faults, system_and_version};
 use super::trials::Trial;
 use crate::text;
 
@@ -21,12 +21,12 @@ fn deduplicate<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 }
 
 /// Whether a cell is absent because its suite excludes it.
-fn is_exclusion(why: &str) -> bool {
+fn is_excluded_by_suite(why: &str) -> bool {
     ![NO_RESULT, OTHER_SHARD].contains(&why)
 }
 
 impl Report {
-    pub(super) fn grid(&self, trials: &[Trial<'_>]) -> Vec<Block> {
+    pub(super) fn overview_table(&self, trials: &[Trial<'_>]) -> Vec<Block> {
         let cells = trials
             .iter()
             .map(|trial| &trial.first().cell)
@@ -45,7 +45,7 @@ impl Report {
             let table = rows.iter().map(|row| {
                 let cells = columns
                     .iter()
-                    .map(|column| self.grid_cell(row, column, trials));
+                    .map(|column| self.matrix_entry(row, column, trials));
                 std::iter::once(row_title(row, trials))
                     .chain(cells)
                     .collect()
@@ -56,54 +56,67 @@ impl Report {
                 table.collect(),
             )
         } else {
-            self.list_table(trials)
+            self.overview_as_list(trials)
         };
-        let excluded = self.absent.iter().filter(|(_, why)| is_exclusion(why));
+        let excluded = self
+            .absent
+            .iter()
+            .filter(|(_, why)| is_excluded_by_suite(why));
         let reasons = deduplicate(excluded.map(|(_, why)| why.as_str())).join("; ");
         let note = (!reasons.is_empty())
             .then(|| Block::Text(vec![Span::Below(format!("Not applicable: {reasons}."))]));
         std::iter::once(table).chain(note).collect()
     }
 
-    fn list_table(&self, trials: &[Trial<'_>]) -> Block {
+    fn overview_as_list(&self, trials: &[Trial<'_>]) -> Block {
         let rows = trials.iter().map(|trial| {
             let title = vec![
                 Span::Text(trial.first().cell.clone()),
-                Span::Below(faults(trial.first())),
+                Span::Below(describe_faults(trial.first())),
             ];
-            vec![title, trial.summary(), line(trial.counts())]
+            vec![
+                title,
+                trial.verdict_summary(),
+                line(trial.describe_counts()),
+            ]
         });
         let withheld = self
             .withheld
             .iter()
             .map(|cell| vec![line(cell), vec![warning_span("withheld")], Vec::new()]);
         Block::Table(
-            titles(&["test", "result", "evidence"]),
+            column_titles(&["test", "result", "evidence"]),
             rows.chain(withheld).collect(),
         )
     }
 
-    fn grid_cell(&self, row: &str, column: &str, trials: &[Trial<'_>]) -> Line {
+    fn matrix_entry(&self, row: &str, column: &str, trials: &[Trial<'_>]) -> Line {
         let id = format!("{row}/{column}");
         let in_column = trials
             .iter()
             .map(Trial::first)
             .filter(|run| run.cell.rsplit('/').next() == Some(column));
-        let faults_differ = in_column.map(faults).collect::<BTreeSet<_>>().len() > 1;
+        let faults_differ = in_column
+            .map(describe_faults)
+            .collect::<BTreeSet<_>>()
+            .len()
+            > 1;
         let mut cell = Vec::new();
         for trial in trials.iter().filter(|trial| trial.first().cell == id) {
             if !cell.is_empty() {
                 cell.push(Span::Below("another plan:".to_owned()));
             }
-            cell.extend(trial.summary());
+            cell.extend(trial.verdict_summary());
             let handovers = trial.handovers().filter(|_| trial.passed());
             cell.extend(handovers.map(|count| Span::Below(text::plural(count, "handover"))));
-            cell.extend(faults_differ.then(|| Span::Below(faults(trial.first()))));
+            cell.extend(faults_differ.then(|| Span::Below(describe_faults(trial.first()))));
         }
         match self.absent.iter().find(|(start, _)| id.starts_with(*start)) {
             _ if !cell.is_empty() => cell,
             _ if self.withheld.contains(&id) => vec![warning_span("withheld")],
-            Some((_, why)) if is_exclusion(why) => vec![Span::Below("not applicable".to_owned())],
+            Some((_, why)) if is_excluded_by_suite(why) => {
+                vec![Span::Below("not applicable".to_owned())]
+            }
             _ => vec![warning_span("not run")],
         }
     }
@@ -115,7 +128,7 @@ fn row_title(row: &str, trials: &[Trial<'_>]) -> Line {
         first_component(&run.cell) == first_component(row)
             && run.system.name == first_component(row)
     });
-    let systems = Vec::from_iter(runs.map(system).collect::<BTreeSet<_>>());
+    let systems = Vec::from_iter(runs.map(system_and_version).collect::<BTreeSet<_>>());
     let title = match systems.is_empty() {
         true => row.to_owned(),
         false => row.replacen(first_component(row), &systems.join(" and "), 1),

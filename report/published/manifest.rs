@@ -127,21 +127,21 @@ impl Manifest {
 
 /// Extracts the matches of the regex `unit` from a page, ignoring its style sheet and script.
 fn extract_statements(page: &str, unit: &str) -> Vec<String> {
-    let text = pattern(r"(?s)<style>.*?</style>|<script>.*?</script>").replacen(page, 2, "");
-    let unit = pattern(unit);
+    let text = compile_regex(r"(?s)<style>.*?</style>|<script>.*?</script>").replacen(page, 2, "");
+    let unit = compile_regex(unit);
     let found = unit.find_iter(&text).map(|found| found.as_str());
     found.chain(["(end of page)"]).map(str::to_owned).collect()
 }
 
 /// The ids of the runs that a page refers to.
 pub fn cited_runs(page: &str) -> BTreeSet<String> {
-    let cited = pattern(r"runs/(\w+)/result\.json");
+    let cited = compile_regex(r"runs/(\w+)/result\.json");
     cited
         .captures_iter(page)
         .map(|found| found[1].to_owned())
         .collect()
 }
 
-fn pattern(text: &str) -> Regex {
+fn compile_regex(text: &str) -> Regex {
     Regex::new(text).expect("the pattern is a constant")
 }

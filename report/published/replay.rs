@@ -23,7 +23,7 @@ impl Definitions {
     /// If the run's copy of a definition is missing.
     pub fn add(&mut self, run: &Path, plan: &str) -> Result<String, Error> {
         let mut failure = None;
-        let plan = map_paths(plan, |path| {
+        let plan = rewrite_definition_paths(plan, |path| {
             let is_inside = Path::new(path)
                 .components()
                 .all(|part| matches!(part, Component::Normal(_)));
@@ -98,12 +98,12 @@ impl Definitions {
 }
 
 /// Rewrites a plan's paths from relative to the report to relative to `runs/<id>/`.
-pub(super) fn relative_to_run_directory(plan: &str) -> String {
-    map_paths(plan, |path| format!("../../{path}"))
+pub(super) fn make_paths_relative_to_run(plan: &str) -> String {
+    rewrite_definition_paths(plan, |path| format!("../../{path}"))
 }
 
 /// Changes the paths of a plan's custom system and resource, given without their leading `./`.
-fn map_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
+fn rewrite_definition_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
     let mut table = plan.parse::<toml::Table>().unwrap_or_default();
     let Some(cell) = table.get_mut("cell").and_then(|cells| cells.get_mut(0)) else {
         return plan.to_owned();

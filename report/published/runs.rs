@@ -18,12 +18,12 @@ pub(super) fn plan_link(run: &RunResult) -> Span {
 }
 
 /// The system's name and version: `etcd 3.4.23`.
-pub(super) fn system(run: &RunResult) -> String {
+pub(super) fn system_and_version(run: &RunResult) -> String {
     format!("{} {}", run.system.name, run.system.version)
 }
 
 /// The run's distinct faults: `cut isolate, freeze holder`.
-pub(super) fn faults(run: &RunResult) -> String {
+pub(super) fn describe_faults(run: &RunResult) -> String {
     let faults = run
         .faults
         .iter()

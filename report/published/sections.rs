@@ -1,40 +1,43 @@
 //! Assembles the sections of a published report, with the conclusions first.
 
-use super::document::{Block, Line, Span, fold, line, titles};
+use super::document::{Block, Line, Span, collapsible_section, column_titles, line};
 use super::report::{PublishedRun, Report};
 use super::trials::Trial;
 use crate::text;
 
 impl Report {
-    pub(super) fn blocks(&self) -> Vec<Block> {
+    pub(super) fn all_sections(&self) -> Vec<Block> {
         let trials = self.trials();
-        let mut blocks = self.conclusions(&trials);
-        blocks.extend(self.grid(&trials));
-        let findings = self.findings().into_iter().chain(self.known_bugs());
+        let mut blocks = self.conclusions_section(&trials);
+        blocks.extend(self.overview_table(&trials));
+        let findings = self
+            .findings_section()
+            .into_iter()
+            .chain(self.known_bug_tables());
         blocks.extend([
-            fold("Findings", "findings", findings.collect()),
-            fold("Documented claims", "claims", self.claims()),
-            fold(
+            collapsible_section("Findings", "findings", findings.collect()),
+            collapsible_section("Documented claims", "claims", self.claims_section()),
+            collapsible_section(
                 "Evidence for each test",
                 "evidence",
                 trials.iter().map(Trial::details).collect(),
             ),
-            fold(
-                "Versions and settings",
-                "versions",
-                self.versions_and_settings(),
+            collapsible_section("Versions and settings", "versions", self.versions_section()),
+            collapsible_section(
+                "Limits of this report",
+                "limits",
+                self.limitations_section(),
             ),
-            fold("Limits of this report", "limits", self.limits()),
-            fold("Verify and reproduce", "verify", verify_instructions()),
+            collapsible_section("Verify and reproduce", "verify", verify_instructions()),
         ]);
         blocks
     }
 
-    pub(super) fn decided(&self) -> impl Iterator<Item = &PublishedRun> {
+    pub(super) fn conclusive_runs(&self) -> impl Iterator<Item = &PublishedRun> {
         self.runs.iter().filter(|entry| entry.is_decided())
     }
 
-    fn limits(&self) -> Vec<Block> {
+    fn limitations_section(&self) -> Vec<Block> {
         let voided = self.runs.iter().filter(|entry| !entry.is_decided());
         let voided = voided.map(|entry| {
             let run = &entry.run;
@@ -45,11 +48,11 @@ impl Report {
         vec![
             Block::List(self.harness_notes()),
             Block::Heading("What was not tested".to_owned()),
-            Block::List(self.untested()),
+            Block::List(self.untested_cases()),
             Block::Heading("Runs that do not count".to_owned()),
             match voided.is_empty() {
                 true => Block::Text(line("None.")),
-                false => Block::Table(titles(&["cell", "run", "why"]), voided),
+                false => Block::Table(column_titles(&["cell", "run", "why"]), voided),
             },
         ]
     }
@@ -60,7 +63,7 @@ impl Report {
             .iter()
             .filter(|entry| entry.doubt.is_none())
             .count();
-        let faults = self.decided().flat_map(|entry| &entry.run.faults);
+        let faults = self.conclusive_runs().flat_map(|entry| &entry.run.faults);
         let landed: Vec<bool> = faults.map(|fault| fault.landed && fault.healed).collect();
         let recomputed = format!(
             "The verdicts of {confirmed} of {} runs were recomputed from their histories for this report.",
@@ -79,7 +82,7 @@ impl Report {
             .collect()
     }
 
-    fn untested(&self) -> Vec<Line> {
+    fn untested_cases(&self) -> Vec<Line> {
         let absent = self.absent.iter();
         let absent =
             absent.map(|(cell, why)| vec![Span::Code(cell.clone()), Span::Text(why.clone())]);

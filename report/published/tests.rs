@@ -2,7 +2,7 @@ use super::*;
 use crate::fixtures;
 use crate::result::Outcome;
 
-fn finding(fingerprint: &str) -> Finding {
+fn sample_finding(fingerprint: &str) -> Finding {
     let text = |text: &str| text.to_owned();
     Finding {
         fingerprints: vec![text(fingerprint)],
@@ -17,8 +17,8 @@ fn finding(fingerprint: &str) -> Finding {
 }
 
 /// A report with one violation, and a finding with the fingerprint `known`.
-fn report(known: &str) -> Report {
-    let (run, history) = fixtures::frozen_holder();
+fn report_with_finding(known: &str) -> Report {
+    let (run, history) = fixtures::stale_write_run();
     let mut frozen = PublishedRun::new(run);
     frozen.run.properties[0].fingerprint = Some("stale-writes:x".to_owned());
     frozen.tell(&history);
@@ -33,15 +33,15 @@ fn report(known: &str) -> Report {
     };
     let facts = Facts {
         claims: vec![claim],
-        findings: vec![finding(known)],
+        findings: vec![sample_finding(known)],
         ..Facts::default()
     };
     Report {
         facts: [(frozen.run.system.name.clone(), facts)].into(),
         runs: vec![
             frozen,
-            PublishedRun::new(fixtures::register().0),
-            PublishedRun::new(fixtures::inconclusive().0),
+            PublishedRun::new(fixtures::passing_register_run().0),
+            PublishedRun::new(fixtures::inconclusive_run().0),
         ],
         ..Report::default()
     }
@@ -53,20 +53,20 @@ fn a_violation_that_is_not_publicly_known_is_withheld() {
         let left_out = report.withhold();
         left_out.iter().any(|(_, it)| it == "stale-writes:x")
     };
-    let mut new = report("stale-writes:y");
+    let mut new = report_with_finding("stale-writes:y");
     assert!(leaves_out(&mut new));
     assert!(
         !new.markdown().contains("stale-writes:"),
         "{}",
         new.markdown()
     );
-    let mut known = report("stale-writes:x");
+    let mut known = report_with_finding("stale-writes:x");
     assert!(!leaves_out(&mut known));
 }
 
 #[test]
 fn a_report_shows_claims_findings_and_voided_runs() {
-    let report = report("stale-writes:x");
+    let report = report_with_finding("stale-writes:x");
     let page = report.markdown();
     for part in [
         "“&lt;nobody&gt; writes”",
@@ -86,7 +86,7 @@ fn a_report_shows_claims_findings_and_voided_runs() {
 #[test]
 fn runs_are_pooled_only_if_their_plans_differ_in_timing_alone() {
     let run = |at: &str, fault: &str| {
-        let mut run = fixtures::register().0;
+        let mut run = fixtures::passing_register_run().0;
         run.plan = format!("[[cell]]\nfaults = [{{ at = '{at}', fault = '{fault}' }}]");
         PublishedRun::new(run)
     };
@@ -101,7 +101,7 @@ fn runs_are_pooled_only_if_their_plans_differ_in_timing_alone() {
 
 #[test]
 fn voiding_a_violation_makes_neither_its_cell_nor_a_claim_pass() {
-    let mut report = report("stale-writes:x");
+    let mut report = report_with_finding("stale-writes:x");
     let mut pass = report.runs[0].clone();
     pass.run.outcome = Outcome::Passed;
     for property in &mut pass.run.properties {
@@ -115,7 +115,7 @@ fn voiding_a_violation_makes_neither_its_cell_nor_a_claim_pass() {
 
 #[test]
 fn a_missed_expected_violation_is_not_shown_as_a_pass() {
-    let mut report = report("stale-writes:x");
+    let mut report = report_with_finding("stale-writes:x");
     let run = &mut report.runs[0].run;
     run.outcome = Outcome::Passed;
     run.expect = None;

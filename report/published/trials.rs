@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use checkers::Verdict;
 
 use super::document::{
-    Block, Line, Span, failure_span, fold, line, pass_span, titles, warning_span,
+    Block, Line, Span, collapsible_section, column_titles, failure_span, line, pass_span,
+    warning_span,
 };
 use super::layout::RUNS;
 use super::report::{PublishedRun, Report};
-use super::runs::{evidence_totals, faults, plan_link, system};
+use super::runs::{describe_faults, evidence_totals, plan_link, system_and_version};
 use crate::night::RESULT;
 use crate::result::{HOST, Property, RunResult};
 use crate::{settings, text};
@@ -26,8 +27,8 @@ pub(super) struct Trial<'r> {
 }
 
 /// The key that runs must share to be pooled.
-pub(super) fn plan_key(run: &RunResult) -> (&str, &str, BTreeMap<String, String>) {
-    let mut settings = settings::of_plan(&run.plan);
+pub(super) fn pooling_key(run: &RunResult) -> (&str, &str, BTreeMap<String, String>) {
+    let mut settings = settings::parse_settings(&run.plan);
     settings.retain(|name, _| !name.ends_with("].at") && name != "workload-params.handovers");
     (&run.cell, &run.system.version, settings)
 }
@@ -38,7 +39,9 @@ impl Report {
         let mut trials: Vec<Trial<'_>> = Vec::new();
         let mut indices = BTreeMap::new();
         for entry in &self.runs {
-            let index = *indices.entry(plan_key(&entry.run)).or_insert(trials.len());
+            let index = *indices
+                .entry(pooling_key(&entry.run))
+                .or_insert(trials.len());
             match trials.get_mut(index) {
                 Some(trial) => trial.runs.push(entry),
                 None => trials.push(Trial { runs: vec![entry] }),
@@ -53,26 +56,26 @@ impl<'r> Trial<'r> {
         &self.runs[0].run
     }
 
-    pub(super) fn decided(&self) -> impl Iterator<Item = &'r PublishedRun> {
+    pub(super) fn conclusive_runs(&self) -> impl Iterator<Item = &'r PublishedRun> {
         self.runs.iter().copied().filter(|entry| entry.is_decided())
     }
 
     pub(super) fn violations(&self) -> impl Iterator<Item = &'r Property> {
-        self.decided().flat_map(PublishedRun::violated)
+        self.conclusive_runs().flat_map(PublishedRun::violated)
     }
 
     /// Whether the trial passed. Voiding a run that found a violation does not make it pass, and
     /// neither does missing an expected violation.
     pub(super) fn passed(&self) -> bool {
-        self.decided().next().is_some()
+        self.conclusive_runs().next().is_some()
             && !self.first().is_control()
             && !self.runs.iter().any(|entry| entry.is_violated())
     }
 
     /// Whether the only violations are stale writes, after a correct lease expiry, to a resource
     /// that checks no fencing token.
-    pub(super) fn is_unfenced_lease(&self) -> bool {
-        let settings = settings::of_plan(&self.first().plan);
+    pub(super) fn has_only_unfenced_stale_writes(&self) -> bool {
+        let settings = settings::parse_settings(&self.first().plan);
         let is_unfenced = settings
             .get("resource-params.fencing")
             .is_some_and(|fencing| fencing == "false");
@@ -80,7 +83,9 @@ impl<'r> Trial<'r> {
             .violations()
             .map(|property| property.fingerprint.as_deref())
             .collect();
-        let mut all = self.decided().flat_map(|entry| &entry.run.properties);
+        let mut all = self
+            .conclusive_runs()
+            .flat_map(|entry| &entry.run.properties);
         let had_two_holders = all.any(|property| {
             property.name == "mutual-exclusion" && property.checked.verdict == Verdict::Invalid
         });
@@ -90,42 +95,44 @@ impl<'r> Trial<'r> {
     }
 
     /// A link to the trial's details.
-    pub(super) fn link(&self, text: impl Into<String>) -> Span {
+    pub(super) fn details_link(&self, text: impl Into<String>) -> Span {
         Span::Link(text.into(), format!("#run-{}", self.first().id))
     }
 
     /// The trial's verdict and the number of runs that support it.
-    pub(super) fn summary(&self) -> Line {
+    pub(super) fn verdict_summary(&self) -> Line {
         let names: BTreeSet<&str> = self
             .violations()
             .map(|property| property.name.as_str())
             .collect();
-        let decided = self.decided().count();
+        let decided = self.conclusive_runs().count();
         let runs = text::plural(decided as u64, "run");
         let violated = format!(
             "{} of {runs}",
-            self.decided().filter(|entry| entry.is_violated()).count()
+            self.conclusive_runs()
+                .filter(|entry| entry.is_violated())
+                .count()
         );
-        if self.is_unfenced_lease() {
+        if self.has_only_unfenced_stale_writes() {
             vec![
                 Span::Verdict("warn", "✗ unfenced".to_owned()),
-                self.link(violated),
+                self.details_link(violated),
             ]
         } else if !names.is_empty() {
             vec![
                 failure_span(Vec::from_iter(names).join(", ")),
-                self.link(violated),
+                self.details_link(violated),
             ]
         } else if self.passed() {
             let is_weak =
                 decided < RUNS_MIN || self.handovers().is_some_and(|count| count < HANDOVERS_MIN);
             let weak = is_weak.then(|| Span::Below("weak evidence".to_owned()));
-            [pass_span("passed"), self.link(runs)]
+            [pass_span("passed"), self.details_link(runs)]
                 .into_iter()
                 .chain(weak)
                 .collect()
         } else {
-            vec![warning_span("not settled"), self.link("why")]
+            vec![warning_span("not settled"), self.details_link("why")]
         }
     }
 
@@ -163,29 +170,31 @@ impl<'r> Trial<'r> {
             Block::Text(line(format!(
                 "{} on {}; {}. {}.",
                 first.workload,
-                system(first),
-                faults(first),
-                self.counts()
+                system_and_version(first),
+                describe_faults(first),
+                self.describe_counts()
             ))),
-            Block::Table(titles(&["property", "result"]), self.properties()),
-            Block::Table(titles(&["run", "result"]), runs.collect()),
-            fold(
+            Block::Table(column_titles(&["property", "result"]), self.property_rows()),
+            Block::Table(column_titles(&["run", "result"]), runs.collect()),
+            collapsible_section(
                 "Plan of the first run",
                 format!("plan-{}", first.id),
                 vec![Block::Code(first.plan.trim_end().to_owned())],
             ),
         ];
-        fold(&first.cell, format!("run-{}", first.id), blocks)
+        collapsible_section(&first.cell, format!("run-{}", first.id), blocks)
     }
 
     fn total_count(&self, name: &str) -> u64 {
-        self.decided()
+        self.conclusive_runs()
             .filter_map(|entry| entry.run.coverage.counted(name))
             .sum()
     }
 
-    fn lock_operations(&self) -> u64 {
-        let counts = self.decided().flat_map(|entry| &entry.run.coverage.counts);
+    fn lock_operation_count(&self) -> u64 {
+        let counts = self
+            .conclusive_runs()
+            .flat_map(|entry| &entry.run.coverage.counts);
         let of_lock = counts
             .filter(|count| matches!(count.of.as_deref(), Some("acquire" | "renew" | "release")));
         of_lock.map(|count| count.number).sum()
@@ -193,12 +202,12 @@ impl<'r> Trial<'r> {
 
     /// The total number of handovers; `None` unless the trial tests a lock.
     pub(super) fn handovers(&self) -> Option<u64> {
-        (self.lock_operations() > 0).then(|| self.total_count("handovers"))
+        (self.lock_operation_count() > 0).then(|| self.total_count("handovers"))
     }
 
     /// Describes the total operations, handovers and leader changes of the conclusive runs.
-    pub(super) fn counts(&self) -> String {
-        let (ok, on_lock) = (self.total_count("ok"), self.lock_operations());
+    pub(super) fn describe_counts(&self) -> String {
+        let (ok, on_lock) = (self.total_count("ok"), self.lock_operation_count());
         let changes = text::plural(self.total_count("leader_changes"), "leader change");
         match self.handovers() {
             Some(handovers) => format!(
@@ -211,9 +220,9 @@ impl<'r> Trial<'r> {
         }
     }
 
-    fn properties(&self) -> Vec<Vec<Line>> {
+    fn property_rows(&self) -> Vec<Vec<Line>> {
         let mut by_name: BTreeMap<&str, Vec<&Property>> = BTreeMap::new();
-        for entry in self.decided() {
+        for entry in self.conclusive_runs() {
             let mut seen = BTreeSet::new();
             for property in entry
                 .run

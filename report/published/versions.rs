@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Block, Line, Span, line, titles};
+use super::document::{Block, Line, Span, column_titles, line};
 use super::report::Report;
-use super::runs::system;
+use super::runs::system_and_version;
 use crate::result::RunResult;
 
 /// The distinct values of each parameter or program digest across runs, by name.
 type Values = BTreeMap<String, BTreeSet<String>>;
 
 impl Report {
-    pub(super) fn versions_and_settings(&self) -> Vec<Block> {
+    pub(super) fn versions_section(&self) -> Vec<Block> {
         let mut systems: BTreeMap<String, (Values, Values)> = BTreeMap::new();
         let mut environments: BTreeSet<String> = BTreeSet::new();
         for entry in &self.runs {
             let run = &entry.run;
-            let (programs, params) = systems.entry(system(run)).or_default();
+            let (programs, params) = systems.entry(system_and_version(run)).or_default();
             for (name, digest) in &run.system.programs {
                 let digests = programs.entry(name.clone()).or_default();
                 digests.insert(digest.clone());
@@ -41,7 +41,7 @@ impl Report {
             ]
         });
         let mut blocks = vec![Block::Table(
-            titles(&["system", "server executables, SHA-256", "parameters"]),
+            column_titles(&["system", "server executables, SHA-256", "parameters"]),
             rows.collect(),
         )];
         let settings = self.facts.iter().flat_map(|(name, facts)| {
@@ -53,7 +53,7 @@ impl Report {
         });
         let settings: Vec<Vec<Line>> = settings.collect();
         if !settings.is_empty() {
-            let head = titles(&["setting", "default", "tested", "reason"]);
+            let head = column_titles(&["setting", "default", "tested", "reason"]);
             blocks.push(Block::Table(head, settings));
         }
         blocks.push(Block::List(environments.into_iter().map(line).collect()));

@@ -37,10 +37,10 @@ fn from_schema_1(mut result: Value) -> Result<RunResult, Error> {
     }
     let properties = result.get_mut("properties").and_then(Value::as_array_mut);
     for property in properties.into_iter().flatten() {
-        migrate_checked(property)?;
+        migrate_checker_result(property)?;
     }
     if let Some(coverage) = result.get_mut("coverage") {
-        migrate_checked(coverage)?;
+        migrate_checker_result(coverage)?;
     }
     Ok(RunResult {
         schema: RESULT_SCHEMA,
@@ -48,7 +48,7 @@ fn from_schema_1(mut result: Value) -> Result<RunResult, Error> {
     })
 }
 
-fn migrate_checked(checked: &mut Value) -> Result<(), Error> {
+fn migrate_checker_result(checked: &mut Value) -> Result<(), Error> {
     let Some(fields) = checked.as_object_mut() else {
         return Err(Error::custom("a checker's result must be an object"));
     };

@@ -104,23 +104,25 @@ pub fn fault_bands(run: &RunResult, history: &History) -> Vec<Band> {
             band.end = band.end.map(|end| end.max(restored.time()));
         }
         let begin = fault.begin.value();
-        band.begin = band.begin.min(gradual_since(begin).unwrap_or(u64::MAX));
+        band.begin = band
+            .begin
+            .min(gradual_fault_start_ns(begin).unwrap_or(u64::MAX));
         band.ends_programs = fault.text("programs") == Some("ended");
         band.moves_clocks = fault.text("clock") == Some("moved");
-        band.details = details(begin);
+        band.details = describe_fault_details(begin);
     }
     bands.sort_by_key(|band| (band.begin, band.id));
     bands
 }
 
 /// When the injection of a gradual fault started, which is earlier than its recorded begin.
-fn gradual_since(begin: ValueRef<'_>) -> Option<u64> {
+fn gradual_fault_start_ns(begin: ValueRef<'_>) -> Option<u64> {
     let programs = begin.get("programs")?.as_str()?;
     let is_gradual = matches!(programs, "degraded" | "running") || begin.get("data").is_some();
     begin.get("since_ns").filter(|_| is_gradual)?.as_u64()
 }
 
-fn details(begin: ValueRef<'_>) -> Vec<String> {
+fn describe_fault_details(begin: ValueRef<'_>) -> Vec<String> {
     let members = begin
         .get("members")
         .map(|members| format!("members: {}", text::targets(members)));

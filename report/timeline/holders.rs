@@ -24,7 +24,7 @@ pub struct Holders {
     pub left_out: usize,
 }
 
-struct Track {
+struct HolderLaneBuilder {
     process: u32,
     key: u32,
     segments: Vec<Segment>,
@@ -36,21 +36,21 @@ struct Track {
     outlived: Vec<u64>,
 }
 
-impl Track {
-    fn close(&mut self, at: u64) {
+impl HolderLaneBuilder {
+    fn close_segment(&mut self, at: u64) {
         if let Some((from, label, state)) = self.open.take() {
             push_segment(&mut self.segments, from, at, state, &label);
         }
     }
 
-    fn begin(&mut self, at: u64, label: String, state: State) {
-        self.close(at);
+    fn begin_segment(&mut self, at: u64, label: String, state: State) {
+        self.close_segment(at);
         self.open = Some((at, label, state));
     }
 
     /// Ends the client's ownership of the lock, and records the lease expiry if it came earlier.
-    fn end(&mut self, at: u64) {
-        self.close(at);
+    fn end_ownership(&mut self, at: u64) {
+        self.close_segment(at);
         self.outlived
             .extend(self.lease.take().filter(|&expiry| expiry < at));
     }
@@ -65,7 +65,7 @@ pub fn holder_lanes(
     keys: &HashSet<u32>,
 ) -> Holders {
     let actors = Actors::of(history);
-    let mut tracks: Vec<Track> = Vec::new();
+    let mut tracks: Vec<HolderLaneBuilder> = Vec::new();
     let mut indices: HashMap<(u32, u32), usize> = HashMap::new();
     // The tracks that currently hold each key; rarely more than two.
     let mut holding: HashMap<u32, Vec<usize>> = HashMap::new();
@@ -78,7 +78,7 @@ pub fn holder_lanes(
             for track in &mut tracks {
                 let node = checkers::node_of_process(history, history.process_name(track.process));
                 if node.is_some_and(|(node, _)| kill.targets_node(node)) {
-                    track.end(kill.begin);
+                    track.end_ownership(kill.begin);
                 }
             }
         }
@@ -91,7 +91,7 @@ pub fn holder_lanes(
         match (meanings[event.f_id() as usize], event.kind()) {
             (Meaning::Acquire, Kind::Ok) if is_grant(event.value()) => {
                 let at = *indices.entry(holder).or_insert_with(|| {
-                    tracks.push(Track {
+                    tracks.push(HolderLaneBuilder {
                         process: event.process_id(),
                         key,
                         segments: Vec::new(),
@@ -108,7 +108,11 @@ pub fn holder_lanes(
                 if !others.contains(&at) {
                     others.push(at);
                 }
-                tracks[at].begin(event.time(), label("holder", event), State::Holder);
+                tracks[at].begin_segment(
+                    event.time(),
+                    label_with_token("holder", event),
+                    State::Holder,
+                );
                 tracks[at].lease = lease_expiry(history, event);
             }
             (Meaning::Renew, Kind::Ok) => {
@@ -118,11 +122,11 @@ pub fn holder_lanes(
                     tracks[at].lease = lease_expiry(history, event).or(tracks[at].lease);
                 }
             }
-            (meaning, kind) if ends_hold(meaning, kind, event.error()) => {
+            (meaning, kind) if ends_lock_ownership(meaning, kind, event.error()) => {
                 let Some(&at) = indices.get(&holder) else {
                     continue;
                 };
-                tracks[at].end(event.time());
+                tracks[at].end_ownership(event.time());
                 if let Some(others) = holding.get_mut(&key) {
                     others.retain(|&other| other != at);
                 }
@@ -131,13 +135,13 @@ pub fn holder_lanes(
         }
     }
     for track in &mut tracks {
-        track.end(end);
+        track.end_ownership(end);
     }
     select_lanes(history, tracks, keys)
 }
 
 /// Whether this event releases a lock, or tells the holder that it is lost.
-fn ends_hold(meaning: Meaning, kind: Kind, error: Option<&str>) -> bool {
+fn ends_lock_ownership(meaning: Meaning, kind: Kind, error: Option<&str>) -> bool {
     let error = error.and_then(|error| error.split(':').next());
     match (meaning, kind) {
         (Meaning::Release | Meaning::Acquire, Kind::Invoke) | (Meaning::Lost, Kind::Info) => true,
@@ -156,7 +160,7 @@ fn lease_expiry(history: &History, response: EventRef<'_>) -> Option<u64> {
     Some(request.time().saturating_add(ttl))
 }
 
-fn label(word: &str, event: EventRef<'_>) -> String {
+fn label_with_token(word: &str, event: EventRef<'_>) -> String {
     match event.value().get("token") {
         Some(token) => format!("{word}, token {}", text::value(token)),
         None => word.to_owned(),
@@ -164,17 +168,17 @@ fn label(word: &str, event: EventRef<'_>) -> String {
 }
 
 /// Marks the holder as stale from `at`, when another client was granted its lock.
-fn mark_stale(track: &mut Track, at: u64) {
+fn mark_stale(track: &mut HolderLaneBuilder, at: u64) {
     if let Some((_, label, State::Holder)) = &track.open {
         let label = label.replacen("holder", "stale holder", 1);
-        track.begin(at, label, State::StaleHolder);
+        track.begin_segment(at, label, State::StaleHolder);
     }
 }
 
 /// Selects and names the lanes. If there are too many, the locks in `keys` come first, then lanes
 /// with a stale holder.
-fn select_lanes(history: &History, tracks: Vec<Track>, keys: &HashSet<u32>) -> Holders {
-    let mut held: Vec<Track> = tracks
+fn select_lanes(history: &History, tracks: Vec<HolderLaneBuilder>, keys: &HashSet<u32>) -> Holders {
+    let mut held: Vec<HolderLaneBuilder> = tracks
         .into_iter()
         .filter(|track| !track.segments.is_empty())
         .collect();

@@ -77,12 +77,12 @@ impl Gap {
 }
 
 /// The leaders that one node reported, with one entry per change.
-pub struct Views {
+pub struct ReportedLeaders {
     pub node: String,
     reported: Vec<(u64, String)>,
 }
 
-impl Views {
+impl ReportedLeaders {
     /// The leader that the node last reported at or before this time.
     pub fn at(&self, time: u64) -> Option<String> {
         let next = self.reported.partition_point(|(at, _)| *at <= time);
@@ -97,28 +97,28 @@ pub struct LeaderTimeline {
     pub lanes: Vec<Lane>,
     pub leaderships: Vec<Leadership>,
     pub gaps: Vec<Gap>,
-    pub views: Vec<Views>,
+    pub views: Vec<ReportedLeaders>,
     pub sampling: u64,
 }
 
 /// The leader that a status response names, as text.
-fn named_leader(view: &View<'_>) -> Option<String> {
+fn reported_leader(view: &View<'_>) -> Option<String> {
     let leader = view.event.value().get("leader");
     leader.filter(|_| view.leader.is_some()).map(text::value)
 }
 
 /// A node's lane under construction.
-struct Track {
-    views: Views,
+struct ServerLaneBuilder {
+    views: ReportedLeaders,
     segments: Vec<Segment>,
     /// The poll time, state and label of the latest response.
     now: Option<(u64, State, String)>,
 }
 
-impl Track {
-    fn new(node: &str) -> Track {
-        Track {
-            views: Views {
+impl ServerLaneBuilder {
+    fn new(node: &str) -> ServerLaneBuilder {
+        ServerLaneBuilder {
+            views: ReportedLeaders {
                 node: node.to_owned(),
                 reported: Vec::new(),
             },
@@ -129,7 +129,7 @@ impl Track {
 
     /// Extends the latest state up to `at`, but for at most `hold` ns; the rest is marked as
     /// unobserved.
-    fn advance(&mut self, at: u64, hold: u64) {
+    fn extend_lane_to(&mut self, at: u64, hold: u64) {
         let drawn = self.segments.last().map_or(0, |last| last.to);
         match &self.now {
             None => push_segment(&mut self.segments, drawn, at, State::Unseen, ""),
@@ -142,7 +142,7 @@ impl Track {
     }
 
     fn record_status(&mut self, view: &View<'_>, state: State, hold: u64) {
-        self.advance(view.asked, hold);
+        self.extend_lane_to(view.asked, hold);
         let group = view.group_suffix();
         let label = match (state, view.term) {
             (State::Leader, Some(term)) => format!("LEADER{group} term {term}"),
@@ -152,7 +152,7 @@ impl Track {
             }
             _ => state.word().to_owned(),
         };
-        let reported = match (named_leader(view), view.term) {
+        let reported = match (reported_leader(view), view.term) {
             _ if view.is_silent() => "no response".to_owned(),
             (Some(leader), Some(term)) => format!("{leader} / term {term}"),
             (Some(leader), None) => leader,
@@ -170,7 +170,7 @@ impl Track {
     }
 
     /// The time of the node's latest response, if it is recent and claims leadership.
-    fn claimed_at(&self, hold: u64, now: u64) -> Option<u64> {
+    fn recent_leader_claim_time(&self, hold: u64, now: u64) -> Option<u64> {
         let claims = [State::Leader, State::StaleLeader, State::Split];
         let (at, state, _) = self.now.as_ref()?;
         (claims.contains(state) && now - at <= hold).then_some(*at)
@@ -190,7 +190,7 @@ struct LeadershipTracker<'h> {
 
 impl LeadershipTracker<'_> {
     /// Adds the leaderships that began up to this time, and the gaps before them.
-    fn advance(&mut self, to: u64) {
+    fn add_leaderships_until(&mut self, to: u64) {
         while let Some(next) = self.leaders.leaderships.get(self.begun.len())
             && next.from <= to
         {
@@ -211,7 +211,7 @@ impl LeadershipTracker<'_> {
     }
 
     /// Records a node's report about the latest leader, which may be the node itself.
-    fn record_report(&mut self, named: Option<&str>, view: &View<'_>) {
+    fn record_reported_leader(&mut self, named: Option<&str>, view: &View<'_>) {
         let Some(newest) = self.begun.last_mut() else {
             return;
         };
@@ -232,7 +232,7 @@ impl LeadershipTracker<'_> {
     }
 
     /// The state of a node that claims leadership. `before` is the time of its previous claim.
-    fn claim(&mut self, node: &str, view: &View<'_>, before: Option<u64>) -> State {
+    fn record_leader_claim(&mut self, node: &str, view: &View<'_>, before: Option<u64>) -> State {
         let is_newest = self.begun.last().is_some_and(|last| last.leader == node);
         if !is_newest && let Some(before) = before {
             let newer = self.begun.iter().rposition(|old| old.leader == node);
@@ -274,7 +274,10 @@ pub fn leader_timeline(
     bands: &[Band],
     end: u64,
 ) -> LeaderTimeline {
-    let mut tracks: Vec<Track> = servers.iter().map(|node| Track::new(node)).collect();
+    let mut tracks: Vec<ServerLaneBuilder> = servers
+        .iter()
+        .map(|node| ServerLaneBuilder::new(node))
+        .collect();
     let indices = servers.iter().cloned().enumerate();
     let mut indices: HashMap<String, usize> = indices.map(|(at, node)| (node, at)).collect();
     let (hold, sampling) = sampling(history);
@@ -292,17 +295,17 @@ pub fn leader_timeline(
         }
         let node = view.node();
         let at = *indices.entry(node.to_owned()).or_insert_with(|| {
-            tracks.push(Track::new(node));
+            tracks.push(ServerLaneBuilder::new(node));
             tracks.len() - 1
         });
-        tracker.advance(view.asked);
-        let leader = named_leader(&view);
-        tracker.record_report(leader.as_deref(), &view);
+        tracker.add_leaderships_until(view.asked);
+        let leader = reported_leader(&view);
+        tracker.record_reported_leader(leader.as_deref(), &view);
         let state = if view.is_silent() {
-            down_or_silent(bands, &view)
+            unresponsive_state(bands, &view)
         } else if view.is_claim() {
-            let before = tracks[at].claimed_at(hold, view.asked);
-            tracker.claim(node, &view, before)
+            let before = tracks[at].recent_leader_claim_time(hold, view.asked);
+            tracker.record_leader_claim(node, &view, before)
         } else if leader.is_some() {
             State::Follower
         } else {
@@ -317,11 +320,11 @@ pub fn leader_timeline(
     let mut lanes = Vec::with_capacity(tracks.len());
     let mut views = Vec::with_capacity(tracks.len());
     for mut track in tracks {
-        track.advance(end, hold);
+        track.extend_lane_to(end, hold);
         let absences = membership.absences(&track.views.node);
         lanes.push(Lane {
             name: track.views.node.clone(),
-            segments: mark_absences(track.segments, &absences),
+            segments: mark_non_member_intervals(track.segments, &absences),
             outlived: Vec::new(),
         });
         views.push(track.views);
@@ -336,7 +339,7 @@ pub fn leader_timeline(
 }
 
 /// Labels a node's unresponsive intervals as `not a member` where it was not in the cluster.
-fn mark_absences(segments: Vec<Segment>, absences: &[(u64, u64)]) -> Vec<Segment> {
+fn mark_non_member_intervals(segments: Vec<Segment>, absences: &[(u64, u64)]) -> Vec<Segment> {
     let mut marked = Vec::with_capacity(segments.len());
     for Segment {
         mut from,
@@ -358,7 +361,7 @@ fn mark_absences(segments: Vec<Segment>, absences: &[(u64, u64)]) -> Vec<Segment
     marked
 }
 
-fn down_or_silent(bands: &[Band], view: &View<'_>) -> State {
+fn unresponsive_state(bands: &[Band], view: &View<'_>) -> State {
     let (from, to) = (view.asked, view.event.time());
     let ended = bands.iter().any(|band| {
         band.ends_programs && band.overlaps(from, to) && band.targets_node(view.node())
