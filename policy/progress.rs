@@ -42,17 +42,12 @@ fn faults_with_late_request_flags<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedF
     if Operations::of(&history.header).is_none_or(|declared| declared.functions.is_empty()) {
         return Vec::new();
     }
-    let reaction_ns = evidence
-        .obligations
-        .election_ns
-        .unwrap_or(0)
-        .max(REACTION_NS * 9 / 10);
+    let election_ns = evidence.obligations.election_ns.unwrap_or(0);
+    let reaction_ns = election_ns.max(REACTION_NS * 9 / 10);
     let starts: Vec<u64> = history.ops().map(|op| op.start()).collect();
     let judge = |fault: &RecordedFault<'h>| {
-        let (from, to) = (
-            fault.begin.time(),
-            fault.end_time().min(evidence.stopped_ns),
-        );
+        let from = fault.begin.time();
+        let to = fault.end_time().min(evidence.stopped_ns);
         let majority = fault
             .end?
             .value()
@@ -113,11 +108,9 @@ mod tests {
         let mut events = Vec::new();
         for ms in (0..20_000).step_by(100) {
             let event = |kind| Event::new(ms * MS, Process::Number(ms), kind, "write", Value::Null);
-            events.extend(
-                reply(ms)
-                    .into_iter()
-                    .flat_map(|kind| [event(Kind::Invoke), event(kind)]),
-            );
+            if let Some(kind) = reply(ms) {
+                events.extend([event(Kind::Invoke), event(kind)]);
+            }
         }
         for (ms, phase) in [(2000, "begin"), (6000, "end")] {
             let value = json!({"id": 1, "phase": phase, "target": "n1-n2", "links": "cut"});

@@ -81,11 +81,8 @@ fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
             )
     };
     let is_held = |op: Op<'_>| op.error().is_some_and(|error| error.starts_with("held"));
-    let mut recent = evidence
-        .history
-        .ops()
-        .rev()
-        .take_while(|op| op.start() >= since_ns);
+    let newest_first = evidence.history.ops().rev();
+    let mut recent = newest_first.take_while(|op| op.start() >= since_ns);
     recent.any(|op| targets_system(op) && (op.is_ok() || is_held(op)))
 }
 
@@ -129,12 +126,9 @@ fn last_restarts<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
 
 /// Client programs that stopped replying although no fault killed them.
 fn describe_unresponsive_clients(evidence: &Evidence<'_>) -> Vec<String> {
-    let permanent = evidence
-        .obligations
-        .faults
-        .iter()
-        .filter(|fault| fault.permanent);
-    let killed: Vec<&str> = permanent
+    let faults = evidence.obligations.faults.iter();
+    let killed: Vec<&str> = faults
+        .filter(|fault| fault.permanent)
         .filter_map(|fault| evidence.injection(fault))
         .flat_map(|injection| injection.target.split(','))
         .collect();

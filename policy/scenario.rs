@@ -87,11 +87,8 @@ fn had_lock_takeover_during_fault(evidence: &Evidence<'_>, injection: &Injection
         client.is_some_and(|client| victims.contains(&client))
     };
     let mut held_by_victim = BTreeMap::new();
-    for event in evidence
-        .history
-        .events()
-        .take_while(|event| event.time() <= injection.end_ns)
-    {
+    let events = evidence.history.events();
+    for event in events.take_while(|event| event.time() <= injection.end_ns) {
         if event.time() <= injection.begin_ns {
             if is_grant(event) {
                 held_by_victim.insert(event.key_id(), is_victim(event));
@@ -121,10 +118,8 @@ fn was_isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) 
         None => op.invoke.meaning() == Meaning::Read,
     };
     // A read that the server refuses or leaves waiting counts: that is the correct behavior.
-    let mut ops = evidence
-        .history
-        .ops()
-        .take_while(|op| op.start() < injection.end_ns);
+    let ops = evidence.history.ops();
+    let mut ops = ops.take_while(|op| op.start() < injection.end_ns);
     ops.any(|op| {
         op.completion
             .is_none_or(|reply| reply.time() >= moved_on_ns)

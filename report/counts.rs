@@ -145,10 +145,8 @@ mod tests {
                 "97 %",
             ),
         ] {
-            assert_eq!(
-                (count.title().as_str(), count.formatted().as_str()),
-                (title, formatted)
-            );
+            assert_eq!(count.title(), title);
+            assert_eq!(count.formatted(), formatted);
         }
     }
 

@@ -19,10 +19,7 @@ const BEFORE_NAMES: &[&str] = &["key", "process"];
 pub fn fingerprint(property: &str, counterexample: &Counterexample, history: &History) -> String {
     let kind = violation_kind(&counterexample.summary, history);
     let suffix = if kind.is_empty() {
-        functions_in_summary(counterexample, history)
-            .into_iter()
-            .collect::<Vec<_>>()
-            .join("+")
+        Vec::from_iter(functions_in_summary(counterexample, history)).join("+")
     } else {
         kind
     };
@@ -131,12 +128,8 @@ fn functions_in_summary<'h>(
         .filter(|row| row.event < history.len());
     let events = events.map(|row| history.event(row.event));
     let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
-    let is_named = |f: &&str| {
-        counterexample
-            .summary
-            .split_whitespace()
-            .any(|word| word == *f)
-    };
+    let words = counterexample.summary.split_whitespace();
+    let is_named = |f: &&str| words.clone().any(|word| word == *f);
     of_clients.map(|event| event.f()).filter(is_named).collect()
 }
 
@@ -177,10 +170,8 @@ mod tests {
             (2, "negative balance", "ours:negative-balance"),
             (1, "order 7 was late", "ours:order"),
         ] {
-            history
-                .header
-                .extra
-                .insert("rules".to_owned(), rules.into());
+            let extra = &mut history.header.extra;
+            extra.insert("rules".to_owned(), rules.into());
             let counterexample = Counterexample {
                 summary: message.to_owned(),
                 rows: Vec::new(),

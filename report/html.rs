@@ -57,10 +57,8 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
         .iter()
         .filter_map(|property| {
             let counterexample = property.checked.counterexample.as_ref()?;
-            Some((
-                property,
-                Story::of(counterexample, history, Some(&timeline)),
-            ))
+            let story = Story::of(counterexample, history, Some(&timeline));
+            Some((property, story))
         })
         .collect();
     stories.sort_by_key(|(property, _)| !property.asserted);

@@ -283,10 +283,7 @@ mod tests {
 
         let unaligned = Logs::read(dir.path(), None, Some(0));
         assert_eq!((unaligned.logs.len(), unaligned.lines.len()), (3, 0));
-        assert!(
-            Logs::read(Path::new("/nowhere"), None, None)
-                .logs
-                .is_empty()
-        );
+        let missing = Logs::read(Path::new("/nowhere"), None, None);
+        assert!(missing.logs.is_empty());
     }
 }

@@ -300,12 +300,8 @@ impl Night {
         });
         // Resolve `.` and `latest` to the directory's real name.
         let name = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-        let name = name
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        let mut night = Night::of(name, planned?, runs, skipped);
+        let name = name.file_name().unwrap_or_default().to_string_lossy();
+        let mut night = Night::of(name.into_owned(), planned?, runs, skipped);
         night.require_runs(Identity::read(dir).repeat);
         Some(night)
     }
@@ -319,12 +315,8 @@ impl Night {
         let planned =
             SuitePlan::starting_at(result.started, &result.suite, vec![result.cell.clone()]);
         let dir = String::new();
-        Some(Night::of(
-            result.id.clone(),
-            planned,
-            vec![Run { dir, result }],
-            Vec::new(),
-        ))
+        let (name, run) = (result.id.clone(), Run { dir, result });
+        Some(Night::of(name, planned, vec![run], Vec::new()))
     }
 
     /// Creates a suite run from runs in any order.
@@ -467,9 +459,7 @@ impl Night {
     pub fn finished(&self) -> DateTime<Utc> {
         let runs = self.runs.iter().chain(&self.attempts);
         let ends = runs.map(|run| run.result.ended());
-        ends.max()
-            .unwrap_or(self.planned.started)
-            .max(self.planned.started)
+        ends.fold(self.planned.started, DateTime::max)
     }
 
     /// The time from the start to the end of the last run, in ms.

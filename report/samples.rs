@@ -236,10 +236,8 @@ impl Samples {
         let total: u64 = self.totals().iter().sum();
         let enough =
             |join: &&usize| total * **join as u64 >= RATE_OPERATIONS_MIN * TIME_BINS as u64;
-        let join = RATE_JOINS
-            .iter()
-            .find(enough)
-            .unwrap_or(&RATE_JOINS[RATE_JOINS.len() - 1]);
+        let widest = &RATE_JOINS[RATE_JOINS.len() - 1];
+        let join = RATE_JOINS.iter().find(enough).unwrap_or(widest);
         self.rates
             .chunks(*join)
             .map(|bins| {

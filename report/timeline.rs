@@ -131,13 +131,8 @@ impl Timeline {
             .collect();
         let servers = server_names(run, history);
         let seen = leaders::leader_timeline(&servers, history, &meanings, &bands, end);
-        let holders = holders::holder_lanes(
-            history,
-            &meanings,
-            &bands,
-            end,
-            &keys_of_violations(run, history),
-        );
+        let keys = keys_of_violations(run, history);
+        let holders = holders::holder_lanes(history, &meanings, &bands, end, &keys);
         Timeline {
             end,
             servers: seen.lanes,
@@ -157,10 +152,8 @@ impl Timeline {
         if self.leaderships.is_empty() {
             return None;
         }
-        let changes = self
-            .leaderships
-            .windows(2)
-            .filter(|pair| pair[0].leader != pair[1].leader);
+        let pairs = self.leaderships.windows(2);
+        let changes = pairs.filter(|pair| pair[0].leader != pair[1].leader);
         Some(changes.count() as u64)
     }
 
@@ -171,12 +164,9 @@ impl Timeline {
         if let Some(views) = by_node {
             return views.at(time);
         }
-        let leadership = self
-            .leaderships
-            .iter()
-            .rev()
-            .find(|leadership| leadership.first <= time)?;
-        Some(leadership.name())
+        let mut leaderships = self.leaderships.iter();
+        let latest = leaderships.rfind(|leadership| leadership.first <= time);
+        latest.map(Leadership::name)
     }
 
     /// The faults that were active at a time, or had just been healed: `#1 freeze c2`.

@@ -248,10 +248,8 @@ pub(crate) fn unexpected_fingerprints(run: &RunResult) -> Vec<&str> {
 /// The versions of the system and of schism: `etcd 3.4.23, schism 0.1.0`.
 pub fn versions(run: &RunResult) -> String {
     let schism = run.environment.get("schism").map_or("?", String::as_str);
-    format!(
-        "{} {}, schism {schism}",
-        run.system.name, run.system.version
-    )
+    let system = &run.system;
+    format!("{} {}, schism {schism}", system.name, system.version)
 }
 
 /// Renders the outcomes and violations of the suite runs; empty if `own` is the only one. `up` is

@@ -78,11 +78,8 @@ pub(crate) fn find_missed_targets(evidence: &Evidence<'_>) -> MissedTargets {
 }
 
 fn measured_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
-    let random = evidence
-        .history
-        .header
-        .params
-        .get(Obligations::RANDOM_FAULTS);
+    let params = &evidence.history.header.params;
+    let random = params.get(Obligations::RANDOM_FAULTS);
     let random = random.and_then(|ids| ids.as_array());
     let verified = evidence.faults.iter().filter(|recorded| recorded.held());
     let contact_counts = verified.filter_map(|recorded| {

@@ -73,10 +73,8 @@ impl Page<'_> {
             caption.push_str(" Below, when each client believed that it held a lock.");
         }
         if timeline.holders_left_out > 0 {
-            caption.push_str(&format!(
-                " {} not shown.",
-                text::plural(timeline.holders_left_out as u64, "more holder")
-            ));
+            let omitted = text::plural(timeline.holders_left_out as u64, "more holder");
+            caption.push_str(&format!(" {omitted} not shown."));
         }
         caption
     }

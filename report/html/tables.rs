@@ -48,13 +48,9 @@ impl Page<'_> {
     }
 
     fn describe_terms(&self) -> String {
-        let terms = || {
-            self.timeline
-                .leaderships
-                .iter()
-                .filter_map(|leadership| leadership.term)
-        };
-        match (terms().min(), terms().max()) {
+        let leaderships = self.timeline.leaderships.iter();
+        let terms = leaderships.filter_map(|leadership| leadership.term);
+        match (terms.clone().min(), terms.max()) {
             (Some(low), Some(high)) if low == high => format!("term {low} only"),
             (Some(low), Some(high)) => format!("terms {low} to {high}"),
             _ => "terms unknown".to_owned(),
@@ -132,12 +128,7 @@ impl Page<'_> {
 
     pub(super) fn harness_section(&self) -> Markup {
         let stages = &self.run.harness;
-        let longest = stages
-            .iter()
-            .map(|stage| stage.took_ms)
-            .max()
-            .unwrap_or(0)
-            .max(1);
+        let longest = stages.iter().map(|stage| stage.took_ms).fold(1, u64::max);
         html! {
             h2 id="harness" { "Harness" small { "duration and outcome of each stage" } }
             @if stages.is_empty() {
@@ -319,11 +310,9 @@ fn fault_row(fault: &FaultOutcome, bands: &[Band]) -> Markup {
     let band = bands
         .iter()
         .find(|band| band.id == fault.id && fault.begin_ms.is_some());
-    let time = |ms: Option<u64>| {
-        ms.map_or_else(
-            || "–".to_owned(),
-            |ms| text::clock(ms.saturating_mul(1_000_000)),
-        )
+    let time = |ms: Option<u64>| match ms {
+        Some(ms) => text::clock(ms.saturating_mul(1_000_000)),
+        None => "–".to_owned(),
     };
     html! {
         tr {
@@ -389,11 +378,8 @@ mod tests {
             cause: String::new(),
         }];
         for (bound, expected) in [(4, "over"), (5, "run ended")] {
-            assert!(
-                leader_gap_row(&gaps[0], Some(bound))
-                    .into_string()
-                    .contains(expected)
-            );
+            let row = leader_gap_row(&gaps[0], Some(bound)).into_string();
+            assert!(row.contains(expected));
             assert!(describe_gaps(&gaps, Some(bound)).contains(expected));
         }
     }

@@ -36,16 +36,12 @@ pub(super) fn check_same_suite_run(parts: &[MergeInput]) -> Result<(), String> {
 }
 
 fn mismatch_reason(a: &MergeInput, b: &MergeInput) -> Option<&'static str> {
-    let digests = a
-        .identity
-        .suite_digest
-        .as_ref()
-        .zip(b.identity.suite_digest.as_ref());
+    let [digest_a, digest_b] = [a, b].map(|input| input.identity.suite_digest.as_ref());
     if a.night.planned.suite != b.night.planned.suite {
         Some("are runs of different suites")
     } else if a.identity.run_id != b.identity.run_id {
         Some("have different run ids")
-    } else if digests.is_some_and(|(a, b)| a != b) {
+    } else if digest_a.zip(digest_b).is_some_and(|(a, b)| a != b) {
         Some("ran different versions of the suite")
     } else if a.identity.run_id.is_some() {
         None

@@ -69,20 +69,15 @@ pub fn merge_run(
     run_id: Option<&str>,
 ) -> Result<(PathBuf, Night), MergeError> {
     if let Some(missing) = dirs.iter().find(|dir| !dir.is_dir()) {
-        return Err(MergeError::NoNight(format!(
-            "{}: no such directory",
-            missing.display()
-        )));
+        let message = format!("{}: no such directory", missing.display());
+        return Err(MergeError::NoNight(message));
     }
     let (mut found, unidentified): (Vec<_>, Vec<_>) = find(dirs)
         .into_iter()
         .partition(|dir| identity::has_readable_plan(dir));
     let describe = |dir: &PathBuf| {
-        let path = dir.join(NIGHT);
-        format!(
-            "{}: missing or damaged, so its shard cannot be merged",
-            path.display()
-        )
+        let path = dir.join(NIGHT).display().to_string();
+        format!("{path}: missing or damaged, so its shard cannot be merged")
     };
     let mut skipped: Vec<String> = unidentified.iter().map(describe).collect();
     found.retain(|dir| run_id.is_none() || Identity::read(dir).run_id.as_deref() == run_id);
@@ -115,11 +110,8 @@ pub fn merge_run(
         .map_err(Error::of(&target))?;
     if !skipped.is_empty() {
         // Record the errors, so that reading or merging the result again cannot yield a pass.
-        let distinct = BTreeSet::from_iter(skipped);
-        write_whole(
-            &target.join(SKIPPED),
-            &serde_json::to_vec_pretty(&distinct).map_err(Error::from)?,
-        )?;
+        let text = serde_json::to_vec_pretty(&BTreeSet::from_iter(skipped)).map_err(Error::from)?;
+        write_whole(&target.join(SKIPPED), &text)?;
     }
     let night =
         Night::read(&target).ok_or_else(|| MergeError::NoNight(target.display().to_string()))?;
@@ -168,12 +160,9 @@ fn merged_plan(parts: &[MergeInput]) -> (SuitePlan, Identity) {
         cells: cells.filter(|cell| seen.insert(*cell)).cloned().collect(),
         ..parts[0].night.planned.clone()
     };
+    let repeats = parts.iter().map(|part| part.identity.repeat);
     let identity = Identity {
-        repeat: parts
-            .iter()
-            .map(|part| part.identity.repeat)
-            .max()
-            .unwrap_or(0),
+        repeat: repeats.max().unwrap_or(0),
         partial: parts.iter().all(|part| part.identity.partial),
         merged: true,
         ..parts[0].identity.clone()

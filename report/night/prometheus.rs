@@ -34,14 +34,10 @@ pub fn render(night: &Night, exit: Exit) -> String {
         &[(suite.clone(), &(night.duration_ms() as f64 / 1e3))],
     );
     let counts = night.counts();
+    let label = |outcome| format!("{suite},outcome=\"{outcome}\"");
     let counts: Vec<(String, &dyn Display)> = counts
         .iter()
-        .map(|(outcome, number)| {
-            (
-                format!("{suite},outcome=\"{outcome}\""),
-                number as &dyn Display,
-            )
-        })
+        .map(|(outcome, number)| (label(outcome), number as &dyn Display))
         .collect();
     gauge(
         "schism_cells",

@@ -172,11 +172,7 @@ mod tests {
         use Outcome::{HarnessFailed, Passed, Violation};
         let describe_rates = |outcomes: &[Outcome]| {
             let night = runs(outcomes);
-            let shown = night.shown();
-            shown
-                .iter()
-                .map(ViolationRate::to_string)
-                .collect::<Vec<_>>()
+            Vec::from_iter(night.shown().iter().map(ViolationRate::to_string))
         };
         assert!(describe_rates(&[Violation]).is_empty());
         assert_eq!(

@@ -51,12 +51,8 @@ impl<'a> Axis<'a> {
 
     /// The CSS class for a kind of fault.
     pub fn fault_class(&self, fault: &str) -> String {
-        let kind = self
-            .kinds
-            .iter()
-            .position(|kind| *kind == fault)
-            .unwrap_or(0);
-        format!("f{}", kind % FAULT_STYLES)
+        let index = self.kinds.iter().position(|kind| *kind == fault);
+        format!("f{}", index.unwrap_or(0) % FAULT_STYLES)
     }
 
     /// Draws each fault as a band from `top` to `bottom`, optionally labelled with its id where
@@ -88,12 +84,8 @@ impl<'a> Axis<'a> {
         let (y, height) = (format_decimal(top), format_decimal(bottom - top));
         let paths = self.kinds.iter().map(|&kind| {
             let mut columns = vec![false; WIDTH as usize + 1];
-            for band in self
-                .timeline
-                .bands
-                .iter()
-                .filter(|band| band.fault == kind && band.landed)
-            {
+            let bands = self.timeline.bands.iter();
+            for band in bands.filter(|band| band.fault == kind && band.landed) {
                 let from = self.x(band.begin) as usize;
                 let to = self.x(band.end.unwrap_or(self.timeline.end)) as usize;
                 columns[from..=to].fill(true);
@@ -103,10 +95,8 @@ impl<'a> Axis<'a> {
             for run in columns.chunk_by(|a, b| a == b) {
                 if run[0] {
                     let width = run.len();
-                    append_to_path(
-                        &mut path,
-                        format_args!("M{from} {y}h{width}v{height}h-{width}z"),
-                    );
+                    let rectangle = format_args!("M{from} {y}h{width}v{height}h-{width}z");
+                    append_to_path(&mut path, rectangle);
                 }
                 from += run.len();
             }

@@ -49,13 +49,8 @@ pub fn lanes(axis: &Axis<'_>) -> Markup {
 /// The states that appear on any lane, for the legend. Unobserved time counts only if it is long.
 pub fn states(timeline: &Timeline) -> Vec<State> {
     let is_long = |segment: &Segment| (segment.to - segment.from) >= timeline.end / 100;
-    let all = || {
-        timeline
-            .servers
-            .iter()
-            .chain(&timeline.holders)
-            .flat_map(|lane| &lane.segments)
-    };
+    let lanes = || timeline.servers.iter().chain(&timeline.holders);
+    let all = || lanes().flat_map(|lane| &lane.segments);
     State::ALL
         .into_iter()
         .filter(|state| all().any(|s| s.state == *state && (is_long(s) || *state != State::Unseen)))

@@ -44,18 +44,11 @@ impl Report {
                 Span::Text(text),
             ]));
         }
-        blocks.extend(
-            self.about
-                .summary
-                .iter()
-                .map(|text| Block::Text(line(text))),
-        );
+        blocks.extend(self.about.summary.iter().map(line).map(Block::Text));
         let mut groups: BTreeMap<Conclusion, Vec<&Trial<'_>>> = BTreeMap::new();
         for trial in trials {
-            groups
-                .entry(self.classify_trial(trial))
-                .or_default()
-                .push(trial);
+            let conclusion = self.classify_trial(trial);
+            groups.entry(conclusion).or_default().push(trial);
         }
         let mut items: Vec<Line> = groups
             .iter()
@@ -63,10 +56,7 @@ impl Report {
             .collect();
         let uncounted = (self.runs.len() - self.conclusive_runs().count()) as u64;
         if uncounted > 0 {
-            let runs = format!(
-                "{} (inconclusive, failed or voided)",
-                text::plural(uncounted, "run")
-            );
+            let runs = text::plural(uncounted, "run") + " (inconclusive, failed or voided)";
             items.push(vec![
                 warning_span("Not counted:"),
                 Span::Link(runs, "#limits".to_owned()),
@@ -85,11 +75,7 @@ impl Report {
 
     fn classify_trial(&self, trial: &Trial<'_>) -> Conclusion {
         let run = trial.first();
-        let claims = self
-            .facts
-            .get(&run.system.name)
-            .into_iter()
-            .flat_map(|facts| &facts.claims);
+        let claims = self.facts_for(run).flat_map(|facts| &facts.claims);
         let warnings: BTreeSet<bool> = claims
             .filter(|claim| {
                 claim.applies_to(&run.cell)

@@ -49,20 +49,16 @@ impl Report {
         let mut blocks = Vec::new();
         if !reproduced.is_empty() {
             blocks.push(Block::Heading("Known bugs that were reproduced".to_owned()));
-            blocks.push(Block::Table(
-                column_titles(&["bug", "found in", "fixed in", "how often"]),
-                reproduced,
-            ));
+            let head = column_titles(&["bug", "found in", "fixed in", "how often"]);
+            blocks.push(Block::Table(head, reproduced));
         }
         let planted = self.seeded_bug_rows();
         if !planted.is_empty() {
             blocks.push(Block::Heading(
                 "Expected violations in the reference system".to_owned(),
             ));
-            blocks.push(Block::Table(
-                column_titles(&["cell", "expected violation", "result"]),
-                planted,
-            ));
+            let head = column_titles(&["cell", "expected violation", "result"]);
+            blocks.push(Block::Table(head, planted));
         }
         blocks
     }
@@ -71,10 +67,7 @@ impl Report {
     fn seeded_bug_rows(&self) -> Vec<Vec<Line>> {
         let mut cells: BTreeMap<(&str, &str), Vec<&RunResult>> = BTreeMap::new();
         for run in self.conclusive_runs().map(|entry| &entry.run) {
-            let is_planted = self
-                .facts
-                .get(&run.system.name)
-                .is_some_and(|facts| facts.planted);
+            let is_planted = self.facts_for(run).any(|facts| facts.planted);
             let expect = run.expect.as_deref().unwrap_or_default();
             if let Some(violated) = expect.strip_prefix("invalid:").filter(|_| is_planted) {
                 cells.entry((&run.cell, violated)).or_default().push(run);
@@ -117,11 +110,7 @@ impl Report {
             let run = &entry.run;
             for violated in entry.violated() {
                 let kind = violated.fingerprint.as_ref().unwrap_or(&violated.name);
-                let mut findings = self
-                    .facts
-                    .get(&run.system.name)
-                    .into_iter()
-                    .flat_map(|facts| &facts.findings);
+                let mut findings = self.facts_for(run).flat_map(|facts| &facts.findings);
                 if !findings.any(|finding| finding.covers_violation(&run.cell, kind))
                     && seen.insert((&run.system.name, kind))
                 {

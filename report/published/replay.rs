@@ -38,10 +38,8 @@ impl Definitions {
             let hash = hash
                 .map_err(|error| failure = Some(error))
                 .unwrap_or_default();
-            let published = format!(
-                "{SYSTEMS}/{hash}/{}",
-                path.rsplit('/').next().unwrap_or(path)
-            );
+            let name = path.rsplit('/').next().unwrap_or(path);
+            let published = format!("{SYSTEMS}/{hash}/{name}");
             self.0
                 .extend(source.map(|source| (published.clone(), source)));
             published
@@ -56,11 +54,8 @@ impl Definitions {
     pub fn files(&self) -> Result<Vec<String>, Error> {
         let mut all = Vec::new();
         for (published, source) in &self.0 {
-            all.extend(
-                publishable_files(source)?
-                    .iter()
-                    .map(|file| format!("{published}/{file}")),
-            );
+            let files = publishable_files(source)?;
+            all.extend(files.iter().map(|file| format!("{published}/{file}")));
         }
         Ok(all)
     }
@@ -136,10 +131,8 @@ fn publishable_files(dir: &Path) -> Result<Vec<String>, Error> {
 fn content_digest(dir: &Path) -> Result<String, Error> {
     let mut listing = String::new();
     for file in publishable_files(dir)? {
-        listing += &format!(
-            "{} {file}\n",
-            digest(&dir.join(&file)).map_err(Error::of(dir))?
-        );
+        let digest = digest(&dir.join(&file)).map_err(Error::of(dir))?;
+        listing += &format!("{digest} {file}\n");
     }
     Ok(digest_of(listing.as_bytes())[..12].to_owned())
 }

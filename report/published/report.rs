@@ -144,6 +144,11 @@ impl Report {
         format!("# {title}\n\n{}\n\n{blocks}", self.subtitle())
     }
 
+    /// The public facts about a run's system.
+    pub(super) fn facts_for(&self, run: &RunResult) -> impl Iterator<Item = &Facts> {
+        self.facts.get(&run.system.name).into_iter()
+    }
+
     /// How many cells are missing because only some shards were published.
     pub(super) fn cells_in_other_shards(&self) -> usize {
         self.absent

@@ -159,11 +159,8 @@ impl<'r> Trial<'r> {
                 .chain(run.coverage_notes())
                 .chain(&run.power)
                 .chain(run.environment.get(HOST));
-            result.extend(
-                run.blind_spot_lines()
-                    .chain(notes.cloned())
-                    .map(Span::Below),
-            );
+            let notes = run.blind_spot_lines().chain(notes.cloned());
+            result.extend(notes.map(Span::Below));
             vec![links, result]
         });
         let blocks = vec![
@@ -224,12 +221,8 @@ impl<'r> Trial<'r> {
         let mut by_name: BTreeMap<&str, Vec<&Property>> = BTreeMap::new();
         for entry in self.conclusive_runs() {
             let mut seen = BTreeSet::new();
-            for property in entry
-                .run
-                .properties
-                .iter()
-                .filter(|property| seen.insert(&property.name))
-            {
+            let properties = entry.run.properties.iter();
+            for property in properties.filter(|property| seen.insert(&property.name)) {
                 by_name.entry(&property.name).or_default().push(property);
             }
         }

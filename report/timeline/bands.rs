@@ -129,14 +129,8 @@ fn describe_fault_details(begin: ValueRef<'_>) -> Vec<String> {
     let data = begin
         .get("data")
         .map(|data| format!("data {}", text::value(data)));
-    [
-        begin.get("trigger").and_then(describe_trigger),
-        members,
-        data,
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    let trigger = begin.get("trigger").and_then(describe_trigger);
+    [trigger, members, data].into_iter().flatten().collect()
 }
 
 /// Describes a fault's trigger: `triggered by leader-change on n2 at 4.12 s`.
