@@ -59,7 +59,6 @@ impl<'h> Evidence<'h> {
         })
     }
 
-    /// The client thread of an event.
     pub(crate) fn thread_of(&self, event: EventRef<'_>) -> Option<u64> {
         match event.process() {
             Process::Number(process) => {
@@ -69,7 +68,6 @@ impl<'h> Evidence<'h> {
         }
     }
 
-    /// The client node that runs a thread.
     pub(crate) fn client_node(&self, thread: u64) -> Option<&'h str> {
         let clients = self.history.header.params.get("clients")?;
         clients.get(thread.to_string())?.as_str()

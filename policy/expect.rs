@@ -75,7 +75,6 @@ impl Expect {
         }
     }
 
-    /// Whether any violation is neither expected nor known.
     pub(crate) fn has_unexpected_violation(&self, properties: &[Property]) -> bool {
         let mut failing = properties.iter().filter(|property| property.is_red());
         failing.any(|property| !self.violations().contains(&property.name))

@@ -178,7 +178,6 @@ fn fencing_token(event: EventRef<'_>) -> Option<u64> {
     event.value().get("token").and_then(ValueRef::as_u64)
 }
 
-/// Whether there are writes, and each key was written with a single token.
 fn each_key_has_one_token(work: &[EventRef<'_>]) -> bool {
     let mut first = std::collections::BTreeMap::new();
     let mut writes = work

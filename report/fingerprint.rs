@@ -59,8 +59,8 @@ pub fn precise_fingerprint(
     }
 }
 
-/// The words of a custom checker's message after its [`violation_kind`], without numbers, ids and names.
-/// Lines that differ only in those count once, in any order.
+/// The words of a custom checker's message after its [`violation_kind`], without numbers, ids and
+/// names. Lines that differ only in those count once, in any order.
 fn normalize_custom_message(message: &str, history: &History) -> String {
     let is_fixed = |word: &&str| {
         !word.contains(|c: char| c.is_ascii_digit()) && !is_node_client_or_key(word, history)
@@ -102,7 +102,6 @@ fn violation_kind(summary: &str, history: &History) -> String {
     slug(&words.join(" "))
 }
 
-/// Whether the word is the name of a node, client or key.
 fn is_node_client_or_key(word: &str, history: &History) -> bool {
     let clients = history.header.params.get("clients");
     let mut clients = clients
@@ -117,7 +116,7 @@ fn is_node_client_or_key(word: &str, history: &History) -> bool {
         || ids(history.key_count()).any(|id| history.key_value(id).as_str() == Some(word))
 }
 
-/// The client functions that occur in both the counterexample's rows and its summary.
+/// The client functions that occur in both the counterexample's events and its summary.
 fn functions_in_summary<'h>(
     counterexample: &Counterexample,
     history: &'h History,

@@ -413,7 +413,6 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
     (run, history)
 }
 
-/// A result with the fields that all fixtures share.
 fn base_result(cell: &str, workload: &str, history: &History) -> RunResult {
     let node = |name: &str, role: &str, host: usize| NodeInfo {
         name: name.to_owned(),

@@ -73,7 +73,6 @@ pub fn render(
     document(&format!("{headline} · {suite} · schism"), &body).into_string()
 }
 
-/// The section that lists unreadable files with their errors.
 pub(crate) fn unreadable_section(skipped: &[String]) -> Markup {
     html! {
         @if !skipped.is_empty() {
@@ -84,7 +83,6 @@ pub(crate) fn unreadable_section(skipped: &[String]) -> Markup {
     }
 }
 
-/// The row of a planned cell without a result.
 fn missing_result_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgress>) -> Markup {
     let running = unfinished.filter(|unfinished| unfinished.is_going_on);
     let mut begun = unfinished.iter().flat_map(|unfinished| &unfinished.begun);
@@ -290,7 +288,6 @@ fn violation_fingerprints(run: &RunResult) -> impl Iterator<Item = &str> {
         .filter_map(|property| property.fingerprint.as_deref())
 }
 
-/// The message for a known violation that did not occur.
 fn describe_unreproduced_violation(known: &Known) -> String {
     let (fingerprint, issue, owner) = (&known.fingerprint, &known.issue, &known.owner);
     format!("Not seen this time: {fingerprint}, known as {issue} ({owner}). It may be fixed.")

@@ -57,7 +57,6 @@ pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
     })
 }
 
-/// Decides which files belong to one run.
 struct RunFiles {
     dir: PathBuf,
     /// The recorded file list; `None` for a run that was killed or made by schism 0.1.

@@ -58,7 +58,6 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
     Ok(prunable)
 }
 
-/// Whether any run has a violation, known or not, or is unreadable.
 fn has_violation_or_unreadable_file(night: &Night) -> bool {
     let is_violation = |outcome| matches!(outcome, Outcome::Violation | Outcome::KnownViolation);
     !night.skipped.is_empty()
@@ -82,7 +81,6 @@ fn is_cited(night: &Night, published: &[String]) -> bool {
     is_there(&night.name) || names.any(|name| is_there(name))
 }
 
-/// Reads every file below a directory as text.
 fn read_all_files(dir: &Path, texts: &mut Vec<String>) -> io::Result<()> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,

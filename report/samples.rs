@@ -270,7 +270,6 @@ impl Samples {
             .min(TIME_BINS - 1)
     }
 
-    /// Counts the error code of an unsuccessful operation.
     fn count_error_code(&mut self, f: &str, error: Option<&str>) {
         let Some(stats) = self.functions.iter_mut().find(|stats| stats.f == f) else {
             return;
@@ -328,7 +327,6 @@ struct NearbyPoints {
 }
 
 impl NearbyPoints {
-    /// Adds the next operation if it is near enough.
     fn add(&mut self, point: Point, moment: u64) {
         const HALF: usize = POINTS_MAX / 2;
         if point.at.abs_diff(moment) > NEAR {

@@ -181,12 +181,10 @@ pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
     document("comparison · schism", &body).into_string()
 }
 
-/// Encodes the path of a run for a query string.
 fn encode_run_path(night: &str, run: &str) -> String {
     link::to_path(&format!("{night}/{run}"))
 }
 
-/// Renders text with `<br>` between its lines.
 fn with_line_breaks(text: &str) -> Markup {
     html! { @for (at, line) in text.lines().enumerate() { @if at > 0 { br; } (line) } }
 }

@@ -30,7 +30,7 @@ pub struct Story {
 /// One event of a counterexample.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoryRow {
-    /// Index of the event in the history; `None` for a fault that was added as context.
+    /// The event's index in the history; `None` for a fault that was added as context.
     pub event: Option<usize>,
     /// The event's time, in ns.
     pub at: u64,

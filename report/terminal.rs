@@ -90,7 +90,6 @@ fn wrap_options(width: usize) -> textwrap::Options<'static> {
     textwrap::Options::new(width).word_splitter(textwrap::WordSplitter::NoHyphenation)
 }
 
-/// Wraps text to `width`, indented by two spaces.
 fn wrap_indented(text: &str, width: usize) -> String {
     let indent = wrap_options(width)
         .initial_indent("  ")

@@ -321,7 +321,6 @@ mod tests {
     use super::*;
     use crate::fixtures;
 
-    /// A suite run of one cell with this system version and outcome.
     fn suite_run_with_outcome(day: u32, version: &str, outcome: Outcome) -> Night {
         let (mut run, _) = match outcome {
             Outcome::Violation => fixtures::stale_write_run(),

@@ -127,7 +127,6 @@ impl Page<'_> {
             .unwrap_or_default()
     }
 
-    /// A link to the page of the suite run.
     pub(super) fn suite_run_link(&self) -> Option<String> {
         let (night, _) = self.dir.and_then(trends::enclosing_dirs)?;
         let up = self.dir?.strip_prefix(night).ok()?.components().count();

@@ -144,7 +144,6 @@ fn state_legend(state: State) -> Markup {
     }
 }
 
-/// The legend for the colours and shapes of the latency chart.
 fn latency_legend(samples: &Samples) -> Markup {
     let mark = |class: &str, path: &'static str, words: &str| {
         html! {

@@ -57,7 +57,6 @@ impl Page<'_> {
         }
     }
 
-    /// The section with links to the run's files and logs.
     pub(super) fn files_section(&self) -> Markup {
         let Some(dir) = self.dir else {
             return html! {};

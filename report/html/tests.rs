@@ -244,7 +244,6 @@ fn a_report_renders_with_an_empty_history() {
     assert!(page.contains("the history is empty"));
 }
 
-/// Finds Chromium or Chrome on the `PATH`.
 fn find_chromium() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path)

@@ -63,7 +63,6 @@ pub fn render_markdown(comparison: &Comparison<'_>) -> String {
     out
 }
 
-/// Renders the comparison as HTML.
 pub fn render_html(comparison: &Comparison<'_>) -> Markup {
     let (first, rest): (Vec<&Row<'_>>, Vec<&Row<'_>>) = comparison
         .rows

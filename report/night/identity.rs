@@ -66,7 +66,6 @@ pub fn supersedes(dir: &Path, latest: &Path) -> bool {
     }
 }
 
-/// Whether `night.json` exists and parses.
 pub(super) fn has_readable_plan(dir: &Path) -> bool {
     read_plan_file::<SuitePlan>(dir).is_some() && read_plan_file::<Identity>(dir).is_some()
 }

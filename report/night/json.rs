@@ -12,7 +12,7 @@ use crate::label::Label;
 use crate::result::{Exit, Known, Outcome};
 use crate::results::Error;
 
-/// Version of `summary.json`.
+/// The version of the `summary.json` format.
 const SCHEMA: u32 = 1;
 
 #[derive(Serialize)]
@@ -46,7 +46,6 @@ struct Controls {
     of: usize,
 }
 
-/// The entry of one cell in `summary.json`.
 #[derive(Serialize)]
 struct CellSummary<'a> {
     cell: &'a str,

@@ -47,7 +47,6 @@ pub fn render(night: &Night, exit: Exit) -> String {
     out
 }
 
-/// Escapes a label value.
 fn escape(text: &str) -> String {
     let text = text.replace('\\', "\\\\");
     text.replace('"', "\\\"").replace('\n', "\\n")

@@ -14,7 +14,6 @@ fn run_result(cell: &str, outcome: Outcome, id: &str) -> RunResult {
     run
 }
 
-/// Creates a suite run's directory with these results.
 fn suite_run_dir(runs: &[RunResult]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for run in runs {
@@ -149,7 +148,6 @@ fn summaries_render_with_overflowing_times() {
     assert!(junit::render(&night).is_ok());
 }
 
-/// Replaces a randomly chosen value in the document.
 fn replace_random_value(value: &mut serde_json::Value, by: &serde_json::Value) {
     let inner: Vec<&mut serde_json::Value> = match value {
         serde_json::Value::Array(items) => items.iter_mut().collect(),

@@ -207,7 +207,6 @@ pub(super) fn format_decimal(number: f64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Appends commands to an SVG path.
 pub(super) fn append_to_path(path: &mut String, piece: std::fmt::Arguments<'_>) {
     path.write_fmt(piece)
         .expect("writing to a String cannot fail");

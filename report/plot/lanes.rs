@@ -14,7 +14,6 @@ const GROUP_GAP: f64 = 10.0;
 const SEGMENTS_MAX: usize = 120;
 const CHAR_WIDTH: f64 = 6.1;
 
-/// Draws all lanes.
 pub fn lanes(axis: &Axis<'_>) -> Markup {
     let timeline = axis.timeline;
     let servers = timeline.servers.len() as f64;
@@ -177,7 +176,6 @@ fn draw_dense_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
     }
 }
 
-/// The CSS class of a state.
 pub fn class(state: State) -> &'static str {
     match state {
         State::Unseen => "unseen",

@@ -74,7 +74,6 @@ fn decade_label(decade: i32) -> String {
     format!("{} {unit}", 10u64.pow(power.unsigned_abs()))
 }
 
-/// The CSS class of an outcome.
 pub(super) fn outcome_class(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Ok => "ok",

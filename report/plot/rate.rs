@@ -11,7 +11,6 @@ use crate::text;
 const TOP: f64 = 8.0;
 const BOTTOM: f64 = 104.0;
 
-/// Draws the rate chart.
 pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
     let rates = samples.rates();
     let bins = rates.len();

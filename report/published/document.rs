@@ -21,7 +21,6 @@ pub(super) enum Span {
 
 pub(super) type Line = Vec<Span>;
 
-/// A line of plain text.
 pub(super) fn line(text: impl Into<String>) -> Line {
     vec![Span::Text(text.into())]
 }

@@ -112,14 +112,12 @@ fn matches_filters(cells: &[String], cell: &str) -> bool {
 }
 
 impl Claim {
-    /// Whether the claim applies to this cell.
     pub(super) fn applies_to(&self, cell: &str) -> bool {
         matches_filters(&self.cells, cell)
     }
 }
 
 impl Finding {
-    /// Whether the finding covers a violation with this fingerprint in this cell.
     pub(super) fn covers_violation(&self, cell: &str, fingerprint: &str) -> bool {
         let is_known = |known: &String| {
             fingerprint.split(':').next() == Some(known) || policy::covers(known, fingerprint)

@@ -63,7 +63,6 @@ impl Report {
         blocks
     }
 
-    /// The table rows for the expected violations of seeded bugs.
     fn seeded_bug_rows(&self) -> Vec<Vec<Line>> {
         let mut cells: BTreeMap<(&str, &str), Vec<&RunResult>> = BTreeMap::new();
         for run in self.conclusive_runs().map(|entry| &entry.run) {

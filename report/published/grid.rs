@@ -9,12 +9,10 @@ use super::runs::{describe_faults, system_and_version};
 use super::trials::Trial;
 use crate::text;
 
-/// The first component of a cell id.
 fn first_component(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
 }
 
-/// The items in order, without duplicates.
 fn deduplicate<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut seen = BTreeSet::new();
     items.filter(|item| seen.insert(*item)).collect()

@@ -65,7 +65,6 @@ impl PublishedRun {
         self.voided.as_ref().or(self.doubt.as_ref())
     }
 
-    /// The asserted properties that the run violated.
     pub(super) fn violated(&self) -> impl Iterator<Item = &Property> {
         self.run.violated_properties()
     }

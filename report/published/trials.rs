@@ -94,7 +94,6 @@ impl<'r> Trial<'r> {
             && kinds == [Some("stale-writes:stale-write-accepted")].into()
     }
 
-    /// A link to the trial's details.
     pub(super) fn details_link(&self, text: impl Into<String>) -> Span {
         Span::Link(text.into(), format!("#run-{}", self.first().id))
     }

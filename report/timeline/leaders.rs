@@ -107,7 +107,6 @@ fn reported_leader(view: &View<'_>) -> Option<String> {
     leader.filter(|_| view.leader.is_some()).map(text::value)
 }
 
-/// A node's lane under construction.
 struct ServerLaneBuilder {
     views: ReportedLeaders,
     segments: Vec<Segment>,
@@ -180,7 +179,6 @@ impl ServerLaneBuilder {
 /// Matches leaderships with observations, to find when each leader last claimed to lead.
 struct LeadershipTracker<'h> {
     leaders: Leaders<'h>,
-    /// The leaderships that have begun.
     begun: Vec<Leadership>,
     gaps: Vec<Gap>,
     /// The polled nodes. A leader that is not polled is tracked through the nodes that name it.
