@@ -1,4 +1,4 @@
-//! The public API of conclave and the vault: requests and responses as serde types.
+//! The HTTP API of conclave and of the vault, its lock-protected resource, as serde types.
 //!
 //! HTTP/1.1 with JSON bodies. Every response other than 200 has an [`ErrorBody`] that states
 //! whether the failure is definite (the request did not and will not take effect) or indefinite (it
@@ -40,9 +40,11 @@
 //! holder, and its token increases with every grant. A watch delivers every event of its key once
 //! and in order from the requested revision, or returns `compacted`.
 //!
-//! The vault: `POST /put` [`VaultPut`] -> [`VaultAck`] or 409 `stale-token` with `max`; `POST /get`
-//! [`VaultKey`] -> [`VaultValue`]; `POST /fence` [`VaultFence`] and `POST /delete` [`VaultFence`]
-//! -> [`VaultAck`] or 409. `GET /log` lists every accepted operation in order.
+//! The vault, the protected resource: `POST /put` [`VaultPut`] -> [`VaultAck`] or 409 `stale-token`
+//! with `max`; `POST /insert` is like `/put`, but first returns 409 `duplicate` if the key has a
+//! value; `POST /get` [`VaultKey`] -> [`VaultValue`]; `POST /fence` [`VaultFence`] and `POST
+//! /delete` [`VaultFence`] -> [`VaultAck`] or 409. `GET /log` lists every accepted operation in
+//! order.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -71,26 +73,26 @@ pub struct Status {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ErrorBody {
     /// A stable code: `not-leader`, `unknown`, `unavailable`, `superseded`, `mismatch`, `held`,
-    /// `not-holder`, `no-session`, `stale-token`, `bad-request`, `no-route`, `behind`.
+    /// `not-holder`, `no-session`, `stale-token`, `duplicate`, `bad-request`, `no-route`, `behind`.
     pub error: String,
     /// True if the request did not and will not take effect; false if its outcome is unknown.
     pub definite: bool,
     /// A human-readable explanation that supplements the code.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub detail: Option<String>,
-    /// `not-leader`: the name of the leader, if known.
+    /// For `not-leader` errors: the leader's name, if known.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub leader: Option<String>,
-    /// `not-leader`: that node's client address.
+    /// For `not-leader` errors: the leader's client address.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub addr: Option<String>,
-    /// `held`: the lock's current holder.
+    /// For `held` errors: the lock's current holder.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub holder: Option<Holder>,
-    /// `mismatch`: the value found instead (null: absent).
+    /// For `mismatch` errors: the register's actual value; null if absent.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub actual: Option<Value>,
-    /// `stale-token`: the highest token that the vault has seen for the key.
+    /// For `stale-token` errors: the highest fencing token accepted for the key.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub max: Option<u64>,
 }
@@ -111,7 +113,7 @@ pub struct GetRequest {
 pub struct GetResponse {
     /// The value; null when absent.
     pub value: Value,
-    /// The revision that wrote it; 0 when the register was never written.
+    /// The revision of the last write; 0 if the register was never written.
     pub revision: u64,
 }
 
@@ -121,7 +123,7 @@ pub struct GetResponse {
 pub struct PutRequest {
     /// The register.
     pub key: String,
-    /// The new value; null removes it.
+    /// The new value; null deletes the register.
     pub value: Value,
 }
 
@@ -133,7 +135,7 @@ pub struct CasRequest {
     pub key: String,
     /// The expected value; null means absent.
     pub old: Value,
-    /// The value to write; null removes it.
+    /// The new value; null deletes the register.
     pub new: Value,
 }
 
@@ -165,7 +167,7 @@ pub struct Opened {
     pub ttl_ms: u64,
 }
 
-/// Names a session, to renew or to close it.
+/// A request to renew or close a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SessionRequest {
@@ -187,7 +189,7 @@ pub struct Renewed {
 pub struct AcquireRequest {
     /// The lock.
     pub key: String,
-    /// The session that will hold it.
+    /// The session that requests the lock.
     pub session: u64,
 }
 
@@ -197,7 +199,7 @@ pub struct AcquireRequest {
 pub struct CampaignRequest {
     /// The election.
     pub key: String,
-    /// The session that will lead.
+    /// The candidate's session.
     pub session: u64,
     /// The value that observers see, such as the candidate's name.
     pub value: Value,
@@ -216,7 +218,7 @@ pub struct Granted {
 pub struct ReleaseRequest {
     /// The lock.
     pub key: String,
-    /// The session that holds it.
+    /// The session that holds the lock.
     pub session: u64,
     /// The token of the grant.
     pub token: u64,
@@ -301,7 +303,7 @@ pub struct WatchRequest {
     pub from_revision: Option<u64>,
 }
 
-/// One line of a watch.
+/// One JSON line of a watch stream.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum WatchLine {
@@ -357,11 +359,11 @@ pub struct Dump {
     pub sets: BTreeMap<String, usize>,
 }
 
-/// Writes to the vault under a token.
+/// A write to the protected resource, with a fencing token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultPut {
-    /// The entry.
+    /// The key to write.
     pub key: String,
     /// The new value.
     pub v: Value,
@@ -369,50 +371,50 @@ pub struct VaultPut {
     pub token: u64,
 }
 
-/// Names an entry of the vault.
+/// A request to read a key of the protected resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultKey {
-    /// The entry.
+    /// The key to read.
     pub key: String,
 }
 
-/// Raises an entry's fencing token (`fence`), or deletes the entry under a token (`delete`).
+/// A request to raise a key's fencing token (`fence`) or to delete the key (`delete`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultFence {
-    /// The entry.
+    /// The key to fence or delete.
     pub key: String,
     /// The fencing token that came with the lock.
     pub token: u64,
 }
 
-/// The vault accepted an operation.
+/// The protected resource's acknowledgement of an accepted operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultAck {
     /// The operation's sequence number among all accepted operations on all keys, from 1.
     pub seq: u64,
 }
 
-/// An entry of the vault.
+/// The state of one key in the protected resource.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VaultValue {
     /// The value; null when absent.
     pub v: Value,
-    /// The token of the last accepted operation on the entry; 0 when there was none.
+    /// The fencing token of the last accepted operation on the key; 0 if there was none.
     pub token: u64,
-    /// The sequence number of that operation; 0 if there was none.
+    /// The sequence number of the last accepted operation on the key; 0 if there was none.
     pub seq: u64,
 }
 
-/// One accepted operation of the vault, as `GET /log` lists it.
+/// An operation that the protected resource accepted, as listed by `GET /log`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VaultEntry {
     /// The operation's sequence number.
     pub seq: u64,
     /// `put`, `fence` or `delete`.
     pub op: VaultOp,
-    /// The entry.
+    /// The operation's key.
     pub key: String,
     /// The fencing token that the operation presented.
     pub token: u64,
@@ -421,7 +423,7 @@ pub struct VaultEntry {
     pub v: Value,
 }
 
-/// The kind of a vault operation.
+/// The kind of an operation on the protected resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum VaultOp {

@@ -1,4 +1,5 @@
-//! The standalone `conclave` binary, which runs a node or the vault. Same as `schism conclave`.
+//! The standalone `conclave` binary, which runs a node or the protected resource. Same as `schism
+//! conclave`.
 
 use clap::Parser;
 use conclave::{ServeArgs, VaultArgs};

@@ -1,9 +1,9 @@
-//! The error type of a node and the vault.
+//! The error type of conclave's servers.
 
 use std::io;
 use std::path::PathBuf;
 
-/// A fatal error of a node or the vault.
+/// A fatal error of a node or of the protected resource.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The command-line arguments are inconsistent.

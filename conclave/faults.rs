@@ -66,7 +66,7 @@ impl Switches {
     }
 }
 
-/// The bug flag of the vault.
+/// The seeded-bug flag of the protected resource.
 #[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VaultSwitches {
     /// Accept every token, however old
@@ -79,7 +79,7 @@ pub struct VaultSwitches {
 pub struct Switch {
     /// The flag on the command line, without its dashes.
     pub flag: &'static str,
-    /// True when it is a flag of the vault rather than of a node.
+    /// Whether the flag belongs to the protected resource rather than to a node.
     pub vault: bool,
     /// The real-world bug that the flag is modeled on.
     pub report: &'static str,
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn the_registry_matches_the_command_line_flags() {
-        let listed = |vault| {
+        let listed_flags = |vault| {
             let names = SWITCHES
                 .iter()
                 .filter(|s| s.vault == vault)
@@ -203,11 +203,11 @@ mod tests {
             names.collect::<Vec<_>>()
         };
         assert_eq!(
-            listed(false),
+            listed_flags(false),
             flags(Switches::augment_args(Command::new("node")))
         );
         assert_eq!(
-            listed(true),
+            listed_flags(true),
             flags(VaultSwitches::augment_args(Command::new("vault")))
         );
     }

@@ -238,7 +238,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn read(path: &Path) -> Result<(Vec<Vec<u8>>, FrameFile, u64), Error> {
+    fn read_payloads(path: &Path) -> Result<(Vec<Vec<u8>>, FrameFile, u64), Error> {
         let mut payloads = Vec::new();
         let (file, torn) = FrameFile::open(path, Sync::Always, |p| {
             payloads.push(p.to_vec());
@@ -247,7 +247,7 @@ mod tests {
         Ok((payloads, file, torn))
     }
 
-    fn write(path: &Path, payloads: &[Vec<u8>]) -> Vec<u64> {
+    fn write_frames(path: &Path, payloads: &[Vec<u8>]) -> Vec<u64> {
         let mut file = FrameFile::create(path, Sync::Never).unwrap();
         let mut ends = vec![0];
         for payload in payloads {
@@ -267,7 +267,7 @@ mod tests {
         ) {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("log");
-            let ends = write(&path, &payloads);
+            let ends = write_frames(&path, &payloads);
             let whole = fs::read(&path).unwrap();
             for cut in 0..=whole.len() {
                 let mut torn = whole[..cut].to_vec();
@@ -277,36 +277,36 @@ mod tests {
                 let same = torn.iter().zip(&whole).take_while(|(a, b)| a == b).count();
                 let kept = ends.iter().filter(|end| **end <= same as u64).count() - 1;
                 if kept == 0 {
-                    let refused = matches!(read(&path), Err(Error::Damaged { offset: 0, .. }));
+                    let refused = matches!(read_payloads(&path), Err(Error::Damaged { offset: 0, .. }));
                     prop_assert!(refused, "the first frame cannot be torn by a crash");
                     continue;
                 }
-                let (found, mut file, lost) = read(&path).unwrap();
+                let (found, mut file, lost) = read_payloads(&path).unwrap();
                 prop_assert_eq!(&found, &payloads[..kept]);
                 prop_assert_eq!(lost, torn.len() as u64 - ends[kept]);
                 // A frame appended after the truncation is readable too.
                 file.append(b"next").unwrap();
-                let (again, _, lost) = read(&path).unwrap();
+                let (again, _, lost) = read_payloads(&path).unwrap();
                 prop_assert_eq!(again.len(), kept + 1);
                 prop_assert_eq!(lost, 0);
             }
         }
 
         #[test]
-        fn a_flipped_bit_is_either_a_torn_tail_or_damage(
+        fn a_flipped_bit_is_a_torn_tail_or_reported_as_corruption(
             payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..40), 2..6),
             position in any::<prop::sample::Index>(),
             bit in 0..8u8,
         ) {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("log");
-            let ends = write(&path, &payloads);
+            let ends = write_frames(&path, &payloads);
             let mut bytes = fs::read(&path).unwrap();
             let at = position.index(bytes.len());
             bytes[at] ^= 1 << bit;
             fs::write(&path, &bytes).unwrap();
             let hit = ends.iter().filter(|end| **end <= at as u64).count() - 1;
-            match read(&path) {
+            match read_payloads(&path) {
                 Ok((found, _, _)) => {
                     prop_assert!(hit > 0);
                     prop_assert_eq!(hit, payloads.len() - 1, "only the last frame may be cut");

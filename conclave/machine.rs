@@ -21,7 +21,7 @@ pub enum Command {
     Put {
         /// The register.
         key: String,
-        /// The value; null removes.
+        /// The new value; null deletes the register.
         value: Value,
     },
     /// Writes a register if it holds `old`.
@@ -30,7 +30,7 @@ pub enum Command {
         key: String,
         /// The expected value; null means absent.
         old: Value,
-        /// The value; null removes.
+        /// The new value; null deletes the register.
         new: Value,
     },
     /// Opens a session.
@@ -153,7 +153,7 @@ pub struct Machine {
     registers: BTreeMap<String, GetResponse>,
     sessions: BTreeMap<u64, Session>,
     holders: BTreeMap<String, Holder>,
-    /// Elements by their canonical JSON text.
+    /// The elements of each set, as canonical JSON text.
     sets: BTreeMap<String, BTreeSet<String>>,
     events: VecDeque<Event>,
     /// Events up to this revision may have been compacted.
@@ -289,7 +289,7 @@ impl Machine {
         self.applied
     }
 
-    /// A register; null at revision 0 when it was never written.
+    /// A register's value and revision; null at revision 0 if it was never written.
     pub fn get(&self, key: &str) -> GetResponse {
         let absent = || GetResponse {
             value: Value::Null,
@@ -317,7 +317,7 @@ impl Machine {
         &self.sessions
     }
 
-    /// The events of a register (all registers: `None`) from a revision on.
+    /// The write events of `key`, or of all registers if it is `None`, starting at `revision`.
     ///
     /// # Errors
     /// The oldest available revision, if the requested one was compacted.
@@ -362,15 +362,15 @@ mod tests {
 
     /// A slow, simple reference model that rescans all earlier writes.
     #[derive(Default)]
-    struct Model {
+    struct ReferenceModel {
         writes: Vec<(u64, String, Value)>,
         /// Id, TTL and renewal count of each live session.
         sessions: Vec<(u64, u64, u64)>,
-        /// Lock, session, token.
+        /// The key, session and fencing token of each held lock.
         held: Vec<(String, u64, u64)>,
     }
 
-    impl Model {
+    impl ReferenceModel {
         fn value(&self, key: &str) -> Value {
             let last = self.writes.iter().rev().find(|(_, k, _)| k == key);
             last.map_or(Value::Null, |(_, _, value)| value.clone())
@@ -463,7 +463,7 @@ mod tests {
         }
     }
 
-    fn key() -> impl Strategy<Value = String> {
+    fn any_key() -> impl Strategy<Value = String> {
         prop::sample::select(vec!["a", "b"]).prop_map(str::to_owned)
     }
 
@@ -472,11 +472,15 @@ mod tests {
     }
 
     /// Generates commands that often conflict: few keys, and session ids below 40.
-    fn command() -> impl Strategy<Value = Command> {
+    fn any_command() -> impl Strategy<Value = Command> {
         let id = 1..40u64;
         prop_oneof![
-            (key(), value()).prop_map(|(key, value)| Command::Put { key, value }),
-            (key(), value(), value()).prop_map(|(key, old, new)| Command::Cas { key, old, new }),
+            (any_key(), value()).prop_map(|(key, value)| Command::Put { key, value }),
+            (any_key(), value(), value()).prop_map(|(key, old, new)| Command::Cas {
+                key,
+                old,
+                new
+            }),
             (1..9u64).prop_map(|ttl_ms| Command::Open { ttl_ms }),
             (1..9u64).prop_map(|ttl_ms| Command::Open { ttl_ms }),
             id.clone().prop_map(|session| Command::Renew { session }),
@@ -485,18 +489,18 @@ mod tests {
                 session,
                 generation
             }),
-            (key(), id.clone()).prop_map(|(key, session)| Command::Acquire {
+            (any_key(), id.clone()).prop_map(|(key, session)| Command::Acquire {
                 key,
                 session,
                 value: Value::Null,
                 minted: None
             }),
-            (key(), id.clone(), id).prop_map(|(key, session, token)| Command::Release {
+            (any_key(), id.clone(), id).prop_map(|(key, session, token)| Command::Release {
                 key,
                 session,
                 token
             }),
-            (key(), value()).prop_map(|(key, v)| Command::Add { key, v }),
+            (any_key(), value()).prop_map(|(key, v)| Command::Add { key, v }),
             Just(Command::GenerateId),
         ]
     }
@@ -504,10 +508,10 @@ mod tests {
     proptest! {
         #[test]
         fn the_state_machine_matches_the_reference_model(
-            commands in prop::collection::vec(command(), 1..80),
+            commands in prop::collection::vec(any_command(), 1..80),
             restart in any::<prop::sample::Index>(),
         ) {
-            let (mut machine, mut model) = (Machine::default(), Model::default());
+            let (mut machine, mut model) = (Machine::default(), ReferenceModel::default());
             let restart = restart.index(commands.len());
             let mut last_token = 0;
             for (at, command) in commands.into_iter().enumerate() {

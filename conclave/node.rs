@@ -69,14 +69,15 @@ pub struct Node {
     leases: Leases,
     /// The current term, while this node is leader.
     leading: Option<u64>,
-    /// Whether the lease table has been initialized in that term.
+    /// Whether the lease table has been initialized in the current leader term.
     leases_initialized: bool,
     staging: bool,
-    /// The last index that was acknowledged early: only with `--ack-before-commit`.
+    /// The last log index acknowledged before its commit, under the seeded bug
+    /// `--ack-before-commit`.
     acknowledged_early: u64,
-    /// The local token counter of `--token-from-stale-state`.
+    /// The unreplicated token counter of the seeded bug `--token-from-stale-state`.
     minted: u64,
-    /// The local id counter of `--dup-ids`.
+    /// The unreplicated id counter of the seeded bug `--dup-ids`.
     ids: u64,
 }
 
@@ -215,13 +216,13 @@ impl Node {
         self.raft.role() == Role::Leader
     }
 
-    fn not_leader(&self) -> Refusal {
+    fn not_leader_refusal(&self) -> Refusal {
         Refusal::NotLeader(self.raft.leader())
     }
 
     fn propose(&mut self, command: &Command) -> Result<u64, Refusal> {
         if !self.is_leader() {
-            return Err(self.not_leader());
+            return Err(self.not_leader_refusal());
         }
         let Ok(data) = serde_json::to_vec(command) else {
             return Err(Refusal::Unavailable(
@@ -268,7 +269,7 @@ impl Node {
 
     fn read(&mut self, reply: ReadReply) {
         if !self.is_leader() {
-            let _ = reply.send(Err(self.not_leader()));
+            let _ = reply.send(Err(self.not_leader_refusal()));
         } else if self.config.switches.stale_reads {
             // Seeded bug: leadership is not confirmed with a quorum.
             let _ = reply.send(Ok(()));
@@ -305,7 +306,7 @@ impl Node {
     fn reset_on_leadership_change(&mut self) {
         let leading = self.is_leader().then_some(self.raft.term());
         if leading != self.leading {
-            self.reads.refuse(self.not_leader());
+            self.reads.refuse(self.not_leader_refusal());
             self.leases.clear();
             self.leases_initialized = false;
             self.leading = leading;

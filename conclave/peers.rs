@@ -211,7 +211,7 @@ pub async fn accept(
                 Err(error) => return warn!(log, "refused a connection"; "error" => %error),
             };
             let reading = tokio::spawn(async move {
-                while let Ok(message) = receive(&mut stream, from, config.me).await {
+                while let Ok(message) = read_message(&mut stream, from, config.me).await {
                     let _ = inputs.send(Input::Peer(Box::new(message)));
                 }
             });
@@ -242,7 +242,11 @@ async fn read_handshake(stream: &mut BufReader<TcpStream>, config: PeerConfig) -
     Ok(from.unwrap_or(0))
 }
 
-async fn receive(stream: &mut BufReader<TcpStream>, from: u64, to: u64) -> io::Result<Message> {
+async fn read_message(
+    stream: &mut BufReader<TcpStream>,
+    from: u64,
+    to: u64,
+) -> io::Result<Message> {
     let length = stream.read_u32_le().await?;
     if length > MESSAGE_BYTES_MAX {
         return Err(io::ErrorKind::InvalidData.into());

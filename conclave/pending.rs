@@ -26,7 +26,7 @@ pub enum Refusal {
 /// The channel for a write's result.
 pub type WriteReply = oneshot::Sender<Result<Outcome, Refusal>>;
 
-/// The channel that tells a read when the state machine is recent enough to serve it.
+/// The channel that signals when the state machine is recent enough to serve a read.
 pub type ReadReply = oneshot::Sender<Result<(), Refusal>>;
 
 /// Proposed writes that are waiting for their log entry to be applied.
@@ -89,7 +89,7 @@ impl Writes {
 /// Pending linearizable reads.
 #[derive(Debug, Default)]
 pub struct Reads {
-    /// Reads that arrived after the last read round started.
+    /// Reads that arrived after the last leadership check started.
     fresh: Vec<(Instant, ReadReply)>,
     /// Reads waiting for a quorum to confirm leadership, by read round.
     asked: VecDeque<(u64, Vec<(Instant, ReadReply)>)>,
@@ -103,18 +103,18 @@ impl Reads {
         self.fresh.push((now, reply));
     }
 
-    /// Whether any read arrived after the last read round started.
+    /// Whether any read arrived after the last leadership check started.
     pub fn wants_to_ask(&self) -> bool {
         !self.fresh.is_empty()
     }
 
-    /// Assigns all new reads to a read round.
+    /// Assigns all new reads to the leadership check with this round number.
     pub fn asked(&mut self, round: u64) {
         self.asked
             .push_back((round, std::mem::take(&mut self.fresh)));
     }
 
-    /// Records that a quorum confirmed a read round, with `index` as its read index.
+    /// Records that a quorum confirmed leadership in `round`, with `index` as the read index.
     pub fn confirm(&mut self, round: u64, index: u64) {
         if let Some(at) = self.asked.iter().position(|(id, _)| *id == round) {
             self.confirmed

@@ -140,7 +140,7 @@ pub struct Raft {
     votes: BTreeMap<u64, bool>,
     /// The replication progress of the other nodes.
     followers: BTreeMap<u64, Follower>,
-    /// The number of the latest read round.
+    /// The number of the latest read round, a quorum check of leadership for linearizable reads.
     round: u64,
     /// Unconfirmed read rounds, each with the commit index at its start.
     rounds: Vec<(u64, u64)>,

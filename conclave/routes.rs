@@ -37,7 +37,7 @@ impl Service for Routes {
             "/status" => ok(&self.status()),
             "/health" => self.health(),
             "/dump" => ok(&self.handle.look(Machine::dump)),
-            "/kv/get" => self.get(call.parse()?).await,
+            "/kv/get" => self.read_register(call.parse()?).await,
             "/kv/put" => {
                 let PutRequest { key, value } = call.parse()?;
                 self.write(Command::Put { key, value }).await
@@ -46,7 +46,7 @@ impl Service for Routes {
                 let CasRequest { key, old, new } = call.parse()?;
                 self.write(Command::Cas { key, old, new }).await
             }
-            "/session/open" => self.open(call.parse()?).await,
+            "/session/open" => self.open_session(call.parse()?).await,
             "/session/renew" => {
                 let SessionRequest { session } = call.parse()?;
                 self.write(Command::Renew { session }).await
@@ -93,12 +93,12 @@ impl Service for Routes {
                 })
                 .await
             }
-            "/lock/holder" | "/leader/observe" => self.holder(call.parse()?).await,
+            "/lock/holder" | "/leader/observe" => self.read_holder(call.parse()?).await,
             "/set/add" => {
                 let AddRequest { key, v } = call.parse()?;
                 self.write(Command::Add { key, v }).await
             }
-            "/set/read" => self.set(call.parse()?).await,
+            "/set/read" => self.read_set(call.parse()?).await,
             "/ids/generate" => self.write(Command::GenerateId).await,
             "/watch" => self.watch(call.parse()?),
             _ => Err(Failure::definite(StatusCode::NOT_FOUND, "no-route")),
@@ -129,19 +129,19 @@ impl Routes {
         Err(failure.with("no leader is known, or the log is not applied"))
     }
 
-    async fn get(&self, request: GetRequest) -> Result<Answer, Failure> {
+    async fn read_register(&self, request: GetRequest) -> Result<Answer, Failure> {
         self.confirm_read(!request.serializable).await?;
         ok(&self.handle.look(|machine| machine.get(&request.key)))
     }
 
-    async fn holder(&self, request: HolderRequest) -> Result<Answer, Failure> {
+    async fn read_holder(&self, request: HolderRequest) -> Result<Answer, Failure> {
         self.confirm_read(!request.serializable).await?;
         ok(&HolderResponse {
             holder: self.handle.look(|machine| machine.holder(&request.key)),
         })
     }
 
-    async fn set(&self, request: SetReadRequest) -> Result<Answer, Failure> {
+    async fn read_set(&self, request: SetReadRequest) -> Result<Answer, Failure> {
         self.confirm_read(!request.local).await?;
         ok(&self.handle.look(|machine| SetReadResponse {
             values: machine.set(&request.key),
@@ -149,7 +149,7 @@ impl Routes {
         }))
     }
 
-    async fn open(&self, request: OpenRequest) -> Result<Answer, Failure> {
+    async fn open_session(&self, request: OpenRequest) -> Result<Answer, Failure> {
         let ttl_ms = request.ttl_ms;
         if !(1..=TTL_MS_MAX).contains(&ttl_ms) {
             return Err(Failure::bad_request(format!(

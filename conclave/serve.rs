@@ -48,7 +48,7 @@ impl FromStr for Member {
 /// Run one node of a cluster.
 #[derive(Args, Clone, Debug)]
 pub struct ServeArgs {
-    /// The name of this node, one of those in --peers
+    /// This node's name, which must appear in --peers
     #[arg(long)]
     pub name: String,
     /// Directory for the log and snapshots
@@ -62,7 +62,7 @@ pub struct ServeArgs {
         required = true
     )]
     pub peers: Vec<Member>,
-    /// The client addresses of all nodes; those of others are only for hints to clients
+    /// The client addresses of all nodes; those of other nodes are used only for leader hints
     #[arg(
         long,
         value_name = "NAME=HOST:PORT",
@@ -70,10 +70,10 @@ pub struct ServeArgs {
         required = true
     )]
     pub clients: Vec<Member>,
-    /// Where to listen for peers, when not at this node's address in --peers
+    /// The listen address for peers; defaults to this node's address in --peers
     #[arg(long, value_name = "HOST:PORT")]
     pub listen_peers: Option<String>,
-    /// Where to listen for clients, when not at this node's address in --clients
+    /// The listen address for clients; defaults to this node's address in --clients
     #[arg(long, value_name = "HOST:PORT")]
     pub listen_clients: Option<String>,
     /// Raft tick interval
@@ -97,16 +97,16 @@ pub struct ServeArgs {
 }
 
 /// The members of the cluster, as one node's arguments describe it.
-struct Cluster {
+struct Membership {
     me: u64,
     names: BTreeMap<u64, String>,
     peers: BTreeMap<u64, String>,
     clients: BTreeMap<u64, String>,
 }
 
-impl Cluster {
+impl Membership {
     /// Assigns Raft ids in the sorted order of the names, so that all nodes agree on them.
-    fn from_args(args: &ServeArgs) -> Result<Cluster, Error> {
+    fn from_args(args: &ServeArgs) -> Result<Membership, Error> {
         let mut names: Vec<&str> = args.peers.iter().map(|member| &*member.name).collect();
         names.sort_unstable();
         if names.windows(2).any(|pair| pair[0] == pair[1]) {
@@ -122,7 +122,7 @@ impl Cluster {
                 .map(|m| Ok((id(&m.name)?, m.address.clone())));
             addresses.collect::<Result<BTreeMap<u64, String>, Error>>()
         };
-        Ok(Cluster {
+        Ok(Membership {
             me: id(&args.name)?,
             peers: addresses(&args.peers)?,
             clients: addresses(&args.clients)?,
@@ -169,11 +169,11 @@ fn validate_timeouts(args: &ServeArgs) -> Result<(), Error> {
 /// used, or the disk fails later on.
 pub fn serve(args: ServeArgs) -> Result<(), Error> {
     validate_timeouts(&args)?;
-    let cluster = Cluster::from_args(&args)?;
+    let cluster = Membership::from_args(&args)?;
     web::runtime()?.block_on(run(args, cluster))
 }
 
-async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
+async fn run(args: ServeArgs, cluster: Membership) -> Result<(), Error> {
     let log = trace::logger(&args.name);
     let clients =
         web::bind(&cluster.listen_address(args.listen_clients.as_ref(), &cluster.clients)?).await?;
@@ -231,7 +231,7 @@ fn spawn_node(
 
 fn connect_peers(
     args: &ServeArgs,
-    cluster: &Cluster,
+    cluster: &Membership,
     queues: peers::Queues,
     listener: TcpListener,
     inputs: &mpsc::UnboundedSender<Input>,

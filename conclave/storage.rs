@@ -42,7 +42,7 @@ pub struct Disk {
 /// The state that [`Disk::open`] recovered.
 #[derive(Debug)]
 pub struct RecoveredState {
-    /// The directory.
+    /// The opened data directory.
     pub disk: Disk,
     /// The log.
     pub log: Log,
@@ -70,17 +70,18 @@ impl Disk {
         } else {
             Sync::Always
         };
-        remove_leftovers(directory)?;
+        remove_temporary_files(directory)?;
         let snapshot: Option<Snapshot> = read_snapshot(&directory.join("snapshot"))?;
         let path = directory.join("log");
-        let mut records = Records::default();
+        let mut records = ReplayedLog::default();
         if !path.exists() {
             let mut file = FrameFile::create(&directory.join("log.new"), sync)?;
-            file.append(&record(START, &Position::default()))?;
+            file.append(&encode_record(START, &Position::default()))?;
             replace(file, &path)?;
         }
-        let (file, torn) = FrameFile::open(&path, sync, |frame| records.read(frame, &path))?;
-        let Records { mut log, mut hard } = records;
+        let (file, torn) =
+            FrameFile::open(&path, sync, |frame| records.replay_frame(frame, &path))?;
+        let ReplayedLog { mut log, mut hard } = records;
         if let Some(snapshot) = &snapshot {
             log = reconcile_with_snapshot(log, snapshot.last, &path)?;
             hard.commit = hard.commit.max(snapshot.last.index);
@@ -145,7 +146,7 @@ impl Disk {
     /// Atomically replaces the log file with `log` and `hard`.
     pub fn rewrite(&mut self, log: &Log, hard: &HardState) -> Result<(), Error> {
         let mut file = FrameFile::create(&self.directory.join("log.new"), self.sync)?;
-        self.buffer = record(START, &log.start());
+        self.buffer = encode_record(START, &log.start());
         push_record(&mut self.buffer, HARD_STATE, hard);
         for entry in log.entries() {
             push_record(&mut self.buffer, ENTRY, entry);
@@ -214,7 +215,7 @@ fn read_snapshot(path: &Path) -> Result<Option<Snapshot>, Error> {
 }
 
 /// Removes the temporary files that a crash left behind.
-fn remove_leftovers(directory: &Path) -> Result<(), Error> {
+fn remove_temporary_files(directory: &Path) -> Result<(), Error> {
     for file in fs::read_dir(directory).map_err(Error::file("read", directory))? {
         let path = file.map_err(Error::file("read", directory))?.path();
         let name = path
@@ -245,7 +246,7 @@ fn push_record(buffer: &mut Vec<u8>, kind: u8, value: &impl Serialize) {
     buffer[length_at..length_at + 4].copy_from_slice(&length.to_le_bytes());
 }
 
-fn record(kind: u8, value: &impl Serialize) -> Vec<u8> {
+fn encode_record(kind: u8, value: &impl Serialize) -> Vec<u8> {
     let mut buffer = Vec::new();
     push_record(&mut buffer, kind, value);
     buffer
@@ -253,13 +254,13 @@ fn record(kind: u8, value: &impl Serialize) -> Vec<u8> {
 
 /// The state rebuilt by replaying a log file's records.
 #[derive(Default)]
-struct Records {
+struct ReplayedLog {
     log: Log,
     hard: HardState,
 }
 
-impl Records {
-    fn read(&mut self, mut frame: &[u8], path: &Path) -> Result<(), Error> {
+impl ReplayedLog {
+    fn replay_frame(&mut self, mut frame: &[u8], path: &Path) -> Result<(), Error> {
         while let Some((head, rest)) = frame.split_at_checked(5) {
             let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
             let (body, rest) = rest
@@ -267,10 +268,10 @@ impl Records {
                 .ok_or_else(|| corruption_error(path, "a truncated record"))?;
             frame = rest;
             match head[0] {
-                START => self.log = Log::after(parse(body, path, "an unreadable start")?),
-                HARD_STATE => self.hard = parse(body, path, "an unreadable hard state")?,
+                START => self.log = Log::after(decode_record(body, path, "an unreadable start")?),
+                HARD_STATE => self.hard = decode_record(body, path, "an unreadable hard state")?,
                 ENTRY => {
-                    let entry: Entry = parse(body, path, "an unreadable entry")?;
+                    let entry: Entry = decode_record(body, path, "an unreadable entry")?;
                     let next = self.log.last().index + 1;
                     if entry.index <= self.log.start().index || entry.index > next {
                         return Err(corruption_error(path, "an entry out of order"));
@@ -284,7 +285,7 @@ impl Records {
     }
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8], path: &Path, what: &str) -> Result<T, Error> {
+fn decode_record<T: DeserializeOwned>(body: &[u8], path: &Path, what: &str) -> Result<T, Error> {
     postcard::from_bytes(body).map_err(|_| corruption_error(path, what))
 }
 
@@ -302,7 +303,7 @@ mod tests {
         Entry { index, term, data }
     }
 
-    fn hard(term: u64, vote: u64, commit: u64) -> HardState {
+    fn hard_state(term: u64, vote: u64, commit: u64) -> HardState {
         let vote = Some(vote).filter(|vote| *vote > 0);
         HardState { term, vote, commit }
     }
@@ -359,7 +360,7 @@ mod tests {
         Vote,
     }
 
-    fn step() -> impl Strategy<Value = Step> {
+    fn any_step() -> impl Strategy<Value = Step> {
         prop_oneof![
             3 => (0..3u64, 1..4u64, any::<bool>())
                 .prop_map(|(back, count, newer)| Step::Append { back, count, newer }),
@@ -372,7 +373,7 @@ mod tests {
 
         #[test]
         fn a_torn_log_recovers_to_the_last_complete_append(
-            steps in prop::collection::vec(step(), 1..5),
+            steps in prop::collection::vec(any_step(), 1..5),
         ) {
             let directory = tempfile::tempdir().unwrap();
             let mut opened = open(directory.path());
@@ -386,11 +387,11 @@ mod tests {
                         term += u64::from(newer);
                         let first = opened.log.last().index.saturating_sub(back).max(1);
                         let entries: Vec<_> = (first..first + count).map(|i| entry(i, term)).collect();
-                        opened.append(&entries, Some(hard(term, 0, 0)));
+                        opened.append(&entries, Some(hard_state(term, 0, 0)));
                     }
                     Step::Vote => {
                         term += 1;
-                        opened.append(&[], Some(hard(term, 2, 0)));
+                        opened.append(&[], Some(hard_state(term, 2, 0)));
                     }
                 }
                 states.push((length(), positions(&opened.log), opened.hard));
@@ -410,7 +411,7 @@ mod tests {
     fn write_and_compact(directory: &Path) -> (Vec<u8>, RecoveredState) {
         let mut opened = open(directory);
         let entries: Vec<_> = (1..=5000).map(|index| entry(index, 1)).collect();
-        opened.append(&entries, Some(hard(1, 3, 4800)));
+        opened.append(&entries, Some(hard_state(1, 3, 4800)));
         let before = fs::read(directory.join("log")).unwrap();
         let staged = stage_snapshot(directory, &snapshot(4500, 1), Sync::Always).unwrap();
         assert!(opened.disk.adopt(4500, staged).unwrap());
@@ -434,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_between_snapshot_and_log_loses_nothing() {
+    fn a_crash_between_snapshot_and_log_rename_loses_no_entry() {
         let directory = tempfile::tempdir().unwrap();
         let (before, opened) = write_and_compact(directory.path());
         drop(opened);
@@ -444,7 +445,7 @@ mod tests {
         fs::write(directory.path().join("snapshot.4700"), "half of a snaps").unwrap();
         let opened = open(directory.path());
         assert_eq!(opened.log.last().index, 5000);
-        assert_eq!(opened.hard, hard(1, 3, 4800));
+        assert_eq!(opened.hard, hard_state(1, 3, 4800));
         assert_eq!(opened.disk.snapshot_index(), 4500);
         assert!(!directory.path().join("log.new").exists());
         assert!(!directory.path().join("snapshot.4700").exists());
@@ -454,16 +455,19 @@ mod tests {
     fn an_installed_snapshot_replaces_the_log() {
         let directory = tempfile::tempdir().unwrap();
         let mut opened = open(directory.path());
-        opened.append(&[entry(1, 1), entry(2, 1)], Some(hard(1, 0, 1)));
+        opened.append(&[entry(1, 1), entry(2, 1)], Some(hard_state(1, 0, 1)));
         let before = fs::read(directory.path().join("log")).unwrap();
         let from_leader = snapshot(50, 3);
-        opened.disk.install(&from_leader, &hard(3, 0, 50)).unwrap();
+        opened
+            .disk
+            .install(&from_leader, &hard_state(3, 0, 50))
+            .unwrap();
         opened.disk.append(&[entry(51, 3)], None).unwrap();
         drop(opened);
         let opened = open(directory.path());
         assert_eq!(
             (positions(&opened.log), opened.hard),
-            (vec![(51, 3)], hard(3, 0, 50))
+            (vec![(51, 3)], hard_state(3, 0, 50))
         );
         drop(opened);
         // Simulate a crash before the log was replaced; the snapshot covers the old log.
@@ -471,7 +475,7 @@ mod tests {
         let opened = open(directory.path());
         assert_eq!(
             (positions(&opened.log), opened.hard),
-            (vec![], hard(1, 0, 50))
+            (vec![], hard_state(1, 0, 50))
         );
         assert_eq!(opened.log.last(), from_leader.last);
     }
@@ -499,7 +503,7 @@ mod tests {
     #[test]
     fn bug_flags_drop_the_vote_and_disable_syncs() {
         let directory = tempfile::tempdir().unwrap();
-        open(directory.path()).append(&[entry(1, 7)], Some(hard(7, 2, 1)));
+        open(directory.path()).append(&[entry(1, 7)], Some(hard_state(7, 2, 1)));
         let switches = Switches {
             forget_vote: true,
             no_fsync: true,
@@ -508,10 +512,10 @@ mod tests {
         let opened = Disk::open(directory.path(), switches).unwrap();
         assert_eq!(
             (positions(&opened.log), opened.hard),
-            (vec![(1, 7)], hard(0, 0, 1))
+            (vec![(1, 7)], hard_state(0, 0, 1))
         );
         assert_eq!(opened.disk.sync(), Sync::Never);
         drop(opened);
-        assert_eq!(open(directory.path()).hard, hard(7, 2, 1));
+        assert_eq!(open(directory.path()).hard, hard_state(7, 2, 1));
     }
 }

@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 /// A logger that writes lines of level info and above for the node of this name.
 pub fn logger(node: &str) -> Logger {
     Logger::root(
-        Lines {
+        StderrDrain {
             node: node.to_owned(),
         }
         .ignore_res(),
@@ -16,11 +16,11 @@ pub fn logger(node: &str) -> Logger {
     )
 }
 
-struct Lines {
+struct StderrDrain {
     node: String,
 }
 
-impl Drain for Lines {
+impl Drain for StderrDrain {
     type Ok = ();
     type Err = io::Error;
 
@@ -32,7 +32,7 @@ impl Drain for Lines {
         let mut line = format!("{} {level} {} {}", timestamp(), self.node, record.msg());
         record
             .kv()
-            .serialize(record, &mut Pairs(&mut line))
+            .serialize(record, &mut KeyValueWriter(&mut line))
             .map_err(io::Error::other)?;
         line.push('\n');
         // One write, so that lines of several processes in one file do not mix.
@@ -40,9 +40,9 @@ impl Drain for Lines {
     }
 }
 
-struct Pairs<'a>(&'a mut String);
+struct KeyValueWriter<'a>(&'a mut String);
 
-impl slog::Serializer for Pairs<'_> {
+impl slog::Serializer for KeyValueWriter<'_> {
     fn emit_arguments(&mut self, key: slog::Key, value: &Arguments<'_>) -> slog::Result {
         write!(self.0, " {key}={value}").map_err(slog::Error::from)
     }

@@ -24,7 +24,7 @@ const BATCH_MAX: usize = 1_024;
 /// The file of accepted operations, in the data directory.
 const FILE: &str = "vault";
 
-/// Run the vault.
+/// Run the protected resource, which checks fencing tokens.
 #[derive(Args, Clone, Debug)]
 pub struct VaultArgs {
     /// Where to listen for clients
@@ -38,7 +38,7 @@ pub struct VaultArgs {
     pub switches: VaultSwitches,
 }
 
-/// The vault's in-memory state, with no I/O or clock access.
+/// The protected resource's in-memory state, with no I/O or clock access.
 #[derive(Debug, Default)]
 pub struct Contents {
     switches: VaultSwitches,
@@ -55,7 +55,7 @@ struct Entry {
 }
 
 impl Contents {
-    /// An empty vault.
+    /// Creates an empty state with the given seeded bugs.
     pub fn new(switches: VaultSwitches) -> Contents {
         Contents {
             switches,
@@ -127,7 +127,7 @@ enum Refusal {
     Duplicate,
 }
 
-/// A request to the thread that owns the vault's state.
+/// A request to the thread that owns the protected resource's state.
 enum VaultRequest {
     Offer(
         VaultOp,
@@ -141,7 +141,7 @@ enum VaultRequest {
     Log(oneshot::Sender<Vec<VaultEntry>>),
 }
 
-/// Runs the vault until it is terminated, in a runtime of its own.
+/// Runs the protected resource in its own runtime until it is terminated.
 ///
 /// # Errors
 /// The address cannot be bound, the data directory cannot be used, or the disk fails later on.
@@ -162,7 +162,8 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
     })
 }
 
-/// The operations that a stopped vault accepted, in order, read from its data directory.
+/// Reads the accepted operations, in order, from the data directory of a stopped protected
+/// resource.
 ///
 /// # Errors
 /// The directory is in use, or its file is missing or damaged.
@@ -247,22 +248,22 @@ impl Service for Routes {
             "/health" => ok(&crate::api::Done {}),
             "/put" => {
                 let VaultPut { key, v, token } = call.parse()?;
-                self.offer(VaultOp::Put, key, token, v, Constraint::None)
+                self.submit_write(VaultOp::Put, key, token, v, Constraint::None)
                     .await
             }
             "/insert" => {
                 let VaultPut { key, v, token } = call.parse()?;
-                self.offer(VaultOp::Put, key, token, v, Constraint::Unique)
+                self.submit_write(VaultOp::Put, key, token, v, Constraint::Unique)
                     .await
             }
             "/fence" => {
                 let VaultFence { key, token } = call.parse()?;
-                self.offer(VaultOp::Fence, key, token, Value::Null, Constraint::None)
+                self.submit_write(VaultOp::Fence, key, token, Value::Null, Constraint::None)
                     .await
             }
             "/delete" => {
                 let VaultFence { key, token } = call.parse()?;
-                self.offer(VaultOp::Delete, key, token, Value::Null, Constraint::None)
+                self.submit_write(VaultOp::Delete, key, token, Value::Null, Constraint::None)
                     .await
             }
             "/get" => {
@@ -287,7 +288,7 @@ impl Service for Routes {
 }
 
 impl Routes {
-    async fn offer(
+    async fn submit_write(
         &self,
         op: VaultOp,
         key: String,

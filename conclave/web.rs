@@ -1,4 +1,4 @@
-//! The HTTP/1.1 and JSON server shared by the node and the vault. It defines no routes.
+//! The HTTP/1.1 and JSON server shared by nodes and the protected resource. It defines no routes.
 
 use crate::api::ErrorBody;
 use crate::error::Error;
@@ -108,12 +108,12 @@ pub trait Service: Send + Sync + 'static {
     fn call(&self, call: Call) -> impl Future<Output = Result<Answer, Failure>> + Send;
 }
 
-/// A 200 with a JSON body.
+/// A 200 response with a JSON body.
 pub fn ok<T: Serialize>(body: &T) -> Result<Answer, Failure> {
     Ok(json_response(StatusCode::OK, body))
 }
 
-/// A 200 whose body is JSON lines, sent as they come through `lines`.
+/// A 200 response that streams the JSON lines received from `lines`.
 pub fn stream(lines: mpsc::Receiver<Bytes>) -> Result<Answer, Failure> {
     let mut answer = Response::new(Either::Right(Lines(lines)));
     answer
@@ -122,7 +122,7 @@ pub fn stream(lines: mpsc::Receiver<Bytes>) -> Result<Answer, Failure> {
     Ok(answer)
 }
 
-/// One JSON line.
+/// Serializes a value as one JSON line.
 pub fn line<T: Serialize>(body: &T) -> Bytes {
     let mut bytes = serde_json::to_vec(body).expect("responses serialize to JSON");
     bytes.push(b'\n');

@@ -79,7 +79,7 @@ mod tests {
 
     use super::*;
 
-    /// Also fails for anything else in `systems/`, such as a Rust file.
+    /// Also fails if `systems/` contains an unregistered entry or a Rust file.
     #[test]
     fn the_registry_matches_the_systems_directory() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../systems");

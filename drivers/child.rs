@@ -23,7 +23,7 @@ const READ_BYTES: usize = 64 << 10;
 /// The number of standard error lines to keep, and their maximum length.
 const ERROR_LINES: usize = 20;
 const ERROR_CHARS: usize = 400;
-/// How long to wait for the exit after end of output, and vice versa.
+/// The time to wait for the process to exit after its output closes, and vice versa.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The destination of a client program's standard error.
@@ -39,7 +39,7 @@ pub enum Errors {
 #[derive(Debug)]
 pub struct Child {
     stdin: mpsc::UnboundedSender<Vec<u8>>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
 }
 
 /// A program's unsolicited events. The channel closes when the program exits or violates the
@@ -50,13 +50,13 @@ pub type Events = mpsc::UnboundedReceiver<ClientEvent<'static>>;
 type Response = (Result<Value, Failure>, ServedBy);
 
 #[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
+struct SharedState {
+    state: Mutex<ConnectionState>,
     errors: Mutex<VecDeque<String>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ConnectionState {
     next_id: u64,
     hello_sender: Option<oneshot::Sender<ClientHello>>,
     events: Option<mpsc::UnboundedSender<ClientEvent<'static>>>,
@@ -99,7 +99,7 @@ impl Child {
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| Error::Client(format!("cannot run `{line}`: {error}")))?;
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(SharedState::default());
         let (stdin, mut to_write) = mpsc::unbounded_channel::<Vec<u8>>();
         let (events, event_receiver) = mpsc::unbounded_channel();
         lock(&shared.state).events = Some(events);
@@ -123,7 +123,7 @@ impl Child {
         let output = child.stdout.take().expect("the stream is piped");
         let own = Arc::clone(&shared);
         tokio::spawn(async move {
-            let mut reading = pin!(own.read(output));
+            let mut reading = pin!(own.read_output(output));
             tokio::select! {
                 () = &mut reading => {}
                 // A descendant process may keep the pipe open.
@@ -143,7 +143,7 @@ impl Child {
         Ok((Child { stdin, shared }, event_receiver))
     }
 
-    /// Performs the handshake and returns the client's hello.
+    /// Performs the handshake and returns the client's response.
     ///
     /// # Errors
     /// [`Error::Client`] if the program exits, violates the protocol or times out.
@@ -176,7 +176,8 @@ impl Child {
         self.request(invoke).await.0
     }
 
-    /// Like [`invoke`](Self::invoke), with the server and group that the response names.
+    /// Like [`invoke`](Self::invoke), but also returns the server and consensus group that served
+    /// the operation.
     pub(crate) async fn request(&self, invoke: Invoke<'_>) -> Response {
         let (response, response_receiver) = oneshot::channel();
         let line = {
@@ -208,19 +209,19 @@ impl Child {
     }
 }
 
-impl Shared {
-    async fn read(&self, mut output: impl AsyncRead + Unpin) {
+impl SharedState {
+    async fn read_output(&self, mut output: impl AsyncRead + Unpin) {
         let mut buffer = vec![0; READ_BYTES];
         while let Ok(read @ 1..) = output.read(&mut buffer).await {
             lock(&self.state).transport.receive(&buffer[..read]);
-            self.deliver();
+            self.dispatch_messages();
         }
-        lock(&self.state).transport.receive_end();
-        self.deliver();
+        lock(&self.state).transport.receive_eof();
+        self.dispatch_messages();
     }
 
     /// Passes each decoded message to its receiver, if one is still waiting.
-    fn deliver(&self) {
+    fn dispatch_messages(&self) {
         let mut state = lock(&self.state);
         while let Some(message) = state.transport.next_served() {
             match message {

@@ -34,7 +34,7 @@ pub struct Program {
     pub client: fn(&Rc<Setup>, u64) -> Box<dyn Client>,
 }
 
-/// `schism client none`, for a system that has no client.
+/// The client program `none`, which supports no function, for systems without a client.
 pub(crate) static NONE: Program = Program {
     name: "none",
     can: &[],
@@ -138,9 +138,9 @@ pub struct Op {
     pub process: u64,
     /// The worker that performs the operation.
     pub thread: u64,
-    /// The target server, as an index into the hello's nodes; `None` lets the client choose.
+    /// The target server, as an index into the handshake's nodes; `None` lets the client choose.
     pub node: Option<usize>,
-    /// The function.
+    /// The operation's function name, such as `read`.
     pub f: String,
     /// The key, a string or an integer; null for none.
     pub key: Value,
@@ -236,10 +236,10 @@ impl OpTimeout {
     }
 }
 
-/// The test configuration from the hello, shared by all workers of a client process.
+/// The test configuration from the handshake, shared by all workers of a client process.
 #[derive(Debug)]
 pub struct Setup {
-    /// The server nodes, in the order of the hello.
+    /// The server nodes, in handshake order.
     pub nodes: Vec<Node>,
     /// The workload.
     pub workload: String,
@@ -257,7 +257,7 @@ pub struct Node {
 }
 
 impl Setup {
-    /// Builds the configuration from a hello.
+    /// Builds the configuration from the harness's handshake message.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if an address is not an IP address with a port, or there is no node.

@@ -37,23 +37,23 @@ pub(crate) static PROGRAM: Program = Program {
     client: |setup, thread| {
         let published = (setup.workload == "leader").then(|| Value::from(thread));
         Box::new(Conclave {
-            grants: Grants {
-                nodes: Nodes::new(setup, thread),
+            grants: LeaseClient {
+                nodes: Connections::new(setup, thread),
                 published,
             },
             watch: (setup.workload == "watch").then(Subscription::default),
             held: Leaseholder::default(),
-            nodes: Nodes::new(setup, thread),
+            nodes: Connections::new(setup, thread),
             is_counter: setup.workload == "counter",
         })
     },
 };
 
 struct Conclave {
-    grants: Grants,
+    grants: LeaseClient,
     watch: Option<Subscription>,
     held: Leaseholder,
-    nodes: Nodes,
+    nodes: Connections,
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
 }
@@ -77,7 +77,7 @@ impl Client for Conclave {
             "add" if self.is_counter => self.nodes.increment(op, timeout).await,
             "add" => self.nodes.add(op, timeout).await,
             "final-read" => self.nodes.final_read(op, timeout).await,
-            "generate" => self.nodes.generate(op, timeout).await,
+            "generate" => self.nodes.generate_id(op, timeout).await,
             "status" => self.nodes.status(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
@@ -87,16 +87,16 @@ impl Client for Conclave {
 /// The connections of one worker; see [`Endpoint`]. A non-leader rejects a request and names the
 /// leader. That is a definite failure, and only the next operation goes to the leader.
 #[derive(Debug)]
-struct Nodes {
+struct Connections {
     setup: Rc<Setup>,
     endpoints: Vec<Endpoint>,
     route: Route,
 }
 
-impl Nodes {
-    fn new(setup: &Rc<Setup>, thread: u64) -> Nodes {
+impl Connections {
+    fn new(setup: &Rc<Setup>, thread: u64) -> Connections {
         let endpoints = setup.nodes.iter().map(|node| Endpoint::new(node.addr));
-        Nodes {
+        Connections {
             endpoints: endpoints.collect(),
             route: Route::new(setup.nodes.len(), thread),
             setup: Rc::clone(setup),
@@ -150,16 +150,16 @@ impl Nodes {
     }
 }
 
-/// The lease operations for locks and elections. Only a leader publishes a value.
+/// The lease operations for locks and elections; an election also publishes a value.
 #[derive(Debug)]
-struct Grants {
-    nodes: Nodes,
+struct LeaseClient {
+    nodes: Connections,
     /// The value that an election's observers see (the worker's number); `None` for plain locks.
     published: Option<Value>,
 }
 
 #[async_trait(?Send)]
-impl Leases for Grants {
+impl Leases for LeaseClient {
     async fn acquire(
         &mut self,
         op: &Op,
@@ -241,8 +241,7 @@ fn translate_not_held(failure: Failure, code: &str) -> Failure {
     }
 }
 
-/// The operations on registers, sets and ids.
-impl Nodes {
+impl Connections {
     async fn read(
         &mut self,
         op: &Op,
@@ -299,7 +298,7 @@ impl Nodes {
         Ok(Value::Array(values))
     }
 
-    async fn generate(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn generate_id(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let api::Id { id } = self
             .request(op, "/ids/generate", &json!({}), timeout)
             .await?;

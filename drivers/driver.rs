@@ -34,7 +34,7 @@ pub const CLIENT_FD: &str = "SCHISM_CLIENT_FD";
 
 /// The result of a client's handshake.
 pub struct Handshake {
-    /// The client's response to the hello.
+    /// The client's handshake response.
     pub hello: ClientHello,
     /// The names of the server nodes.
     pub nodes: Vec<String>,
@@ -49,7 +49,7 @@ pub type Greeted = Handshake;
 /// A client program that [`run`] can drive.
 #[async_trait(?Send)]
 pub trait Greet {
-    /// Handles the harness's hello and prepares for the test.
+    /// Handles the harness's handshake message and prepares for the test.
     ///
     /// # Errors
     /// [`Error::Client`] or [`Error::Unsupported`] if the program cannot run this test.
@@ -175,7 +175,7 @@ async fn dispatch_requests(
             Request::Invoke(invoke) => invoke,
             Request::Hello(_) => return Err(Error::Client("unexpected second `hello`".to_owned())),
         };
-        outbox.reserve_slot().await;
+        outbox.reserve_in_flight_slot().await;
         let (id, thread) = (invoke.id, invoke.thread);
         match Op::new(invoke, &handshake.nodes) {
             Err(failure) => outbox.respond(id, Err(failure), &ServedBy::default()),

@@ -5,7 +5,7 @@ use crate::protocol::ProtocolError;
 /// A fatal error of a client program.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The hello has parameters that the program does not support.
+    /// The handshake has parameters that the program does not support.
     #[error("{0}")]
     Unsupported(String),
     /// A line violates the protocol.

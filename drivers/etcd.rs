@@ -55,7 +55,7 @@ pub(crate) static PROGRAM: Program = Program {
 
 struct Etcd {
     leases: LeasedKeys,
-    /// Replaces `leases` in the workload `herd`.
+    /// The election queues, which replace `leases` in the thundering-herd workload.
     elections: Option<Elections>,
     watch: Option<WatchClient>,
     held: Leaseholder,
@@ -63,7 +63,7 @@ struct Etcd {
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
     ids: BTreeMap<u64, String>,
-    /// The nodes of an attached cluster, until their member ids have been queried.
+    /// The names of an existing (attached) cluster's nodes; `None` once their member ids are known.
     unidentified: Option<Vec<String>>,
 }
 
@@ -98,7 +98,7 @@ impl Client for Etcd {
                 }
                 let check_readiness = op.value == Value::Bool(true);
                 let ready = !check_readiness || self.members.is_healthy(op, timeout).await?;
-                Ok(self.status_result(&status, ready))
+                Ok(self.format_status(&status, ready))
             }
             "add" if self.is_counter => self.members.increment(op, timeout).await,
             _ => self.members.invoke(op, timeout).await,
@@ -129,7 +129,7 @@ impl Etcd {
     /// Converts a member's status to the result of `status`. The term is reported as
     /// `applied_term`, because it is that of the last *applied* entry: it does not advance during
     /// an outage, and lags behind the new leader's afterwards.
-    fn status_result(&self, status: &gateway::Status, ready: bool) -> Value {
+    fn format_status(&self, status: &gateway::Status, ready: bool) -> Value {
         json!({
             "ready": ready,
             "leader": self.ids.get(&status.leader),
@@ -174,7 +174,7 @@ mod tests {
         let etcd = Etcd::new(&setup, 0);
         let result_for = |leader: &str| {
             let status = json!({"leader": leader, "raftTerm": "7"});
-            etcd.status_result(&serde_json::from_value(status).unwrap(), true)
+            etcd.format_status(&serde_json::from_value(status).unwrap(), true)
         };
         let expected = json!({"ready": true, "leader": "n2", "applied_term": 7});
         assert_eq!(result_for(&id.to_string()), expected);

@@ -45,9 +45,10 @@ use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr, ServedB
 /// The functions that the holder adds to those of the system's client.
 pub const FUNCTIONS: &[&str] = &["put", "get", "delete", "fence", "act", "run"];
 
-/// The first half of a `put`: checks the lease, and responds instead of writing.
+/// The function for the first half of a split `put`: checks the lease without writing.
 pub const BARRIER_CHECK: &str = "barrier-check";
-/// The second half of a `put`: writes without another check. Must directly follow [`BARRIER_CHECK`].
+/// The function for the second half of a split `put`: writes without checking the lease again. Must
+/// directly follow [`BARRIER_CHECK`].
 pub const BARRIER_PUT: &str = "barrier-put";
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -122,7 +123,7 @@ impl Greet for Holders {
     }
 }
 
-/// The function of the resource with which a holder records the `run` of a job.
+/// The function that a lock holder calls on the protected resource to record a job execution.
 pub fn record_function(params: &Map<String, Value>) -> &'static str {
     match params.get("unique") {
         Some(Value::Bool(true)) => "insert",
@@ -232,13 +233,13 @@ struct Holder {
     outbox: Rc<Outbox>,
     safeguard: Safeguard,
     pause: Duration,
-    /// The resource's function for recording a job's run.
+    /// The protected resource's function that records a job execution.
     record: &'static str,
     /// The held leases, by key.
     held: BTreeMap<String, HeldLease>,
     /// The leases that were lost but not yet released, by key.
     lost: BTreeMap<String, HeldLease>,
-    /// The argument of a write that has passed its check and waits at the barrier.
+    /// The argument of a write that passed [`BARRIER_CHECK`] and awaits [`BARRIER_PUT`].
     checked: Option<Value>,
 }
 
@@ -294,7 +295,8 @@ impl Holder {
         find_lease(&self.held, op, |held| held.token)
     }
 
-    /// Applies the safeguard, and returns the argument of the write with its token.
+    /// Checks the lease as the safeguard requires, and returns the write's argument with the
+    /// fencing token added.
     fn check_lease(&mut self, op: &Op) -> Result<Value, Failure> {
         let key = self.find_held_key(op);
         let held = key.as_ref().and_then(|key| self.held[key].token);
@@ -317,7 +319,7 @@ impl Holder {
         Ok(Value::Object(value))
     }
 
-    async fn check_and_sleep(&mut self, op: &Op) -> Result<Value, Failure> {
+    async fn check_lease_then_pause(&mut self, op: &Op) -> Result<Value, Failure> {
         let value = self.check_lease(op)?;
         if !self.pause.is_zero() {
             tokio::time::sleep(self.pause).await;
@@ -337,9 +339,10 @@ impl Holder {
         });
     }
 
-    /// Runs a job by recording this firing in the resource, under a separate key.
+    /// Executes a scheduled job by recording the execution in the protected resource, under its own
+    /// key.
     async fn run_job(&mut self, op: &Op) -> Result<Value, Failure> {
-        let token = self.check_and_sleep(op).await?["token"].as_u64();
+        let token = self.check_lease_then_pause(op).await?["token"].as_u64();
         let row = Op {
             key: format!("{}/{}", op.key_or(DEFAULT_KEY), op.value).into(),
             value: json!({"v": op.value, "token": token.unwrap_or(0)}),
@@ -349,9 +352,9 @@ impl Holder {
         Ok(op.value.clone())
     }
 
-    /// Applies the safeguard, then sends the operation to the resource with its fencing token.
+    /// Checks the lease, then sends the operation to the protected resource with its fencing token.
     async fn guarded_write(&mut self, op: &Op) -> Result<Value, Failure> {
-        let value = self.check_and_sleep(op).await?;
+        let value = self.check_lease_then_pause(op).await?;
         self.resource.request(op, &op.f, &value).await
     }
 }
@@ -386,7 +389,7 @@ impl Client for Holder {
             "put" | "delete" | "fence" => self.guarded_write(op).await,
             "run" => self.run_job(op).await,
             "get" => self.resource.request(op, &op.f, &op.value).await,
-            "act" => self.check_and_sleep(op).await.map(|_| Value::Null),
+            "act" => self.check_lease_then_pause(op).await.map(|_| Value::Null),
             _ => self.system.request(op, &op.f, &op.value).await,
         }
     }

@@ -83,7 +83,7 @@ impl Endpoint {
     /// Sends a GET request and waits for the response.
     ///
     /// # Errors
-    /// As [`Endpoint::post`].
+    /// The same as for [`Endpoint::post`].
     pub async fn get(
         &mut self,
         path: &'static str,
@@ -111,7 +111,7 @@ impl Endpoint {
         // The connection is moved out of `self` during the request, so a timeout or cancellation
         // closes it.
         let (answer, open) = op_timeout
-            .wait(exchange(open, request))
+            .wait(round_trip(open, request))
             .await
             .map_err(|TimedOut| Failure::indefinite("timeout"))??;
         self.open = open;
@@ -135,7 +135,7 @@ impl Endpoint {
         // The HTTP/1.1 handshake sends no bytes, so a failure is still definite.
         let (sender, driver) = http1::handshake(TokioIo::new(socket))
             .await
-            .map_err(|error| unreachable(&error))?;
+            .map_err(|error| unreachable_failure(&error))?;
         let driver = Box::pin(driver);
         Ok(IdleConnection { sender, driver })
     }
@@ -149,12 +149,12 @@ impl Endpoint {
         op_timeout
             .wait(connecting)
             .await
-            .map_err(|TimedOut| unreachable(&"connecting timed out"))?
-            .map_err(|error| unreachable(&error))
+            .map_err(|TimedOut| unreachable_failure(&"connecting timed out"))?
+            .map_err(|error| unreachable_failure(&error))
     }
 }
 
-fn unreachable(why: &dyn std::fmt::Display) -> Failure {
+fn unreachable_failure(why: &dyn std::fmt::Display) -> Failure {
     Failure::definite(format!("unreachable: {why}"))
 }
 
@@ -163,7 +163,7 @@ fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
 }
 
 /// Sends a request and reads the complete response. Also returns the connection if it is reusable.
-async fn exchange(
+async fn round_trip(
     open: IdleConnection,
     request: Request<Full<Bytes>>,
 ) -> Result<(Answer, Option<IdleConnection>), Failure> {
@@ -220,7 +220,7 @@ mod tests {
 
     const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
-    async fn listener() -> (TcpListener, Endpoint) {
+    async fn listener_and_endpoint() -> (TcpListener, Endpoint) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = Endpoint::new(listener.local_addr().unwrap());
         (listener, endpoint)
@@ -255,7 +255,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_connection_is_a_definite_failure() {
-        let (listener, mut endpoint) = listener().await;
+        let (listener, mut endpoint) = listener_and_endpoint().await;
         drop(listener);
         match post(&mut endpoint, LONG_TIMEOUT).await {
             Err(Failure::Definite(text)) => assert!(text.starts_with("unreachable: "), "{text}"),
@@ -265,7 +265,7 @@ mod tests {
 
     #[tokio::test]
     async fn timeouts_and_closed_connections_are_indefinite() {
-        let (listener, mut endpoint) = listener().await;
+        let (listener, mut endpoint) = listener_and_endpoint().await;
         let (socket, answer) = tokio::join!(
             listener.accept(),
             post(&mut endpoint, Duration::from_millis(50))
@@ -291,8 +291,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_is_kept_and_a_closed_one_is_noticed_before_the_next_request() {
-        let (listener, mut endpoint) = listener().await;
+    async fn connections_are_reused_unless_the_server_closed_them() {
+        let (listener, mut endpoint) = listener_and_endpoint().await;
         let server = respond_once(&listener, OK);
         let (mut socket, answer) = tokio::join!(server, post(&mut endpoint, LONG_TIMEOUT));
         assert_eq!(answer.unwrap().body, "hi");
@@ -315,7 +315,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_redirect_is_not_followed() {
-        let (listener, mut endpoint) = listener().await;
+        let (listener, mut endpoint) = listener_and_endpoint().await;
         let moved = b"HTTP/1.1 307 Moved\r\nlocation: http://127.0.0.1:1/\r\n\
                     content-length: 0\r\n\r\n";
         let server = respond_once(&listener, moved);

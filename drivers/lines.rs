@@ -11,7 +11,7 @@ pub const LINE_BYTES_MAX: usize = 16 << 20;
 pub struct Lines {
     /// The unterminated last line.
     partial: Vec<u8>,
-    /// Whether that line was reported as too long, so its remainder is discarded.
+    /// Whether the current line was reported as too long, so that its remainder is discarded.
     is_discarding: bool,
 }
 
@@ -22,10 +22,10 @@ impl Lines {
         let mut rest = bytes;
         loop {
             let end = rest.iter().position(|&byte| byte == b'\n');
-            let piece = &rest[..end.unwrap_or(rest.len())];
-            if !self.is_discarding && self.partial.len() + piece.len() > LINE_BYTES_MAX {
+            let segment = &rest[..end.unwrap_or(rest.len())];
+            if !self.is_discarding && self.partial.len() + segment.len() > LINE_BYTES_MAX {
                 let begin = if self.partial.is_empty() {
-                    piece
+                    segment
                 } else {
                     &self.partial
                 };
@@ -35,16 +35,16 @@ impl Lines {
             }
             let Some(end) = end else {
                 if !self.is_discarding {
-                    self.partial.extend_from_slice(piece);
+                    self.partial.extend_from_slice(segment);
                 }
                 return;
             };
             if self.is_discarding {
                 self.is_discarding = false;
             } else if self.partial.is_empty() {
-                each(Ok(piece));
+                each(Ok(segment));
             } else {
-                self.partial.extend_from_slice(piece);
+                self.partial.extend_from_slice(segment);
                 each(Ok(&self.partial));
                 self.partial.clear();
             }
@@ -63,10 +63,10 @@ mod tests {
     use super::*;
 
     /// Splits chunks into lines, with `too long` for an error. Also returns the unterminated rest.
-    fn split_chunks(pieces: &[&[u8]]) -> (Vec<String>, Vec<u8>) {
+    fn split_chunks(chunks: &[&[u8]]) -> (Vec<String>, Vec<u8>) {
         let (mut lines, mut read) = (Lines::default(), Vec::new());
-        for piece in pieces {
-            lines.take(piece, |line| {
+        for segment in chunks {
+            lines.take(segment, |line| {
                 read.push(match line {
                     Ok(line) => String::from_utf8_lossy(line).into_owned(),
                     Err(error) => {
@@ -84,20 +84,20 @@ mod tests {
     fn lines_do_not_depend_on_chunk_boundaries() {
         let text = b"one\n\ntwo three\nfo";
         for size in 1..=text.len() {
-            let pieces: Vec<&[u8]> = text.chunks(size).collect();
+            let chunks: Vec<&[u8]> = text.chunks(size).collect();
             let expected = ["one", "", "two three"].map(str::to_owned).to_vec();
-            assert_eq!(split_chunks(&pieces), (expected, b"fo".to_vec()));
+            assert_eq!(split_chunks(&chunks), (expected, b"fo".to_vec()));
         }
     }
 
     #[test]
     fn an_overlong_line_is_reported_once_and_discarded() {
         let mebibyte = vec![b'x'; 1 << 20];
-        let mut pieces: Vec<&[u8]> = vec![b"a\n"];
-        pieces.extend([mebibyte.as_slice(); 40]);
-        pieces.push(b"x\nb\n");
+        let mut chunks: Vec<&[u8]> = vec![b"a\n"];
+        chunks.extend([mebibyte.as_slice(); 40]);
+        chunks.push(b"x\nb\n");
         let expected = ["a", "too long", "b"].map(str::to_owned).to_vec();
-        assert_eq!(split_chunks(&pieces), (expected, Vec::new()));
+        assert_eq!(split_chunks(&chunks), (expected, Vec::new()));
         let longest = vec![b'x'; LINE_BYTES_MAX];
         assert_eq!(split_chunks(&[&longest, b"\n"]).0[0].len(), LINE_BYTES_MAX);
     }

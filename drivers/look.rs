@@ -81,8 +81,8 @@ impl SystemInfo {
     }
 }
 
-/// The functions among `needed` that a client which supports `can` lacks. In a workload with a
-/// protected resource, the built-in holder provides some.
+/// The functions in `needed` that are not in `can`. With a protected resource, those that the
+/// built-in lock holder provides do not count as missing.
 pub fn missing_functions<'a>(
     can: &[String],
     needed: impl IntoIterator<Item = &'a str>,
@@ -129,7 +129,7 @@ impl System {
     }
 
     /// Creates a temporary copy of the system's directory, and the argv of a shell that runs in it.
-    fn copy_with_shell(
+    fn prepare_temporary_copy(
         &self,
         shell: Shell<'_>,
         secrets: &Secrets,
@@ -158,7 +158,7 @@ impl System {
     /// are not run, and their variables are empty.
     ///
     /// # Errors
-    /// As [`System::probe_client`].
+    /// The same as for [`System::probe_client`].
     pub async fn probe_without_secrets(
         &self,
         params: &Params,
@@ -176,7 +176,7 @@ impl System {
         shell: Shell<'_>,
         secrets: &Secrets,
     ) -> Result<ClientHello, LookError> {
-        let (copy, shell) = self.copy_with_shell(shell, secrets)?;
+        let (copy, shell) = self.prepare_temporary_copy(shell, secrets)?;
         let failed = |error| LookError::Client {
             error,
             install: self.install(),
@@ -184,7 +184,7 @@ impl System {
         let (child, mut events) =
             Child::start(&shell, line, copy.path(), secrets.env(), Errors::Kept).map_err(failed)?;
         // Avoid the system's port, where an unrelated server may listen.
-        let reserved = closed_port().ok();
+        let reserved = reserve_closed_port().ok();
         let port = reserved.as_ref().map_or(0, |(_, port)| *port);
         let hello = Hello {
             protocol: PROTOCOL,
@@ -220,7 +220,7 @@ impl System {
         let Some(line) = line else {
             return Ok("unknown".to_owned());
         };
-        let (copy, shell) = self.copy_with_shell(shell, self.ask_secrets().await?)?;
+        let (copy, shell) = self.prepare_temporary_copy(shell, self.ask_secrets().await?)?;
         #[expect(
             clippy::disallowed_methods,
             reason = "queries the installed program's version, outside any node"
@@ -250,7 +250,7 @@ impl System {
 }
 
 /// A loopback port that refuses connections for as long as the socket lives.
-fn closed_port() -> std::io::Result<(TcpSocket, u16)> {
+fn reserve_closed_port() -> std::io::Result<(TcpSocket, u16)> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(([127, 0, 0, 1], 0).into())?;
     let port = socket.local_addr()?.port();

@@ -36,7 +36,7 @@ impl Outbox {
             Err(Failure::Definite(error)) => Reply::Fail { id, error },
             Err(Failure::Indefinite(error)) => Reply::Info { id, error },
         });
-        served_by.extend_line(&mut self.lines.borrow_mut());
+        served_by.append_to_last_line(&mut self.lines.borrow_mut());
         self.in_flight.set(self.in_flight.get() - 1);
         self.completed.notify_one();
     }
@@ -73,7 +73,7 @@ impl Outbox {
     }
 
     /// Waits until there is capacity, then counts a new pending operation.
-    pub(crate) async fn reserve_slot(&self) {
+    pub(crate) async fn reserve_in_flight_slot(&self) {
         while self.in_flight.get() >= IN_FLIGHT_MAX {
             self.completed.notified().await;
         }

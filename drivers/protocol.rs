@@ -17,9 +17,11 @@ use serde_json::{Map, Value};
 /// The protocol version that this crate implements.
 pub const PROTOCOL: u32 = 1;
 
-/// The handshake parameter that must precede every key in an attached cluster.
+/// The handshake parameter with the prefix for all keys, when testing an existing (attached)
+/// cluster.
 pub const KEY_PREFIX: &str = "key_prefix";
-/// The function that deletes all keys under that prefix. A client that lists it honours the prefix.
+/// The function that deletes all keys under [`KEY_PREFIX`]. A client that supports it must apply
+/// the prefix to every key.
 pub const DELETE_PREFIX: &str = "delete-prefix";
 
 const QUOTED_BYTES_MAX: usize = 300;
@@ -110,7 +112,7 @@ pub struct Invoke<'a> {
     pub thread: u64,
     /// The target server; `None` lets the client choose.
     pub node: Option<Cow<'a, str>>,
-    /// The function.
+    /// The operation's function name, such as `read`.
     pub f: Cow<'a, str>,
     /// The key, a string or an integer; null for none.
     pub key: Cow<'a, Value>,
@@ -132,7 +134,7 @@ pub enum Request<'a> {
 /// A line from a client to the harness.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply<'a> {
-    /// The response to the hello.
+    /// The handshake response.
     Hello(ClientHello),
     /// The operation succeeded.
     Ok {
@@ -169,7 +171,7 @@ pub struct ServedBy {
     pub group: Option<String>,
 }
 
-/// A client's response to the hello: its identity and capabilities.
+/// A client's handshake response: its identity and capabilities.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientHello {
@@ -214,7 +216,7 @@ pub type Unasked<'a> = ClientEvent<'a>;
 /// direct field, not inside an `Option`.)
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+struct BorrowedStr<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// The union of the keys of all request lines. It is flat because serde would buffer every line of
 /// a tagged enum in a tree.
@@ -227,9 +229,9 @@ struct RequestLine<'a> {
     process: Option<u64>,
     thread: Option<u64>,
     #[serde(borrow)]
-    node: Option<Text<'a>>,
+    node: Option<BorrowedStr<'a>>,
     #[serde(borrow)]
-    f: Option<Text<'a>>,
+    f: Option<BorrowedStr<'a>>,
     #[serde(default)]
     key: Value,
     #[serde(default)]
@@ -254,9 +256,9 @@ struct ReplyLine<'a> {
     #[serde(default)]
     value: Value,
     #[serde(borrow)]
-    error: Option<Text<'a>>,
+    error: Option<BorrowedStr<'a>>,
     #[serde(borrow)]
-    f: Option<Text<'a>>,
+    f: Option<BorrowedStr<'a>>,
     process: Option<u64>,
     #[serde(default)]
     key: Value,
@@ -369,11 +371,13 @@ impl<'a> Reply<'a> {
     /// [`ProtocolError`] if the line is not a JSON object, has an unknown kind, or has a missing or
     /// unexpected key.
     pub fn parse(line: &'a [u8]) -> Result<Reply<'a>, ProtocolError> {
-        Reply::parse_served(line).map(|(reply, _)| reply)
+        Reply::parse_with_served_by(line).map(|(reply, _)| reply)
     }
 
     /// Parses a line, and also returns the server and group that it names.
-    pub(crate) fn parse_served(line: &'a [u8]) -> Result<(Reply<'a>, ServedBy), ProtocolError> {
+    pub(crate) fn parse_with_served_by(
+        line: &'a [u8],
+    ) -> Result<(Reply<'a>, ServedBy), ProtocolError> {
         let parsed: ReplyLine<'a> =
             serde_json::from_slice(line).map_err(|error| ProtocolError::new(error, line))?;
         let served_by = ServedBy {
@@ -519,7 +523,7 @@ impl Reply<'_> {
 
 impl ServedBy {
     /// Adds `node` and `group` to the last line of `out`, which must be a response.
-    pub(crate) fn extend_line(&self, out: &mut Vec<u8>) {
+    pub(crate) fn append_to_last_line(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         for (key, name) in [(",\"node\":", &self.node), (",\"group\":", &self.group)] {
             if let Some(name) = name {
@@ -617,7 +621,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_not_copied() {
+    fn parsed_names_borrow_from_the_line() {
         let line = br#"{"x":"invoke","id":1,"process":3,"node":"n2","f":"read","timeout_ms":9}"#;
         match Request::parse(line) {
             Ok(Request::Invoke(invoke)) => {
@@ -698,7 +702,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_quoted_in_part() {
+    fn a_long_line_is_truncated_in_the_error() {
         let error = Reply::parse(&[b'x'; 5_000]).unwrap_err();
         assert!(
             error.line.len() < 400 && error.line.ends_with("..."),

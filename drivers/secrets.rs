@@ -141,7 +141,7 @@ impl Secrets {
         &self.variables
     }
 
-    pub(crate) fn masked(&self) -> impl Iterator<Item = &(String, String)> {
+    pub(crate) fn masked_variables(&self) -> impl Iterator<Item = &(String, String)> {
         self.variables
             .iter()
             .filter(|(name, _)| !self.unmasked.contains(name))
@@ -149,11 +149,11 @@ impl Secrets {
 
     /// Whether there is nothing to mask.
     pub fn is_empty(&self) -> bool {
-        self.masked().next().is_none()
+        self.masked_variables().next().is_none()
     }
 
     fn mask(&self) -> Option<&Mask> {
-        let secrets = self.masked().map(|(_, secret)| secret.as_str());
+        let secrets = self.masked_variables().map(|(_, secret)| secret.as_str());
         self.mask.get_or_init(|| Mask::new(secrets)).as_ref()
     }
 
@@ -196,7 +196,7 @@ impl Secrets {
     pub(crate) fn check_absent_from(&self, file: &str, content: &[u8]) -> Result<(), SecretError> {
         let held =
             |(_, secret): &&(String, String)| memmem::find(content, secret.as_bytes()).is_some();
-        match self.masked().find(held) {
+        match self.masked_variables().find(held) {
             Some((name, _)) => Err(SecretError::InFolder {
                 name: name.clone(),
                 file: file.to_owned(),
@@ -206,7 +206,8 @@ impl Secrets {
     }
 }
 
-/// Whether every program already gets a variable of this name.
+/// Whether the name maps to an environment variable that every process already gets, such as
+/// `PATH`.
 pub(crate) fn is_reserved(name: &str) -> bool {
     ["PATH", "HOME", "LANG", "TZ"].contains(&variable(name).as_str())
 }

@@ -49,7 +49,7 @@ pub(crate) fn server_number(node: &str) -> Option<usize> {
 }
 
 /// A node's client port; the first port if the list has none for the node.
-pub(crate) fn port_in(ports: &[u16], node: &str) -> u16 {
+pub(crate) fn client_port_of(ports: &[u16], node: &str) -> u16 {
     let own = server_number(node).and_then(|number| ports.get(number - 1));
     own.or(ports.first()).copied().unwrap_or(0)
 }

@@ -62,8 +62,8 @@ pub struct System {
     roles: Vec<Role>,
     setup: Option<Setup>,
     events: Option<Spanned<EventSource>>,
-    site: OnceLock<instance::Site>,
-    /// All secrets, once `setup` has generated its own.
+    deployment: OnceLock<instance::Deployment>,
+    /// All secrets, including those that the `setup` hook generates; set once that hook has run.
     generated: OnceLock<Secrets>,
     files: BTreeMap<String, Spanned<String>>,
     layout: layout::Layout,
@@ -134,7 +134,7 @@ impl System {
         self.port_of("n1")
     }
 
-    /// False if the system needs containers without the engine's confinement.
+    /// Whether the system can run under the container engine's default security restrictions.
     pub fn is_confined(&self) -> bool {
         self.is_confined
     }
@@ -177,7 +177,7 @@ impl System {
     /// The system's parameters, with `given` overriding the defaults.
     ///
     /// # Errors
-    /// As [`Params::like`].
+    /// The same as for [`Params::like`].
     pub fn params(
         &self,
         given: impl IntoIterator<Item = (String, serde_json::Value)>,
@@ -187,7 +187,7 @@ impl System {
 
     /// A node's parameters with its join count incremented, for joining the running cluster.
     pub fn params_after_join(params: &Params) -> Params {
-        let joins = template::joins(params) + 1;
+        let joins = template::join_count(params) + 1;
         params.merged(&Params::from_iter([(
             template::JOINS.to_owned(),
             joins.into(),
@@ -291,7 +291,7 @@ impl System {
     /// The shell command that prints the system's version, if there is one.
     ///
     /// # Errors
-    /// As [`System::client_line`].
+    /// The same as for [`System::client_line`].
     pub fn version_line(&self, params: &Params, schism: &str) -> Result<Option<String>, SpecError> {
         let line = self.version.as_ref();
         line.map(|line| self.render_command(line, params, schism))
@@ -321,7 +321,7 @@ impl System {
         context: TemplateContext<'_>,
         params: &Params,
     ) -> Result<String, SpecError> {
-        let names = self.site_variables(context.server);
+        let names = self.deployment_variables(context.server);
         template::render(text.get_ref(), context, params, names).map_err(|error| {
             let span = span_of_line(&self.source, &text.span(), error.line);
             self.error_at(span, error.message)

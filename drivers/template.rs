@@ -11,7 +11,7 @@ use minijinja::value::{Object, ObjectRepr};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, escape_formatter};
 use params::{Params, parse_duration};
 
-use crate::server::{Server, port_in};
+use crate::server::{Server, client_port_of};
 
 /// The cluster data that templates can use in addition to parameters.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +22,7 @@ pub(crate) struct TemplateContext<'a> {
     pub(crate) cluster: &'a [Server],
     /// The node that a membership hook adds or removes.
     pub(crate) member: Option<&'a Server>,
-    /// The client port of all servers, or of each.
+    /// One client port for all servers, or one per server.
     pub(crate) ports: &'a [u16],
     /// The executable of schism, as the node sees it.
     pub(crate) schism: &'a str,
@@ -108,11 +108,11 @@ pub(crate) const BUILT_IN: &[&str] = &[
     "dir", "index", "ip", "name", "nodes", "params", "port", "schism",
 ];
 
-/// Counts, among a node's parameters, how often it joined the running cluster. Templates see it as
-/// `joins` and `joining`, and not in `params`.
+/// The internal parameter that counts how often a node joined the running cluster. Templates see it
+/// as `joins` and `joining`, and not in `params`.
 pub(crate) const JOINS: &str = "schism.joins";
 
-pub(crate) fn joins(params: &Params) -> u64 {
+pub(crate) fn join_count(params: &Params) -> u64 {
     let count = params.iter().find(|(name, _)| *name == JOINS);
     count.and_then(|(_, count)| count.as_u64()).unwrap_or(0)
 }
@@ -143,11 +143,14 @@ fn base_variables(context: TemplateContext<'_>, params: &Params) -> BTreeMap<Str
         .collect();
     names.insert("params".to_owned(), Value::from_object(all));
     names.insert("schism".to_owned(), context.schism.into());
-    names.insert("port".to_owned(), port_in(context.ports, "n1").into());
+    names.insert(
+        "port".to_owned(),
+        client_port_of(context.ports, "n1").into(),
+    );
     let Some(server) = context.server else {
         return names;
     };
-    let joins = joins(params);
+    let joins = join_count(params);
     names.entry("joins".to_owned()).or_insert(joins.into());
     names
         .entry("joining".to_owned())
@@ -180,7 +183,7 @@ pub(crate) fn node_variables(at: usize, server: &Server, ports: &[u16]) -> BTree
         ("ip", server.addr.to_string().into()),
         ("index", number.unwrap_or(at + 1).into()),
         ("dir", server.dir.display().to_string().into()),
-        ("port", port_in(ports, &server.name).into()),
+        ("port", client_port_of(ports, &server.name).into()),
     ];
     variables
         .map(|(name, value)| (name.to_owned(), value))

@@ -20,10 +20,10 @@ pub enum TransportError {
     /// A line is too long or cannot be parsed.
     #[error(transparent)]
     Malformed(#[from] ProtocolError),
-    /// The client did not respond to the hello in time.
+    /// The client did not respond to the handshake in time.
     #[error("the client handshake timed out after {0:?}")]
     HandshakeTimeout(Duration),
-    /// The client's first message is not a hello.
+    /// The client's first message is not a handshake response.
     #[error("expected a hello from the client, found {0}")]
     NoHello(String),
     /// The client repeated the handshake.
@@ -95,7 +95,7 @@ impl<T> Transport<T> {
     }
 
     /// Decodes a last line that has no line feed.
-    pub(crate) fn receive_end(&mut self) {
+    pub(crate) fn receive_eof(&mut self) {
         let rest = std::mem::take(&mut self.lines).end();
         if !rest.is_empty() {
             let message = self.decode(Ok(&rest));
@@ -108,7 +108,8 @@ impl<T> Transport<T> {
         Some(self.next_served()?.map(|(message, _)| message))
     }
 
-    /// Like [`next_message`](Self::next_message), with the server and group that a response names.
+    /// Like [`next_message`](Self::next_message), but also returns the server and consensus group
+    /// that served a request.
     pub fn next_served(&mut self) -> Option<Result<(Message<T>, ServedBy), TransportError>> {
         self.received.pop_front()
     }
@@ -117,11 +118,11 @@ impl<T> Transport<T> {
         &mut self,
         line: Result<&[u8], ProtocolError>,
     ) -> Result<(Message<T>, ServedBy), TransportError> {
-        let (reply, served_by) = Reply::parse_served(line?)?;
-        Ok((self.accept(reply)?, served_by))
+        let (reply, served_by) = Reply::parse_with_served_by(line?)?;
+        Ok((self.handle_reply(reply)?, served_by))
     }
 
-    fn accept(&mut self, reply: Reply<'_>) -> Result<Message<T>, TransportError> {
+    fn handle_reply(&mut self, reply: Reply<'_>) -> Result<Message<T>, TransportError> {
         let (id, result) = match reply {
             Reply::Hello(_) if self.has_hello => return Err(TransportError::SecondHello),
             Reply::Hello(hello) => {
@@ -155,7 +156,7 @@ mod tests {
         let event = r#"{"x":"event","f":"lost"}"#;
         let mut transport = Transport::<()>::default();
         transport.receive([event, hello, hello, event].join("\n").as_bytes());
-        transport.receive_end();
+        transport.receive_eof();
         let messages: Vec<_> = std::iter::from_fn(|| transport.next_message()).collect();
         assert!(matches!(
             messages[..],

@@ -1,5 +1,5 @@
-//! The client for the vault, schism's built-in protected resource: `put`, `insert`, `get`,
-//! `delete` and `fence`, with the holder's fencing token.
+//! The client for schism's built-in protected resource: `put`, `insert`, `get`, `delete` and
+//! `fence`, with the lock holder's fencing token.
 
 use async_trait::async_trait;
 use conclave::api::{VaultAck, VaultFence, VaultKey, VaultPut, VaultValue};

@@ -22,7 +22,7 @@ impl Default for Subscription {
 }
 
 impl Subscription {
-    /// Replaces the watch, and returns the result of the function `watch`.
+    /// Replaces the watch stream, and returns the result of the `watch` operation.
     pub(crate) fn replace(
         &mut self,
         opened: Result<ResponseLines, Failure>,

@@ -11,7 +11,7 @@ const UNITS: &[(&str, u64)] = &[
     ("h", 3_600_000_000_000),
 ];
 
-/// The symbol of a unit that may be spelled out.
+/// Maps a spelled-out unit such as `seconds` to its symbol.
 fn unit_symbol(unit: &str) -> &str {
     match unit {
         "msec" | "millisecond" | "milliseconds" => "ms",

@@ -55,7 +55,7 @@ pub struct Param {
 pub struct Params(BTreeMap<String, Value>);
 
 impl Params {
-    /// These parameters, overridden and extended by others.
+    /// These parameters, with `others` added and taking precedence.
     #[must_use]
     pub fn merged(&self, others: &Params) -> Params {
         Params(self.0.clone().into_iter().chain(others.0.clone()).collect())
@@ -89,7 +89,7 @@ impl Params {
     /// default's type; a default that parses as a duration requires a duration.
     ///
     /// # Errors
-    /// As [`Params::resolve`].
+    /// The same as for [`Params::resolve`].
     pub fn like(
         defaults: &Params,
         given: impl IntoIterator<Item = (String, Value)>,
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_determines_the_accepted_type() {
+    fn a_default_value_determines_the_accepted_type() {
         let of =
             |value: Value| -> Params { value.as_object().unwrap().clone().into_iter().collect() };
         let defaults =

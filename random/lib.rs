@@ -52,8 +52,7 @@ impl Seed {
         self.0
     }
 
-    /// Derives the seed of a component that receives it as a number: the plan, the workload or a
-    /// client.
+    /// Derives the seed for a named component, such as the plan, the workload or a client.
     #[must_use]
     pub fn part(self, name: &str) -> Seed {
         let mut hash = Sha256::new();

@@ -1,4 +1,4 @@
-//! A generated suite, and the expectations that follow from its settings alone.
+//! A generated test suite, and the expected results that can be derived from its settings.
 
 use std::fmt;
 
@@ -56,9 +56,9 @@ impl Case {
         workload.vault(&params).is_some()
     }
 
-    /// Whether every exit 1 is a false positive: no bug is seeded, and holders are fenced if stale
-    /// writes are checked.
-    pub fn is_correct(&self) -> bool {
+    /// Whether any reported violation is a false positive: no bug is seeded, and holders are fenced
+    /// if stale writes are checked.
+    pub fn is_correct_system(&self) -> bool {
         let (workload, params) = self.workload();
         let fenced = workload.vault(&params).is_some_and(|vault| vault.fencing)
             && self.cell["resource-params"]["fencing"] != false;
@@ -66,7 +66,7 @@ impl Case {
     }
 
     /// The canonical names of the checkers that the cell asserts, explicitly or by default.
-    pub fn asserted(&self) -> Vec<&'static str> {
+    pub fn asserted_checkers(&self) -> Vec<&'static str> {
         if let Some(names) = self.cell["asserts"].as_array() {
             let find = |name| checkers::find(text(name)).expect("from the registry");
             return names.iter().map(|name| find(name).name()).collect();
@@ -117,22 +117,22 @@ impl fmt::Display for Case {
     }
 }
 
-/// Whether a checker depends on a concept that a system may lack.
+/// Whether a checker is optional, because it needs a feature that a system may lack.
 pub fn is_optional(checker: &str) -> bool {
     checkers::declaration(checker).is_some_and(|declared| declared.optional)
 }
 
-/// A string; empty if the key is absent.
+/// The value as a string; empty if it is not one.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// An array; empty if the key is absent.
+/// The value as an array; empty if it is not one.
 pub fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The entries of a table; none if the key is absent.
+/// The entries of the value if it is a table; otherwise none.
 pub fn entries(value: &Value) -> impl Iterator<Item = (String, Value)> + use<> {
     value.as_object().cloned().into_iter().flatten()
 }

@@ -12,15 +12,15 @@ use serde_json::Value;
 use tokio::time::error::Elapsed;
 
 use crate::case::{Case, SUITE_FILE};
-use crate::oracle::{self, Claims, Kind, Truth};
+use crate::oracle::{self, FindingKind, GroundTruth, ReportedResults};
 use crate::summary::Report;
 use crate::testbed::Testbed;
 use crate::{Result, timeline};
 
 /// Ten times the duration of the longest generated suite.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// The start of the range from which schism chooses seeds, so that a suite without a seed gets the
-/// same version of the random plan generator as it does for a user.
+/// The lowest seed that schism chooses itself. Seeds from here on select the same random plan
+/// generator version as a user's unseeded run.
 const FIRST_RUN_SEED: u64 = 9_000_000_000_000_000;
 const JOURNAL: &str = "journal.jsonl";
 /// The run directory of the only cell, relative to the directory of the case.
@@ -48,16 +48,19 @@ impl Runner {
             case,
             ..Report::default()
         };
-        if let Err(error) = self.run_into_report(&mut report).await {
+        if let Err(error) = self.run_and_fill_report(&mut report).await {
             report.findings.push(match error.is::<Elapsed>() {
-                true => (Kind::HarnessFailed, format!("timed out after {TIMEOUT:?}")),
-                false => (Kind::Broken, error.to_string()),
+                true => (
+                    FindingKind::HarnessFailed,
+                    format!("timed out after {TIMEOUT:?}"),
+                ),
+                false => (FindingKind::Broken, error.to_string()),
             });
         }
         report
     }
 
-    async fn run_into_report(&self, report: &mut Report) -> Result<()> {
+    async fn run_and_fill_report(&self, report: &mut Report) -> Result<()> {
         let (case, dir) = (&report.case, &report.dir);
         write_suite(case, dir)?;
         let seed = (FIRST_RUN_SEED + case.seed).to_string();
@@ -76,10 +79,10 @@ impl Runner {
             report.findings.push((kind, report.sentence.clone()));
         } else if !self.dry_run {
             let result = result.ok_or("the run left no result.json")?;
-            let truth = read_truth(case, dir, &result)?;
+            let truth = read_ground_truth(case, dir, &result)?;
             let plan: Value =
                 toml::from_str(&fs::read_to_string(dir.join(RUN).join("plan.toml"))?)?;
-            let claims = Claims {
+            let reported = ReportedResults {
                 exit,
                 check_exit: self.run_schism(dir, &["check", RUN]).await?.0,
                 plan: plan["cell"][0].clone(),
@@ -88,8 +91,8 @@ impl Runner {
                 notes: result.coverage.notes,
             };
             report.stale_write = truth.stale_write().is_some();
-            report.known_crash = oracle::known_crash(case, &claims);
-            report.findings = oracle::judge(case, &claims, &truth);
+            report.known_crash = oracle::known_crash(case, &reported);
+            report.findings = oracle::judge(case, &reported, &truth);
         }
         Ok(())
     }
@@ -125,7 +128,7 @@ fn write_suite(case: &Case, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn read_truth(case: &Case, dir: &Path, result: &RunResult) -> Result<Truth> {
+fn read_ground_truth(case: &Case, dir: &Path, result: &RunResult) -> Result<GroundTruth> {
     let journal = fs::read_to_string(dir.join(JOURNAL)).map_err(|error| {
         format!(
             "{JOURNAL}: {error}; the binary must support {}",
@@ -135,7 +138,7 @@ fn read_truth(case: &Case, dir: &Path, result: &RunResult) -> Result<Truth> {
     let zero_ns = result
         .clock_zero
         .and_then(|zero| zero.timestamp_nanos_opt());
-    Ok(Truth {
+    Ok(GroundTruth {
         timeline: timeline::parse(&journal, zero_ns.ok_or("result.json has no clock_zero")?)?,
         accepted: match case.has_resource() {
             true => conclave::vault::accepted(&dir.join(RUN).join("nodes/vault/vault"))?,

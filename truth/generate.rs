@@ -90,10 +90,10 @@ pub fn case(seed: u64) -> Case {
     }
     draw_resource(&mut dice("resource"), &mut case);
     draw_settings(&mut dice("settings"), &mut case);
-    plan::add(&mut dice("plan"), &mut case, only_fault);
+    plan::add_faults(&mut dice("plan"), &mut case, only_fault);
     draw_assertions(&mut dice("assertions"), &mut case);
     draw_coverage(&mut dice("coverage"), &mut case);
-    case.files = layout::files(&mut dice("layout"), &case.cell);
+    case.files = layout::draw_files(&mut dice("layout"), &case.cell);
     case
 }
 
@@ -116,7 +116,7 @@ fn varied_params(workload: &dyn Workload) -> Vec<Param> {
     params
 }
 
-fn has_holders(workload: &dyn Workload) -> bool {
+fn has_lock_holders(workload: &dyn Workload) -> bool {
     workload.vault(&default_params(workload)).is_some()
 }
 
@@ -124,12 +124,12 @@ fn draw_workload(dice: &mut Dice) -> Value {
     // Only lock workloads have a record of accepted writes, so they get a large share.
     let locks = dice.percent(45);
     let mut candidates = workloads::driven().collect::<Vec<_>>();
-    candidates.retain(|workload| has_holders(*workload) == locks);
+    candidates.retain(|workload| has_lock_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
     let varied_params = varied_params(workload);
     let has = |name| varied_params.iter().any(|param| param.name == name);
     let on_conclave = CONCLAVE.supports_workload(workload, &default_params(workload));
-    let given = dice.until_valid(|dice| {
+    let given = dice.draw_until_valid(|dice| {
         let mut given = values::draw_params(dice, &varied_params, 15);
         if has("holder") && dice.percent(80) {
             given["holder"] = dice.one_of(&["fenced", "fenced", "deadline"]).into();
@@ -169,8 +169,8 @@ fn draw_workload(dice: &mut Dice) -> Value {
     cell
 }
 
-/// Chooses the system: conclave, unless it does not support the workload or a fault that is drawn
-/// here. Returns that fault, if any.
+/// Chooses the system under test: conclave, unless the workload or a randomly required fault needs
+/// a real system. Returns the required fault, if any.
 fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
     let (workload, params) = case.workload();
     let has_leases = case.has_resource();
@@ -260,7 +260,7 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
 
 fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     let find = |name| checkers::find(name).expect("workloads name registered checkers");
-    let mut names = case.asserted();
+    let mut names = case.asserted_checkers();
     // Asserting or configuring a checker that cannot decide is inconclusive by design.
     let is_real = case.testbed().is_real();
     names.retain(|name| !(is_real && is_optional(name)));

@@ -80,7 +80,7 @@ async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Cas
     }
     let (mut cases, mut left_out) = (Vec::new(), Vec::new());
     let all = (u64::from(options.from)..).map(generate::case);
-    for case in all.filter(|case| case.is_correct() || !options.correct_only) {
+    for case in all.filter(|case| case.is_correct_system() || !options.correct_only) {
         match missing.contains(&case.testbed()) {
             true => left_out.push(case),
             false => cases.push(case),

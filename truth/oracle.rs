@@ -17,7 +17,7 @@ use crate::case::{Case, entries, is_optional, list, millis};
 use crate::timeline::Timeline;
 
 /// The results that schism reported for a run that exited 0, 1 or 3.
-pub struct Claims {
+pub struct ReportedResults {
     pub exit: i32,
     /// The exit code of `schism check` on the run directory.
     pub check_exit: i32,
@@ -30,7 +30,7 @@ pub struct Claims {
 }
 
 /// The ground truth of a run, recorded outside its history.
-pub struct Truth {
+pub struct GroundTruth {
     /// The operations that the protected resource accepted, in its order.
     pub accepted: Vec<VaultEntry>,
     pub timeline: Timeline,
@@ -38,7 +38,7 @@ pub struct Truth {
 
 /// The kinds of finding; `CONTRIBUTING.md` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum FindingKind {
     MissedStaleWrite,
     FalsePositive,
     FaultNotAsPlanned,
@@ -51,74 +51,77 @@ pub enum Kind {
     FaultTiming,
 }
 
-impl Kind {
+impl FindingKind {
     /// Whether the finding is a bug, rather than a possible effect of a slow host.
-    pub fn is_wrong(self) -> bool {
-        !matches!(self, Kind::HarnessFailed | Kind::FaultTiming)
+    pub fn is_definite_bug(self) -> bool {
+        !matches!(self, FindingKind::HarnessFailed | FindingKind::FaultTiming)
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for FindingKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Kind::MissedStaleWrite => "missed-stale-write",
-            Kind::FalsePositive => "false-positive",
-            Kind::FaultNotAsPlanned => "fault-not-as-planned",
-            Kind::CheckerNotRun => "checker-not-run",
-            Kind::SettingIgnored => "setting-ignored",
-            Kind::CheckDisagrees => "check-disagrees",
-            Kind::Refused => "refused",
-            Kind::Broken => "broken",
-            Kind::HarnessFailed => "harness-failed",
-            Kind::FaultTiming => "fault-timing",
+            FindingKind::MissedStaleWrite => "missed-stale-write",
+            FindingKind::FalsePositive => "false-positive",
+            FindingKind::FaultNotAsPlanned => "fault-not-as-planned",
+            FindingKind::CheckerNotRun => "checker-not-run",
+            FindingKind::SettingIgnored => "setting-ignored",
+            FindingKind::CheckDisagrees => "check-disagrees",
+            FindingKind::Refused => "refused",
+            FindingKind::Broken => "broken",
+            FindingKind::HarnessFailed => "harness-failed",
+            FindingKind::FaultTiming => "fault-timing",
         })
     }
 }
 
 /// A kind of finding with its details.
-pub type Finding = (Kind, String);
+pub type Finding = (FindingKind, String);
 
 /// The finding for an exit code that is not a verdict.
-pub fn non_verdict_finding(exit: i32) -> Option<Kind> {
+pub fn non_verdict_finding(exit: i32) -> Option<FindingKind> {
     match exit {
         0 | 1 | 3 => None,
-        2 | 5 => Some(Kind::Refused),
-        4 => Some(Kind::HarnessFailed),
-        _ => Some(Kind::Broken),
+        2 | 5 => Some(FindingKind::Refused),
+        4 => Some(FindingKind::HarnessFailed),
+        _ => Some(FindingKind::Broken),
     }
 }
 
 /// Compares a run's reported results with its suite and the ground truth.
-pub fn judge(case: &Case, claims: &Claims, truth: &Truth) -> Vec<Finding> {
+pub fn judge(case: &Case, reported: &ReportedResults, truth: &GroundTruth) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if claims.exit == 0 {
-        if case.asserted().contains(&"stale-writes") {
+    if reported.exit == 0 {
+        if case.asserted_checkers().contains(&"stale-writes") {
             findings.extend(
                 truth
                     .stale_write()
-                    .map(|write| (Kind::MissedStaleWrite, write)),
+                    .map(|write| (FindingKind::MissedStaleWrite, write)),
             );
         }
-        findings.extend(faults::judge(case, claims, &truth.timeline));
+        findings.extend(faults::judge(case, reported, &truth.timeline));
         findings.extend(
-            case.asserted()
+            case.asserted_checkers()
                 .into_iter()
-                .filter(|name| !is_waived(name, case, claims))
-                .filter_map(|name| checker_not_run(name, claims)),
+                .filter(|name| !is_skipped_optional_checker(name, case, reported))
+                .filter_map(|name| find_checker_not_run(name, reported)),
         );
     }
-    if claims.exit == 1 {
-        findings.extend(false_positive(case, claims, truth));
+    if reported.exit == 1 {
+        findings.extend(find_false_positive(case, reported, truth));
     }
-    findings.extend(ignored_settings(&case.cell, &claims.plan));
-    if claims.check_exit != claims.exit {
-        let detail = format!("`run` exits {}, `check` {}", claims.exit, claims.check_exit);
-        findings.push((Kind::CheckDisagrees, detail));
+    findings.extend(ignored_settings(&case.cell, &reported.plan));
+    if reported.check_exit != reported.exit {
+        let detail = format!(
+            "`run` exits {}, `check` {}",
+            reported.exit, reported.check_exit
+        );
+        findings.push((FindingKind::CheckDisagrees, detail));
     }
     findings
 }
 
-impl Truth {
+impl GroundTruth {
     /// Describes the first write that was accepted after one with a newer token for the same key.
     pub fn stale_write(&self) -> Option<String> {
         let mut newest = BTreeMap::new();
@@ -135,8 +138,8 @@ impl Truth {
     }
 }
 
-fn checker_not_run(name: &str, claims: &Claims) -> Option<Finding> {
-    let why = match claims
+fn find_checker_not_run(name: &str, reported: &ReportedResults) -> Option<Finding> {
+    let why = match reported
         .properties
         .iter()
         .find(|property| property.name == name)
@@ -148,10 +151,14 @@ fn checker_not_run(name: &str, claims: &Claims) -> Option<Finding> {
         Some(property) if !property.asserted => "reported as not asserted".to_owned(),
         Some(_) => return None,
     };
-    Some((Kind::CheckerNotRun, format!("{name} is {why}")))
+    Some((FindingKind::CheckerNotRun, format!("{name} is {why}")))
 }
 
-fn false_positive(case: &Case, claims: &Claims, truth: &Truth) -> Option<Finding> {
+fn find_false_positive(
+    case: &Case,
+    reported: &ReportedResults,
+    truth: &GroundTruth,
+) -> Option<Finding> {
     if !case.bugs().is_empty() {
         return None;
     }
@@ -162,26 +169,32 @@ fn false_positive(case: &Case, claims: &Claims, truth: &Truth) -> Option<Finding
         _ => false,
     };
     let violated = || {
-        claims
+        reported
             .properties
             .iter()
             .filter(|property| property.is_violated())
     };
     if violated().next().is_none() {
-        return Some((Kind::FalsePositive, "exit 1 without a violation".to_owned()));
+        return Some((
+            FindingKind::FalsePositive,
+            "exit 1 without a violation".to_owned(),
+        ));
     }
-    let has_crashed = known_crash(case, claims).is_some();
+    let has_crashed = known_crash(case, reported).is_some();
     let wrong = violated()
         .filter(|property| !(has_crashed && ["crash", "log-pattern"].contains(&&*property.name)))
-        .find(|property| case.is_correct() || !blames_holder(property))?;
+        .find(|property| case.is_correct_system() || !blames_holder(property))?;
     let name = wrong.fingerprint.as_ref().unwrap_or(&wrong.name);
     let system = case.testbed().name;
-    Some((Kind::FalsePositive, format!("{name} on correct {system}")))
+    Some((
+        FindingKind::FalsePositive,
+        format!("{name} on correct {system}"),
+    ))
 }
 
 /// The upstream issue URL, if a violation shows a known crash of a real system.
-pub fn known_crash(case: &Case, claims: &Claims) -> Option<&'static str> {
-    let violated = claims.properties.iter().filter(|one| one.is_violated());
+pub fn known_crash(case: &Case, reported: &ReportedResults) -> Option<&'static str> {
+    let violated = reported.properties.iter().filter(|one| one.is_violated());
     let evidence = serde_json::to_string(&Vec::from_iter(violated)).ok()?;
     let mut crashes = case.testbed().crashes.iter();
     crashes.find_map(|&(line, report)| evidence.contains(line).then_some(report))
@@ -194,23 +207,22 @@ fn ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding>
             // Aliases may be resolved; `checker_not_run` covers the effect.
             "asserts" => true,
             "random-faults" => list(&plan["faults"]).len() > list(&cell["faults"]).len(),
-            _ => matches_written(&plan[&key], &written),
+            _ => matches_suite_setting(&plan[&key], &written),
         };
         let detail = format!("`{key}` is {written}, but {} in plan.toml", plan[&key]);
-        (!honoured).then_some((Kind::SettingIgnored, detail))
+        (!honoured).then_some((FindingKind::SettingIgnored, detail))
     })
 }
 
-/// Whether `planned` is `written` with defaults filled in.
-fn matches_written(planned: &Value, written: &Value) -> bool {
+/// Whether the planned setting equals the suite's `written` setting, apart from added defaults.
+fn matches_suite_setting(planned: &Value, written: &Value) -> bool {
     match written {
-        Value::Object(table) => {
-            (table.iter()).all(|(key, value)| key == "hit" || matches_written(&planned[key], value))
-        }
+        Value::Object(table) => (table.iter())
+            .all(|(key, value)| key == "hit" || matches_suite_setting(&planned[key], value)),
         Value::Array(items) => (items.iter()).all(|item| {
             list(planned)
                 .iter()
-                .any(|other| matches_written(other, item))
+                .any(|other| matches_suite_setting(other, item))
         }),
         // The documented short form.
         _ if written == "flapping" => planned == "flapping partial",
@@ -219,8 +231,8 @@ fn matches_written(planned: &Value, written: &Value) -> bool {
 }
 
 /// Whether an optional checker is asserted only by default, and the result lists it as not checked.
-fn is_waived(name: &str, case: &Case, claims: &Claims) -> bool {
+fn is_skipped_optional_checker(name: &str, case: &Case, reported: &ReportedResults) -> bool {
     let note = format!("blind spot: {name} was not checked");
-    let is_listed = claims.notes.iter().any(|other| other.starts_with(&note));
+    let is_listed = reported.notes.iter().any(|other| other.starts_with(&note));
     is_optional(name) && case.cell["asserts"].is_null() && is_listed
 }

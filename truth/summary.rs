@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::case::{Case, list, text};
-use crate::oracle::{Finding, Kind};
+use crate::oracle::{Finding, FindingKind};
 
 /// The share of correct-system suites that may be inconclusive on an idle host.
 const INCONCLUSIVE_PERCENT_MAX: f64 = 5.0;
@@ -32,15 +32,15 @@ impl Report {
         self.exit == Some(3) || !self.findings.is_empty()
     }
 
-    fn is_wrong(&self) -> bool {
-        self.findings.iter().any(|(kind, _)| kind.is_wrong())
+    fn is_definite_bug(&self) -> bool {
+        self.findings.iter().any(|(kind, _)| kind.is_definite_bug())
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let status = match self.exit {
-            _ if self.is_wrong() => "WRONG",
+            _ if self.is_definite_bug() => "WRONG",
             _ if !self.findings.is_empty() => "SUSPECT",
             _ if self.known_crash.is_some() => "known crash",
             Some(3) => "inconclusive",
@@ -79,11 +79,11 @@ impl Summary {
                 "over {INCONCLUSIVE_PERCENT_MAX}% of the correct-system suites are inconclusive"
             ));
         }
-        failures.extend(self.findings(|(kind, _)| self.strict || kind.is_wrong()));
+        failures.extend(self.format_findings(|(kind, _)| self.strict || kind.is_definite_bug()));
         failures
     }
 
-    fn findings(&self, filter: impl Fn(&&Finding) -> bool) -> Vec<String> {
+    fn format_findings(&self, filter: impl Fn(&&Finding) -> bool) -> Vec<String> {
         let mut lines = Vec::new();
         for report in &self.reports {
             for (kind, detail) in report.findings.iter().filter(&filter) {
@@ -97,22 +97,22 @@ impl Summary {
         self.reports.iter().filter(is).count()
     }
 
-    /// The inconclusive correct-system suites.
-    fn inconclusive(&self) -> impl Iterator<Item = &Report> {
+    /// The reports of the correct-system suites that were inconclusive.
+    fn inconclusive_reports(&self) -> impl Iterator<Item = &Report> {
         self.reports
             .iter()
-            .filter(|report| report.exit == Some(3) && report.case.is_correct())
+            .filter(|report| report.exit == Some(3) && report.case.is_correct_system())
     }
 
     fn inconclusive_percent(&self) -> f64 {
-        let correct = self.count(|report| report.case.is_correct());
-        100.0 * self.inconclusive().count() as f64 / correct.max(1) as f64
+        let correct = self.count(|report| report.case.is_correct_system());
+        100.0 * self.inconclusive_reports().count() as f64 / correct.max(1) as f64
     }
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let wrong = self.count(|report| report.is_wrong());
+        let wrong = self.count(|report| report.is_definite_bug());
         write!(f, "{} suites, {wrong} wrong", self.reports.len())?;
         for exit in 0..=4 {
             write!(
@@ -129,11 +129,11 @@ impl fmt::Display for Summary {
         )?;
         let false_positives = self.reports.iter().filter_map(|report| {
             let mut findings = report.findings.iter();
-            let (_, why) = findings.find(|(kind, _)| *kind == Kind::FalsePositive)?;
+            let (_, why) = findings.find(|(kind, _)| *kind == FindingKind::FalsePositive)?;
             Some((why.clone(), report.case.seed))
         });
         writeln!(f, "{} false positives", false_positives.clone().count())?;
-        write_groups(f, false_positives)?;
+        write_seeds_by_reason(f, false_positives)?;
         let crashes = self.reports.iter();
         let crashes = crashes.filter_map(|one| Some((one.known_crash?.to_owned(), one.case.seed)));
         writeln!(
@@ -141,16 +141,16 @@ impl fmt::Display for Summary {
             "{} known crashes of real systems",
             crashes.clone().count()
         )?;
-        write_groups(f, crashes)?;
+        write_seeds_by_reason(f, crashes)?;
         writeln!(
             f,
             "{} of {} correct-system suites are inconclusive ({:.1}%)",
-            self.inconclusive().count(),
-            self.count(|report| report.case.is_correct()),
+            self.inconclusive_reports().count(),
+            self.count(|report| report.case.is_correct_system()),
             self.inconclusive_percent()
         )?;
-        let reasons = self.inconclusive();
-        write_groups(
+        let reasons = self.inconclusive_reports();
+        write_seeds_by_reason(
             f,
             reasons.map(|one| (normalize_reason(&one.sentence), one.case.seed)),
         )?;
@@ -169,7 +169,7 @@ impl fmt::Display for Summary {
             "workloads and written faults: {}",
             Vec::from_iter(run).join(", ")
         )?;
-        for warning in self.findings(|(kind, _)| !self.strict && !kind.is_wrong()) {
+        for warning in self.format_findings(|(kind, _)| !self.strict && !kind.is_definite_bug()) {
             writeln!(f, "warning: {warning}")?;
         }
         self.failures()
@@ -188,8 +188,8 @@ fn workload_and_fault_names<'a>(cases: impl Iterator<Item = &'a Case>) -> BTreeS
     names.map(text).collect()
 }
 
-/// One line for each reason with its seeds, the most frequent first.
-fn write_groups(
+/// Writes one line per reason with its seeds, the most frequent reason first.
+fn write_seeds_by_reason(
     f: &mut fmt::Formatter<'_>,
     seeds: impl Iterator<Item = (String, u64)>,
 ) -> fmt::Result {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_a_crash_or_no_verdict_at_all_always_fails() {
+    fn a_usage_error_a_panic_or_no_verdict_fails_the_campaign() {
         for exits in [[0, 2], [0, 101], [3, 4]] {
             assert_eq!(summary(&exits).failures().len(), 1, "{exits:?}");
         }
@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn false_positives_and_skipped_suites_are_listed() {
         let mut summary = summary(&[0, 1]);
-        let finding = (Kind::FalsePositive, "crash".to_owned());
+        let finding = (FindingKind::FalsePositive, "crash".to_owned());
         summary.reports[1].findings.push(finding);
         summary.left_out.push(Case {
             cell: serde_json::json!({"workload": "queue", "system": "redis"}),

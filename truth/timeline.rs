@@ -38,10 +38,11 @@ impl Condition {
     }
 }
 
-/// A node (`n1`) or directed link (`n1>n2`) in a condition.
+/// A node (`n1`) or directed link (`n1>n2`), paired with a fault condition.
 pub type Subject = (String, Condition);
 
-/// Start and end of each subject's periods, in order, in milliseconds since the workload began.
+/// The start and end of each fault period, by node or link, in milliseconds since the workload
+/// began.
 pub type Timeline = BTreeMap<Subject, Vec<(u64, u64)>>;
 
 /// Reads a journal. `zero_ns` is the wall-clock time at which the workload began.
@@ -57,7 +58,7 @@ pub fn parse(journal: &str, zero_ns: i64) -> serde_json::Result<Timeline> {
     for entry in entries {
         let at_ms = entry.at_ns.saturating_add_signed(-origin_ns) / 1_000_000;
         let before = faulty.clone();
-        apply(&mut faulty, entry.change);
+        apply_change(&mut faulty, entry.change);
         for subject in faulty.symmetric_difference(&before) {
             let periods = timeline.entry(subject.clone()).or_default();
             match periods.last_mut() {
@@ -69,7 +70,7 @@ pub fn parse(journal: &str, zero_ns: i64) -> serde_json::Result<Timeline> {
     Ok(timeline)
 }
 
-fn apply(faulty: &mut BTreeSet<Subject>, change: Change) {
+fn apply_change(faulty: &mut BTreeSet<Subject>, change: Change) {
     match change {
         Change::Service {
             node,

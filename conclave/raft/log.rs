@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     /// A log of entries with these terms, the first one at index 1.
-    fn log(terms: &[u64]) -> Log {
+    fn log_with_terms(terms: &[u64]) -> Log {
         let mut log = Log::default();
         for (index, &term) in (1..).zip(terms) {
             let data = Bytes::from_static(b"x");
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn indexes_outside_the_log_have_no_term() {
-        let mut log = log(&[1, 1, 2, 4]);
+        let mut log = log_with_terms(&[1, 1, 2, 4]);
         assert_eq!(log.last(), Position { term: 4, index: 4 });
         log.compact(2);
         assert_eq!(
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn last_shared_skips_entries_with_higher_terms() {
-        let log = log(&[1, 1, 2, 2, 5, 5]);
+        let log = log_with_terms(&[1, 1, 2, 2, 5, 5]);
         let shared = |term, index| log.last_shared(Position { term, index }).index;
         assert_eq!(shared(5, 9), 6);
         assert_eq!(shared(4, 6), 4);

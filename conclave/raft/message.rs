@@ -23,7 +23,7 @@ pub struct Message {
 pub enum Body {
     /// A pre-vote request, which changes no state on the receiver.
     PreVote {
-        /// The end of the sender's log.
+        /// The position of the sender's last log entry.
         last: Position,
     },
     /// The non-binding response to a pre-vote request.
@@ -33,7 +33,7 @@ pub enum Body {
     },
     /// A vote request.
     Vote {
-        /// The end of the sender's log.
+        /// The position of the sender's last log entry.
         last: Position,
     },
     /// The response to a vote request.
@@ -52,12 +52,12 @@ pub enum Body {
     },
     /// The sender's log matches the leader's up to this index.
     Appended {
-        /// The index.
+        /// The last matching index.
         index: u64,
     },
     /// The sender rejects a [`Body::Append`], because its log lacks the preceding entry.
     Refused {
-        /// The index of that entry.
+        /// The index of the missing preceding entry.
         after: u64,
         /// The last position at which the two logs may match.
         shared: Position,
@@ -66,12 +66,12 @@ pub enum Body {
     Heartbeat {
         /// The leader's commit index, capped at the receiver's match index.
         commit: u64,
-        /// The leader's latest read round.
+        /// The number of the leader's latest leadership check for linearizable reads.
         round: u64,
     },
     /// The response to a heartbeat.
     HeartbeatAnswer {
-        /// The heartbeat's read round.
+        /// The `round` of the heartbeat that is acknowledged.
         round: u64,
     },
     /// The leader's snapshot, for a follower that needs compacted entries.
@@ -85,7 +85,7 @@ pub enum Body {
 pub struct Snapshot {
     /// The last entry that the snapshot includes.
     pub last: Position,
-    /// The state.
+    /// The serialized state machine.
     pub data: Bytes,
 }
 

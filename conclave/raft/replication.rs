@@ -22,7 +22,7 @@ pub(super) struct Follower {
     may_have_lost_entries: bool,
     /// Whether the follower has responded since the last quorum check.
     recently_active: bool,
-    /// The latest read round that the follower acknowledged.
+    /// The latest leadership check for reads that the follower acknowledged.
     round: u64,
 }
 
@@ -97,7 +97,7 @@ impl Raft {
 
     fn confirm_read_rounds(&mut self) {
         let follower_rounds = self.followers.values().map(|follower| follower.round);
-        let acknowledged = self.reached_by_quorum(follower_rounds.collect(), self.round);
+        let acknowledged = self.highest_reached_by_quorum(follower_rounds.collect(), self.round);
         let confirmed_rounds = self
             .rounds
             .extract_if(.., |(round, _)| *round <= acknowledged);
@@ -105,7 +105,7 @@ impl Raft {
     }
 
     /// The highest value that a quorum has reached, given the followers' values and this node's.
-    fn reached_by_quorum(&self, mut numbers: Vec<u64>, own: u64) -> u64 {
+    fn highest_reached_by_quorum(&self, mut numbers: Vec<u64>, own: u64) -> u64 {
         numbers.push(own);
         numbers.sort_unstable_by(|follower, other| other.cmp(follower));
         numbers[self.quorum() - 1]
@@ -117,7 +117,7 @@ impl Raft {
             .values()
             .map(|follower| follower.matched)
             .collect();
-        let index = self.reached_by_quorum(matched, self.saved);
+        let index = self.highest_reached_by_quorum(matched, self.saved);
         // Entries of older terms are committed only together with one of this term; until then, a
         // node without them could be elected.
         if index <= self.hard.commit || self.log.term(index) != Some(self.hard.term) {

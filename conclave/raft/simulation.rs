@@ -42,7 +42,7 @@ struct Simulation {
     bug: Bug,
 }
 
-fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), String> {
+fn check_invariant(holds: bool, what: impl FnOnce() -> String) -> Result<(), String> {
     holds.then_some(()).ok_or_else(what)
 }
 
@@ -68,11 +68,11 @@ impl Simulation {
             bug,
             random,
         };
-        (0..size).for_each(|at| simulation.start(at));
+        (0..size).for_each(|at| simulation.start_node(at));
         simulation
     }
 
-    fn start(&mut self, at: usize) {
+    fn start_node(&mut self, at: usize) {
         let config = Config {
             id: at as u64 + 1,
             voters: (1..=self.nodes.len() as u64).collect(),
@@ -148,7 +148,7 @@ impl Simulation {
             let node = &mut self.nodes[at];
             for (round, index) in ready.confirmed {
                 let floor = node.read_rounds.remove(&round).unwrap_or(0);
-                ensure(index >= floor, || {
+                check_invariant(index >= floor, || {
                     format!("a read at {index} after {floor} was committed")
                 })?;
             }
@@ -159,11 +159,13 @@ impl Simulation {
             for entry in ready.committed {
                 let offset = entry.index as usize - 1;
                 match self.committed_entries.get(offset) {
-                    Some(committed_entries) => ensure(*committed_entries == entry, || {
-                        format!("{entry:?} was applied where {committed_entries:?} was")
-                    })?,
+                    Some(committed_entries) => {
+                        check_invariant(*committed_entries == entry, || {
+                            format!("{entry:?} was applied where {committed_entries:?} was")
+                        })?
+                    }
                     None => {
-                        ensure(offset == self.committed_entries.len(), || {
+                        check_invariant(offset == self.committed_entries.len(), || {
                             "a hole in the log".to_owned()
                         })?;
                         self.committed_entries.push(entry);
@@ -194,7 +196,7 @@ impl Simulation {
         if raft.role() == Role::Leader {
             let id = at as u64 + 1;
             let first = *self.leaders.entry(raft.term()).or_insert(id);
-            ensure(first == id, || {
+            check_invariant(first == id, || {
                 format!("{first} and {id} lead in term {}", raft.term())
             })?;
         }
@@ -263,7 +265,7 @@ impl Simulation {
                 self.process_ready(at, true)?;
             }
             950..955 => self.nodes[at].raft = None,
-            955..975 if self.nodes[at].raft.is_none() => self.start(at),
+            955..975 if self.nodes[at].raft.is_none() => self.start_node(at),
             975..980 => {
                 let other = self.random.random_range(0..size) as u64 + 1;
                 self.partitioned.insert((at as u64 + 1, other));
@@ -285,7 +287,7 @@ impl Simulation {
         self.partitioned.clear();
         for at in 0..self.nodes.len() {
             if self.nodes[at].raft.is_none() {
-                self.start(at);
+                self.start_node(at);
             }
         }
         for round in 0..40 * ELECTION_TICKS {
@@ -309,12 +311,12 @@ impl Simulation {
             .committed_entries
             .last()
             .map(|entry| entry.data.clone());
-        ensure(last.as_deref() == Some(b"the last"), || {
+        check_invariant(last.as_deref() == Some(b"the last"), || {
             "the final entry was not committed".to_owned()
         })?;
         for node in &self.nodes {
             let applied = node.raft.as_ref().map_or(0, Raft::applied);
-            ensure(applied == self.committed_entries.len() as u64, || {
+            check_invariant(applied == self.committed_entries.len() as u64, || {
                 "a node did not catch up".to_owned()
             })?;
         }
@@ -322,7 +324,7 @@ impl Simulation {
     }
 }
 
-fn run(seed: u64, bug: Bug) -> Result<(), String> {
+fn run_simulation(seed: u64, bug: Bug) -> Result<(), String> {
     let run = || {
         let mut simulation = Simulation::new(seed, bug);
         for _ in 0..3000 {
@@ -342,7 +344,7 @@ fn env_number(variable: &str, default: u64) -> u64 {
 #[test]
 fn invariants_hold_under_random_faults() {
     for seed in 0..env_number("CONCLAVE_SIMULATIONS", 60) {
-        if let Err(violation) = run(seed, Bug::None) {
+        if let Err(violation) = run_simulation(seed, Bug::None) {
             panic!("seed {seed}: {violation}");
         }
     }
@@ -351,7 +353,7 @@ fn invariants_hold_under_random_faults() {
 #[test]
 fn the_simulation_detects_seeded_bugs() {
     for bug in [Bug::ForgetsVote, Bug::LosesEntries] {
-        let found = (0..400).any(|seed| run(seed, bug).is_err());
+        let found = (0..400).any(|seed| run_simulation(seed, bug).is_err());
         assert!(found, "the seeded bug was not detected");
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 #[tokio::test]
-async fn a_cluster_elects_a_leader_and_serves() {
+async fn a_cluster_elects_a_leader_and_serves_requests() {
     let begin = Instant::now();
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
@@ -28,7 +28,7 @@ async fn a_cluster_elects_a_leader_and_serves() {
     assert_eq!(again.body["definite"], true);
     let absent = cluster.call(leader, "/kv/get", json!({"key": "b"})).await;
     assert_eq!(absent.ok(), &json!({"value": null, "revision": 0}));
-    for follower in cluster.others(leader) {
+    for follower in cluster.other_nodes(leader) {
         let refused = cluster.call(follower, "/kv/get", json!({"key": "a"})).await;
         assert_eq!((refused.status, refused.error()), (421, "not-leader"));
         assert_eq!(refused.body["leader"], format!("n{}", leader + 1));
@@ -39,7 +39,7 @@ async fn a_cluster_elects_a_leader_and_serves() {
         .call(leader, "/kv/put", json!({"key": "a", "valeu": 1}))
         .await;
     assert_eq!((unknown.status, unknown.error()), (400, "bad-request"));
-    cluster.converged().await;
+    cluster.wait_until_converged().await;
 }
 
 /// Adds elements to a set until `stop` is set, and returns the acknowledged elements.
@@ -64,7 +64,7 @@ async fn add_until_stopped(
 }
 
 #[tokio::test]
-async fn killing_leaders_under_load_loses_nothing() {
+async fn killing_leaders_under_load_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "500"]).await;
     cluster.leader().await;
     let addresses = cluster.clients.clone();
@@ -100,7 +100,7 @@ async fn killing_leaders_under_load_loses_nothing() {
         acknowledged.extend(writer.await.unwrap());
     }
     eprintln!("{} acknowledged", acknowledged.len());
-    cluster.converged().await;
+    cluster.wait_until_converged().await;
     for node in 0..3 {
         let values = cluster.local_set(node).await;
         let lost = acknowledged.iter().filter(|v| !values.contains(v)).count();
@@ -147,8 +147,8 @@ async fn a_resumed_stale_leader_refuses_requests() {
                 cluster.spawn_call(leader, path, body)
             })
             .collect();
-        let others = cluster.others(leader);
-        let next = cluster.leader_among(&others).await;
+        let other_nodes = cluster.other_nodes(leader);
+        let next = cluster.leader_among(&other_nodes).await;
         let put = json!({"key": "a", "value": round + 100});
         let put = poll_until("the new leader writes", async || {
             let reply = cluster.try_call(next, "/kv/put", put.clone()).await?;
@@ -184,11 +184,11 @@ async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
         (cluster.status(leader).await?["role"] != "leader").then_some(())
     })
     .await;
-    let next = cluster.leader_among(&cluster.others(leader)).await;
+    let next = cluster.leader_among(&cluster.other_nodes(leader)).await;
     let term = cluster.status(next).await.unwrap()["term"].clone();
     cluster.isolate(leader, false);
-    let converged = cluster.converged().await;
-    assert_eq!(converged["kv"]["a"]["value"], 0);
+    let wait_until_converged = cluster.wait_until_converged().await;
+    assert_eq!(wait_until_converged["kv"]["a"]["value"], 0);
     // With pre-vote, the rejoining node does not force a new term.
     assert_eq!(cluster.status(leader).await.unwrap()["term"], term);
 }
@@ -200,7 +200,7 @@ async fn a_superseded_write_fails_definitely() {
     cluster.isolate(leader, true);
     let body = json!({"key": "a", "value": "lost"});
     let write = cluster.spawn_call(leader, "/kv/put", body);
-    cluster.leader_among(&cluster.others(leader)).await;
+    cluster.leader_among(&cluster.other_nodes(leader)).await;
     cluster.isolate(leader, false);
     let reply = write.await.unwrap();
     assert_eq!(reply.error(), "superseded", "{reply:?}");
@@ -211,13 +211,13 @@ async fn a_superseded_write_fails_definitely() {
 async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "200"]).await;
     let leader = cluster.leader().await;
-    let behind = cluster.others(leader)[0];
+    let behind = cluster.other_nodes(leader)[0];
     cluster.nodes[behind].kill();
     let key = |writer, n| format!("{writer} {}", n % 7);
     cluster.put_many(leader, 8, 400, key).await;
     cluster.nodes[behind].start();
-    let converged = cluster.converged().await;
-    assert_eq!(converged["kv"].as_object().unwrap().len(), 56);
+    let wait_until_converged = cluster.wait_until_converged().await;
+    assert_eq!(wait_until_converged["kv"].as_object().unwrap().len(), 56);
     assert!(
         cluster.nodes[behind]
             .log()
@@ -227,8 +227,8 @@ async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     cluster.nodes[behind].kill();
     cluster.nodes[behind].start();
     assert_eq!(
-        without_applied_index(&cluster.converged().await),
-        without_applied_index(&converged)
+        without_applied_index(&cluster.wait_until_converged().await),
+        without_applied_index(&wait_until_converged)
     );
     let log = std::fs::metadata(cluster.data(leader).join("log"))
         .unwrap()

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 const SLACK: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn a_session_lives_for_its_ttl_and_not_much_longer() {
+async fn a_session_expires_soon_after_its_ttl() {
     let cluster = Cluster::start(3, &[]).await;
     cluster.leader().await;
     let ttl = Duration::from_millis(1000);
@@ -137,7 +137,7 @@ async fn a_stale_leader_expires_no_renewed_session() {
     let old = cluster.leader().await;
     cluster.nodes[old].signal(Signal::SIGSTOP);
     let stopped = Instant::now();
-    let new = cluster.leader_among(&cluster.others(old)).await;
+    let new = cluster.leader_among(&cluster.other_nodes(old)).await;
     let renew = async || {
         for session in &sessions {
             let body = json!({"session": session});

@@ -54,7 +54,7 @@ impl Client {
         reply
     }
 
-    async fn ok(&mut self, path: &str, body: Value) -> Option<Value> {
+    async fn call_if_ok(&mut self, path: &str, body: Value) -> Option<Value> {
         self.call(path, body)
             .await
             .filter(Reply::is_ok)
@@ -65,7 +65,7 @@ impl Client {
 async fn increment_counter(mut client: Client, history: Arc<History>) {
     while !history.stop.load(SeqCst) {
         let floor = history.counter.load(SeqCst);
-        let Some(read) = client.ok("/kv/get", json!({"key": "c"})).await else {
+        let Some(read) = client.call_if_ok("/kv/get", json!({"key": "c"})).await else {
             continue;
         };
         let value = read["value"].as_u64().unwrap_or(0);
@@ -77,7 +77,7 @@ async fn increment_counter(mut client: Client, history: Arc<History>) {
             value.into()
         };
         let cas = json!({"key": "c", "old": old, "new": value + 1});
-        if client.ok("/kv/cas", cas).await.is_some() {
+        if client.call_if_ok("/kv/cas", cas).await.is_some() {
             history.counter.fetch_max(value + 1, SeqCst);
             history.counted.lock().unwrap().push(value + 1);
         }
@@ -89,24 +89,30 @@ async fn add_elements_and_generate_ids(mut client: Client, history: Arc<History>
     while !history.stop.load(SeqCst) {
         v += 1;
         if client
-            .ok("/set/add", json!({"key": "s", "v": v}))
+            .call_if_ok("/set/add", json!({"key": "s", "v": v}))
             .await
             .is_some()
         {
             history.added.lock().unwrap().push(v);
         }
-        if let Some(id) = client.ok("/ids/generate", json!({})).await {
+        if let Some(id) = client.call_if_ok("/ids/generate", json!({})).await {
             history.ids.lock().unwrap().push(id["id"].as_u64().unwrap());
         }
     }
 }
 
 /// Repeatedly acquires a lock, renews the session, and releases or abandons the lock.
-async fn cycle_lock(mut client: Client, history: Arc<History>, mut random: StdRng) {
+async fn acquire_and_release_repeatedly(
+    mut client: Client,
+    history: Arc<History>,
+    mut random: StdRng,
+) {
     let ttl_ms = TTL.as_millis() as u64;
     'session: while !history.stop.load(SeqCst) {
         let mut renewed = Instant::now();
-        let opened = client.ok("/session/open", json!({"ttl_ms": ttl_ms})).await;
+        let opened = client
+            .call_if_ok("/session/open", json!({"ttl_ms": ttl_ms}))
+            .await;
         let Some(session) = opened.and_then(|opened| opened["session"].as_u64()) else {
             continue;
         };
@@ -115,7 +121,7 @@ async fn cycle_lock(mut client: Client, history: Arc<History>, mut random: StdRn
             if held.is_none() {
                 let floor = history.token.load(SeqCst);
                 let acquire = json!({"key": "L", "session": session});
-                if let Some(granted) = client.ok("/lock/acquire", acquire).await {
+                if let Some(granted) = client.call_if_ok("/lock/acquire", acquire).await {
                     let token = granted["token"].as_u64().unwrap();
                     assert!(token > floor, "token {token} after {floor}");
                     history.token.fetch_max(token, SeqCst);
@@ -135,7 +141,7 @@ async fn cycle_lock(mut client: Client, history: Arc<History>, mut random: StdRn
                         lived >= TTL,
                         "session {session} ended {lived:?} after its renewal"
                     );
-                    record_hold(&history, held, renewed + TTL, session);
+                    record_lock_interval(&history, held, renewed + TTL, session);
                     continue 'session;
                 }
                 _ => {}
@@ -146,14 +152,19 @@ async fn cycle_lock(mut client: Client, history: Arc<History>, mut random: StdRn
                 let requested = Instant::now();
                 let release = json!({"key": "L", "session": session, "token": token});
                 client.call("/lock/release", release).await;
-                record_hold(&history, held, requested.min(renewed + TTL), session);
+                record_lock_interval(&history, held, requested.min(renewed + TTL), session);
             }
-            held => record_hold(&history, held, renewed + TTL, session),
+            held => record_lock_interval(&history, held, renewed + TTL, session),
         }
     }
 }
 
-fn record_hold(history: &History, held: Option<(Instant, u64)>, until: Instant, session: u64) {
+fn record_lock_interval(
+    history: &History,
+    held: Option<(Instant, u64)>,
+    until: Instant,
+    session: u64,
+) {
     if let Some((from, _)) = held.filter(|(from, _)| *from < until) {
         history.holds.lock().unwrap().push((from, until, session));
     }
@@ -181,7 +192,7 @@ async fn poll_leader(address: String, history: Arc<History>) {
 
 async fn inject_random_fault(cluster: &mut Cluster, random: &mut StdRng) {
     let node = random.random_range(0..cluster.nodes.len());
-    let other = *cluster.others(node).choose(random).unwrap();
+    let other = *cluster.other_nodes(node).choose(random).unwrap();
     let time = Duration::from_millis(random.random_range(100..2500));
     let kind = random.random_range(0..7);
     eprintln!(
@@ -249,7 +260,7 @@ async fn all_guarantees_hold_under_random_faults() {
             n,
         )));
         let random = StdRng::seed_from_u64(random.random());
-        tasks.push(tokio::spawn(cycle_lock(
+        tasks.push(tokio::spawn(acquire_and_release_repeatedly(
             client(),
             Arc::clone(&history),
             random,
@@ -280,7 +291,7 @@ async fn all_guarantees_hold_under_random_faults() {
 /// Checks the invariants that need the final state: no lost writes, duplicate ids or overlapping
 /// holds.
 async fn check_final_state(cluster: &Cluster, history: &History) {
-    let dump = cluster.converged().await;
+    let dump = cluster.wait_until_converged().await;
     let mut counted = history.counted.lock().unwrap().clone();
     counted.sort();
     assert!(

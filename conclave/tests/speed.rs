@@ -55,7 +55,7 @@ async fn write_throughput_and_latency() {
         let (p50, p99) = (at(0.5), at(0.99));
         eprintln!("{connections} clients: {rate:.0} writes/s, median {p50:?}, 99 % {p99:?}");
         for node in 0..3 {
-            eprintln!("  n{}: {}", node + 1, cluster.nodes[node].usage());
+            eprintln!("  n{}: {}", node + 1, cluster.nodes[node].resource_usage());
         }
     }
 }
@@ -65,14 +65,14 @@ async fn write_throughput_and_latency() {
 async fn idle_cpu_usage() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
-    let before: Vec<_> = cluster.nodes.iter().map(|node| node.cpu()).collect();
+    let before: Vec<_> = cluster.nodes.iter().map(|node| node.cpu_time()).collect();
     sleep(Duration::from_secs(10)).await;
     for (node, before) in before.into_iter().enumerate() {
-        let share = (cluster.nodes[node].cpu() - before).as_secs_f64() * 10.0;
+        let share = (cluster.nodes[node].cpu_time() - before).as_secs_f64() * 10.0;
         let role = if node == leader { "leader" } else { "follower" };
         eprintln!(
             "idle {role}: {share:.2} % CPU, {}",
-            cluster.nodes[node].usage()
+            cluster.nodes[node].resource_usage()
         );
     }
 }
@@ -91,7 +91,7 @@ async fn elections_under_a_partial_partition() {
         for flapping in [false, true] {
             let cluster = Cluster::start(3, flags).await;
             let leader = cluster.leader().await;
-            let cut = cluster.others(leader)[0];
+            let cut = cluster.other_nodes(leader)[0];
             let links = [(leader, cut), (cut, leader)];
 
             let before = cluster.term(cut).await;

@@ -1,7 +1,7 @@
 //! Runs clusters of real processes for tests and injects faults into them.
 //!
 //! Each cluster has its own loopback address, so no outgoing connection can take a port that a
-//! killed node needs on restart. Nodes connect through [`Link`]s, which a test can cut. Tests
+//! killed node needs on restart. Nodes connect through [`LinkProxy`]s, which a test can cut. Tests
 //! always wait for an event, with a deadline that only a broken node misses.
 
 use bytes::Bytes;
@@ -79,7 +79,7 @@ impl Program {
         std::fs::read_to_string(format!("/proc/{id}/{file}")).unwrap()
     }
 
-    pub fn cpu(&self) -> Duration {
+    pub fn cpu_time(&self) -> Duration {
         let stat = self.read_proc_file("stat");
         let fields: Vec<&str> = stat
             .rsplit(')')
@@ -92,13 +92,13 @@ impl Program {
     }
 
     /// The process's resident memory and CPU time, formatted for display.
-    pub fn usage(&self) -> String {
+    pub fn resource_usage(&self) -> String {
         let status = self.read_proc_file("status");
         let resident = status
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
             .unwrap();
-        format!("{} resident, {:?} of CPU", resident.trim(), self.cpu())
+        format!("{} resident, {:?} of CPU", resident.trim(), self.cpu_time())
     }
 
     /// The process's standard error so far.
@@ -117,12 +117,12 @@ impl Drop for Program {
 }
 
 /// A TCP proxy from one node to another, which a test can partition.
-struct Link {
+struct LinkProxy {
     open: watch::Sender<bool>,
 }
 
-impl Link {
-    fn new(listener: TcpListener, to: String) -> Link {
+impl LinkProxy {
+    fn new(listener: TcpListener, to: String) -> LinkProxy {
         let (open, opened) = watch::channel(true);
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
@@ -141,7 +141,7 @@ impl Link {
                 });
             }
         });
-        Link { open }
+        LinkProxy { open }
     }
 }
 
@@ -249,7 +249,7 @@ fn unique_loopback_address(directory: &TempDir) -> Ipv4Addr {
 pub struct Cluster {
     pub nodes: Vec<Program>,
     pub clients: Vec<String>,
-    links: BTreeMap<(usize, usize), Link>,
+    links: BTreeMap<(usize, usize), LinkProxy>,
     directory: TempDir,
 }
 
@@ -283,7 +283,7 @@ impl Cluster {
                 peer_addresses.push(listener.local_addr().unwrap().to_string());
                 cluster
                     .links
-                    .insert((from, to), Link::new(listener, peer.clone()));
+                    .insert((from, to), LinkProxy::new(listener, peer.clone()));
             }
             let program = cluster.program(from, &peer_addresses, flags);
             cluster.nodes.push(program);
@@ -430,7 +430,7 @@ impl Cluster {
     /// Kills the leader, and restarts it once another node leads.
     pub async fn fail_over(&mut self, leader: usize) {
         self.nodes[leader].kill();
-        self.leader_among(&self.others(leader)).await;
+        self.leader_among(&self.other_nodes(leader)).await;
         self.nodes[leader].start();
     }
 
@@ -467,7 +467,7 @@ impl Cluster {
     }
 
     /// Waits until all nodes have the same state, and returns its dump.
-    pub async fn converged(&self) -> Value {
+    pub async fn wait_until_converged(&self) -> Value {
         poll_until("all nodes have applied the same", async || {
             let mut dumps = Vec::new();
             for node in 0..self.nodes.len() {
@@ -481,7 +481,7 @@ impl Cluster {
         .await
     }
 
-    pub fn others(&self, node: usize) -> Vec<usize> {
+    pub fn other_nodes(&self, node: usize) -> Vec<usize> {
         (0..self.nodes.len())
             .filter(|other| *other != node)
             .collect()
@@ -522,7 +522,7 @@ impl Vault {
         .await;
     }
 
-    /// Sends a request to the vault; panics if there is no response.
+    /// Sends a request to the protected resource; panics if there is no response.
     pub async fn call(&self, path: &str, body: Value) -> Reply {
         try_call(&self.address, path, body, DEADLINE)
             .await

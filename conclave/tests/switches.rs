@@ -18,7 +18,7 @@ async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
     cluster.put("a", "old").await;
     let old = cluster.leader().await;
     cluster.isolate(old, true);
-    let new = cluster.leader_among(&cluster.others(old)).await;
+    let new = cluster.leader_among(&cluster.other_nodes(old)).await;
     cluster.put_on(new, "a", "new").await;
     let read = cluster.call(old, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(read.ok()["value"], "old");
@@ -27,7 +27,7 @@ async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
 }
 
 #[tokio::test]
-async fn early_acknowledgements_are_lost_with_the_leader() {
+async fn writes_acknowledged_before_commit_are_lost_on_failover() {
     let cluster = Cluster::start(3, &["--ack-before-commit"]).await;
     let old = cluster.leader().await;
     cluster.put_on(old, "a", "kept").await;
@@ -35,9 +35,12 @@ async fn early_acknowledgements_are_lost_with_the_leader() {
     assert_eq!(cluster.get("a").await, "kept");
     cluster.isolate(old, true);
     cluster.put_on(old, "a", "lost").await;
-    cluster.leader_among(&cluster.others(old)).await;
+    cluster.leader_among(&cluster.other_nodes(old)).await;
     cluster.isolate(old, false);
-    assert_eq!(cluster.converged().await["kv"]["a"]["value"], "kept");
+    assert_eq!(
+        cluster.wait_until_converged().await["kv"]["a"]["value"],
+        "kept"
+    );
 }
 
 #[tokio::test]
@@ -104,7 +107,7 @@ async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
     let cluster = Cluster::start(3, &["--no-prevote"]).await;
     let leader = cluster.leader().await;
     let term = cluster.term(leader).await;
-    let cut = cluster.others(leader)[0];
+    let cut = cluster.other_nodes(leader)[0];
     cluster.isolate(cut, true);
     poll_until("the isolated node's term increases", async || {
         (cluster.status(cut).await?["term"].as_u64()? > term + 1).then_some(())
@@ -129,7 +132,7 @@ async fn with_stale_reads_a_resumed_leader_returns_an_old_value() {
         let old = cluster.leader().await;
         cluster.nodes[old].signal(Signal::SIGSTOP);
         let read = cluster.spawn_call(old, "/kv/get", json!({"key": "a"}));
-        let new = cluster.leader_among(&cluster.others(old)).await;
+        let new = cluster.leader_among(&cluster.other_nodes(old)).await;
         let put = json!({"key": "a", "value": round});
         let acknowledged = cluster
             .try_call(new, "/kv/put", put)

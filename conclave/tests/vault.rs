@@ -1,10 +1,10 @@
-//! Tests the vault's token checks, operation order and durability.
+//! Tests the protected resource's token checks, operation order and durability.
 
 use crate::support::Vault;
 use serde_json::json;
 
 #[tokio::test]
-async fn old_tokens_are_refused_also_after_a_crash() {
+async fn stale_tokens_are_rejected_even_after_a_crash() {
     let mut vault = Vault::start(&[]).await;
     let put = |v, token| json!({"key": "a", "v": v, "token": token});
     assert_eq!(
@@ -49,7 +49,7 @@ async fn old_tokens_are_refused_also_after_a_crash() {
 }
 
 #[tokio::test]
-async fn without_fencing_everything_is_accepted() {
+async fn without_fencing_stale_tokens_are_accepted() {
     let vault = Vault::start(&["--no-fencing"]).await;
     for (seq, token) in [(1, 34), (2, 33)] {
         let put = json!({"key": "a", "v": token, "token": token});

@@ -43,10 +43,10 @@ impl Watch {
 }
 
 #[tokio::test]
-async fn a_watch_that_is_resumed_misses_nothing() {
+async fn a_resumed_watch_misses_no_event() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
-    let mut watched = cluster.others(leader)[0];
+    let mut watched = cluster.other_nodes(leader)[0];
     let mut watch = Watch::open(cluster.address(watched), None).await;
     assert!(matches!(
         watch.next().await,

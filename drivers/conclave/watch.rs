@@ -3,13 +3,13 @@
 use conclave::api::{PutRequest, WatchLine, Written};
 use serde_json::{Value, json};
 
-use super::Nodes;
+use super::Connections;
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
 
 pub(super) async fn invoke(
-    nodes: &mut Nodes,
+    nodes: &mut Connections,
     subscription: &mut Subscription,
     op: &Op,
     timeout: &mut OpTimeout,

@@ -31,11 +31,11 @@ use crate::protocol::{DELETE_PREFIX, KEY_PREFIX};
 pub(super) struct Members {
     endpoints: Vec<Endpoint>,
     route: Route,
-    /// The prefix of every key; empty unless the cluster is attached.
+    /// The prefix of every key; empty unless the test is attached to an existing cluster.
     key_prefix: String,
 }
 
-/// The prefix of all keys in an attached cluster.
+/// The prefix that isolates the test's keys in an existing (attached) cluster.
 pub(super) fn key_prefix(setup: &Setup) -> Option<&str> {
     setup.params.get(KEY_PREFIX)?.as_str()
 }
@@ -50,7 +50,7 @@ impl Members {
         }
     }
 
-    /// The etcd key for an operation, under the directory `kind`.
+    /// The etcd key for an operation, under the key prefix `kind`.
     fn key(&self, kind: &str, op: &Op) -> String {
         format!("{}{kind}/{}", self.key_prefix, op.key_or(DEFAULT_KEY))
     }
@@ -307,13 +307,13 @@ impl Members {
 
     /// Adds a set element as a separate key, so that additions do not contend.
     async fn add(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = to_base64(format!("{}{}", self.set_prefix(op), op.value));
+        let key = to_base64(format!("{}{}", self.prefix_of_set(op), op.value));
         self.put(op, key, &Value::Null, timeout).await?;
         Ok(op.value.clone())
     }
 
     async fn final_read(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let prefix = self.set_prefix(op);
+        let prefix = self.prefix_of_set(op);
         let range = RangeRequest {
             key: to_base64(&prefix),
             range_end: Some(range_end(&prefix)),
@@ -333,7 +333,7 @@ impl Members {
     }
 
     /// Generates a unique id: the revision of a new write.
-    async fn generate(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn generate_id(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let key = to_base64(format!("{}ids", self.key_prefix));
         Ok(self.put(op, key, &Value::Null, timeout).await?.into())
     }
@@ -358,7 +358,7 @@ impl Members {
         to_base64(self.key("register", op))
     }
 
-    fn set_prefix(&self, op: &Op) -> String {
+    fn prefix_of_set(&self, op: &Op) -> String {
         self.key("set", op) + "/"
     }
 }
@@ -397,7 +397,7 @@ impl Members {
             "add" => self.add(op, timeout).await,
             "final-read" => self.final_read(op, timeout).await,
             DELETE_PREFIX => self.delete_prefix(op, timeout).await,
-            "generate" => self.generate(op, timeout).await,
+            "generate" => self.generate_id(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
@@ -464,11 +464,11 @@ impl Members {
     ) -> Result<bool, Failure> {
         let node = self.route.choose(op.node);
         let health = self.endpoints[node].get("/health", timeout).await?;
-        Ok(reports_healthy(health.status, &health.body))
+        Ok(is_healthy_response(health.status, &health.body))
     }
 }
 
-fn reports_healthy(status: u16, body: &[u8]) -> bool {
+fn is_healthy_response(status: u16, body: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Health {
         health: String,
@@ -483,10 +483,10 @@ mod tests {
 
     #[test]
     fn health_needs_status_200_and_health_true() {
-        assert!(reports_healthy(200, b"{\"health\":\"true\"}"));
-        assert!(!reports_healthy(503, b"{\"health\":\"false\"}"));
-        assert!(!reports_healthy(200, b"{\"health\":\"false\"}"));
-        assert!(!reports_healthy(200, b"hello"));
+        assert!(is_healthy_response(200, b"{\"health\":\"true\"}"));
+        assert!(!is_healthy_response(503, b"{\"health\":\"false\"}"));
+        assert!(!is_healthy_response(200, b"{\"health\":\"false\"}"));
+        assert!(!is_healthy_response(200, b"hello"));
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(super) struct Header {
     pub(super) member_id: u64,
 }
 
-/// `/v3/maintenance/status`.
+/// The response of `/v3/maintenance/status`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Status {
     #[serde(default)]
@@ -46,7 +46,7 @@ pub(super) struct Status {
     pub(super) raft_term: u64,
 }
 
-/// `/v3/cluster/member/list`.
+/// The response of `/v3/cluster/member/list`.
 #[derive(Debug, Deserialize)]
 pub(super) struct MemberList {
     #[serde(default)]
@@ -61,7 +61,7 @@ pub(super) struct Member {
     pub(super) name: Option<String>,
 }
 
-/// `/v3/kv/range`.
+/// The request body of `/v3/kv/range`.
 #[derive(Debug, Serialize)]
 pub(super) struct RangeRequest {
     pub(super) key: String,
@@ -83,7 +83,7 @@ pub(super) struct KeyValue {
     pub(super) value: String,
 }
 
-/// `/v3/kv/put`.
+/// The request body of `/v3/kv/put`.
 #[derive(Debug, Serialize)]
 pub(super) struct PutRequest {
     pub(super) key: String,
@@ -97,7 +97,7 @@ pub(super) struct PutResponse {
     pub(super) header: Header,
 }
 
-/// `/v3/kv/deleterange`.
+/// The request body of `/v3/kv/deleterange`.
 #[derive(Debug, Serialize)]
 pub(super) struct DeleteRequest {
     pub(super) key: String,
@@ -115,7 +115,7 @@ pub(super) struct DeleteResponse {
 #[derive(Debug, Deserialize)]
 pub(super) struct Done {}
 
-/// `/v3/kv/txn` with one condition.
+/// The request body of `/v3/kv/txn`, with one condition.
 #[derive(Debug, Serialize)]
 pub(super) struct TxnRequest {
     pub(super) compare: [Compare; 1],
@@ -150,7 +150,7 @@ pub(super) struct TxnResponse {
     pub(super) succeeded: bool,
 }
 
-/// `/v3/lease/grant`, with the TTL in seconds.
+/// The request body of `/v3/lease/grant`, with the TTL in seconds.
 #[derive(Debug, Serialize)]
 pub(super) struct GrantRequest {
     #[serde(rename = "TTL")]
@@ -166,7 +166,7 @@ pub(super) struct GrantResponse {
     pub(super) ttl: u64,
 }
 
-/// `/v3/lease/keepalive` and `/v3/lease/revoke`.
+/// The request body of `/v3/lease/keepalive` and `/v3/lease/revoke`.
 #[derive(Debug, Serialize)]
 pub(super) struct LeaseRequest {
     #[serde(rename = "ID")]

@@ -23,7 +23,7 @@ enum Isolation {
     ReadCommitted,
 }
 
-/// A key as one transaction sees it.
+/// The value and revision of a key within one transaction.
 struct Entry {
     value: Value,
     mod_revision: String,
@@ -40,12 +40,12 @@ struct Transfer {
 }
 
 #[derive(Deserialize)]
-struct Ranges {
+struct RangeResponses {
     responses: Vec<Value>,
 }
 
 #[derive(Deserialize)]
-enum Step {
+enum MicroOp {
     #[serde(rename = "r")]
     Read,
     #[serde(rename = "w")]
@@ -74,7 +74,7 @@ impl Client for Transactions {
             "transfer" => self.transfer(op, timeout).await,
             "read" if !self.accounts.is_empty() => {
                 let accounts = self.accounts.clone();
-                let entries = self.load(op, &accounts, timeout).await?.into_iter();
+                let entries = self.read_entries(op, &accounts, timeout).await?.into_iter();
                 Ok(entries.map(|(name, entry)| (name, entry.value)).collect())
             }
             _ => self.inner.invoke(op, timeout).await,
@@ -101,19 +101,19 @@ impl Transactions {
     }
 
     async fn txn(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let steps = Vec::<(Step, u64, Value)>::deserialize(&op.value)
+        let steps = Vec::<(MicroOp, u64, Value)>::deserialize(&op.value)
             .map_err(|_| Failure::bad_argument(op, "a list of [step, key, value]"))?;
         let names: Vec<String> = steps.iter().map(|step| step.1.to_string()).collect();
-        let mut entries = self.load(op, &names, timeout).await?;
+        let mut entries = self.read_entries(op, &names, timeout).await?;
         let mut result = op.value.clone();
         for (index, (step, _, value)) in steps.into_iter().enumerate() {
             let entry = entries.get_mut(&names[index]).expect("every key is loaded");
-            entry.is_written |= !matches!(step, Step::Read);
+            entry.is_written |= !matches!(step, MicroOp::Read);
             match (step, &mut entry.value) {
-                (Step::Read, current) => result[index][2] = current.clone(),
-                (Step::Write, current) => *current = value,
-                (Step::Append, Value::Array(list)) => list.push(value),
-                (Step::Append, absent) => *absent = json!([value]),
+                (MicroOp::Read, current) => result[index][2] = current.clone(),
+                (MicroOp::Write, current) => *current = value,
+                (MicroOp::Append, Value::Array(list)) => list.push(value),
+                (MicroOp::Append, absent) => *absent = json!([value]),
             }
         }
         self.commit(op, &entries, timeout).await?;
@@ -125,7 +125,7 @@ impl Transactions {
             .map_err(|_| Failure::bad_argument(op, "`from`, `to` and `amount`"))?;
         let amount = i64::from(transfer.amount);
         let names = [transfer.from, transfer.to];
-        let mut entries = self.load(op, &names, timeout).await?;
+        let mut entries = self.read_entries(op, &names, timeout).await?;
         for (name, change) in names.iter().zip([-amount, amount]) {
             let entry = entries.get_mut(name).expect("every key is loaded");
             let Some(balance) = entry.value.as_i64() else {
@@ -145,7 +145,7 @@ impl Transactions {
         to_base64(format!("{}{name}", self.prefix))
     }
 
-    async fn load(
+    async fn read_entries(
         &mut self,
         op: &Op,
         names: &[String],
@@ -160,7 +160,7 @@ impl Transactions {
             let range = |name: &String| json!({"request_range": {"key": self.key(name)}});
             let request = json!({"success": names.iter().map(range).collect::<Value>()});
             let reply = self.members.request(op, TXN_PATH, &request, timeout).await;
-            let ranges: Ranges = reply.map_err(Failure::harmless)?;
+            let ranges: RangeResponses = reply.map_err(Failure::harmless)?;
             if ranges.responses.len() != names.len() {
                 return Err(Failure::definite("bad-answer: wrong number of ranges"));
             }

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{Endpoint, RESPONSE_BYTES_MAX, connection_lost, unreachable};
+use super::{Endpoint, RESPONSE_BYTES_MAX, connection_lost, unreachable_failure};
 use crate::client::{Failure, OpTimeout, TimedOut};
 
 /// A request body that ends when its sender is dropped.
@@ -94,7 +94,7 @@ impl Endpoint {
         let socket = TokioIo::new(self.connect(op_timeout).await?);
         let (mut sender, driver) = http1::handshake::<_, RequestLines>(socket)
             .await
-            .map_err(|error| unreachable(&error))?;
+            .map_err(|error| unreachable_failure(&error))?;
         let mut connection = JoinSet::new();
         connection.spawn(driver);
         let response = op_timeout

@@ -64,7 +64,7 @@ impl Mask {
             for found in self.pattern.find_iter(&buffer[..read]) {
                 let file = match &mut writable {
                     Some(file) => file,
-                    none => none.insert(open_unshared(path)?),
+                    none => none.insert(open_without_hard_links(path)?),
                 };
                 file.write_all_at(&vec![b'*'; found.len()], from + found.start() as u64)?;
             }
@@ -79,7 +79,7 @@ impl Mask {
 
 /// Opens a file for writing. A read-only or hard-linked file is first replaced by a copy, because
 /// the other links may be the user's files.
-fn open_unshared(path: &Path) -> io::Result<File> {
+fn open_without_hard_links(path: &Path) -> io::Result<File> {
     let metadata = fs::metadata(path)?;
     if metadata.nlink() == 1 && !metadata.permissions().readonly() {
         return File::options().write(true).open(path);
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escaped_forms_are_masked_and_parts_are_not() {
+    fn escaped_secrets_are_masked_and_substrings_are_not() {
         let mask = Mask::new([r"leader/4 \ä&'x", "plainword"].into_iter()).unwrap();
         for form in [
             r"leader/4 \ä&'x",

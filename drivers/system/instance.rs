@@ -15,16 +15,17 @@ use crate::template::node_variables;
 
 /// The directory path and role nodes of a deployed system.
 #[derive(Debug, Clone)]
-pub(super) struct Site {
+pub(super) struct Deployment {
     folder: PathBuf,
     pub(super) nodes: Vec<Server>,
 }
 
 impl System {
-    /// A copy for one cluster. It shares `[secrets]`, so that their commands run only once.
+    /// Copies the system for one cluster. Copies share `[secrets]`, so that their commands run only
+    /// once.
     pub fn instance(&self) -> Arc<System> {
         Arc::new(System {
-            site: OnceLock::new(),
+            deployment: OnceLock::new(),
             generated: OnceLock::new(),
             ..self.clone()
         })
@@ -33,33 +34,33 @@ impl System {
     /// Sets the path of the system's directory on nodes, and the nodes of its roles. Only the first
     /// call has an effect.
     pub fn locate(&self, folder: PathBuf, nodes: Vec<Server>) {
-        self.site.get_or_init(|| Site { folder, nodes });
+        self.deployment.get_or_init(|| Deployment { folder, nodes });
     }
 
-    /// A placeholder for rendering before there is a cluster, with addresses reserved for
+    /// A placeholder deployment for validating templates, with IP addresses reserved for
     /// documentation.
-    pub(super) fn sample_site(&self) -> Site {
+    pub(super) fn sample_deployment(&self) -> Deployment {
         let node = |(name, last): (&String, u8)| Server {
             name: name.clone(),
             addr: [192, 0, 2, last].into(),
             dir: format!("/nodes/{name}").into(),
         };
-        Site {
+        Deployment {
             folder: ".".into(),
             nodes: self.role_nodes().zip(1..=u8::MAX).map(node).collect(),
         }
     }
 
     /// The template variables `folder`, `role`, `roles`, and the first node of each role.
-    pub(super) fn site_variables(&self, node: Option<&Server>) -> BTreeMap<String, Value> {
-        let site = self
-            .site
+    pub(super) fn deployment_variables(&self, node: Option<&Server>) -> BTreeMap<String, Value> {
+        let deployment = self
+            .deployment
             .get()
             .cloned()
-            .unwrap_or_else(|| self.sample_site());
+            .unwrap_or_else(|| self.sample_deployment());
         let (mut names, mut roles) = (BTreeMap::new(), BTreeMap::new());
         for role in &self.roles {
-            let nodes = site
+            let nodes = deployment
                 .nodes
                 .iter()
                 .filter(|node| role.nodes.contains(&node.name));
@@ -76,7 +77,7 @@ impl System {
         names.insert("roles".to_owned(), Value::from_object(roles));
         names.insert(
             "folder".to_owned(),
-            site.folder.display().to_string().into(),
+            deployment.folder.display().to_string().into(),
         );
         if let Some(node) = node {
             names.insert("role".to_owned(), self.role_name(&node.name).into());
@@ -91,7 +92,8 @@ impl System {
             .map(|name| secrets::variable(name.get_ref()))
     }
 
-    /// Makes the rendered `setup` script print its secrets when it exits, each after a NUL.
+    /// Wraps the rendered `setup` script so that it prints its secrets on exit, each after a NUL
+    /// byte.
     pub fn printing_secrets(&self, script: &str) -> String {
         let mut print = "{ set +x; } 2>/dev/null".to_owned();
         for name in self.generated_variables() {
@@ -100,7 +102,8 @@ impl System {
         format!("trap '{print}' EXIT; {script}")
     }
 
-    /// Removes the secrets from the output of such a script, and returns all secrets of the system.
+    /// Strips the secrets from the output of a [`System::printing_secrets`] script, and returns all
+    /// of the system's secrets.
     pub fn split_secrets(&self, output: &mut String) -> secrets::Secrets {
         let names: Vec<String> = self.generated_variables().collect();
         let values = names.into_iter().rev().map(|name| {
@@ -118,7 +121,7 @@ impl System {
     /// If `setup` left a secret empty or too short.
     pub fn set_secrets(&self, all: secrets::Secrets) -> Result<(), SecretError> {
         if let Some((name, _)) = all
-            .masked()
+            .masked_variables()
             .find(|(_, value)| value.len() < secrets::LEAST_BYTES)
         {
             return Err(SecretError::Line {

@@ -9,13 +9,13 @@ use toml::Spanned;
 use super::System;
 use super::schema::{Names, RawDefinition, SERVERS};
 use super::shorthand::Shorthand;
-use crate::server::{port_in, server_number};
+use crate::server::{client_port_of, server_number};
 
 const NODES_MAX: usize = 100;
 
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
-    /// The client port of all servers, or of each; never empty.
+    /// One client port for all servers, or one per server; never empty.
     pub(super) ports: Vec<u16>,
     nodes: Option<Spanned<usize>>,
     start_order: Vec<Names>,
@@ -23,7 +23,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn take(raw: &mut RawDefinition) -> Layout {
+    pub(super) fn take_from(raw: &mut RawDefinition) -> Layout {
         let ports = match raw.port.take() {
             Some(Shorthand::Scalar(port)) => vec![port],
             Some(Shorthand::Full(ports)) if !ports.is_empty() => ports,
@@ -38,17 +38,17 @@ impl Layout {
     }
 }
 
-fn names_in(names: &Names) -> &[String] {
+fn names_as_slice(names: &Names) -> &[String] {
     names.get_ref().as_slice()
 }
 
 impl System {
     /// A server's client port; 0 if the definition declares none.
     pub fn port_of(&self, node: &str) -> u16 {
-        port_in(&self.layout.ports, node)
+        client_port_of(&self.layout.ports, node)
     }
 
-    /// The number of servers for a cell that sets none, if the system declares it.
+    /// The default number of servers, if the system declares one.
     pub fn default_nodes(&self) -> Option<usize> {
         let declared = self.layout.nodes.as_ref().map(|nodes| *nodes.get_ref());
         declared.or(Some(self.layout.ports.len()).filter(|&count| count > 1))
@@ -60,7 +60,7 @@ impl System {
         let naming = |name: &str| {
             stages
                 .iter()
-                .position(|stage| names_in(stage).iter().any(|other| other == name))
+                .position(|stage| names_as_slice(stage).iter().any(|other| other == name))
         };
         let role = self.role_name(node);
         naming(node).or(naming(role)).unwrap_or(stages.len())
@@ -69,7 +69,8 @@ impl System {
     /// The names in `[hosts]` that resolve to a node.
     pub fn host_names_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a str> {
         let hosts = self.layout.hosts.iter();
-        let own = hosts.filter(move |(_, nodes)| names_in(nodes).iter().any(|other| other == node));
+        let own =
+            hosts.filter(move |(_, nodes)| names_as_slice(nodes).iter().any(|other| other == node));
         own.map(|(name, _)| name.as_str())
     }
 
@@ -92,7 +93,7 @@ impl System {
             |name: &str| name == SERVERS || self.roles.iter().any(|role| role.name == name);
         let others = Vec::from_iter(self.role_nodes().map(|node| format!(", {node}"))).concat();
         for stage in start_order {
-            if let Some(name) = names_in(stage)
+            if let Some(name) = names_as_slice(stage)
                 .iter()
                 .find(|name| !is_node(name) && !is_role(name))
             {
@@ -109,7 +110,7 @@ impl System {
             {
                 return Err(at(nodes.span(), format!("`{host}` is not a host name")));
             }
-            if let Some(name) = names_in(nodes).iter().find(|name| !is_node(name)) {
+            if let Some(name) = names_as_slice(nodes).iter().find(|name| !is_node(name)) {
                 return Err(at(nodes.span(), format!("unknown node `{name}`"))
                     .help(format!("use one of n1, n2, ...{others}")));
             }
@@ -132,7 +133,7 @@ services.db = { start = "db", on = "db" }
 "#;
 
     #[test]
-    fn nodes_have_their_own_ports_stages_and_names() {
+    fn nodes_have_their_own_ports_start_order_and_host_names() {
         let system = parse_definition(SYSTEM).unwrap();
         assert_eq!(system.default_nodes(), Some(2));
         let servers = [1, 2].map(Server::sample);

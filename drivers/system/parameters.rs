@@ -19,7 +19,7 @@ const LEASE: &str = "lease";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 
-/// Keeps fault lengths and bounds that are derived from the factor within range.
+/// The maximum lease expiry factor, which keeps derived fault durations and bounds in range.
 const EXPIRY_FACTOR_MAX: f64 = 100.0;
 
 /// A system's failure detection times, if it declares them.
@@ -61,7 +61,7 @@ pub(super) fn parse_defaults(
             let message = "a parameter must be a string, a number or a boolean";
             return Err((value.span(), message.to_owned()));
         }
-        check_value(name, &plain).map_err(|message| (value.span(), message))?;
+        validate_harness_param(name, &plain).map_err(|message| (value.span(), message))?;
         let mut others = defaults.iter().map(|(other, _)| other);
         if let Some(other) = others.find(|other| variable(other) == variable(name)) {
             let message = format!("`{name}` and `{other}` are the same parameter: remove one");
@@ -77,7 +77,7 @@ pub(super) fn parse_defaults(
 }
 
 /// Validates the value of a parameter that the harness itself reads.
-fn check_value(name: &str, value: &Value) -> Result<(), String> {
+fn validate_harness_param(name: &str, value: &Value) -> Result<(), String> {
     let is_factor = |factor| (1.0..=EXPIRY_FACTOR_MAX).contains(&factor);
     let expected = match variable(name).as_str() {
         ELECTION_TIMEOUT if duration_ns(value).is_none_or(|ns| ns == 0) => {
@@ -140,7 +140,7 @@ impl System {
         let cluster: Vec<Server> = (1..=nodes).map(Server::sample).collect();
         let mut services = Vec::new();
         let mut lines = Vec::from_iter(self.version_line(params, "schism")?);
-        for server in cluster.iter().chain(&self.sample_site().nodes) {
+        for server in cluster.iter().chain(&self.sample_deployment().nodes) {
             services.extend(self.services(server, &cluster, params, "schism")?);
             let context = HookContext::sample(server, &cluster);
             for hook in self.hooks_on(&server.name) {
@@ -168,7 +168,7 @@ impl System {
         }
         params
             .iter()
-            .try_for_each(|(name, value)| check_value(name, value).map_err(error))
+            .try_for_each(|(name, value)| validate_harness_param(name, value).map_err(error))
     }
 
     /// Warnings about parameters that may not have the intended effect. An unused parameter is not
@@ -259,7 +259,7 @@ mod tests {
     use super::super::tests::parse_definition;
     use super::*;
 
-    fn with_params(lines: &str) -> Result<System, SpecError> {
+    fn system_with_params(lines: &str) -> Result<System, SpecError> {
         let start = "db {{port}} {% if index > 5 %}{{rare}}{% endif %}";
         parse_definition(&format!(
             "client = 'c'\nstart = '{start}'\n[params]\n{lines}"
@@ -278,9 +278,9 @@ mod tests {
             let slack = system.lease_slack(params);
             (slack.expiry_factor, slack.lock_delay_ns)
         };
-        let plain = with_params("").unwrap();
+        let plain = system_with_params("").unwrap();
         assert_eq!(slack(&plain, plain.defaults()), (1.0, 0));
-        let system = with_params("lock_delay = '15s'\nlease-expiry-factor = 2").unwrap();
+        let system = system_with_params("lock_delay = '15s'\nlease-expiry-factor = 2").unwrap();
         let params = set_and_validate(&system, "lease-expiry-factor", json!(1.5)).unwrap();
         assert_eq!(slack(&system, &params), (1.5, 15_000_000_000));
         assert!(set_and_validate(&system, "lease-expiry-factor", json!(0.5)).is_err());
@@ -298,7 +298,7 @@ mod tests {
             ("lease-expiry-factor = '2'", 4, "from 1 to 100"),
             ("a-b = 1\na_b = 2", 5, "the same parameter"),
         ] {
-            let error = with_params(lines).unwrap_err();
+            let error = system_with_params(lines).unwrap_err();
             assert_eq!(error.place().0, line, "{error}");
             assert!(error.message.contains(expected), "{error}");
         }
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn changing_a_parameter_that_nothing_reads_gets_a_warning() {
-        let system = with_params("unused = 1\nport = 1\nrare = 1").unwrap();
+        let system = system_with_params("unused = 1\nport = 1\nrare = 1").unwrap();
         assert!(set_and_validate(&system, "unused", json!(1)).is_ok());
         assert!(set_and_validate(&system, "rare", json!(2)).is_ok());
         for (name, expected) in [("unused", "`{{unused}}`"), ("port", "built-in")] {

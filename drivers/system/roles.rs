@@ -102,7 +102,7 @@ impl System {
         self.role_of(node).map_or(SERVERS, |role| &role.name)
     }
 
-    /// Whether an `on` key selects a node.
+    /// Whether a node has one of the roles in a placement (the `on` key).
     pub fn is_on(&self, on: &Placement, node: &str) -> bool {
         let role = self.role_name(node);
         on.roles().iter().any(|name| name == role)

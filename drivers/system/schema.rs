@@ -91,7 +91,7 @@ impl ServiceDefinition {
     }
 }
 
-/// The role of `n1`, `n2`, ...
+/// The role name of the server nodes `n1`, `n2`, ...
 pub const SERVERS: &str = "servers";
 /// A group of nodes other than the servers.
 #[derive(Debug, Clone)]
@@ -105,7 +105,7 @@ pub struct Role {
     pub quorum: usize,
     /// The TCP ports that the nodes listen on.
     pub ports: Vec<u16>,
-    /// The nodes' image on a container backend, if it differs from the cell's.
+    /// The container image of the role's nodes, if it differs from the test's default.
     pub image: Option<String>,
 }
 
@@ -168,7 +168,8 @@ impl Setup {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EventSource {
-    /// A log file in the node's directory: the input of `run`, or else the events themselves.
+    /// A log file in the node's directory. It is piped to `run` if that is set, and otherwise
+    /// contains the events.
     pub follow: Option<String>,
     /// A command that prints the events.
     pub run: Option<Hook>,
@@ -232,9 +233,10 @@ pub enum DeclaredEffect {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Membership {
-    /// Announces `member` before it starts; `None` if nodes join by themselves.
+    /// Registers the new member with the cluster before it starts; `None` if nodes join by
+    /// themselves.
     pub add: Option<Hook>,
-    /// Removes `member`.
+    /// Removes a member from the cluster.
     pub remove: Hook,
     /// Prints the names or addresses of the members.
     pub list: Hook,

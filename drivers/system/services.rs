@@ -83,7 +83,10 @@ pub(super) fn take_services(
             .help("add `setup`, or remove `after-setup`"));
         }
         if let Some(exits) = &service.restart
-            && let Some(exit) = exits.get_ref().iter().find(|exit| !is_exit(exit))
+            && let Some(exit) = exits
+                .get_ref()
+                .iter()
+                .find(|exit| !is_valid_exit_description(exit))
         {
             return Err(at(exits.span(), format!("`{exit}` is not an exit"))
                 .help("write \"exit status 1\" or \"signal 15\""));
@@ -92,7 +95,7 @@ pub(super) fn take_services(
     Ok(services)
 }
 
-fn is_exit(text: &str) -> bool {
+fn is_valid_exit_description(text: &str) -> bool {
     let number = text
         .strip_prefix("exit status ")
         .or(text.strip_prefix("signal "));

@@ -16,7 +16,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 #[test]
-fn flags_describe_a_test_whose_plan_replays() {
+fn a_run_defined_by_flags_stores_a_replayable_plan() {
     let dir = tempfile::tempdir().unwrap();
     let out = exits(
         1,
@@ -57,11 +57,11 @@ fn errors_point_at_the_flag() {
 }
 
 /// A process that is killed when dropped.
-struct Background(Child);
+struct BackgroundProcess(Child);
 
-impl Background {
-    fn until_ready(dir: &Path, args: &[&str]) -> Background {
-        let mut process = Background(
+impl BackgroundProcess {
+    fn spawn_until_ready(dir: &Path, args: &[&str]) -> BackgroundProcess {
+        let mut process = BackgroundProcess(
             command(dir, args)
                 .stdin(Stdio::null())
                 .stdout(Stdio::piped())
@@ -74,7 +74,7 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -82,12 +82,12 @@ impl Drop for Background {
 }
 
 #[test]
-fn up_keeps_a_cluster_for_exec() {
+fn exec_runs_commands_in_a_cluster_started_by_up() {
     let dir = tempfile::tempdir().unwrap();
     // Longer than a socket address.
     let dir = &dir.path().join("d".repeat(120));
     fs::create_dir(dir).unwrap();
-    let mut up = Background::until_ready(dir, &["up", "conclave"]);
+    let mut up = BackgroundProcess::spawn_until_ready(dir, &["up", "conclave"]);
     assert_contains(
         &exits(2, dir, &["up", "conclave"]).stderr,
         &["already running"],
@@ -121,7 +121,7 @@ fn up_keeps_a_cluster_for_exec() {
     assert!(output.stdout == bytes);
 
     // A command dies with its client, and so releases the lock.
-    drop(Background::until_ready(
+    drop(BackgroundProcess::spawn_until_ready(
         dir,
         &[
             "exec",
@@ -143,7 +143,7 @@ fn up_keeps_a_cluster_for_exec() {
             &exits(125, dir, &words("exec n1 -- true")).stderr,
             &["no cluster is running"],
         );
-        let _up = Background::until_ready(dir, &words("up conclave --nodes 1"));
+        let _up = BackgroundProcess::spawn_until_ready(dir, &words("up conclave --nodes 1"));
         exits(0, dir, &words("exec n1 -- true"));
     }
 }

@@ -1,4 +1,5 @@
-//! `--attach`, against a supervised etcd that holds data, on hosts 2 to 4 of `machines.sh`.
+//! Tests `--attach` against a supervised etcd cluster with existing data, on hosts 2 to 4 of
+//! `machines.sh`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::lifecycle::{pause, result};
-use crate::machines::Lab;
+use crate::machines::SshHosts;
 use crate::support::{Finished, results, schism};
 
 const ATTACH: &str = r#"
@@ -29,7 +30,7 @@ const LASTING_FAULTS: &str = r#"faults = [
     { at = "1s", fault = "cut", target = "c1-n3", for = "5m" },
 ]"#;
 
-fn suite(cell: &str) -> String {
+fn suite_with_cell(cell: &str) -> String {
     format!(
         "name = 't'\n[defaults]\nsystem = 'etcd'\nworkload = 'register'\n[[cell]]\nid = 'a'\n{cell}"
     )
@@ -57,51 +58,51 @@ fn wait_until(mut holds: impl FnMut() -> bool) {
     panic!("the condition never held");
 }
 
-struct Staging {
-    lab: Lab,
+struct AttachedEtcd {
+    lab: SshHosts,
     dir: TempDir,
     /// All keys with their values and revisions, before any run.
     data: Value,
 }
 
-impl Staging {
-    fn new() -> Staging {
-        let mut staging = Staging {
-            lab: Lab::new(),
+impl AttachedEtcd {
+    fn new() -> AttachedEtcd {
+        let mut staging = AttachedEtcd {
+            lab: SshHosts::new(),
             dir: tempfile::tempdir().unwrap(),
             data: Value::Null,
         };
         let lab = &staging.lab;
         fs::write(
-            format!("/proc/{}/root/run/member", lab.first_process()),
+            format!("/proc/{}/root/run/member", lab.init_pid()),
             include_str!("attach.sh"),
         )
         .unwrap();
-        lab.on(1, "for i in 1 2 3 4 5 6; do touch /run/m$i/allow-attach; done; mkdir /run/etcd; echo 'panic: last year' >/run/etcd/log");
+        lab.exec(1, "for i in 1 2 3 4 5 6; do touch /run/m$i/allow-attach; done; mkdir /run/etcd; echo 'panic: last year' >/run/etcd/log");
         for host in 2..=4 {
-            lab.on(host, "sh /run/member start");
+            lab.exec(host, "sh /run/member start");
         }
-        wait_until(|| lab.on(1, &format!("{CTL} endpoint health >&2; echo $?")) == "0\n");
+        wait_until(|| lab.exec(1, &format!("{CTL} endpoint health >&2; echo $?")) == "0\n");
         // The keys that the client uses without a prefix, and neighbours of the prefix.
         let keys = "register/0 register/1 register/default lock/0 lock/default set/default/1 ids compact schism/mine schism0";
-        lab.on(
+        lab.exec(
             1,
             &format!("for key in {keys}; do {CTL} put $key precious; done"),
         );
-        staging.data = staging.store()["kvs"].take();
+        staging.data = staging.dump_keys()["kvs"].take();
         assert_eq!(staging.data.as_array().unwrap().len(), 10);
         staging
     }
 
-    fn store(&self) -> Value {
-        serde_json::from_str(&self.lab.on(1, &format!("{CTL} get '' --prefix -w json"))).unwrap()
+    fn dump_keys(&self) -> Value {
+        serde_json::from_str(&self.lab.exec(1, &format!("{CTL} get '' --prefix -w json"))).unwrap()
     }
 
     fn spawn(&self, attach: &str, cell: &str, flags: &[&str]) -> Child {
         let dir = self.dir.path();
         let _ = fs::remove_dir_all(dir.join("results"));
         fs::write(dir.join("attach.toml"), attach).unwrap();
-        let mut command = self.lab.run(dir, &suite(cell), &[]);
+        let mut command = self.lab.run(dir, &suite_with_cell(cell), &[]);
         command.args(["--attach", "attach.toml"]).args(flags);
         command
             .stdout(Stdio::piped())
@@ -111,7 +112,7 @@ impl Staging {
     }
 
     /// Starts a run, and waits until `faults` faults are in effect.
-    fn spawn_until(&self, cell: &str, faults: usize) -> Child {
+    fn spawn_until_faults_verified(&self, cell: &str, faults: usize) -> Child {
         let mut controller = self.spawn(ATTACH, cell, &[]);
         let verified = |batch: &Path| {
             fs::read_to_string(batch.join("a/faults.jsonl"))
@@ -132,28 +133,28 @@ impl Staging {
         controller
     }
 
-    fn cell(&self, id: &str) -> PathBuf {
+    fn cell_dir(&self, id: &str) -> PathBuf {
         results(self.dir.path(), "t").join(id)
     }
 
     fn assert_restored(&self) {
         self.lab.wait_until_clean();
-        self.lab.on(
+        self.lab.exec(
             1,
             &format!(
                 "{CTL} endpoint health && ! ls /run/schism-attach-* && ! cat /run/m*/attach.log"
             ),
         );
-        let store = self.store();
-        assert_eq!(store["kvs"], self.data);
+        let dump_keys = self.dump_keys();
+        assert_eq!(dump_keys["kvs"], self.data);
         assert!(
-            store["header"]["revision"].as_u64().unwrap() > 11,
+            dump_keys["header"]["revision"].as_u64().unwrap() > 11,
             "the run wrote nothing"
         );
     }
 }
 
-fn finish(controller: Child) -> Finished {
+fn wait_for_output(controller: Child) -> Finished {
     Finished::of(&controller.wait_with_output().unwrap())
 }
 
@@ -165,7 +166,7 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
     fs::write(dir.path().join("m.toml"), hosts.collect::<String>()).unwrap();
     let refused = |attach: &str, cell: &str, message: &str| {
         fs::write(dir.path().join("a.toml"), attach).unwrap();
-        fs::write(dir.path().join("s.toml"), suite(cell)).unwrap();
+        fs::write(dir.path().join("s.toml"), suite_with_cell(cell)).unwrap();
         assert_exit(
             &schism(
                 dir.path(),
@@ -231,11 +232,11 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn dry_and_refused_runs_change_nothing() {
-    let staging = Staging::new();
-    let pids = || staging.lab.on(1, "cat /run/etcd/*/pid");
+    let staging = AttachedEtcd::new();
+    let pids = || staging.lab.exec(1, "cat /run/etcd/*/pid");
     let before = pids();
     assert_exit(
-        &finish(staging.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"])),
+        &wait_for_output(staging.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"])),
         0,
         "kill n2 for",
     );
@@ -243,46 +244,46 @@ fn dry_and_refused_runs_change_nothing() {
         .replace("\"etcd\"", "\"conclave\"")
         .replace(".etcd]", ".conclave]");
     assert_exit(
-        &finish(staging.spawn(&other, "system = 'conclave'", &[])),
+        &wait_for_output(staging.spawn(&other, "system = 'conclave'", &[])),
         2,
         "does not support `delete-prefix`",
     );
     let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
     assert_exit(
-        &finish(staging.spawn(&wrong, "", &["--dry-run"])),
+        &wait_for_output(staging.spawn(&wrong, "", &["--dry-run"])),
         2,
         "belongs to another process",
     );
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
     assert_exit(
-        &finish(staging.spawn(&stopped, "", &[])),
+        &wait_for_output(staging.spawn(&stopped, "", &[])),
         4,
         "n1, on vm2: etcd: not running",
     );
-    staging.lab.on(1, "rm /run/m5/allow-attach");
+    staging.lab.exec(1, "rm /run/m5/allow-attach");
     assert_exit(
-        &finish(staging.spawn(ATTACH, "", &[])),
+        &wait_for_output(staging.spawn(ATTACH, "", &[])),
         4,
         "does not allow `--attach`",
     );
     staging.lab.wait_until_clean();
-    assert_eq!(staging.store()["header"]["revision"], 11);
+    assert_eq!(staging.dump_keys()["header"]["revision"], 11);
     assert_eq!(pids(), before);
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
-fn a_run_passes_despite_the_supervisor_and_old_log_lines_and_keeps_the_data() {
-    let staging = Staging::new();
+fn an_attached_run_ignores_old_log_lines_and_preserves_existing_keys() {
+    let staging = AttachedEtcd::new();
     let cell = r#"asserts = ["crash", "log-pattern", "linearizable"]
     faults = [
         { at = "1s", fault = "restart", target = "follower", for = "500ms" },
         { at = "4s", fault = "kill", target = "leader", params = { restart = false } },
     ]"#;
-    assert_exit(&finish(staging.spawn(ATTACH, cell, &[])), 0, "");
-    let history = fs::read_to_string(staging.cell("a").join("history.jsonl")).unwrap();
+    assert_exit(&wait_for_output(staging.spawn(ATTACH, cell, &[])), 0, "");
+    let history = fs::read_to_string(staging.cell_dir("a").join("history.jsonl")).unwrap();
     assert_eq!(history.matches(r#""f":"exit""#).count(), 2);
-    let log = fs::read_to_string(staging.cell("a").join("nodes/n1/etcd.log")).unwrap();
+    let log = fs::read_to_string(staging.cell_dir("a").join("nodes/n1/etcd.log")).unwrap();
     assert!(log.contains("became leader"), "{log}");
     staging.assert_restored();
 }
@@ -290,8 +291,8 @@ fn a_run_passes_despite_the_supervisor_and_old_log_lines_and_keeps_the_data() {
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn hosts_restore_the_cluster_after_the_controller_is_killed() {
-    let staging = Staging::new();
-    let mut controller = staging.spawn_until(LASTING_FAULTS, 3);
+    let staging = AttachedEtcd::new();
+    let mut controller = staging.spawn_until_faults_verified(LASTING_FAULTS, 3);
     controller.kill().unwrap();
     controller.wait().unwrap();
     staging.assert_restored();
@@ -300,27 +301,28 @@ fn hosts_restore_the_cluster_after_the_controller_is_killed() {
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn a_failed_health_check_heals_and_stops_the_suite() {
-    let staging = Staging::new();
-    let controller = staging.spawn_until(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
+    let staging = AttachedEtcd::new();
+    let controller =
+        staging.spawn_until_faults_verified(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
     fs::write(staging.dir.path().join("alert"), "checkout is down").unwrap();
-    assert_exit(&finish(controller), 4, "the health command failed");
+    assert_exit(&wait_for_output(controller), 4, "the health command failed");
     assert!(
-        result(&staging.cell("b"))["harness"]
+        result(&staging.cell_dir("b"))["harness"]
             .to_string()
             .contains("not started")
     );
-    assert!(!staging.cell("b").join("nodes").exists());
+    assert!(!staging.cell_dir("b").join("nodes").exists());
     staging.assert_restored();
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn a_supervisor_neither_causes_nor_hides_a_crash() {
-    let staging = Staging::new();
+    let staging = AttachedEtcd::new();
     let unstoppable = ATTACH.replace("sh /run/member stop", "true");
     let kill = "faults = [{ at = '1s', fault = 'kill', target = 'follower', for = '2s' }]";
     assert_exit(
-        &finish(staging.spawn(&unstoppable, kill, &[])),
+        &wait_for_output(staging.spawn(&unstoppable, kill, &[])),
         4,
         "restarted while a fault kept it down",
     );
@@ -328,12 +330,12 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
         (2, 4, "terminated while paused"),
         (3, 1, "Unexpected exit of etcd on n2"),
     ] {
-        let controller = staging.spawn_until(
+        let controller = staging.spawn_until_faults_verified(
             "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]",
             1,
         );
-        staging.lab.on(host, "kill -KILL $(sh /run/member pid)");
-        assert_exit(&finish(controller), code, message);
+        staging.lab.exec(host, "kill -KILL $(sh /run/member pid)");
+        assert_exit(&wait_for_output(controller), code, message);
     }
     staging.assert_restored();
 }
@@ -341,14 +343,19 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
-    let staging = Staging::new();
-    let controller = staging.spawn_until(
+    let staging = AttachedEtcd::new();
+    let controller = staging.spawn_until_faults_verified(
         "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]",
         1,
     );
     // The agent is the only child of the process that the restore plan is named after.
-    staging.lab.on(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
-    assert_exit(&finish(controller), 4, "n1");
-    assert!(staging.cell("a").join("history.unchecked.jsonl").exists());
+    staging.lab.exec(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
+    assert_exit(&wait_for_output(controller), 4, "n1");
+    assert!(
+        staging
+            .cell_dir("a")
+            .join("history.unchecked.jsonl")
+            .exists()
+    );
     staging.assert_restored();
 }

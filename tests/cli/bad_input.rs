@@ -1,4 +1,4 @@
-//! Invalid input gets the usage exit code, its location and a remedy.
+//! Tests that invalid input gives the usage exit code, the error's location and a remedy.
 
 use crate::support::schism;
 
@@ -27,7 +27,7 @@ fn assert_refused(suite: &str, code: i32) -> String {
 }
 
 #[test]
-fn an_unknown_key_is_named_with_its_line_and_a_suggestion() {
+fn an_unknown_key_is_reported_with_its_line_and_a_suggestion() {
     let stderr = assert_refused(&GOOD.replace("time-limit", "time-limt"), 2);
     assert!(stderr.contains("s.toml:7"), "{stderr}");
     assert!(
@@ -37,7 +37,7 @@ fn an_unknown_key_is_named_with_its_line_and_a_suggestion() {
 }
 
 #[test]
-fn a_wrong_unit_is_named_with_the_units_that_exist() {
+fn an_unknown_duration_unit_is_reported_with_its_line() {
     let stderr = assert_refused(&GOOD.replace("\"2s\"", "\"2sek\""), 2);
     assert!(
         stderr.contains("s.toml:7") && stderr.contains("unknown unit `sek`"),
@@ -168,13 +168,13 @@ fn an_invalid_checker_parameter_is_refused() {
 }
 
 #[test]
-fn a_suite_without_cells_selects_nothing() {
+fn a_suite_without_cells_exits_5() {
     let stderr = assert_refused("name = \"t\"\n", 5);
     assert!(stderr.contains("no cell"), "{stderr}");
 }
 
 #[test]
-fn a_filter_that_matches_nothing_selects_nothing() {
+fn a_cell_filter_without_matches_exits_5() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), GOOD).unwrap();
     let out = schism(dir.path(), &["run", "s.toml", "--cell", "zzz"]);
@@ -244,7 +244,7 @@ fn a_time_limit_too_short_for_a_random_plan_is_refused() {
 }
 
 #[test]
-fn hit_without_a_target_is_refused() {
+fn the_hit_key_requires_a_target_key() {
     let stderr = assert_refused(&GOOD.replace("target = \"n1\"", "hit = \"n1\""), 2);
     assert!(stderr.contains("set `target`"), "{stderr}");
 }

@@ -9,7 +9,7 @@ fn cases_dir() -> PathBuf {
 }
 
 #[test]
-fn every_known_history_gets_its_exit_code() {
+fn every_fixture_history_gets_its_expected_exit_code() {
     let index = std::fs::read_to_string(cases_dir().join("INDEX.tsv")).unwrap();
     let mut count = 0;
     for line in index.lines().skip(1) {
@@ -43,7 +43,7 @@ fn a_violation_is_printed_with_its_operations() {
 }
 
 #[test]
-fn json_holds_verdict_counts_and_counterexample() {
+fn json_output_has_verdict_counts_and_counterexample() {
     let out = schism(&cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
     assert_eq!(out.code, 1);
     let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
@@ -68,7 +68,7 @@ fn an_unknown_checker_is_refused_with_a_suggestion() {
 }
 
 /// The value of a parameter of the first checker, and whether the user set it.
-fn checked_with(json: &str, name: &str) -> (String, bool) {
+fn checker_setting(json: &str, name: &str) -> (String, bool) {
     let result: serde_json::Value = serde_json::from_str(json).expect(json);
     let settings = result["properties"][0]["checked_with"].as_array();
     let mut settings = settings.expect("settings").iter();
@@ -96,11 +96,11 @@ fn parameters_are_applied_and_invalid_ones_refused() {
     };
     let out = check("nil_reads=unknown");
     assert_eq!(
-        checked_with(&out.stdout, "nil_reads"),
+        checker_setting(&out.stdout, "nil_reads"),
         ("unknown".to_owned(), true)
     );
     assert_eq!(
-        checked_with(&out.stdout, "cas_fail"),
+        checker_setting(&out.stdout, "cas_fail"),
         ("no-op".to_owned(), false)
     );
     for (param, expected_text) in [
@@ -175,13 +175,16 @@ fn checkers_are_inferred_for_an_imported_history() {
 }
 
 #[test]
-fn models_levels_and_formats_are_named_on_the_command_line() {
+fn flags_select_the_model_isolation_level_and_format() {
     let kv = "porcupine/kv/c01-bad.txt";
     let out = check_public_history(
         kv,
         &["--checker", "linearizable", "--model", "kv", "--json"],
     );
-    assert_eq!(checked_with(&out.stdout, "model"), ("kv".to_owned(), true));
+    assert_eq!(
+        checker_setting(&out.stdout, "model"),
+        ("kv".to_owned(), true)
+    );
     let lists = "generated/txn/la-si-16-1.edn";
     let out = check_public_history(
         lists,
@@ -194,7 +197,7 @@ fn models_levels_and_formats_are_named_on_the_command_line() {
         ],
     );
     let level = "snapshot-isolation".to_owned();
-    assert_eq!(checked_with(&out.stdout, "level"), (level, true));
+    assert_eq!(checker_setting(&out.stdout, "level"), (level, true));
     for (args, expected_text) in [
         (
             &["--model", "kvs", "--checker", "linearizable"][..],
@@ -248,7 +251,7 @@ fn a_jepsen_test_directory_resolves_to_its_history() {
     assert!(!out.stdout.contains("key x"), "{}", out.stdout);
 }
 
-/// A run checks all properties of its workload, but may assert only some.
+/// A run checks all properties of its workload, but only the asserted ones determine the exit code.
 #[test]
 fn unasserted_checkers_do_not_change_the_exit_code() {
     let dir = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ mod images;
 
 use std::fs::File;
 
-use crate::lifecycle::Running;
+use crate::lifecycle::BackgroundRun;
 use crate::support::{program, results, schism};
 
 const SPEC: &str = r#"
@@ -41,8 +41,8 @@ pub fn ensure_image() {
     }
 }
 
-/// The containers of one controller.
-fn containers(controller: u32) -> String {
+/// The ids of the containers that the controller with this process id created.
+fn container_ids(controller: u32) -> String {
     let filter = format!("name=schism-{controller}.");
     docker(&["ps", "--all", "--quiet", "--filter", &filter]).unwrap()
 }
@@ -64,22 +64,22 @@ fn a_paused_holder_in_a_container_makes_a_stale_write() {
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn containers_are_removed_when_their_controller_is_killed() {
     ensure_image();
-    let mut running = Running::until_step("running workload", SPEC);
+    let mut running = BackgroundRun::start_until_step("running workload", SPEC);
     let pid = running.pid();
-    assert_ne!(containers(pid), "");
+    assert_ne!(container_ids(pid), "");
     running.kill();
     for _ in 0..600 {
-        if containers(pid).is_empty() {
+        if container_ids(pid).is_empty() {
             return;
         }
         crate::lifecycle::pause();
     }
-    panic!("still there after half a minute: {}", containers(pid));
+    panic!("still there after half a minute: {}", container_ids(pid));
 }
 
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
-fn a_missing_image_is_named_with_a_remedy() {
+fn a_missing_image_is_reported_with_a_remedy() {
     ensure_image();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
@@ -106,12 +106,12 @@ fn a_user_defined_fault_is_healed_when_the_controller_is_killed() {
         "name = 't'\n[[cell]]\nid = 'a'\nworkload = 'register'\nsystem = '{system}'\nimage = 'schism/conclave'\n\
          faults = [{{ fault = 'mark', target = 'n1', for = '10m' }}]"
     );
-    let mut running = Running::until_step("running workload", &spec);
+    let mut running = BackgroundRun::start_until_step("running workload", &spec);
     running.wait_for("faults.jsonl", "\"verified\"");
     let (mark, pid) = (running.run_dir().join("nodes/n1/mark"), running.pid());
     assert!(mark.exists());
     running.kill();
-    for _ in (0..1200).take_while(|_| !containers(pid).is_empty()) {
+    for _ in (0..1200).take_while(|_| !container_ids(pid).is_empty()) {
         crate::lifecycle::pause();
     }
     assert!(!mark.exists());

@@ -15,7 +15,7 @@ const HISTORY: &str = r#"{"schism":1,"kind":"history"}
 const CELL: &str = "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nworkload = 'register'\nnodes = 1\ntime-limit = '3s'\n";
 
 #[test]
-fn only_a_well_formed_answer_of_a_successful_command_passes() {
+fn a_custom_checker_passes_only_with_valid_output_and_exit_0() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     fs::write(dir.join("h.jsonl"), HISTORY).unwrap();
@@ -66,7 +66,7 @@ fn only_a_well_formed_answer_of_a_successful_command_passes() {
 }
 
 #[test]
-fn stored_checkers_run_only_on_request() {
+fn stored_custom_checkers_run_only_with_the_opt_in_flag() {
     const FLAG: &str = "--run-custom-checkers";
     let dir = tempfile::tempdir().unwrap();
     let (dir, marker) = (dir.path(), dir.path().join("ran"));

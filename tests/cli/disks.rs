@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::containers::ensure_image;
-use crate::lifecycle::{Running, pause, processes_of};
+use crate::lifecycle::{BackgroundRun, pause, processes_using};
 use crate::support::{Finished, program, results, schism};
 
 const LOSES_WRITES: &str = r#"
@@ -55,7 +55,10 @@ fn power_loss_works_in_containers() {
 #[test]
 #[ignore = "needs root, sshd and /dev/fuse: ./test all"]
 fn power_loss_works_over_ssh() {
-    let (lab, dir) = (crate::machines::Lab::new(), tempfile::tempdir().unwrap());
+    let (lab, dir) = (
+        crate::machines::SshHosts::new(),
+        tempfile::tempdir().unwrap(),
+    );
     let mut run = lab.run(dir.path(), LOSES_WRITES, &[]);
     let out = Finished::of(&run.arg("--keep-data").output().unwrap());
     assert_lost_writes_and_kept_data(dir.path(), &out);
@@ -65,23 +68,23 @@ fn power_loss_works_over_ssh() {
 #[test]
 #[ignore = "needs /dev/fuse: ./test all"]
 fn a_killed_controller_leaves_no_process_in_a_stalled_fsync() {
-    let mut running = Running::until_step("running workload", STALLS);
+    let mut running = BackgroundRun::start_until_step("running workload", STALLS);
     running.wait_for("faults.jsonl", "\"verified\"");
     let dir = running.run_dir();
-    assert!(!processes_of(&dir).is_empty());
+    assert!(!processes_using(&dir).is_empty());
     running.kill();
     for _ in 0..1200 {
-        if processes_of(&dir).is_empty() {
+        if processes_using(&dir).is_empty() {
             return;
         }
         pause();
     }
-    panic!("still running: {:?}", processes_of(&dir));
+    panic!("still running: {:?}", processes_using(&dir));
 }
 
 #[test]
 #[ignore = "needs root and /dev/fuse: ./test all"]
-fn a_suite_is_refused_without_access_to_the_device() {
+fn disk_faults_are_refused_without_access_to_dev_fuse() {
     let dir = suite(LOSES_WRITES);
     let script = "mount --bind -o nodev /dev/fuse /dev/fuse && exec \"$0\" run s.toml";
     let args = ["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_schism")];

@@ -1,10 +1,11 @@
-//! Event files as applications write them.
+//! Tests that event files are read correctly across encodings, line endings and log rotation.
 
 use std::fs;
 
 use crate::support::{results, schism};
 
-/// Writes 60 events, one of them stale, in the style that its argument names.
+/// A Python application that logs 60 events, one with a stale token, in the style given as its
+/// argument.
 const APPLICATION: &str = r#"
 import datetime, json, os, shutil, sys, time
 style = sys.argv[1]
@@ -39,7 +40,7 @@ time.sleep(600)
 
 #[test]
 #[ignore = "needs python3: ./test all"]
-fn every_event_is_read_once_however_it_is_written() {
+fn every_event_is_read_once_across_encodings_and_log_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     fs::create_dir(dir.join("app")).unwrap();

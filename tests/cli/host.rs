@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::lifecycle::{Running, result};
+use crate::lifecycle::{BackgroundRun, result};
 use crate::support::{program, schism};
 
 const WITHOUT_FAULTS: &str = r#"
@@ -21,8 +21,8 @@ settle = "3s"
 checker-params = { max_terms = 3 }
 "#;
 
-/// The `host` events of this kind in a run's history: node and duration in ms.
-fn host_problems(running: &Running, why: &str) -> Vec<(Value, u64)> {
+/// The node and duration in ms of each host problem with this reason in a run's history.
+fn host_problems(running: &BackgroundRun, why: &str) -> Vec<(Value, u64)> {
     let history = std::fs::read_to_string(running.run_dir().join("history.jsonl")).unwrap();
     let events = history.lines().filter(|line| line.contains("\"host\""));
     let events = events.map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -71,7 +71,7 @@ fn pause_processes(pids: &[Pid], ms: u64) {
 
 #[test]
 fn a_stalled_harness_causes_no_false_positive() {
-    let mut running = Running::until_step("running workload", WITHOUT_FAULTS);
+    let mut running = BackgroundRun::start_until_step("running workload", WITHOUT_FAULTS);
     running.wait_for("history.jsonl", "\"type\":\"ok\"");
     let all = process_tree(running.pid());
     assert!(all.len() > 5, "{all:?}");
@@ -92,10 +92,10 @@ fn a_stalled_harness_causes_no_false_positive() {
 }
 
 #[test]
-fn time_after_the_workload_stops_is_no_outage() {
+fn time_after_the_workload_stops_does_not_count_as_an_outage() {
     let spec = WITHOUT_FAULTS.replace("7s", "4s")
         + "faults = [{ at = \"2500ms\", fault = \"freeze\", target = \"follower\", for = \"5s\" }]";
-    let mut running = Running::until_step("running workload", &spec);
+    let mut running = BackgroundRun::start_until_step("running workload", &spec);
     let code = running.wait_for_exit();
     let result = result(&running.run_dir());
     assert!(matches!(code, Some(0 | 3)), "{}", result["sentence"]);
@@ -139,7 +139,7 @@ fn cpu_starvation_causes_no_false_positive() {
 }
 
 #[test]
-fn an_out_of_memory_kill_is_no_crash() {
+fn an_out_of_memory_kill_is_not_reported_as_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let history = r#"{"schism":1,"kind":"history","workload":"register","nodes":["n1"],"checkers":["crash"],"params":{}}
 {"i":0,"t":0,"p":"observer","node":"n1","type":"info","f":"start","value":{"service":"db"}}

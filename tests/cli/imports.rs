@@ -17,7 +17,7 @@ fn gzipped(text: &str) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn check(dir: &Path, file: &str, text: &[u8], args: &[&str]) -> Finished {
+fn write_and_check(dir: &Path, file: &str, text: &[u8], args: &[&str]) -> Finished {
     let path = dir.join(file);
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(&path, text).unwrap();
@@ -110,7 +110,7 @@ const CASES: &[Case] = &[
 fn histories_of_other_harnesses_are_checked() {
     let dir = tempfile::tempdir().unwrap();
     for (file, text, args, code, expected_text) in CASES {
-        let out = check(dir.path(), file, text.as_bytes(), args);
+        let out = write_and_check(dir.path(), file, text.as_bytes(), args);
         assert_eq!(out.code, *code, "{file}\n{}{}", out.stdout, out.stderr);
         let printed = out.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(printed.contains(expected_text), "{file}\n{}", out.stdout);
@@ -118,9 +118,9 @@ fn histories_of_other_harnesses_are_checked() {
 }
 
 #[test]
-fn a_store_of_jepsen_is_checked_as_a_whole() {
+fn every_history_in_a_jepsen_store_is_checked() {
     let dir = tempfile::tempdir().unwrap();
-    let out = check(
+    let out = write_and_check(
         dir.path(),
         "store/raft/1/history.edn.gz",
         &gzipped(STALE),
@@ -129,7 +129,7 @@ fn a_store_of_jepsen_is_checked_as_a_whole() {
     assert_eq!(out.code, 1, "{}", out.stderr);
     let good = STALE.replace("[0 nil], :process 1}", "[0 3], :process 1}");
     let good = good.replacen("[0 3], :process 1}", "[0 nil], :process 1}", 1);
-    check(dir.path(), "store/raft/2/history.edn", good.as_bytes(), &[]);
+    write_and_check(dir.path(), "store/raft/2/history.edn", good.as_bytes(), &[]);
     std::os::unix::fs::symlink("2", dir.path().join("store/raft/latest")).unwrap();
     assert_eq!(schism(dir.path(), &["check", "store/raft/latest"]).code, 0);
     let all = schism(dir.path(), &["check", "store"]);
@@ -142,7 +142,7 @@ fn a_store_of_jepsen_is_checked_as_a_whole() {
     );
 
     // Given Jepsen's results file, `check` reads the history beside it.
-    let results = check(
+    let results = write_and_check(
         dir.path(),
         "store/raft/1/results.edn",
         b"{:valid? false}",
@@ -156,7 +156,7 @@ fn a_store_of_jepsen_is_checked_as_a_whole() {
         "{}",
         results.stderr
     );
-    let alone = check(dir.path(), "results.edn", b"{:valid? false}", &[]);
+    let alone = write_and_check(dir.path(), "results.edn", b"{:valid? false}", &[]);
     assert_eq!(alone.code, 2);
     assert!(
         alone
@@ -168,7 +168,7 @@ fn a_store_of_jepsen_is_checked_as_a_whole() {
 }
 
 #[test]
-fn operations_may_come_late_in_a_log() {
+fn operations_after_a_long_log_preamble_are_found() {
     let dir = tempfile::tempdir().unwrap();
     let setup =
         "2026-12-01 12:00:00,1{GMT}\tINFO\t[jepsen node n1] jepsen.control.util: installing\n";
@@ -177,9 +177,9 @@ fn operations_may_come_late_in_a_log() {
 2026-12-01 12:00:00,1{GMT}\tINFO\t[w 0] jepsen.util: 0\t:invoke\t:read\tnil
 2026-12-01 12:00:00,1{GMT}\tINFO\t[w 0] jepsen.util: 0\t:ok\t:read\t2\n";
     let log = setup.repeat(8_000) + ops;
-    let out = check(dir.path(), "jepsen.log", log.as_bytes(), &[]);
+    let out = write_and_check(dir.path(), "jepsen.log", log.as_bytes(), &[]);
     assert_eq!(out.code, 1, "{}", out.stderr);
-    let out = check(
+    let out = write_and_check(
         dir.path(),
         "jepsen.log",
         setup.repeat(8_000).as_bytes(),
@@ -200,7 +200,7 @@ fn a_decompression_bomb_stops_at_the_memory_limit() {
     let op = "{:type :invoke, :f :read, :process nil}";
     let bomb = gzipped(&op.repeat(1_000_000));
     assert!(bomb.len() < 1 << 20);
-    let out = check(dir.path(), "history.edn.gz", &bomb, &["--memory", "8"]);
+    let out = write_and_check(dir.path(), "history.edn.gz", &bomb, &["--memory", "8"]);
     assert_eq!(out.code, 2);
     assert!(
         out.stderr.contains("more than 8 MiB of memory"),

@@ -20,7 +20,7 @@ fn repository() -> &'static Path {
 }
 
 /// The names that `schism list` prints for a registry.
-fn names(what: &str) -> Vec<String> {
+fn listed_names(what: &str) -> Vec<String> {
     let out = schism(repository(), &["list", what, "--markdown"]);
     assert_eq!(out.code, 0, "{}", out.stderr);
     let rows = out.stdout.lines().skip(2);
@@ -44,7 +44,7 @@ fn doctor_reports_this_host_as_usable() {
     let can = faults.filter(|fault| fault["works"] == true);
     let can: Vec<&str> = can.map(|fault| fault["name"].as_str().unwrap()).collect();
     // The local backend never sets the host's clock.
-    let mut all_others = names("faults");
+    let mut all_others = listed_names("faults");
     all_others.retain(|name| name != "machine-clock" && name != "suspend");
     if std::fs::File::options()
         .read(true)
@@ -57,7 +57,7 @@ fn doctor_reports_this_host_as_usable() {
     assert_eq!(can, all_others);
     let systems = all["systems"].as_array().unwrap().iter();
     let found: Vec<&str> = systems.map(|one| one["name"].as_str().unwrap()).collect();
-    assert_eq!(found, names("systems"));
+    assert_eq!(found, listed_names("systems"));
     for capability in all["capabilities"].as_array().unwrap() {
         let works = capability["works"] == true || capability["optional"] == true;
         assert!(works, "{capability}");
@@ -75,7 +75,7 @@ fn doctor_reports_this_host_as_usable() {
 #[test]
 fn every_list_can_be_printed() {
     for what in LISTS {
-        let names = names(what);
+        let names = listed_names(what);
         assert!(!names.is_empty(), "{what} is empty");
         let out = schism(repository(), &["list", what]);
         assert_eq!(out.code, 0, "{}", out.stderr);
@@ -109,7 +109,7 @@ fn list_prints_one_entry_in_full() {
 }
 
 #[test]
-fn a_shell_can_complete_names_and_the_cells_of_the_suite_on_the_line() {
+fn shell_completion_offers_registry_names_and_cell_ids() {
     let complete = |words: &[&str]| {
         let words = [&["--", "schism"], words].concat();
         let out = command(repository(), &words)
@@ -135,7 +135,7 @@ fn a_shell_can_complete_names_and_the_cells_of_the_suite_on_the_line() {
 #[test]
 fn every_registry_entry_has_a_section_in_the_docs() {
     for what in ["checkers", "faults", "workloads", "systems"] {
-        for name in names(what) {
+        for name in listed_names(what) {
             let path = match what {
                 "checkers" => format!("docs/checkers/{name}.md"),
                 _ => format!("docs/{what}.md"),

@@ -11,7 +11,7 @@ use crate::support::{Finished, program};
 
 const ETCD: &str = include_str!("compose/etcd.yml");
 
-fn convert(dir: &Path, compose: impl AsRef<[u8]>, code: i32) -> String {
+fn convert_compose_file(dir: &Path, compose: impl AsRef<[u8]>, code: i32) -> String {
     fs::write(dir.join("compose.yml"), compose).unwrap();
     exits(code, dir, &["init", "db", "--from", "compose.yml"]).stderr
 }
@@ -75,14 +75,14 @@ fn every_built_in_system_is_copied_with_a_suite_that_uses_the_copy() {
 }
 
 #[test]
-fn etcd_members_become_nodes_and_the_rest_is_listed() {
+fn etcd_members_become_nodes_and_unsupported_keys_are_listed() {
     let windows = format!("\u{feff}{}", ETCD.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for compose in [ETCD.as_bytes(), windows.as_bytes(), &utf16] {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         assert_contains(
-            &convert(dir, compose, 0),
+            &convert_compose_file(dir, compose, 0),
             &[
                 "n3 = etcd-3\n",
                 "Role dashboard",
@@ -109,9 +109,9 @@ fn etcd_members_become_nodes_and_the_rest_is_listed() {
 }
 
 #[test]
-fn zookeeper_keeps_its_ids() {
+fn zookeeper_server_ids_are_preserved() {
     let dir = tempfile::tempdir().unwrap();
-    convert(dir.path(), include_str!("compose/zookeeper.yml"), 0);
+    convert_compose_file(dir.path(), include_str!("compose/zookeeper.yml"), 0);
     assert_contains(
         &run_start_script(dir.path(), 2),
         &["[]\n", "ZOO_MY_ID=2\n", "=n1:2888:3888;2181 server.2=n2:"],
@@ -119,12 +119,12 @@ fn zookeeper_keeps_its_ids() {
 }
 
 #[test]
-fn the_redis_primary_is_the_first_node_and_its_file_is_copied() {
+fn the_redis_primary_becomes_n1_and_its_config_file_is_copied() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     fs::write(dir.join("redis.conf"), include_str!("compose/redis.conf")).unwrap();
     assert_contains(
-        &convert(dir, include_str!("compose/redis.yml"), 0),
+        &convert_compose_file(dir, include_str!("compose/redis.yml"), 0),
         &[
             "n1 = redis, n2 = replica, n3 = replica\n",
             "sentinel: the whole",
@@ -139,7 +139,7 @@ fn the_redis_primary_is_the_first_node_and_its_file_is_copied() {
 }
 
 #[test]
-fn variables_are_substituted_text_stays_text_and_secrets_are_not_written() {
+fn compose_variables_are_substituted_without_shell_expansion_or_stored_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     fs::write(dir.join(".env"), "\u{feff}V_A=a # note\r\nexport V_B=\"$V_A b\"\r\nV_C='$V_A'\r\nV_E=\r\nDB_PASSWORD=hunter2hunter2\r\n").unwrap();
@@ -154,7 +154,7 @@ services:
       - --auth=${DB_PASSWORD}
 "#;
     assert_contains(
-        &convert(dir, compose, 0),
+        &convert_compose_file(dir, compose, 0),
         &[
             "V_UNSET: not set",
             "DB_PASSWORD: the value is a secret",
@@ -186,7 +186,7 @@ fn a_bad_compose_file_is_refused_with_its_line() {
         ("environment: [A: b]", "expected a string"),
         ("scale: 0", "replicas"),
     ] {
-        let error = convert(
+        let error = convert_compose_file(
             dir.path(),
             format!("services:\n  a:\n    image: x\n    {line}\n"),
             2,
@@ -197,7 +197,7 @@ fn a_bad_compose_file_is_refused_with_its_line() {
 }
 
 #[test]
-fn values_from_environment_files_stay_references() {
+fn env_file_values_are_not_copied_into_the_definition() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     fs::write(
@@ -216,7 +216,7 @@ services:
   a: { image: "app:${V_TAG}", env_file: a.env, command: "app ${V_FLAGS} '${V_FLAGS}'" }
   b: { image: "app:${V_TAG}", env_file: b.env, command: "app --requirepass ${V_RP} --password literal-one; id" }
 "#;
-    let summary = convert(dir, compose, 0);
+    let summary = convert_compose_file(dir, compose, 0);
     assert_contains(
         &summary,
         &[
@@ -246,7 +246,7 @@ services:
 }
 
 #[test]
-fn services_with_another_image_or_job_become_roles() {
+fn services_with_another_image_or_command_become_roles() {
     let dir = tempfile::tempdir().unwrap();
     let compose = r#"
 services:
@@ -263,7 +263,7 @@ services:
   api-2: { <<: *api, expose: [82] }
 "#;
     assert_contains(
-        &convert(dir.path(), compose, 0),
+        &convert_compose_file(dir.path(), compose, 0),
         &[
             "Nodes: n1 = api-1, n2 = api-2\n",
             "Role store: store1",
@@ -290,6 +290,9 @@ fn a_port_for_tls_is_not_given_to_a_plaintext_client() {
     let dir = tempfile::tempdir().unwrap();
     let compose =
         "services: { a: { image: zookeeper, environment: [ZOO_CFG_EXTRA=secureClientPort=2281] } }";
-    assert_contains(&convert(dir.path(), compose, 0), &["neither TLS"]);
+    assert_contains(
+        &convert_compose_file(dir.path(), compose, 0),
+        &["neither TLS"],
+    );
     assert_eq!(System::load(&dir.path().join("db")).unwrap().port(), 2181);
 }

@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 /// A suite that pauses a follower for the rest of the run.
-fn spec(time_limit: &str) -> String {
+fn paused_follower_suite(time_limit: &str) -> String {
     format!(
         r#"
 name = "t"
@@ -30,21 +30,22 @@ checker-params = {{ max_terms = 9 }}
 }
 
 /// A background run, in its own process group as under a shell.
-pub struct Running {
+pub struct BackgroundRun {
     child: Child,
     dir: tempfile::TempDir,
 }
 
-impl Running {
+impl BackgroundRun {
     /// Starts a run, and waits until its fault is verified.
-    fn start(time_limit: &str) -> Running {
-        let running = Running::until_step("running workload", &spec(time_limit));
+    fn start(time_limit: &str) -> BackgroundRun {
+        let running =
+            BackgroundRun::start_until_step("running workload", &paused_follower_suite(time_limit));
         running.wait_for("faults.jsonl", "\"verified\"");
         running
     }
 
     /// Starts a run, and waits until it reports this step.
-    pub fn until_step(step: &str, spec: &str) -> Running {
+    pub fn start_until_step(step: &str, spec: &str) -> BackgroundRun {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("s.toml"), spec).unwrap();
         let mut command = command(dir.path(), &["run", "s.toml"]);
@@ -60,7 +61,7 @@ impl Running {
             .map_while(Result::ok)
             .find(|line| line.ends_with(step));
         assert!(shown.is_some(), "the run ended before {step}");
-        Running { child, dir }
+        BackgroundRun { child, dir }
     }
 
     pub fn run_dir(&self) -> PathBuf {
@@ -106,7 +107,7 @@ pub fn pause() {
 }
 
 /// Processes whose command line or environment names this directory.
-pub fn processes_of(dir: &Path) -> Vec<String> {
+pub fn processes_using(dir: &Path) -> Vec<String> {
     let marker = dir.to_str().unwrap().as_bytes().to_vec();
     let names = |bytes: &[u8]| bytes.windows(marker.len()).any(|window| window == marker);
     let mut found = Vec::new();
@@ -122,16 +123,16 @@ pub fn processes_of(dir: &Path) -> Vec<String> {
 }
 
 /// Asserts that no mount or process of the run remains.
-fn assert_nothing_left(dir: &Path) {
+fn assert_no_mounts_or_processes(dir: &Path) {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     assert!(!mounts.contains(dir.to_str().unwrap()), "{mounts}");
     for _ in 0..200 {
-        if processes_of(dir).is_empty() {
+        if processes_using(dir).is_empty() {
             return;
         }
         pause();
     }
-    panic!("left behind: {:?}", processes_of(dir));
+    panic!("left behind: {:?}", processes_using(dir));
 }
 
 /// Reads `result.json` from a run directory.
@@ -140,7 +141,7 @@ pub fn result(dir: &Path) -> Value {
 }
 
 fn assert_signal_heals_and_saves_results(signal: Signal, code: i32) {
-    let mut running = Running::start("60s");
+    let mut running = BackgroundRun::start("60s");
     running.signal(signal);
     assert_eq!(running.wait_for_exit(), Some(code));
     let dir = running.run_dir();
@@ -153,7 +154,7 @@ fn assert_signal_heals_and_saves_results(signal: Signal, code: i32) {
     assert!(dir.join("report.html").exists() && dir.join("plan.toml").exists());
     let checked = schism(&dir, &["check", ".", "--checker", "linearizable"]);
     assert_eq!(checked.code, 0, "{}{}", checked.stdout, checked.stderr);
-    assert_nothing_left(running.dir.path());
+    assert_no_mounts_or_processes(running.dir.path());
 }
 
 #[test]
@@ -167,32 +168,32 @@ fn sigterm_heals_and_saves_results() {
 }
 
 #[test]
-fn an_interrupt_before_the_clients_begin_leaves_a_result_too() {
-    let mut running = Running::until_step("starting", &spec("60s"));
+fn an_interrupt_during_startup_still_writes_a_result() {
+    let mut running = BackgroundRun::start_until_step("starting", &paused_follower_suite("60s"));
     running.signal(Signal::SIGINT);
     assert_eq!(running.wait_for_exit(), Some(130));
     let result = result(&running.run_dir());
     assert_eq!(result["outcome"], "interrupted");
     assert!(running.run_dir().join("report.html").exists());
-    assert_nothing_left(running.dir.path());
+    assert_no_mounts_or_processes(running.dir.path());
 }
 
 #[test]
-fn a_second_interrupt_ends_at_once_and_leaves_nothing() {
-    let mut running = Running::start("60s");
+fn a_second_interrupt_exits_immediately_without_leaking_processes() {
+    let mut running = BackgroundRun::start("60s");
     running.signal(Signal::SIGINT);
     running.signal(Signal::SIGINT);
     // The kernel may coalesce the two signals; the exit code is the same.
     assert_eq!(running.wait_for_exit(), Some(130));
-    assert_nothing_left(running.dir.path());
+    assert_no_mounts_or_processes(running.dir.path());
 }
 
 #[test]
-fn a_killed_controller_leaves_nothing_but_a_history_that_can_be_read() {
-    let mut running = Running::start("60s");
+fn a_killed_controller_leaves_a_readable_history_and_no_processes() {
+    let mut running = BackgroundRun::start("60s");
     running.signal(Signal::SIGKILL);
     assert_eq!(running.wait_for_exit(), None);
-    assert_nothing_left(running.dir.path());
+    assert_no_mounts_or_processes(running.dir.path());
     let checked = schism(
         &running.run_dir(),
         &["check", ".", "--checker", "linearizable"],
@@ -224,7 +225,7 @@ fn agent_pid(controller: u32, node: &str) -> Pid {
 
 #[test]
 fn a_run_ends_when_a_node_is_lost() {
-    let mut running = Running::start("10m");
+    let mut running = BackgroundRun::start("10m");
     kill(agent_pid(running.pid(), "n2"), Signal::SIGKILL).unwrap();
     assert_eq!(running.wait_for_exit(), Some(4));
     let dir = running.run_dir();
@@ -238,13 +239,13 @@ fn a_run_ends_when_a_node_is_lost() {
     let history = std::fs::read_to_string(dir.join("history.jsonl")).unwrap();
     let stopped = |line: &str| line.contains(r#""node":"n2""#) && line.contains(r#""stopped""#);
     assert!(history.lines().any(stopped));
-    assert_nothing_left(running.dir.path());
+    assert_no_mounts_or_processes(running.dir.path());
 }
 
 #[test]
 fn a_stored_plan_replays_unchanged() {
     let dir = tempfile::tempdir().unwrap();
-    let spec = spec("8s").replace("faults = [", "# faults = [")
+    let spec = paused_follower_suite("8s").replace("faults = [", "# faults = [")
         + "random-faults = { faults = [\"freeze\", \"cut\"] }\ncoverage = { required = [] }\n";
     std::fs::write(dir.path().join("s.toml"), spec).unwrap();
     let plan = |spec: &str, seed: &[&str]| {
@@ -302,7 +303,7 @@ fn an_interrupted_doctor_removes_its_temporary_files() {
 #[test]
 fn a_full_disk_exits_4_and_keeps_the_history() {
     let dir = tempfile::tempdir().unwrap();
-    let spec = spec("6s");
+    let spec = paused_follower_suite("6s");
     std::fs::write(dir.path().join("s.toml"), spec).unwrap();
     let small = dir.path().join("small");
     std::fs::create_dir(&small).unwrap();
@@ -331,7 +332,7 @@ fn a_full_disk_exits_4_and_keeps_the_history() {
 }
 
 /// Runs a cell without faults, with a script in place of `etcd`.
-fn run_with_etcd(script: &str, dir: &Path) -> Finished {
+fn run_with_fake_etcd(script: &str, dir: &Path) -> Finished {
     let bin = dir.join("bin");
     std::fs::create_dir(&bin).unwrap();
     let etcd = bin.join("etcd");
@@ -356,13 +357,13 @@ asserts = ["linearizable"]
 }
 
 #[test]
-fn a_system_that_does_not_come_up_is_named_with_its_node_and_its_log() {
+fn a_startup_failure_is_reported_with_its_node_and_log() {
     // Only n2 fails, while the controller waits for n1.
     let script = "[ \"$1\" = --version ] && { echo 'etcd Version: 0.0'; exit 0; }
         [ \"$2\" = n2 ] || exec sleep 60
         echo 'the disk is on fire' >&2; exit 7";
     let dir = tempfile::tempdir().unwrap();
-    let out = run_with_etcd(script, dir.path());
+    let out = run_with_fake_etcd(script, dir.path());
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     for word in ["n2", "system", "status 7", "the disk is on fire"] {
         assert!(
@@ -371,16 +372,16 @@ fn a_system_that_does_not_come_up_is_named_with_its_node_and_its_log() {
             out.stderr
         );
     }
-    assert_nothing_left(dir.path());
+    assert_no_mounts_or_processes(dir.path());
 }
 
 /// Runs a cell without faults, sends SIGTERM to the process whose command line contains `args`
 /// after the first successful operation, and waits for the run to end.
-fn run_and_terminate_process(args: &str, workload: &str) -> (Running, Option<i32>) {
-    let spec = spec("5s")
+fn run_and_terminate_process(args: &str, workload: &str) -> (BackgroundRun, Option<i32>) {
+    let spec = paused_follower_suite("5s")
         .replace("register", workload)
         .replace("faults = ", "settle = \"1s\" # ");
-    let mut running = Running::until_step("running workload", &spec);
+    let mut running = BackgroundRun::start_until_step("running workload", &spec);
     running.wait_for("history.jsonl", "\"type\":\"ok\"");
     let dir = running.run_dir().to_str().unwrap().to_owned();
     let matches_args = |pid: &String| {
@@ -393,7 +394,7 @@ fn run_and_terminate_process(args: &str, workload: &str) -> (Running, Option<i32
     let pid = names.find(matches_args).expect("the program runs");
     kill(Pid::from_raw(pid.parse().unwrap()), Signal::SIGTERM).unwrap();
     let code = running.wait_for_exit();
-    assert_nothing_left(running.dir.path());
+    assert_no_mounts_or_processes(running.dir.path());
     (running, code)
 }
 

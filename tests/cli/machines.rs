@@ -29,14 +29,14 @@ const TOOLS: &[&str] = &[
 ];
 
 /// Six SSH hosts in network namespaces, which exit with the test.
-pub struct Lab {
+pub struct SshHosts {
     machines: Child,
     /// The controller's home directory, with the SSH keys.
     home: PathBuf,
     schism: PathBuf,
 }
 
-impl Drop for Lab {
+impl Drop for SshHosts {
     fn drop(&mut self) {
         // `wait` closes the script's input, which ends all hosts.
         let _ = self.machines.wait();
@@ -57,8 +57,8 @@ fn missing_prerequisite() -> Option<&'static str> {
     TOOLS.iter().find(|tool| !is_installed(tool)).copied()
 }
 
-impl Lab {
-    pub fn new() -> Lab {
+impl SshHosts {
+    pub fn new() -> SshHosts {
         assert_eq!(missing_prerequisite(), None, "a prerequisite is missing");
         let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"));
         let home = home.unwrap().keep();
@@ -83,7 +83,7 @@ impl Lab {
         let mut lines = BufReader::new(machines.stdout.as_mut().unwrap());
         lines.read_line(&mut printed).unwrap();
         assert_eq!(printed, "ready\n");
-        let lab = Lab {
+        let lab = SshHosts {
             machines,
             home,
             schism,
@@ -91,7 +91,7 @@ impl Lab {
         for machine in 1..=6 {
             // Port 22, in hexadecimal.
             let script = "until grep -q ':0016 ' /proc/net/tcp; do sleep 0.05; done";
-            lab.on(machine, &format!("timeout 60 sh -c \"{script}\""));
+            lab.exec(machine, &format!("timeout 60 sh -c \"{script}\""));
         }
         lab.write_known_hosts(Some("host.pub"));
         let key = lab.home.join("key").display().to_string();
@@ -102,7 +102,7 @@ impl Lab {
         lab
     }
 
-    /// Writes `known_hosts`, with the key file `first` for the first host, or without that host.
+    /// Writes `known_hosts`. `first` is the key file for the first host; `None` omits that host.
     fn write_known_hosts(&self, first: Option<&str>) {
         let line = |(machine, key)| {
             let key = fs::read_to_string(self.home.join(key)).unwrap();
@@ -120,7 +120,7 @@ impl Lab {
         self.run_on(6, dir, spec, first)
     }
 
-    /// Like [`Lab::run`], on the first `hosts` machines.
+    /// Like [`SshHosts::run`], but uses only the first `hosts` hosts.
     pub fn run_on(&self, hosts: u32, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
         let mut machines = String::new();
         for machine in 1..=hosts {
@@ -144,8 +144,8 @@ impl Lab {
         }
         fs::write(dir.join("machines.toml"), machines).unwrap();
         fs::write(dir.join("s.toml"), spec).unwrap();
-        let network = format!("--net=/proc/{}/ns/net", self.machines.id());
-        let mut command = program(dir, "nsenter", &[&network]);
+        let network_namespace = format!("--net=/proc/{}/ns/net", self.machines.id());
+        let mut command = program(dir, "nsenter", &[&network_namespace]);
         command
             .arg(&self.schism)
             .args(["run", "s.toml", "--machines", "machines.toml"]);
@@ -153,31 +153,35 @@ impl Lab {
         command
     }
 
-    /// The id of the first process in the machines' namespaces.
-    pub fn first_process(&self) -> String {
+    /// The host process id of the init process in the hosts' PID namespace.
+    pub fn init_pid(&self) -> String {
         let unshare = self.machines.id();
         let children = fs::read_to_string(format!("/proc/{unshare}/task/{unshare}/children"));
         children.unwrap().trim().to_owned()
     }
 
-    /// The path of a machine's network namespace.
-    fn network(&self, machine: u32) -> String {
-        format!("/proc/{}/root/run/netns/m{machine}", self.first_process())
+    /// The path of a host's network namespace.
+    fn network_namespace(&self, machine: u32) -> String {
+        format!("/proc/{}/root/run/netns/m{machine}", self.init_pid())
     }
 
-    /// A server on a machine that schism did not start.
+    /// Listens on a port of a host, to simulate a server that schism did not start.
     fn listen(&self, machine: u32, port: u16) -> TcpListener {
-        let network = self.network(machine);
+        let network_namespace = self.network_namespace(machine);
         let bind = std::thread::spawn(move || {
-            setns(fs::File::open(network).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
+            setns(
+                fs::File::open(network_namespace).unwrap(),
+                CloneFlags::CLONE_NEWNET,
+            )
+            .unwrap();
             TcpListener::bind(("0.0.0.0", port)).unwrap()
         });
         bind.join().unwrap()
     }
 
     /// Runs a shell command on a host, and returns its output.
-    pub fn on(&self, machine: u32, line: &str) -> String {
-        let first = self.first_process();
+    pub fn exec(&self, machine: u32, line: &str) -> String {
+        let first = self.init_pid();
         let space = format!("m{machine}");
         let args = [
             "-t", &first, "-m", "-n", "-p", "ip", "netns", "exec", &space, "sh", "-c", line,
@@ -187,9 +191,9 @@ impl Lab {
 
     /// The processes, firewall rules, links and run files that schism has left on the hosts.
     fn leftovers(&self) -> String {
-        let programs = self.on(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
+        let programs = self.exec(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
         let rules = (1..=6).map(|machine| {
-            self.on(
+            self.exec(
                 machine,
                 "nft list tables; ip -o link | grep schism; ls /run/m*/run",
             )
@@ -254,7 +258,7 @@ expect = "invalid:stale-writes"
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
-    let lab = Lab::new();
+    let lab = SshHosts::new();
     let dir = tempfile::tempdir().unwrap();
     // The first host is reached through the second, by `ProxyJump` in the user's SSH configuration.
     let first = [("host", "gated")];
@@ -304,7 +308,7 @@ fn assert_times_on_controller_clock(ledger: &Path) {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn a_port_in_use_is_refused_and_its_server_receives_nothing() {
-    let lab = Lab::new();
+    let lab = SshHosts::new();
     let spec = r#"
 name = "t"
 [[cell]]
@@ -338,7 +342,7 @@ system = "conclave"
 }
 
 /// Starts a run, and waits until its pause and partition are in effect.
-fn start_with_faults(lab: &Lab, dir: &Path) -> Child {
+fn start_with_faults(lab: &SshHosts, dir: &Path) -> Child {
     let spec = r#"
 name = "t"
 [[cell]]
@@ -351,13 +355,13 @@ faults = [
     { at = "1s", fault = "cut", target = "c1-n1", for = "50s" },
 ]
 "#;
-    let controller = until_verified(lab.run(dir, spec, &[]), dir, 2);
-    assert!(lab.on(1, "nft list ruleset").contains("10.77.0.4"));
+    let controller = spawn_until_verified(lab.run(dir, spec, &[]), dir, 2);
+    assert!(lab.exec(1, "nft list ruleset").contains("10.77.0.4"));
     controller
 }
 
 /// Starts a run of the cell `a`, and waits until this many faults are verified.
-fn until_verified(mut command: Command, dir: &Path, faults: usize) -> Child {
+fn spawn_until_verified(mut command: Command, dir: &Path, faults: usize) -> Child {
     let command = command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut controller = command.spawn().unwrap();
     let landed = || {
@@ -383,8 +387,8 @@ fn signal(process: &Child, signal: Signal) {
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn a_killed_controller_leaves_nothing_on_machines() {
-    let lab = Lab::new();
+fn hosts_clean_up_after_the_controller_is_killed() {
+    let lab = SshHosts::new();
     let dir = tempfile::tempdir().unwrap();
     let mut controller = start_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGKILL);
@@ -395,7 +399,7 @@ fn a_killed_controller_leaves_nothing_on_machines() {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn hosts_clean_up_after_ten_seconds_without_the_controller() {
-    let lab = Lab::new();
+    let lab = SshHosts::new();
     let dir = tempfile::tempdir().unwrap();
     let mut controller = start_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGSTOP);
@@ -408,7 +412,7 @@ fn hosts_clean_up_after_ten_seconds_without_the_controller() {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn host_errors_name_the_node_and_a_remedy() {
-    let lab = Lab::new();
+    let lab = SshHosts::new();
     let spec = r#"
 name = "t"
 [[cell]]
@@ -441,13 +445,13 @@ time-limit = "1s"
     // A clock that schism may have changed is reset before it is checked. The record of the change
     // is unreadable here, so no clock is set.
     let note = "/run/schism-clock.json";
-    lab.on(1, &format!("echo lost >{note}"));
+    lab.exec(1, &format!("echo lost >{note}"));
     refused(
         &[("user", "ida")],
         "reset the system clock",
         "cannot be reset",
     );
-    lab.on(1, &format!("rm {note}"));
+    lab.exec(1, &format!("rm {note}"));
     lab.write_known_hosts(Some("other.pub"));
     refused(&[], "has changed", "ssh-keygen -R '10.77.0.1'");
     lab.write_known_hosts(None);

@@ -4,7 +4,7 @@ use crate::support::{Finished, schism};
 
 /// Checks sequential operations `PROCESS FUNCTION ARGUMENT -> TYPE RESULT [FIELDS]`, separated by
 /// semicolons. They are 10 ms apart; `wait` adds a minute.
-fn check(ops: &str, args: &str) -> Finished {
+fn check_operations(ops: &str, args: &str) -> Finished {
     let (mut edn, mut time) = (String::new(), 0u64);
     for op in ops.split(';').map(str::trim) {
         if op == "wait" {
@@ -31,10 +31,10 @@ fn check(ops: &str, args: &str) -> Finished {
 }
 
 /// Asserts the exit code for each combination of history ending and arguments.
-fn assert_exits<const N: usize>(start: &str, args: [&str; N], endings: &[(&str, [i32; N])]) {
+fn assert_exit_codes<const N: usize>(start: &str, args: [&str; N], endings: &[(&str, [i32; N])]) {
     for (ending, codes) in endings {
         for (args, code) in args.iter().zip(codes) {
-            let out = check(&format!("{start}; {ending}"), args);
+            let out = check_operations(&format!("{start}; {ending}"), args);
             assert_eq!(
                 out.code, *code,
                 "{ending} with `{args}`\n{}{}",
@@ -45,8 +45,8 @@ fn assert_exits<const N: usize>(start: &str, args: [&str; N], endings: &[(&str, 
 }
 
 #[test]
-fn tokens_are_checked_wherever_they_are() {
-    assert_exits(
+fn fencing_tokens_are_checked_in_any_field() {
+    assert_exit_codes(
         "0 acquire nil -> ok {:token 8}; 0 release nil -> ok nil",
         ["", "--map .value.token=ignore", "--param fencing=false"],
         &[
@@ -55,7 +55,7 @@ fn tokens_are_checked_wherever_they_are() {
             ("1 acquire nil -> ok {:token 7}", [1, 0, 0]),
         ],
     );
-    assert_exits(
+    assert_exit_codes(
         "0 acquire 5 -> ok 5 :token 8; 0 release 5 -> ok 5",
         [
             "",
@@ -68,7 +68,7 @@ fn tokens_are_checked_wherever_they_are() {
             ("1 acquire 6 -> ok 6 :token 1", [3, 3, 0]),
         ],
     );
-    assert_exits(
+    assert_exit_codes(
         "0 acquire nil -> ok nil :epoch 1; 1 acquire nil -> ok nil :epoch 2; 1 store 4 -> ok 4 :epoch 2",
         ["", "--map .epoch=token,store=put"],
         &[
@@ -80,7 +80,7 @@ fn tokens_are_checked_wherever_they_are() {
 
 #[test]
 fn an_argument_may_name_the_lock() {
-    assert_exits(
+    assert_exit_codes(
         "0 acquire 1 -> ok 1; 1 acquire 2 -> ok 2",
         ["", "--map .value=key", "--map .value=ignore"],
         &[
@@ -88,7 +88,7 @@ fn an_argument_may_name_the_lock() {
             ("2 acquire 1 -> ok 1", [1, 1, 1]),
         ],
     );
-    assert_exits(
+    assert_exit_codes(
         "0 acquire {:lock :a} -> ok nil",
         ["", "--map .value.lock=key"],
         &[
@@ -99,8 +99,8 @@ fn an_argument_may_name_the_lock() {
 }
 
 #[test]
-fn leases_may_expire() {
-    assert_exits(
+fn a_lock_with_a_ttl_may_be_reacquired_after_expiry() {
+    assert_exit_codes(
         "0 acquire 1 -> ok 1 :ttl 20",
         ["", "--map .ttl=ttl_s", "--param ttl_ms=20000"],
         &[
@@ -109,7 +109,7 @@ fn leases_may_expire() {
             ("0 renew 1 -> ok 1; 1 acquire 1 -> ok 1 :ttl 20", [3, 1, 1]),
         ],
     );
-    assert_exits(
+    assert_exit_codes(
         "0 acquire nil -> ok {:token 2}",
         ["", "--model mutex", "--model lease"],
         &[
@@ -123,7 +123,7 @@ const LOCK: &str = "--map lock=acquire,refresh=renew,unlock=release,.value=key";
 
 #[test]
 fn a_renewal_proves_that_the_lock_was_held() {
-    assert_exits(
+    assert_exit_codes(
         "0 lock :a -> ok :h1",
         ["", LOCK],
         &[
@@ -143,7 +143,7 @@ fn a_renewal_proves_that_the_lock_was_held() {
 
 #[test]
 fn clients_may_own_and_reenter_a_lock() {
-    assert_exits(
+    assert_exit_codes(
         "0 acquire :u1 -> ok {:client :a :fence 1 :uid :u1}",
         ["", "--map .value.client=owner"],
         &[
@@ -155,8 +155,8 @@ fn clients_may_own_and_reenter_a_lock() {
 }
 
 #[test]
-fn one_claim_wins() {
-    assert_exits(
+fn only_one_put_if_absent_may_succeed() {
+    assert_exit_codes(
         "0 read [1 nil] -> ok [1 nil]",
         ["", "--checker linearizable", "--map claim=put-if-absent"],
         &[
@@ -199,8 +199,8 @@ fn one_claim_wins() {
 const LEADER: &str = "--map who=leader,.value.0=leader,.value.1=term";
 
 #[test]
-fn clients_may_observe_the_leader() {
-    assert_exits(
+fn mapped_leader_observations_are_checked_per_term() {
+    assert_exit_codes(
         "0 who [nil 0] -> ok [:a 2]",
         ["", LEADER],
         &[
@@ -220,9 +220,9 @@ fn clients_may_observe_the_leader() {
 }
 
 #[test]
-fn call_ids_are_not_permits() {
+fn call_ids_are_not_mistaken_for_semaphore_permit_counts() {
     let args = ["--model semaphore --param permits=2"];
-    assert_exits(
+    assert_exit_codes(
         "0 acquire :a -> ok :a; 1 acquire :b -> ok :b",
         args,
         &[
@@ -230,7 +230,7 @@ fn call_ids_are_not_permits() {
             ("2 acquire :d -> ok :d", [1]),
         ],
     );
-    assert_exits(
+    assert_exit_codes(
         "0 acquire 11 -> ok 11",
         args,
         &[("1 acquire 12 -> ok 12", [3])],
@@ -238,8 +238,8 @@ fn call_ids_are_not_permits() {
 }
 
 #[test]
-fn a_final_count_is_a_sum_of_additions() {
-    assert_exits(
+fn a_final_counter_read_must_be_a_sum_of_additions() {
+    assert_exit_codes(
         "0 add 2 -> ok 2; 1 add -5 -> info -5",
         ["", "--param lagging_reads=allowed"],
         &[
@@ -256,8 +256,8 @@ fn a_final_count_is_a_sum_of_additions() {
 }
 
 #[test]
-fn every_final_read_has_every_broadcast() {
-    assert_exits(
+fn every_final_read_must_contain_every_broadcast() {
+    assert_exit_codes(
         "0 broadcast 7 -> ok 7",
         ["", "--checker set-full", "--map broadcast=add"],
         &[
@@ -271,7 +271,7 @@ fn every_final_read_has_every_broadcast() {
             ),
         ],
     );
-    assert_exits(
+    assert_exit_codes(
         "0 add {:m 7} -> ok nil",
         ["--map add.value.m=value,.last=final,.on=node"],
         &[
@@ -288,8 +288,8 @@ fn every_final_read_has_every_broadcast() {
 }
 
 #[test]
-fn a_function_is_skipped_only_on_request() {
-    assert_exits(
+fn an_unknown_function_is_skipped_only_if_mapped_to_ignore() {
+    assert_exit_codes(
         "0 write 1 -> ok 1; 0 stats nil -> ok 5",
         ["", "--checker linearizable", "--map stats=ignore"],
         &[
@@ -300,7 +300,7 @@ fn a_function_is_skipped_only_on_request() {
 }
 
 #[test]
-fn hints_show_the_option() {
+fn hints_suggest_the_map_option() {
     for (ops, hint) in [
         ("0 who nil -> ok [:a 2]", LEADER),
         (
@@ -309,7 +309,7 @@ fn hints_show_the_option() {
         ),
         ("0 frob 1 -> ok 1", "--map frob=FUNCTION"),
     ] {
-        let out = check(ops, "--json");
+        let out = check_operations(ops, "--json");
         assert!(
             out.stdout.contains(hint) && out.stderr.contains(hint),
             "{}",
@@ -319,7 +319,7 @@ fn hints_show_the_option() {
 }
 
 #[test]
-fn bad_rules_are_usage_errors() {
+fn invalid_map_rules_are_usage_errors() {
     for (rules, message) in [
         ("lock", "expected FROM=TO"),
         ("lock=aquire", "`acquire`"),
@@ -336,7 +336,7 @@ fn bad_rules_are_usage_errors() {
         (".a=key,.b=key", "already taken"),
         ("lock=leader", "name its fields"),
     ] {
-        let out = check(
+        let out = check_operations(
             "0 lock :a -> ok :a; 0 unlock nil -> ok nil",
             &format!("--map {rules}"),
         );

@@ -1,4 +1,5 @@
-//! A suite run is green only if all of it passed, and merging loses nothing.
+//! Tests that a merged suite run passes only if all its shards passed, and that merging loses no
+//! results.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +18,7 @@ nodes = 1
 time-limit = "2s"
 "#;
 
-fn workspace() -> tempfile::TempDir {
+fn dir_with_good_and_bad_suites() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("good.toml"), SUITE).unwrap();
     let bad = SUITE.replace(
@@ -43,7 +44,7 @@ pub fn expect(dir: &Path, line: &str, code: i32, text: &str) -> Finished {
 
 #[test]
 fn an_older_pass_does_not_fill_a_missing_shard() {
-    let dir = workspace();
+    let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     expect(dir, "run good.toml --shard 1/2 --results one", 0, "");
     expect(dir, "run good.toml --shard 2/2 --results two", 0, "");
@@ -69,7 +70,7 @@ fn an_older_pass_does_not_fill_a_missing_shard() {
 
 #[test]
 fn shards_are_selected_by_run_id_and_no_file_is_lost() {
-    let dir = workspace();
+    let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     let latest = || dir.join("results/t/latest").canonicalize().unwrap();
     expect(dir, "run good.toml --shard 1/2 --run-id monday", 0, "");
@@ -91,8 +92,8 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
 }
 
 #[test]
-fn a_debugging_run_does_not_become_latest_and_changes_are_named() {
-    let dir = workspace();
+fn a_partial_run_does_not_become_latest_and_trends_list_changed_settings() {
+    let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     expect(dir, "run good.toml", 0, "");
     let good = dir.join("results/t/latest").canonicalize().unwrap();
@@ -110,15 +111,15 @@ fn a_debugging_run_does_not_become_latest_and_changes_are_named() {
 }
 
 #[test]
-fn unfinished_repetitions_are_no_pass() {
-    let dir = workspace();
+fn unfinished_repetitions_do_not_pass() {
+    let dir = dir_with_good_and_bad_suites();
     expect(dir.path(), "run good.toml --repeat 9 --deadline 8s", 4, "");
     expect(dir.path(), "merge results --results merged", 4, "");
 }
 
 #[test]
-fn rendered_jobs_set_a_run_id_and_keep_paths_as_text() {
-    let dir = workspace();
+fn rendered_jobs_set_a_run_id_and_escape_paths() {
+    let dir = dir_with_good_and_bad_suites();
     fs::write(dir.path().join("${{secrets.X}}.toml"), SUITE).unwrap();
     let out = expect(
         dir.path(),
@@ -137,7 +138,7 @@ fn rendered_jobs_set_a_run_id_and_keep_paths_as_text() {
 
 #[test]
 fn a_damaged_shard_is_not_replaced_by_its_retry() {
-    let dir = workspace();
+    let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     expect(
         dir,
@@ -194,7 +195,7 @@ fn a_damaged_shard_is_not_replaced_by_its_retry() {
 
 #[test]
 fn a_published_shard_says_that_it_is_partial() {
-    let dir = workspace();
+    let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     expect(dir, "run good.toml --shard 1/2", 0, "");
     expect(dir, "publish results/t/latest --out report", 0, "");

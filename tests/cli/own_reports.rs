@@ -1,4 +1,4 @@
-//! A team's own system: known violations, withholding, and reports that cannot be altered unnoticed.
+//! Tests reports on a user-defined system: known violations, withheld results and tamper detection.
 
 use std::fs;
 use std::path::Path;
@@ -43,7 +43,7 @@ fn read(dir: &Path, file: &str) -> String {
 }
 
 #[test]
-fn quoted_parameters_stay_text_and_unquoted_ones_get_a_warning() {
+fn quoted_parameters_are_not_shell_expanded_and_unquoted_ones_warn() {
     let dir = tempfile::tempdir().unwrap();
     let text = "it's $(echo expanded) pa$$word";
     write_suite(dir.path(), "system-params = { bare = '$HOME' }", &[text]);
@@ -53,7 +53,7 @@ fn quoted_parameters_stay_text_and_unquoted_ones_get_a_warning() {
 }
 
 #[test]
-fn a_known_log_line_hides_no_other() {
+fn a_known_log_violation_does_not_mask_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
     let precise = format!("{COARSE}:thread-main-panicked-at-wal-rs-old-bug-at-offset");
     for (fingerprint, log, code, text) in [
@@ -153,7 +153,7 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
 }
 
 #[test]
-fn our_published_reports_verify_and_rest_on_enough_runs() {
+fn published_reports_verify_and_have_enough_runs() {
     let published = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/results/published"));
     let reports = report::night::folders(published);
     assert!(!reports.is_empty());

@@ -16,7 +16,7 @@ fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> Finis
 }
 
 #[test]
-fn every_command_ends_quietly_with_its_exit_code() {
+fn closed_pipes_change_neither_exit_code_nor_stderr() {
     let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/cases");
     let own_client = [
         "client-test",

@@ -1,4 +1,5 @@
-//! `plan` refuses a workload that a client lacks, without a cluster.
+//! Tests that `plan` rejects a workload that the client does not support, without starting a
+//! cluster.
 
 use std::fs;
 use std::path::Path;
@@ -43,8 +44,8 @@ fn a_custom_client_is_queried_for_its_functions() {
     assert_stderr(&queue(&[]), 0, &["cannot tell", "not_installed"]);
 }
 
-/// A copy is not built in, so `plan` starts its client. Clients whose library is missing are not
-/// compared.
+/// `plan` starts the client of a copied system and compares its functions with the declared ones.
+/// Clients whose library is missing are skipped.
 #[test]
 fn built_in_systems_list_the_functions_of_their_clients() {
     let dir = tempfile::tempdir().unwrap();

@@ -28,7 +28,7 @@ fn verify(report: &Path) -> Finished {
 }
 
 /// The path of the file `name` in the run whose `result.json` contains `text`.
-fn file_of(report: &Path, text: &str, name: &str) -> PathBuf {
+fn find_run_file(report: &Path, text: &str, name: &str) -> PathBuf {
     let runs = fs::read_dir(report.join("runs")).unwrap();
     let mut runs = runs.map(|run| run.unwrap().path());
     let matches = |run: &PathBuf| {
@@ -77,7 +77,7 @@ fn a_report_verifies_until_it_is_modified() {
     assert_eq!(Finished::of(&sums.unwrap()).code, 0);
 
     // Flip a bit of a history.
-    let history = file_of(&report, "new/calm", "history.jsonl.zst");
+    let history = find_run_file(&report, "new/calm", "history.jsonl.zst");
     let out = verify_modified(&report, &history, |mut bytes| {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
@@ -86,7 +86,7 @@ fn a_report_verifies_until_it_is_modified() {
     assert_eq!(out.code, 1, "{}", out.stdout);
 
     // Forge a verdict, and recompute the digests.
-    let result = file_of(&report, "new/loud", "result.json");
+    let result = find_run_file(&report, "new/loud", "result.json");
     let sums = report.join("SHA256SUMS");
     let (old_result, old_sums) = (fs::read(&result).unwrap(), fs::read(&sums).unwrap());
     let text = String::from_utf8(old_result.clone()).unwrap();

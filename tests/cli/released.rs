@@ -9,13 +9,13 @@ use report::result::Outcome;
 
 use crate::assertions::exits;
 
-fn fixtures() -> PathBuf {
+fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
 }
 
-/// The directory with the runs `naive` and `fenced`.
-fn runs(schema: u32) -> PathBuf {
-    let mut entries = fs::read_dir(fixtures().join(format!("result-{schema}"))).unwrap();
+/// The fixture directory with the stored runs `naive` and `fenced` of a result schema version.
+fn stored_runs_dir(schema: u32) -> PathBuf {
+    let mut entries = fs::read_dir(fixtures_dir().join(format!("result-{schema}"))).unwrap();
     entries
         .next()
         .unwrap()
@@ -25,7 +25,7 @@ fn runs(schema: u32) -> PathBuf {
 }
 
 #[test]
-fn stored_results_plans_and_reports_open() {
+fn results_plans_and_reports_of_earlier_releases_are_readable() {
     for schema in [1, 2] {
         for (code, args) in [
             (1, &["check", "naive/history.jsonl.zst"][..]),
@@ -34,20 +34,20 @@ fn stored_results_plans_and_reports_open() {
             (0, &["compare", "naive", "fenced"]),
             (0, &["trends", "../.."]),
         ] {
-            let errors = exits(code, &runs(schema), args).stderr;
+            let errors = exits(code, &stored_runs_dir(schema), args).stderr;
             assert!(
                 !errors.contains("skipped") && !errors.contains("JSON"),
                 "{errors}"
             );
         }
     }
-    exits(0, &fixtures(), &["verify", "published"]);
+    exits(0, &fixtures_dir(), &["verify", "published"]);
 }
 
 #[test]
 fn schema_1_keeps_its_assertions_counts_and_parameters() {
     let read = |cell| {
-        report::results::read_result(&runs(1).join(cell))
+        report::results::read_result(&stored_runs_dir(1).join(cell))
             .unwrap()
             .unwrap()
     };
@@ -81,7 +81,7 @@ fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
         "--system",
         "conclave",
     ];
-    let table = exits(0, &fixtures(), &args).stdout;
+    let table = exits(0, &fixtures_dir(), &args).stdout;
     assert!(
         table.contains("does not retry") && table.contains("read by another"),
         "{table}"
@@ -97,12 +97,13 @@ fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
         misreports,
         program,
     ];
-    let table = exits(1, &fixtures(), &args).stdout;
+    let table = exits(1, &fixtures_dir(), &args).stdout;
     assert!(table.contains("expected `info`"), "{table}");
-    exits(2, &fixtures(), &["client-test", "conclave", "register"]);
+    exits(2, &fixtures_dir(), &["client-test", "conclave", "register"]);
 }
 
-/// Release 29a657c had enumerations with these names. Variants cannot be imported through a type alias.
+/// Checks that the enum names of release 29a657c still allow variant imports, which a type alias
+/// would not.
 #[expect(unused_imports, reason = "it only has to compile")]
 mod renamed_enumerations {
     use report::published::Fate::*;

@@ -27,7 +27,7 @@ impl Slurm {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         fs::write(at("key"), [7; 1024]).unwrap();
         fs::set_permissions(at("key"), fs::Permissions::from_mode(0o600)).unwrap();
-        fs::write(at("slurm.conf"), conf(&at)).unwrap();
+        fs::write(at("slurm.conf"), slurm_conf(&at)).unwrap();
         let mut slurm = Slurm {
             dir,
             daemons: Vec::new(),
@@ -45,12 +45,12 @@ impl Slurm {
             file("seed-file", "seed"),
         ];
         let munge: Vec<&str> = munge.iter().map(String::as_str).collect();
-        slurm.daemon("/usr/sbin/munged", &munge);
+        slurm.spawn_daemon("/usr/sbin/munged", &munge);
         slurm.wait("munge is there", |slurm| {
             slurm.dir.path().join("munge").exists()
         });
-        slurm.daemon("/usr/sbin/slurmctld", &["-D"]);
-        slurm.daemon("/usr/sbin/slurmd", &["-D"]);
+        slurm.spawn_daemon("/usr/sbin/slurmctld", &["-D"]);
+        slurm.spawn_daemon("/usr/sbin/slurmd", &["-D"]);
         slurm.wait("the node is idle", |slurm| {
             let nodes = slurm
                 .command("sinfo", &["--noheader", "--format=%T"])
@@ -66,7 +66,7 @@ impl Slurm {
         command
     }
 
-    fn daemon(&mut self, name: &str, args: &[&str]) {
+    fn spawn_daemon(&mut self, name: &str, args: &[&str]) {
         let mut command = self.command(name, args);
         let daemon = command
             .stdin(Stdio::null())
@@ -101,7 +101,7 @@ impl Drop for Slurm {
     }
 }
 
-fn conf(at: &dyn Fn(&str) -> String) -> String {
+fn slurm_conf(at: &dyn Fn(&str) -> String) -> String {
     let host = nix::unistd::gethostname().unwrap().into_string().unwrap();
     let host = host.split('.').next().unwrap_or_default();
     let free = [0; 2].map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
@@ -204,7 +204,8 @@ fn the_rendered_github_workflow_matches_its_schema() {
     );
 }
 
-/// From <https://www.schemastore.org>, under the Apache License 2.0.
+/// The JSON schema of GitHub workflows, from <https://www.schemastore.org> under the Apache License
+/// 2.0.
 const WORKFLOW: &str = include_str!("schemas/github-workflow.json");
 
 const VALIDATE: &str = r#"

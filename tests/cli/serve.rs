@@ -54,12 +54,12 @@ impl Drop for Server {
     }
 }
 
-fn status(response: &str) -> &str {
+fn status_code(response: &str) -> &str {
     response.split(' ').nth(1).unwrap_or_default()
 }
 
 /// The first link whose URL ends with `end`.
-fn link<'a>(page: &'a str, end: &str) -> &'a str {
+fn find_link<'a>(page: &'a str, end: &str) -> &'a str {
     let links = page
         .split("href=\"")
         .skip(1)
@@ -86,18 +86,18 @@ fn pages_link_to_running_and_finished_runs() {
     while run.try_wait().unwrap().is_none() {
         let page = server.get("/t/latest/index.html");
         let all = server.get("/t/");
-        assert!(["200", "404"].contains(&status(&page)), "{page}");
+        assert!(["200", "404"].contains(&status_code(&page)), "{page}");
         seen_live |= all.contains("refresh: 3") && all.contains("to come");
     }
     assert!(seen_live, "a night that runs is told");
 
     let suites = server.get("/");
     assert!(!suites.contains("refresh:"), "{suites}");
-    let suite_run = link(&suites, "/index.html");
+    let suite_run = find_link(&suites, "/index.html");
     let page = server.get(&format!("/{suite_run}"));
     assert!(page.contains("✗ VIOLATION"), "{page}");
     let directory = suite_run.trim_end_matches("index.html");
-    let run = link(&page, "a/violated/report.html");
+    let run = find_link(&page, "a/violated/report.html");
     let page = server.get(&format!("/{directory}{run}"));
     assert!(
         page.contains("never said") && page.contains("id=\"files\""),
@@ -117,7 +117,10 @@ fn pages_link_to_running_and_finished_runs() {
     )
     .unwrap();
     let page = server.get(&format!("/{directory}little/report.html"));
-    assert!(status(&page) == "200" && page.contains("Notes"), "{page}");
+    assert!(
+        status_code(&page) == "200" && page.contains("Notes"),
+        "{page}"
+    );
     std::fs::write(suite_run.join("little/result.json"), "{\"sch").unwrap();
     let page = server.get(&format!("/{directory}little/report.html"));
     assert!(page.contains("result.json cannot be read"), "{page}");
@@ -160,7 +163,7 @@ fn assert_renders_in_browser(dir: &Path, url: &str) {
 }
 
 #[test]
-fn nothing_but_the_results_is_served() {
+fn files_outside_the_results_directory_are_not_served() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("results");
     std::fs::create_dir_all(root.join("t")).unwrap();
@@ -197,7 +200,7 @@ fn nothing_but_the_results_is_served() {
     ] {
         let response = server.get(path);
         assert!(
-            ["403", "404"].contains(&status(&response)),
+            ["403", "404"].contains(&status_code(&response)),
             "{path}: {response}"
         );
         assert!(
@@ -206,15 +209,15 @@ fn nothing_but_the_results_is_served() {
         );
     }
     for host in ["evil.example", "127.0.0.1.evil.example", ""] {
-        assert_eq!(status(&server.request("GET /", host)), "421", "{host}");
+        assert_eq!(status_code(&server.request("GET /", host)), "421", "{host}");
     }
     for method in ["POST", "PUT", "DELETE", "OPTIONS"] {
         let response = server.request(&format!("{method} /"), "localhost");
-        assert_eq!(status(&response), "405", "{method}");
+        assert_eq!(status_code(&response), "405", "{method}");
     }
     let head = server.request("HEAD /t/evil.html", "localhost:1");
     assert!(
-        status(&head) == "200" && head.ends_with("\r\n\r\n"),
+        status_code(&head) == "200" && head.ends_with("\r\n\r\n"),
         "{head}"
     );
 }

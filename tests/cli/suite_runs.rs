@@ -503,7 +503,7 @@ fn a_violation_stops_its_run_early_and_is_repeated_and_shrunk() {
 }
 
 #[test]
-fn a_new_violation_is_followed_up_once() {
+fn a_new_violation_is_rerun_and_shrunk_only_once() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), DUPLICATE_IDS).unwrap();
     let suite_run = || schism(dir.path(), &["run", "s.toml", "--follow-up", "50s"]);

@@ -46,7 +46,7 @@ pub fn program(dir: &Path, program: &str, args: &[&str]) -> Command {
     command
 }
 
-/// The directory of a suite's only run.
+/// The results directory of a suite's only run.
 pub fn results(dir: &Path, suite: &str) -> PathBuf {
     let batches = std::fs::read_dir(dir.join("results").join(suite)).unwrap();
     let batches = batches.map(|entry| entry.unwrap().path());

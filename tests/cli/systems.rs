@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::support::{Finished, program, schism};
 
 /// Writes a valid system directory, and a suite with one short cell.
-fn scaffold(dir: &Path) {
+fn scaffold_system(dir: &Path) {
     let out = schism(dir, &["init", "db"]);
     assert_eq!(out.code, 0, "{}", out.stderr);
     let suite = r#"
@@ -33,7 +33,7 @@ fn replace_in_file(path: &Path, from: &str, to: &str) {
 #[test]
 fn a_scaffolded_system_passes_client_test_runs_and_replays() {
     let dir = tempfile::tempdir().unwrap();
-    scaffold(dir.path());
+    scaffold_system(dir.path());
     let out = schism(dir.path(), &["client-test", "db"]);
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     assert!(out.stdout.contains("checks passed"), "{}", out.stdout);
@@ -94,7 +94,7 @@ fn errors_in_a_system_directory_are_refused_before_the_run() {
         ),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        scaffold(dir.path());
+        scaffold_system(dir.path());
         replace_in_file(&dir.path().join("db").join(file), from, to);
         let out = schism(dir.path(), &["run", "s.toml"]);
         assert_eq!(out.code, 2, "{to}: {}{}", out.stdout, out.stderr);
@@ -113,9 +113,9 @@ fn errors_in_a_system_directory_are_refused_before_the_run() {
 }
 
 #[test]
-fn the_target_leader_is_refused_without_status() {
+fn targeting_the_leader_requires_the_status_function() {
     let dir = tempfile::tempdir().unwrap();
-    scaffold(dir.path());
+    scaffold_system(dir.path());
     replace_in_file(
         &dir.path().join("db/client.py"),
         "def status",
@@ -161,7 +161,7 @@ fn a_node_failure_is_reported_with_its_log() {
         ),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        scaffold(dir.path());
+        scaffold_system(dir.path());
         replace_in_file(&dir.path().join("db").join(file), from, to);
         let out = schism(dir.path(), &["run", "s.toml"]);
         assert_eq!(out.code, 4, "{to}: {}{}", out.stdout, out.stderr);
@@ -172,7 +172,7 @@ fn a_node_failure_is_reported_with_its_log() {
 #[test]
 fn client_test_detects_a_wrong_reply() {
     let dir = tempfile::tempdir().unwrap();
-    scaffold(dir.path());
+    scaffold_system(dir.path());
     let lie = "return op.value\n\n    def generate(self, op):\n        return 7";
     replace_in_file(&dir.path().join("db/client.py"), "return op.value", lie);
     let out = schism(dir.path(), &["client-test", "db", "--workload", "ids"]);
@@ -180,12 +180,12 @@ fn client_test_detects_a_wrong_reply() {
     assert!(out.stdout.contains("another id"), "{}", out.stdout);
 }
 
-/// The service, the client and its errors all print the password.
+/// The service, the client and the client's error messages all print the password.
 #[test]
 fn secrets_are_masked_in_all_results_and_output() {
     const PASSWORD: &str = r#"Tr0ub4dor "and" 3"#;
     let dir = tempfile::tempdir().unwrap();
-    scaffold(dir.path());
+    scaffold_system(dir.path());
     fs::write(dir.path().join("db/.password"), format!("{PASSWORD}\n")).unwrap();
     let description = dir.path().join("db/system.toml");
     replace_in_file(
@@ -262,8 +262,8 @@ fn clients_in_go_and_java_work() {
     }
 }
 
-/// Runs a module of `drivers/tests`, which talks to client programs directly.
-fn client_tests(module: &str) {
+/// Runs a Python test module from `drivers/tests` against the client programs.
+fn run_python_tests(module: &str) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/tests");
     // The shipped clients use this interpreter, which sees Debian's libraries.
     let python = Some("/usr/bin/python3").filter(|path| Path::new(path).exists());
@@ -279,24 +279,24 @@ fn client_tests(module: &str) {
 }
 
 #[test]
-fn modules_and_the_holder_lose_no_state_reply_or_error() {
-    client_tests("test_runtime");
+fn python_client_runtime_tests_pass() {
+    run_python_tests("test_runtime");
 }
 
 #[test]
 #[ignore = "needs go and javac: ./test all"]
 fn the_go_and_java_modules_match_the_python_module() {
-    client_tests("test_modules");
+    run_python_tests("test_modules");
 }
 
 #[test]
 #[ignore = "needs Redis, ZooKeeper, their Python clients and openssl: ./test all"]
 fn shipped_clients_agree_with_their_servers() {
-    client_tests("test_clients");
+    run_python_tests("test_clients");
 }
 
 #[test]
-fn a_suite_includes_the_cells_of_others() {
+fn a_suite_runs_the_cells_of_included_suites() {
     let dir = tempfile::tempdir().unwrap();
     let cell = |id: &str| {
         format!(
@@ -336,9 +336,9 @@ fn a_suite_includes_the_cells_of_others() {
     }
 }
 
-/// The only client addresses one server, which need not be the leader.
+/// The single client sends to one server only, so the leader may receive no requests.
 #[test]
-fn a_leader_without_requests_is_no_outage() {
+fn an_idle_leader_is_not_reported_as_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let suite = r#"
 name = "t"
@@ -383,7 +383,7 @@ exec {{schism}} conclave serve --name {{name}} --data-dir data \
 }
 
 #[test]
-fn a_client_of_sets_and_registers_is_not_taken_for_one_of_counters() {
+fn a_set_and_register_client_is_not_tested_as_a_counter_client() {
     let dir = tempfile::tempdir().unwrap();
     // It offers only these functions, and gives `add` and `read` their meanings of sets and registers.
     let client = r#"sed -u 's/"workload":"counter"/"workload":"set"/' | {{schism}} client conclave |

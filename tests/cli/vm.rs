@@ -14,7 +14,7 @@ use crate::support::{Finished, command, results, schism};
 const SUITE: &str = include_str!("vm.toml");
 
 /// A stopped QEMU process whose disk is in `dir`.
-fn stopped_guest(dir: &Path) -> Option<Pid> {
+fn find_stopped_qemu(dir: &Path) -> Option<Pid> {
     let disk = format!("file={}/", dir.display());
     fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
         let pid = entry.file_name().to_str()?.parse().ok()?;
@@ -58,7 +58,7 @@ fn a_guest_is_suspended_and_its_clock_is_stepped() {
         // The run is inconclusive because the first suspension is cut short.
         let running = scope.spawn(|| run(&["run", "guests.toml"], 3));
         while !running.is_finished() {
-            if let Some(guest) = stopped_guest(dir) {
+            if let Some(guest) = find_stopped_qemu(dir) {
                 kill(guest, Signal::SIGCONT).unwrap();
                 break;
             }

@@ -23,7 +23,7 @@ impl SuiteRun {
             .unwrap()
     }
 
-    /// The values of a cell's `begin` events, in the order of the history.
+    /// The values of a cell's fault `begin` events, in history order.
     fn injections(&self, id: &str) -> Vec<Value> {
         let history = std::fs::read_to_string(self.results.join(id).join("history.jsonl")).unwrap();
         let values = history
@@ -34,7 +34,7 @@ impl SuiteRun {
 }
 
 /// Runs a suite, and asserts the expected outcome of each cell from `run` and from `check`.
-fn run(name: &str) -> SuiteRun {
+fn run_suite(name: &str) -> SuiteRun {
     let path = format!("{}/tests/faults/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let dir = tempfile::tempdir().unwrap();
     let out = support::schism(dir.path(), &["run", &path]);
@@ -82,8 +82,8 @@ fn run(name: &str) -> SuiteRun {
 }
 
 #[test]
-fn triggers_and_scripts() {
-    let suite = run("triggers");
+fn triggered_and_scripted_faults_have_their_expected_outcomes() {
+    let suite = run_suite("triggers");
     let chained = suite.injections("passed/chain");
     let ns = |value: &Value| value.as_u64().unwrap();
     assert_eq!(chained[1]["trigger"]["event"]["end"], "first");
@@ -121,44 +121,44 @@ fn triggers_and_scripts() {
 
 #[test]
 #[ignore = "needs FUSE, etcd and NATS: ./test all"]
-fn disk() {
-    run("disk");
+fn disk_suite_has_its_expected_outcomes() {
+    run_suite("disk");
 }
 
 #[test]
 #[ignore = "needs real systems: ./test all"]
-fn network() {
-    run("network");
+fn network_suite_has_its_expected_outcomes() {
+    run_suite("network");
 }
 
 #[test]
 #[ignore = "needs ptrace on x86-64: ./test all"]
-fn clock() {
-    run("clock");
+fn clock_suite_has_its_expected_outcomes() {
+    run_suite("clock");
 }
 
 #[test]
 #[ignore = "needs etcd: ./test all"]
-fn clients() {
-    run("clients");
+fn clients_suite_has_its_expected_outcomes() {
+    run_suite("clients");
 }
 
 #[test]
 #[ignore = "needs etcd: ./test all"]
-fn checkers() {
-    run("checkers");
+fn checkers_suite_has_its_expected_outcomes() {
+    run_suite("checkers");
 }
 
 #[test]
 #[ignore = "needs etcd and NATS: ./test all"]
-fn systems() {
-    run("systems");
+fn systems_suite_has_its_expected_outcomes() {
+    run_suite("systems");
 }
 
 #[test]
 #[ignore = "needs python3"]
 fn applications_are_judged_by_their_observed_events() {
-    let suite = run("applications");
+    let suite = run_suite("applications");
     let read = |path: &str| std::fs::read_to_string(suite.results.join(path)).unwrap();
     assert!(read("passed/fenced/history.jsonl").contains(r#""f":"expected-exit""#));
     let hooks = ["cache1", "cache2", "cache3"]

@@ -24,7 +24,7 @@ fn main() {
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit();
 }
 
-/// Requires the outcome that the suite expects.
+/// Runs one cell of a shipped suite, and asserts that it has the expected outcome.
 fn run_cell(suite: &str, cell: &str) -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
     let path = format!("{ROOT}/suites/{suite}.toml");

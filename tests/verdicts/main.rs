@@ -1,4 +1,4 @@
-//! The whole path from a suite to its verdict, on cells whose correct outcome is known.
+//! End-to-end tests from suite file to verdict, on cells whose correct outcome is known.
 
 #[path = "../cli/support.rs"]
 mod support;

@@ -7,7 +7,7 @@ use super::values::Draw;
 use crate::case::{SUITE_FILE, entries};
 
 /// The files of a suite that resolves to exactly this cell.
-pub fn files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
+pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
     let named = |mut cell: Value| {
         cell["id"] = "generated/cell".into();
         cell

@@ -11,7 +11,7 @@ use super::values::{self, Draw, duration};
 use crate::case::{Case, entries, list, millis, text};
 use crate::testbed::CONCLAVE;
 
-/// Targets in addition to those that a fault offers to random plans.
+/// Node targets to draw from, in addition to each fault's own random targets.
 const NODE_TARGETS: &[&str] = &[
     "leader", "follower", "one", "minority", "majority", "all", "clients", "n1", "n1,n3",
 ];
@@ -36,7 +36,7 @@ struct Cluster {
     timing: Timing,
     max_harmed: Option<usize>,
     faults: Vec<&'static dyn Fault>,
-    /// How often a fault pauses the holder: the scenario that produces stale writes.
+    /// The percentage of faults that pause the lock holder, which provokes stale writes.
     pause_holder_percent: u64,
     /// Whether text parameters may name conclave's processes, ports and settings.
     is_conclave: bool,
@@ -54,8 +54,9 @@ struct Schedule {
     deposes_holder: bool,
 }
 
-/// Adds `faults` or `random-faults`, and usually `time-limit`. `only` restricts it to one fault.
-pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
+/// Adds `faults` or `random-faults` to the cell, and usually `time-limit`. If `only` is set, no
+/// other fault is used.
+pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
     let mut cluster = Cluster::from_case(case);
     // Raft survives the loss of one follower's data while the other servers are up to date.
     let damaging: Vec<_> = super::injectable_faults()
@@ -78,7 +79,7 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
             .iter()
             .filter_map(|name| nemeses::find(text(name)));
         let slow_ms = drawn.filter(|fault| fault.is_gradual()).count() as u64 * SHORT_RUN_MS;
-        let needed_ms = slow_ms + 2000 + 3 * cluster.longest_ms() + cluster.recovery_ms();
+        let needed_ms = slow_ms + 2000 + 3 * cluster.longest_timeout_ms() + cluster.recovery_ms();
         Some(needed_ms.max(dice.between(9, 12) * 1000)).filter(|&ms| ms <= SHORT_RUN_MS)
     } else if !cluster.is_single && dice.percent(6) {
         Some(dice.between(6, 8) * 1000)
@@ -100,7 +101,7 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
             .and_then(|fault| millis(&fault["at"]));
         // A run whose limit cuts a fault short must not pass. That is inconclusive by design, so it
         // is not generated for correct systems, whose inconclusive rate is measured.
-        match last_ms.filter(|_| !case.is_correct() && dice.percent(8)) {
+        match last_ms.filter(|_| !case.is_correct_system() && dice.percent(8)) {
             Some(at_ms) => Some((at_ms + schedule.end_ms).div_ceil(2)),
             None => Some((schedule.end_ms + cluster.recovery_ms()).max(6000)),
         }
@@ -169,30 +170,31 @@ impl Cluster {
             },
             max_harmed: case.cell["max-harmed"].as_u64().map(|max| max as usize),
             faults,
-            pause_holder_percent: if case.is_correct() { 25 } else { 55 },
+            pause_holder_percent: if case.is_correct_system() { 25 } else { 55 },
             is_conclave: !testbed.is_real(),
             is_single: false,
         }
     }
 
-    fn has_holders(&self) -> bool {
+    fn has_lock_holders(&self) -> bool {
         self.timing.ttl_ns.is_some()
     }
 
-    fn longest_ms(&self) -> u64 {
+    fn longest_timeout_ms(&self) -> u64 {
         self.timing.longest_ns() / NS_PER_MS
     }
 
-    /// The time that a user would allow for an election and for a lease to expire.
+    /// The time allowed after a fault for an election and a lease expiry.
     fn recovery_ms(&self) -> u64 {
-        self.longest_ms() + 2000
+        self.longest_timeout_ms() + 2000
     }
 
     fn draw_schedule(&self, dice: &mut Dice, room_ms: u64) -> Schedule {
         let mut schedule = Schedule::default();
         let mut previous: Option<(u64, Effect)> = None;
         for _ in 0..dice.one_of(&[1, 1, 2, 2, 3]) {
-            let (mut written, planned) = dice.until_valid(|dice| self.draw_fault(dice, room_ms));
+            let (mut written, planned) =
+                dice.draw_until_valid(|dice| self.draw_fault(dice, room_ms));
             let for_ms = planned.for_ns.map(|ns| ns / NS_PER_MS);
             let at_ms = match previous {
                 // etcd refuses membership changes during its first five seconds.
@@ -207,12 +209,12 @@ impl Cluster {
                 None => dice.between(2, 5) * 500,
                 Some((at_ms, effect))
                     if schedule.written.len() == 1
-                        && self.can_overlap(effect, &planned)
+                        && self.can_overlap_active_fault(effect, &planned)
                         && dice.percent(70) =>
                 {
                     at_ms.midpoint(schedule.end_ms)
                 }
-                Some(_) => schedule.end_ms + self.longest_ms() + dice.between(0, 2) * 500,
+                Some(_) => schedule.end_ms + self.longest_timeout_ms() + dice.between(0, 2) * 500,
             };
             let end_ms = at_ms + planned.overhead_ns() / NS_PER_MS + for_ms.unwrap_or(1000);
             if previous.is_some() && end_ms + self.recovery_ms() > room_ms {
@@ -236,7 +238,7 @@ impl Cluster {
             }
             schedule.deposes_holder |= written["target"] == "holder"
                 && planned.effect().stops()
-                && for_ms.is_none_or(|ms| ms >= self.longest_ms() + 1000);
+                && for_ms.is_none_or(|ms| ms >= self.longest_timeout_ms() + 1000);
             schedule.written.push(written);
             schedule.end_ms = schedule.end_ms.max(end_ms);
             previous = Some((at_ms, planned.effect()));
@@ -247,8 +249,9 @@ impl Cluster {
         schedule
     }
 
-    /// Whether a fault can begin during another, without waiting for that fault or its own target.
-    fn can_overlap(&self, active: Effect, next: &PlannedFault) -> bool {
+    /// Whether `next` can be injected while a fault with the effect `active` is in place, without
+    /// having to wait.
+    fn can_overlap_active_fault(&self, active: Effect, next: &PlannedFault) -> bool {
         self.max_harmed.is_none()
             && !next.fault.is_gradual()
             && !matches!(active, Effect::Degraded { .. })
@@ -272,7 +275,7 @@ impl Cluster {
                 }),
             );
         }
-        if self.has_holders() && dice.percent(self.pause_holder_percent) {
+        if self.has_lock_holders() && dice.percent(self.pause_holder_percent) {
             return (nemeses::find("freeze").expect("built in"), Some("holder"));
         }
         // Partitions have by far the most targets.
@@ -285,7 +288,7 @@ impl Cluster {
                 return (fault, Some("flapping"));
             }
             0..2 => return (fault, None),
-            2..5 if self.has_holders() => &["holder", "vault"],
+            2..5 if self.has_lock_holders() => &["holder", "vault"],
             2..7 => fault.random_targets(),
             7..9 if fault.target_kind() != TargetKind::Nodes => LINK_TARGETS,
             _ => NODE_TARGETS,
@@ -293,7 +296,8 @@ impl Cluster {
         (fault, dice.pick(targets).copied())
     }
 
-    /// Draws one fault, as suite text and resolved; `None` if it is invalid for this cluster.
+    /// Draws one fault, and returns its suite entry and its resolved form; `None` if it is invalid
+    /// for this cluster.
     fn draw_fault(&self, dice: &mut Dice, room_ms: u64) -> Option<(Value, PlannedFault)> {
         let (fault, target) = self.draw_fault_and_target(dice);
         let mut written = json!({"at": "0s", "fault": fault.name()});
@@ -329,7 +333,7 @@ impl Cluster {
                 written["for"] = duration(dice.between(12, 21) * 1000)
             }
             11..17 if target == Some("holder") => {
-                written["for"] = duration(self.longest_ms() + dice.between(2, 6) * 500);
+                written["for"] = duration(self.longest_timeout_ms() + dice.between(2, 6) * 500);
             }
             _ => written["for"] = duration(dice.between(2, 10) * 500),
         }
@@ -353,7 +357,7 @@ impl Cluster {
             .requirements()
             .iter()
             .any(|need| matches!(need, Requirement::Servers | Requirement::DataDir));
-        let invalid = (planned.needs_holder(&self.roster) && !self.has_holders())
+        let invalid = (planned.needs_holder(&self.roster) && !self.has_lock_holders())
             || (needs_server
                 && (planned.is_aimed_at_clients(&self.roster) || written["target"] == "vault"));
         let ends_the_workload = written["target"] == "clients" && planned.for_ns.is_none();

@@ -1,4 +1,4 @@
-//! Guards that keep the generator in step with the documentation and the registries.
+//! Tests that the generator covers every documented key and registry entry.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -111,7 +111,7 @@ fn every_documented_key_is_generated_or_excluded() {
 }
 
 #[test]
-fn a_campaign_contains_the_hard_cases() {
+fn the_first_500_suites_contain_the_edge_cases() {
     let cells: String = CASES[..500]
         .iter()
         .map(|case| case.cell.to_string())
@@ -132,13 +132,13 @@ fn a_campaign_contains_the_hard_cases() {
 #[test]
 fn most_suites_have_a_time_limit_and_test_a_correct_system() {
     let percent = |is: fn(&&Case) -> bool| CASES.iter().filter(is).count() * 100 / CASES.len();
-    assert!((60..85).contains(&percent(|case| case.is_correct())));
+    assert!((60..85).contains(&percent(|case| case.is_correct_system())));
     assert!((10..20).contains(&percent(|case| case.cell["time-limit"].is_null())));
 }
 
 #[test]
-fn a_campaign_of_correct_systems_has_every_workload_and_fault_and_is_short() {
-    let correct = CASES.iter().filter(|case| case.is_correct());
+fn correct_system_suites_cover_every_workload_and_fault_and_are_short() {
+    let correct = CASES.iter().filter(|case| case.is_correct_system());
     let campaign: Vec<&Case> = correct.take(300).collect();
     let cells: String = campaign.iter().map(|case| case.cell.to_string()).collect();
     let workloads = workloads::driven().map(|workload| ("workload", workload.name()));
@@ -146,7 +146,7 @@ fn a_campaign_of_correct_systems_has_every_workload_and_fault_and_is_short() {
     for (key, name) in workloads.chain(systems) {
         assert!(cells.contains(&format!(r#""{key}":"{name}""#)), "{name}");
     }
-    let all = CASES.iter().filter(|case| case.is_correct());
+    let all = CASES.iter().filter(|case| case.is_correct_system());
     let injected = all.flat_map(|case| list(&case.cell["faults"]));
     let injected: BTreeSet<&str> = injected.map(|fault| text(&fault["fault"])).collect();
     assert_eq!(

@@ -12,7 +12,7 @@ pub trait Draw {
     fn percent(&mut self, percent: u64) -> bool;
     fn one_of<T: Clone>(&mut self, choices: &[T]) -> T;
     /// Repeats a draw until it returns `Some`.
-    fn until_valid<T>(&mut self, draw: impl FnMut(&mut Self) -> Option<T>) -> T;
+    fn draw_until_valid<T>(&mut self, draw: impl FnMut(&mut Self) -> Option<T>) -> T;
 }
 
 impl Draw for Dice {
@@ -24,7 +24,7 @@ impl Draw for Dice {
         self.pick(choices).expect("there is a choice").clone()
     }
 
-    fn until_valid<T>(&mut self, mut draw: impl FnMut(&mut Self) -> Option<T>) -> T {
+    fn draw_until_valid<T>(&mut self, mut draw: impl FnMut(&mut Self) -> Option<T>) -> T {
         let valid = (0..10_000).find_map(|_| draw(self));
         valid.expect("the generator's constraints can be met")
     }

@@ -1,14 +1,16 @@
-//! Chooses a defect's victim from the history so far. The victim has always served clients before.
+//! Chooses the target of a defect from the history so far, among the keys, groups and servers with
+//! successful operations.
 
 use history::{History, Op};
 
 use crate::error::Result;
-use crate::order::{Order, Request, Victim};
+use crate::order::{Instruction, RefusalTarget, Request};
 use crate::pairs::Defect;
 use crate::run::Case;
 
-/// Builds the saboteur's order for a case. `target` is the fault's resolved target from the ledger.
-pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Order> {
+/// Builds the instruction that makes the client proxy inject a case's defect. `target` is the
+/// fault's resolved target from the ledger.
+pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Result<Instruction> {
     let profile = &case.pair.profile;
     let is_target = |node: &str| {
         let mut names = target.split(|c: char| !c.is_alphanumeric());
@@ -29,20 +31,22 @@ pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Orde
     let mut servers = served.iter().filter_map(|op| op.node());
     let server = servers.find(|node| !is_target(node)).map(str::to_owned);
     let order = match &case.pair.defect {
-        Defect::RefuseKind(kind) => Some(Order::Refuse(Victim::Kind(kind.clone()))),
+        Defect::RefuseKind(kind) => Some(Instruction::Refuse(RefusalTarget::Kind(kind.clone()))),
         Defect::RefuseKey => (requests.find_map(|request| profile.key(&request).cloned()))
-            .map(|key| Order::Refuse(Victim::Key(key))),
+            .map(|key| Instruction::Refuse(RefusalTarget::Key(key))),
         Defect::RefuseGroup => (requests.find_map(|request| profile.group(&request)))
-            .map(|group| Order::Refuse(Victim::Group(group.to_owned()))),
-        Defect::RefuseServer => server.map(|server| Order::Refuse(Victim::Server(server))),
-        Defect::FrozenServer => server.map(|server| Order::Freeze {
+            .map(|group| Instruction::Refuse(RefusalTarget::Group(group.to_owned()))),
+        Defect::RefuseServer => {
+            server.map(|server| Instruction::Refuse(RefusalTarget::Server(server)))
+        }
+        Defect::FrozenServer => server.map(|server| Instruction::Freeze {
             server,
             reads: profile.final_reads(),
         }),
-        Defect::DropWrites => Some(Order::Drop),
-        Defect::DuplicateWrites => Some(Order::Duplicate),
-        Defect::SilentWatches => Some(Order::Silence),
-        Defect::Outage => Some(Order::Stall),
+        Defect::DropWrites => Some(Instruction::Drop),
+        Defect::DuplicateWrites => Some(Instruction::Duplicate),
+        Defect::SilentWatches => Some(Instruction::Silence),
+        Defect::Outage => Some(Instruction::Stall),
         Defect::Crash => {
             // The fault's own target is the most likely to be excused, rightly so after data
             // damage.
@@ -52,7 +56,7 @@ pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Orde
             node.or(nodes.first()).map(|node| {
                 let system = case.testbed.system();
                 let services = system.services_on(node).map(|(name, _)| name.to_owned());
-                Order::Crash {
+                Instruction::Crash {
                     node: node.clone(),
                     services: services.collect(),
                 }

@@ -13,7 +13,7 @@ use workloads::{WORKLOADS, Workload};
 use crate::pairs::{Matrix, Pair, row_of};
 use crate::testbed::Testbed;
 
-/// Default checkers that no defect of the saboteur can violate.
+/// Default checkers that no injected defect can violate, each with the reason.
 const WITHOUT_DEFECT: &[(&str, &str)] = &[
     ("split-brain", "the saboteur leaves `status` intact"),
     ("election-churn", "the saboteur leaves `status` intact"),
@@ -30,17 +30,20 @@ const NOT_IN_DEBIAN: &[&str] = &[
     "mongodb",
 ];
 
-fn defaults(workload: &dyn Workload) -> Params {
+fn default_params(workload: &dyn Workload) -> Params {
     Params::resolve(workload.params(), []).unwrap()
 }
 
 /// Whether cells with default settings, which the matrix uses, run this checker.
 fn runs_by_default(checker: &dyn Checker) -> bool {
-    let lists = |one: &&dyn Workload| one.checkers(&defaults(*one)).contains(&checker.name());
-    runs_always(checker) || WORKLOADS.iter().any(lists)
+    let lists = |one: &&dyn Workload| {
+        one.checkers(&default_params(*one))
+            .contains(&checker.name())
+    };
+    runs_in_every_test(checker) || WORKLOADS.iter().any(lists)
 }
 
-fn runs_always(checker: &dyn Checker) -> bool {
+fn runs_in_every_test(checker: &dyn Checker) -> bool {
     (checker.declaration()).is_some_and(|declared| declared.scope == Scope::Always)
 }
 
@@ -51,14 +54,14 @@ fn is_for_imports_only(checker: &dyn Checker) -> bool {
         return false;
     };
     let fits = |workload: &dyn Workload| {
-        let functions = workload.functions(&defaults(workload));
+        let functions = workload.functions(&default_params(workload));
         functions.iter().all(|(f, _)| known.contains(f))
     };
     !runs_by_default(checker) && !workloads::driven().any(fits)
 }
 
-/// What the registry entries lack, given what CI runs and the matrix.
-fn omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
+/// Lists the declarations, CI cells and matrix rows that registry entries lack.
+fn registry_omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
     let pairs = matrix.pairs.iter().map(|pair| &pair.id);
     let excluded = matrix.exclusions.iter().map(|exclusion| &exclusion.id);
     let rows: BTreeSet<&str> = pairs.chain(excluded).map(|id| row_of(id)).collect();
@@ -74,7 +77,7 @@ fn omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
         omissions.extend(unmet.map(|(what, _)| format!("the {kind} `{name}` has no {what}")));
     };
     for &workload in WORKLOADS {
-        let (name, params) = (workload.name(), defaults(workload));
+        let (name, params) = (workload.name(), default_params(workload));
         let has_client = !workload.functions(&params).is_empty();
         let has_row = if has_client { &runnable } else { &rows }.contains(name);
         let requirements = [
@@ -90,7 +93,7 @@ fn omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
     }
     for &checker in CHECKERS {
         let name = checker.name();
-        let has_cell = ci.checkers.contains(name) || runs_always(checker);
+        let has_cell = ci.checkers.contains(name) || runs_in_every_test(checker);
         let has_row = properties.contains(name)
             || !runs_by_default(checker)
             || WITHOUT_DEFECT.iter().any(|(other, _)| *other == name);
@@ -121,13 +124,13 @@ fn omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
 
 #[test]
 fn every_registry_entry_is_declared_and_tested() {
-    let omissions = omissions(&ci::Coverage::of(ci::CELLS), &Matrix::generate());
+    let omissions = registry_omissions(&ci::Coverage::of(ci::CELLS), &Matrix::generate());
     let help = "see \"Registry entries\" in CONTRIBUTING.md";
     assert!(omissions.is_empty(), "{}\n{help}", omissions.join("\n"));
 }
 
 #[test]
-fn the_guard_notices_a_removed_cell_and_a_removed_row() {
+fn a_removed_ci_cell_and_a_removed_matrix_row_are_reported() {
     let lines = ci::CELLS.lines().filter(|line| !line.contains("zookeeper"));
     let ci = ci::Coverage::of(&lines.collect::<Vec<_>>().join("\n"));
     let mut matrix = Matrix::generate();
@@ -137,7 +140,7 @@ fn the_guard_notices_a_removed_cell_and_a_removed_row() {
         "the checker `bank` has no row in the matrix",
         "the system `zookeeper` has no cell in `./test all`",
     ];
-    let omissions = omissions(&ci, &matrix);
+    let omissions = registry_omissions(&ci, &matrix);
     for omission in expected {
         assert!(omissions.iter().any(|one| one == omission), "{omissions:?}");
     }

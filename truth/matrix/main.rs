@@ -134,8 +134,8 @@ fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
     Ok(to.to_owned())
 }
 
-/// The runs of the pairs and of the twins that they share. They are shuffled, because the runs of
-/// a busy workload would starve each other of CPU.
+/// The defect runs and their shared control runs. They are shuffled, because concurrent runs of a
+/// busy workload would starve each other of CPU.
 fn shuffled_cases(pairs: &[Pair]) -> Result<Vec<Case>> {
     let mut twins = BTreeMap::new();
     let mut cases = Vec::new();

@@ -1,4 +1,5 @@
-//! The files in a run's directory through which the runner and its saboteurs communicate.
+//! The files through which the runner controls the saboteurs, the client proxies that inject
+//! defects.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -10,28 +11,28 @@ use serde_json::Value;
 
 /// The file that holds the [`Setup`], written before the run.
 pub const SETUP: &str = "saboteur.json";
-/// The file that holds the [`Order`]; it exists only while the defect is active.
+/// The file that holds the [`Instruction`]; it exists only while the defect is active.
 pub const ORDER: &str = "order.json";
-/// The file with one line from each saboteur whose defect had an effect.
+/// The file to which each client proxy appends a line when its defect first has an effect.
 const FIRED: &str = "fired.txt";
 
-/// A saboteur's configuration, which is the same in the twin run without the defect.
+/// The configuration of the defect-injecting client proxy, which is the same in the control run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Setup {
     /// The shell command of the wrapped client.
     pub client: String,
     /// The name of the workload.
     pub workload: String,
-    /// Whether the saboteur presents the system as two consensus groups.
+    /// Whether the proxy presents the system as two consensus groups.
     pub is_sharded: bool,
 }
 
-/// An instruction to the saboteurs: the defect to inject, and its victim.
+/// An instruction to the client proxies: the defect to inject, and its target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Order {
-    /// Fail the victim's operations.
-    Refuse(Victim),
+pub enum Instruction {
+    /// Fail the operations that match the target.
+    Refuse(RefusalTarget),
     /// Acknowledge writes without sending them.
     Drop,
     /// Send each acknowledged write again.
@@ -49,7 +50,7 @@ pub enum Order {
 /// The operation kind, key, group or server whose operations are refused.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Victim {
+pub enum RefusalTarget {
     Kind(String),
     Key(Value),
     Group(String),

@@ -13,17 +13,17 @@ use params::Params;
 use crate::error::Result;
 use crate::profile::{Profile, Traffic};
 
-/// The fault in the rows of workloads. Every testbed survives it, whereas a paused etcd leader
-/// revokes live leases when it resumes.
+/// The fault that is combined with every workload. Every testbed survives it, whereas a paused etcd
+/// leader revokes live leases when it resumes.
 const USUAL_FAULT: &str = "kill";
-/// The workload in the rows of faults.
+/// The workload that is combined with every fault.
 const USUAL_WORKLOAD: &str = "register";
 
 /// The properties that require a system to serve requests.
 const LIVENESS: &[&str] = &["availability", "lease-stuck", "job-skipped"];
 
-/// Pairs whose defect no client can observe, for a reason that no declaration implies. A pair that
-/// schism merely misses does not belong here.
+/// Workload and defect combinations that no client can observe, with reasons that the declarations
+/// do not imply. Do not list defects that schism merely misses.
 const UNOBSERVABLE: &[(&str, &str)] = &[
     ("set/duplicate-writes", "a set has each element once"),
     ("ids/duplicate-writes", "ids may have gaps"),
@@ -68,25 +68,26 @@ impl Defect {
     }
 
     /// Whether the defect affects only the clients of one server.
-    pub fn hits_one_server(&self) -> bool {
+    pub fn affects_one_server(&self) -> bool {
         matches!(self, Defect::RefuseServer | Defect::FrozenServer)
     }
 
     /// Why a workload cannot observe the defect, if its declarations imply that.
-    fn unobservable_in(&self, profile: &Profile, traffic: &Traffic) -> Option<&'static str> {
-        let has_watches = (profile.functions()).any(|(f, _)| profile.silent_reply(f).is_some());
+    fn unobservable_reason(&self, profile: &Profile, traffic: &Traffic) -> Option<&'static str> {
+        let has_watches =
+            (profile.functions()).any(|(f, _)| profile.no_notification_reply(f).is_some());
         let only_locks = profile.functions().all(|(f, meaning)| {
             matches!(
                 meaning,
                 Meaning::Acquire | Meaning::Renew | Meaning::Release
-            ) || profile.silent_reply(f).is_some()
+            ) || profile.no_notification_reply(f).is_some()
         });
         Some(match self {
             Defect::RefuseKey if !traffic.has_keys => "it has no key that lasts for a whole run",
-            Defect::RefuseGroup if !traffic.is_divisible => {
+            Defect::RefuseGroup if !traffic.spans_groups => {
                 "it uses one lock or object, which cannot be divided among groups"
             }
-            _ if self.hits_one_server() && !traffic.has_servers => {
+            _ if self.affects_one_server() && !traffic.has_servers => {
                 "its operations address no server: the client chooses one"
             }
             Defect::FrozenServer if !profile.has_access(Access::Read) => "it has no reads",
@@ -118,7 +119,7 @@ impl fmt::Display for Defect {
 
 /// When a defect begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Moment {
+pub enum DefectStart {
     DuringFault,
     AfterFault,
 }
@@ -139,9 +140,10 @@ fn default_effect(fault: &dyn Fault) -> Effect {
 }
 
 impl Pair {
-    /// A defect begins during the fault, where it is most easily excused, unless it needs a running
-    /// process, a reachable server or an open watch, or the fault is a valid excuse.
-    pub fn moment(&self) -> Moment {
+    /// When the defect starts. That is during the fault, where a checker is most likely to excuse
+    /// it wrongly, unless the defect needs a running process, a reachable server or an open watch,
+    /// or the fault legitimately explains it.
+    pub fn defect_start(&self) -> DefectStart {
         let effect = default_effect(self.fault);
         let keeps_target_running = match effect {
             Effect::Frozen | Effect::Ended { .. } => false,
@@ -151,10 +153,10 @@ impl Pair {
         };
         match self.defect {
             Defect::Crash if !keeps_target_running || effect.excuses_crashes() => {
-                Moment::AfterFault
+                DefectStart::AfterFault
             }
-            Defect::FrozenServer | Defect::SilentWatches => Moment::AfterFault,
-            _ => Moment::DuringFault,
+            Defect::FrozenServer | Defect::SilentWatches => DefectStart::AfterFault,
+            _ => DefectStart::DuringFault,
         }
     }
 
@@ -185,17 +187,17 @@ impl Pair {
         self.fault.requirements().contains(&Requirement::Membership)
     }
 
-    fn is_of_workload(&self) -> bool {
+    fn is_in_workload_row(&self) -> bool {
         row_of(&self.id) == self.profile.name()
     }
 }
 
-/// The workload or fault in the id of a pair.
+/// The matrix row of a pair id: its workload or fault name.
 pub fn row_of(id: &str) -> &str {
     id.split_once('/').map_or(id, |(row, _)| row)
 }
 
-/// A pair that is not run.
+/// A workload or fault and defect combination that is skipped, with the reason.
 #[derive(Debug, Clone)]
 pub struct Exclusion {
     pub id: String,
@@ -216,7 +218,7 @@ impl Matrix {
             let traffic = profile.functions().next().map(|_| profile.traffic());
             for defect in Defect::all_for(&profile) {
                 let reason = match &traffic {
-                    Some(traffic) => defect.unobservable_in(&profile, traffic),
+                    Some(traffic) => defect.unobservable_reason(&profile, traffic),
                     None => Some("it has no client for the saboteur to wrap"),
                 };
                 matrix.add(profile.name(), &profile, usual_fault, defect, reason);
@@ -256,10 +258,10 @@ impl Matrix {
         }
     }
 
-    /// One pair of each workload, spread over all defects.
+    /// A sample with one defect per workload, chosen to cover all defects evenly.
     pub fn sample(self) -> Matrix {
         let mut candidates = self.pairs;
-        candidates.retain(Pair::is_of_workload);
+        candidates.retain(Pair::is_in_workload_row);
         let mut pairs: Vec<Pair> = Vec::new();
         let count = |pairs: &[Pair], defect: Discriminant<Defect>| {
             let all = pairs.iter().map(|pair| discriminant(&pair.defect));
@@ -301,12 +303,16 @@ impl fmt::Display for Matrix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} pairs:", self.pairs.len())?;
         for pair in &self.pairs {
-            let moment = match pair.moment() {
-                Moment::DuringFault => "during",
-                Moment::AfterFault => "after",
+            let defect_start = match pair.defect_start() {
+                DefectStart::DuringFault => "during",
+                DefectStart::AfterFault => "after",
             };
             let (fault, properties) = (pair.fault.name(), pair.matching_properties().join(" or "));
-            writeln!(f, "  {}: {moment} {fault}, violates {properties}", pair.id)?;
+            writeln!(
+                f,
+                "  {}: {defect_start} {fault}, violates {properties}",
+                pair.id
+            )?;
         }
         write_exclusions(f, &self.exclusions)
     }
@@ -334,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_unique_and_every_written_exclusion_is_needed() {
+    fn ids_are_unique_and_every_manual_exclusion_is_needed() {
         let matrix = Matrix::generate();
         let excluded = matrix.exclusions.iter().map(|excluded| &excluded.id);
         let ids: BTreeSet<_> = excluded.chain(matrix.pairs.iter().map(|p| &p.id)).collect();

@@ -11,7 +11,7 @@ use workloads::{Generator, Setup, Workload};
 
 use crate::order::Request;
 
-/// The consensus groups into which the saboteur can divide a system.
+/// The names of the consensus groups when the client proxy simulates a sharded system.
 pub const GROUPS: [&str; 2] = ["g1", "g2"];
 
 const SIMULATED_NS: u64 = 2_000_000_000;
@@ -32,12 +32,12 @@ pub struct Traffic {
     pub has_keys: bool,
     pub has_servers: bool,
     /// Whether the operations fall into more than one of the [`GROUPS`].
-    pub is_divisible: bool,
+    pub spans_groups: bool,
 }
 
 impl Profile {
     pub fn of(workload: &'static dyn Workload) -> Profile {
-        let settings = fencing_settings(workload);
+        let settings = settings_that_enable_fencing(workload);
         let params = Params::resolve(workload.params(), settings.clone());
         let params = params.expect("the settings are declared choices");
         let operations = workload.declaration(&params).unwrap_or_default().operations;
@@ -111,7 +111,7 @@ impl Profile {
         kinds
     }
 
-    /// The key of an operation, if keys are units of progress.
+    /// The key of an operation, if the workload tracks availability per key.
     pub fn key<'r>(&self, request: &'r Request) -> Option<&'r Value> {
         let key = match self.operations.keys {
             Keys::Key => &request.key,
@@ -128,8 +128,9 @@ impl Profile {
         Some(GROUPS[text.bytes().map(usize::from).sum::<usize>() % GROUPS.len()])
     }
 
-    /// The reply of a function that waits for notifications when none arrives; otherwise `None`.
-    pub fn silent_reply(&self, f: &str) -> Option<Value> {
+    /// The reply that a notification-waiting function gives when no notification arrives; `None`
+    /// for other functions.
+    pub fn no_notification_reply(&self, f: &str) -> Option<Value> {
         // With the meaning `Read`, `poll` fetches stored messages instead.
         match self.functions().find(|(name, _)| *name == f)? {
             ("poll", Meaning::Other) => Some(json!({"x": "fail", "error": "empty"})),
@@ -145,7 +146,7 @@ impl Profile {
         Traffic {
             has_keys: requests.iter().any(|request| self.key(request).is_some()),
             has_servers: trace.invocations().any(|event| event.server.is_some()),
-            is_divisible: groups.len() > 1,
+            spans_groups: groups.len() > 1,
         }
     }
 
@@ -198,7 +199,7 @@ impl Profile {
 
 /// The workload setting that makes the protected resource check fencing tokens, if it does not by
 /// default. Without it, a correct system can show stale writes.
-fn fencing_settings(workload: &dyn Workload) -> Map<String, Value> {
+fn settings_that_enable_fencing(workload: &dyn Workload) -> Map<String, Value> {
     let choices = workload.params().iter().flat_map(|param| {
         let choices = match param.kind {
             ParamKind::Choice(choices) => choices,

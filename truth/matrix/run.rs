@@ -15,21 +15,22 @@ use serde_json::json;
 use crate::aim;
 use crate::error::Result;
 use crate::order::{self, ORDER, SETUP, Setup};
-use crate::pairs::{Defect, Moment, Pair};
+use crate::pairs::{Defect, DefectStart, Pair};
 use crate::summary::Report;
 use crate::testbed::Testbed;
 
 /// Several times the duration of the longest run.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const LEDGER_POLL: Duration = Duration::from_millis(50);
-/// The delay from a fault's verification to a defect that begins during the fault.
+/// The delay between a fault's verification and the start of a defect during that fault.
 const INTO_FAULT: Duration = Duration::from_millis(500);
-/// The delay from healing to a defect after the fault; longer than a late exit is excused.
+/// The delay between healing and the start of a later defect; longer than the grace period for
+/// process exits.
 const AFTER_HEALING: Duration = Duration::from_millis(1500);
 const SUITE: &str = "matrix";
 const CELL: &str = "cell";
 
-/// One run: a pair on its testbed, or the twin without the defect.
+/// One run of the matrix: with a defect, or its control run (twin) without the defect.
 #[derive(Clone)]
 pub struct Case {
     pub id: String,
@@ -82,7 +83,7 @@ impl Runner {
             ..Report::default()
         };
         let clock = Clock::start();
-        if let Err(error) = self.run_into_report(case, &mut report).await {
+        if let Err(error) = self.run_and_fill_report(case, &mut report).await {
             report.exit = None;
             report.sentence = error.to_string();
         }
@@ -90,7 +91,7 @@ impl Runner {
         report
     }
 
-    async fn run_into_report(&self, case: &Case, report: &mut Report) -> Result<()> {
+    async fn run_and_fill_report(&self, case: &Case, report: &mut Report) -> Result<()> {
         let dir = &report.dir;
         self.write_files(case, dir)?;
         let output = File::create(dir.join("run.txt"))?;
@@ -177,7 +178,7 @@ fn shell_quote(path: &Path) -> String {
 /// fault does not reach the awaited step.
 async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
     let (run, fault) = wait_for_ledger_entry(dir, Step::Verified).await;
-    if case.pair.moment() == Moment::DuringFault {
+    if case.pair.defect_start() == DefectStart::DuringFault {
         tokio::time::sleep(INTO_FAULT).await;
     } else {
         wait_for_ledger_entry(dir, Step::VerifiedHealed).await;
@@ -187,11 +188,11 @@ async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
     let target = fault.resolved.unwrap_or_default();
     order::write(
         &dir.join(ORDER),
-        &aim::defect_order(case, &history, &target)?,
+        &aim::defect_instruction(case, &history, &target)?,
     )?;
     if case.pair.defect == Defect::Outage {
         wait_for_ledger_entry(dir, Step::VerifiedHealed).await;
-        tokio::time::sleep(outage_after_healing(&history.header)?).await;
+        tokio::time::sleep(outage_duration_after_healing(&history.header)?).await;
         fs::rename(dir.join(ORDER), dir.join("ended-order.json"))?;
     }
     Ok(())
@@ -199,7 +200,7 @@ async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
 
 /// How long an outage continues after healing: one second more than the default availability bound,
 /// which elections can extend by three election timeouts.
-fn outage_after_healing(header: &Header) -> Result<Duration> {
+fn outage_duration_after_healing(header: &Header) -> Result<Duration> {
     let param = |name| {
         let missing = || format!("the history header has no `{name}`");
         header.param_ms(name).ok_or_else(missing)

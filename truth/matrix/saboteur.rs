@@ -18,7 +18,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 
 use crate::error::Result;
-use crate::order::{self, ORDER, Order, SETUP, Setup};
+use crate::order::{self, Instruction, ORDER, SETUP, Setup};
 use crate::profile::Profile;
 use proxy::{Output, Proxy};
 
@@ -61,11 +61,11 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
                 None => break,
             },
             _ = poll.tick() => match order::read(&dir.join(ORDER))? {
-                Some(Order::Crash { node, services }) if !has_fired => {
+                Some(Instruction::Crash { node, services }) if !has_fired => {
                     Vec::from_iter(crash::abort(&node, &services).map(Output::Effect))
                 }
                 order => {
-                    proxy.set_order(order);
+                    proxy.set_instruction(order);
                     continue;
                 }
             },

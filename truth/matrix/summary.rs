@@ -15,9 +15,9 @@ pub struct Report {
     pub id: String,
     pub system: &'static str,
     pub dir: PathBuf,
-    /// The properties that match the defect; `None` for a twin.
+    /// The properties that the defect should violate; `None` for a control run.
     pub expected: Option<Vec<&'static str>>,
-    /// `None` if the run could not be completed.
+    /// The exit code of schism; `None` if the run could not be completed.
     pub exit: Option<i32>,
     /// The first effect of the defect.
     pub effect: Option<String>,
@@ -190,7 +190,7 @@ mod tests {
     }
 
     /// Whether a matrix passes with this many detected defects and one more run.
-    fn passes(detected: usize, other: Report) -> bool {
+    fn matrix_passes(detected: usize, other: Report) -> bool {
         let detected = (0..detected).map(|_| defect_run(1, &["log-pattern", "crash"]));
         let summary = Summary {
             reports: detected.chain([other]).collect(),
@@ -203,22 +203,22 @@ mod tests {
     #[test]
     fn one_run_in_ten_may_be_inconclusive_or_violate_another_property() {
         for (exit, violated) in [(3, &[][..]), (1, &["availability"])] {
-            assert!(passes(9, defect_run(exit, violated)));
-            assert!(!passes(8, defect_run(exit, violated)));
+            assert!(matrix_passes(9, defect_run(exit, violated)));
+            assert!(!matrix_passes(8, defect_run(exit, violated)));
         }
     }
 
     #[test]
-    fn a_false_pass_a_harness_failure_or_a_failed_twin_fails_the_matrix() {
+    fn a_false_pass_a_harness_failure_or_a_failed_control_run_fails_the_matrix() {
         for exit in [0, 2, 4] {
-            assert!(!passes(99, defect_run(exit, &[])), "exit {exit}");
+            assert!(!matrix_passes(99, defect_run(exit, &[])), "exit {exit}");
         }
         for exit in [0, 1, 3, 4] {
             let twin = Report {
                 exit: Some(exit),
                 ..Report::default()
             };
-            assert_eq!(passes(99, twin), exit == 0);
+            assert_eq!(matrix_passes(99, twin), exit == 0);
         }
     }
 
@@ -229,6 +229,6 @@ mod tests {
             ..defect_run(1, &["crash"])
         };
         assert_eq!(run.grade(), Grade::NeverFired);
-        assert!(!passes(99, run));
+        assert!(!matrix_passes(99, run));
     }
 }

@@ -90,6 +90,6 @@ impl Testbed {
         };
         system.supports(pair.profile.functions().map(|(f, _)| f), false)
             && pair.fault.requirements().iter().all(is_met)
-            && (self.has_active_replicas || !pair.defect.hits_one_server())
+            && (self.has_active_replicas || !pair.defect.affects_one_server())
     }
 }

@@ -10,7 +10,7 @@ use params::Params;
 use report::result::FaultOutcome;
 use serde_json::Value;
 
-use super::{Claims, Finding, Kind};
+use super::{Finding, FindingKind, ReportedResults};
 use crate::case::{Case, entries, list, millis, text};
 use crate::timeline::{Condition, NEVER, Subject, Timeline};
 
@@ -19,8 +19,8 @@ const TOLERANCE_MS: u64 = 200;
 /// How long verifying and healing may prolong a fault on a host that is not overloaded.
 const OVERRUN_MS: u64 = 3000;
 
-/// The victims and period that the journal must show for one fault.
-struct Expected {
+/// The affected nodes or links and the period that the journal must show for one fault.
+struct ExpectedFault {
     subjects: Vec<Subject>,
     begin_ms: u64,
     end_ms: u64,
@@ -31,24 +31,24 @@ struct Expected {
 }
 
 /// Compares the planned faults with the journal, and returns at most one finding per fault.
-pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> {
+pub fn judge(case: &Case, reported: &ReportedResults, timeline: &Timeline) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut faults = Vec::new();
-    for (id, planned) in (1..).zip(list(&claims.plan["faults"])) {
+    for (id, planned) in (1..).zip(list(&reported.plan["faults"])) {
         let name = format!(
             "fault {id} ({} {})",
             text(&planned["fault"]),
             text(&planned["target"])
         );
-        let outcome = claims.faults.iter().find(|outcome| outcome.id == id);
+        let outcome = reported.faults.iter().find(|outcome| outcome.id == id);
         if planned["fault"] == "rolling-restart" {
             let mut servers = outcome
                 .into_iter()
-                .flat_map(|outcome| victims(&outcome.resolved));
+                .flat_map(|outcome| target_nodes_and_links(&outcome.resolved));
             let missed = servers.find(|server| !was_restarted(server, timeline));
             findings.extend(missed.map(|server| {
                 (
-                    Kind::FaultNotAsPlanned,
+                    FindingKind::FaultNotAsPlanned,
                     format!("{name} did not restart {server}"),
                 )
             }));
@@ -58,24 +58,27 @@ pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> 
         if fault.is_some_and(|fault| fault.requirements().contains(&Requirement::Membership)) {
             // The journal does not record members, so only the result can be checked.
             if outcome.and_then(|outcome| outcome.begin_ms).is_none() {
-                findings.push((Kind::FaultNotAsPlanned, format!("{name} never began")));
+                findings.push((
+                    FindingKind::FaultNotAsPlanned,
+                    format!("{name} never began"),
+                ));
             }
             continue;
         }
-        match Expected::from_plan(planned, outcome, &claims.plan) {
+        match ExpectedFault::from_plan(planned, outcome, &reported.plan) {
             Ok(mut expected) => {
                 // Only a time limit in the suite may cut a fault short, and the result must say so.
                 let reports_it = |note: &String| {
                     note.starts_with(&format!("fault {id} ")) && note.contains("cut short")
                 };
                 if let Some(limit_ms) = millis(&case.cell["time-limit"])
-                    && claims.notes.iter().any(reports_it)
+                    && reported.notes.iter().any(reports_it)
                 {
                     expected.end_ms = expected.end_ms.min(limit_ms);
                 }
                 faults.push((name, expected));
             }
-            Err(why) => findings.push((Kind::FaultNotAsPlanned, format!("{name} {why}"))),
+            Err(why) => findings.push((FindingKind::FaultNotAsPlanned, format!("{name} {why}"))),
         }
     }
     for (name, fault) in &faults {
@@ -85,8 +88,8 @@ pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> 
                 .iter()
                 .filter(|(_, other)| other.subjects.contains(subject));
             let ends = sharing.map(|(_, other)| if other.timed { other.end_ms } else { NEVER });
-            let kind = fault.deviation(periods, ends.max()?)?;
-            let Expected {
+            let kind = fault.find_deviation(periods, ends.max()?)?;
+            let ExpectedFault {
                 begin_ms, end_ms, ..
             } = fault;
             let periods = format!("{periods:?}").replace(&NEVER.to_string(), "never");
@@ -97,7 +100,7 @@ pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> 
             );
             Some((kind, detail))
         });
-        findings.extend(deviations.max_by_key(|(kind, _)| kind.is_wrong()));
+        findings.extend(deviations.max_by_key(|(kind, _)| kind.is_definite_bug()));
     }
     findings
 }
@@ -107,12 +110,12 @@ fn was_restarted(node: &str, timeline: &Timeline) -> bool {
     down.is_some_and(|periods| periods.iter().any(|&(_, end)| end != NEVER))
 }
 
-impl Expected {
+impl ExpectedFault {
     fn from_plan(
         planned: &Value,
         outcome: Option<&FaultOutcome>,
         plan: &Value,
-    ) -> Result<Expected, &'static str> {
+    ) -> Result<ExpectedFault, &'static str> {
         let outcome = outcome.ok_or("is missing from the result")?;
         let begin_ms = outcome.begin_ms.ok_or("never began")?;
         let limit_ms = millis(&plan["time-limit"]).ok_or("is in a plan without a time limit")?;
@@ -130,8 +133,8 @@ impl Expected {
                 .filter(|&ms| ms > 0)
                 .map(|ms| (ms, ms))
         };
-        Ok(Expected {
-            subjects: victims(&outcome.resolved)
+        Ok(ExpectedFault {
+            subjects: target_nodes_and_links(&outcome.resolved)
                 .map(|victim| (victim, condition))
                 .collect(),
             begin_ms,
@@ -141,9 +144,9 @@ impl Expected {
         })
     }
 
-    /// Compares the periods of one subject with the plan, in which the last fault on that subject
-    /// ends at `clear_ms`.
-    fn deviation(&self, periods: &[(u64, u64)], clear_ms: u64) -> Option<Kind> {
+    /// Compares the recorded fault periods of a node or link with the plan. `clear_ms` is the
+    /// planned end of its last fault.
+    fn find_deviation(&self, periods: &[(u64, u64)], clear_ms: u64) -> Option<FindingKind> {
         let unbroken_until_ms = match self.cycle_ms {
             Some((on_ms, _)) => self.end_ms.min(self.begin_ms + on_ms),
             None => self.end_ms,
@@ -154,16 +157,16 @@ impl Expected {
         });
         let last_ms = periods.last().map_or(0, |&(_, end)| end);
         if !held || (last_ms == NEVER && clear_ms != NEVER) {
-            return Some(Kind::FaultNotAsPlanned);
+            return Some(FindingKind::FaultNotAsPlanned);
         }
         let stopped_cycling = (self.cycle_ms)
             .is_some_and(|(on, off)| self.end_ms.saturating_sub(last_ms) > on + off + TOLERANCE_MS);
         let overran = last_ms.saturating_sub(clear_ms) > OVERRUN_MS;
-        (stopped_cycling || overran).then_some(Kind::FaultTiming)
+        (stopped_cycling || overran).then_some(FindingKind::FaultTiming)
     }
 }
 
-/// The condition into which a fault puts its victims, from the effect that it declares.
+/// The state into which a fault puts its targets, from its declared effect.
 fn expected_condition(planned: &Value) -> Option<Condition> {
     let fault = nemeses::find(text(&planned["fault"]))?;
     let params = Params::resolve(&nemeses::declared(fault), entries(&planned["params"])).ok()?;
@@ -182,7 +185,7 @@ fn expected_condition(planned: &Value) -> Option<Condition> {
 }
 
 /// The nodes or directed links of a resolved target such as `n1,n2` or `n1-n2,n3>n1`.
-fn victims(resolved: &str) -> impl Iterator<Item = String> {
+fn target_nodes_and_links(resolved: &str) -> impl Iterator<Item = String> {
     resolved
         .split(',')
         .flat_map(|part| match part.split_once('-') {

@@ -9,8 +9,8 @@ use crate::timeline::{Condition, NEVER};
 
 struct Run {
     case: Case,
-    claims: Claims,
-    truth: Truth,
+    reported: ReportedResults,
+    truth: GroundTruth,
 }
 
 impl Run {
@@ -35,21 +35,22 @@ impl Run {
             "id": 1, "fault": "freeze", "target": "holder", "resolved": "c1", "begin_ms": 2010,
             "end_ms": 6010, "landed": true, "healed": true, "evidence": "",
         }]);
-        let claims = Claims {
+        let reported = ReportedResults {
             exit: 0,
             check_exit: 0,
             plan: case.cell.clone(),
-            properties: from_value(case.asserted().into_iter().map(valid).collect()).unwrap(),
+            properties: from_value(case.asserted_checkers().into_iter().map(valid).collect())
+                .unwrap(),
             faults: from_value(faults).unwrap(),
             notes: Vec::new(),
         };
-        let truth = Truth {
+        let truth = GroundTruth {
             accepted: Vec::new(),
             timeline: Timeline::new(),
         };
         let mut run = Run {
             case,
-            claims,
+            reported,
             truth,
         };
         run.set_pause_periods(&[(2005, 6020)]);
@@ -63,7 +64,7 @@ impl Run {
 
     fn set(&mut self, key: &str, value: Value) -> &mut Run {
         self.case.cell[key] = value.clone();
-        self.claims.plan[key] = value;
+        self.reported.plan[key] = value;
         self
     }
 
@@ -91,27 +92,27 @@ impl Run {
     }
 
     fn set_exit(&mut self, exit: i32) -> &mut Run {
-        (self.claims.exit, self.claims.check_exit) = (exit, exit);
+        (self.reported.exit, self.reported.check_exit) = (exit, exit);
         self
     }
 
     fn property(&mut self, name: &str) -> &mut Property {
-        self.claims
+        self.reported
             .properties
             .iter_mut()
             .find(|property| property.name == name)
             .unwrap()
     }
 
-    fn violate(&mut self, name: &str) -> &mut Run {
+    fn mark_violated(&mut self, name: &str) -> &mut Run {
         self.property(name).checked.verdict = Verdict::Invalid;
         self.set_exit(1)
     }
 
     #[track_caller]
-    fn assert_findings(&self, expected: &[Kind]) {
-        let findings = judge(&self.case, &self.claims, &self.truth);
-        let kinds: Vec<Kind> = findings.iter().map(|(kind, _)| *kind).collect();
+    fn assert_findings(&self, expected: &[FindingKind]) {
+        let findings = judge(&self.case, &self.reported, &self.truth);
+        let kinds: Vec<FindingKind> = findings.iter().map(|(kind, _)| *kind).collect();
         assert_eq!(kinds, expected, "{findings:?}");
     }
 }
@@ -120,9 +121,9 @@ impl Run {
 fn an_accepted_stale_write_must_not_pass_where_it_is_asserted() {
     let mut run = Run::passing();
     run.accept_write("L0", 1)
-        .assert_findings(&[Kind::MissedStaleWrite]);
+        .assert_findings(&[FindingKind::MissedStaleWrite]);
     run.set("asserts", json!(["fencing"]))
-        .assert_findings(&[Kind::MissedStaleWrite]);
+        .assert_findings(&[FindingKind::MissedStaleWrite]);
     run.set_exit(3).assert_findings(&[]);
     run.set_exit(0)
         .set("asserts", json!(["crash"]))
@@ -132,10 +133,11 @@ fn an_accepted_stale_write_must_not_pass_where_it_is_asserted() {
 #[test]
 fn correct_conclave_with_fenced_holders_must_not_exit_1() {
     let mut run = Run::passing();
-    run.set_exit(1).assert_findings(&[Kind::FalsePositive]);
+    run.set_exit(1)
+        .assert_findings(&[FindingKind::FalsePositive]);
     run.accept_write("L0", 1)
-        .violate("stale-writes")
-        .assert_findings(&[Kind::FalsePositive]);
+        .mark_violated("stale-writes")
+        .assert_findings(&[FindingKind::FalsePositive]);
     run.set("system-params", json!({"token-from-stale-state": true}))
         .assert_findings(&[]);
 }
@@ -144,15 +146,15 @@ fn correct_conclave_with_fenced_holders_must_not_exit_1() {
 fn disabled_fencing_excuses_only_a_real_stale_write() {
     let mut run = Run::passing();
     run.set("resource-params", json!({"fencing": false}));
-    run.violate("stale-writes")
-        .assert_findings(&[Kind::FalsePositive]);
+    run.mark_violated("stale-writes")
+        .assert_findings(&[FindingKind::FalsePositive]);
     run.accept_write("L0", 1).assert_findings(&[]);
-    run.violate("split-brain")
-        .assert_findings(&[Kind::FalsePositive]);
+    run.mark_violated("split-brain")
+        .assert_findings(&[FindingKind::FalsePositive]);
 }
 
 #[test]
-fn a_fault_must_last_as_planned_whatever_the_result_claims() {
+fn a_fault_must_last_as_planned_in_the_journal() {
     for periods in [
         &[][..],
         &[(2005, 5000)],
@@ -162,25 +164,25 @@ fn a_fault_must_last_as_planned_whatever_the_result_claims() {
     ] {
         let mut run = Run::passing();
         run.set_pause_periods(periods)
-            .assert_findings(&[Kind::FaultNotAsPlanned]);
+            .assert_findings(&[FindingKind::FaultNotAsPlanned]);
         run.set_exit(3).assert_findings(&[]);
     }
     Run::passing()
         .set_pause_periods(&[(2005, 10_000)])
-        .assert_findings(&[Kind::FaultTiming]);
+        .assert_findings(&[FindingKind::FaultTiming]);
 }
 
 #[test]
 fn a_fault_duration_counts_from_its_actual_start() {
     let mut run = Run::passing();
-    run.claims.faults[0].begin_ms = Some(4000);
+    run.reported.faults[0].begin_ms = Some(4000);
     run.set_pause_periods(&[(4000, 8000)]).assert_findings(&[]);
     run.set_pause_periods(&[(4000, 6000)])
-        .assert_findings(&[Kind::FaultNotAsPlanned]);
+        .assert_findings(&[FindingKind::FaultNotAsPlanned]);
     for begin_ms in [Some(0), None] {
-        run.claims.faults[0].begin_ms = begin_ms;
+        run.reported.faults[0].begin_ms = begin_ms;
         run.set_pause_periods(&[(0, 6000)])
-            .assert_findings(&[Kind::FaultNotAsPlanned]);
+            .assert_findings(&[FindingKind::FaultNotAsPlanned]);
     }
 }
 
@@ -194,7 +196,7 @@ fn a_permanent_fault_must_last_until_the_time_limit() {
         let mut run = Run::passing();
         run.set("faults", json!([fault]));
         run.set_periods("c1", killed, &[(2005, 2022)])
-            .assert_findings(&[Kind::FaultNotAsPlanned]);
+            .assert_findings(&[FindingKind::FaultNotAsPlanned]);
         run.set_periods("c1", killed, &[(2005, 10_001)])
             .assert_findings(&[]);
         run.set_periods("c1", killed, &[(2005, NEVER)])
@@ -209,15 +211,15 @@ fn a_flapping_partition_must_keep_flapping_in_both_directions() {
         "at": "2s", "fault": "cut", "target": "flapping n1-n2", "for": "6s",
         "params": {"down": "1s", "up": "1s"},
     });
-    run.set("faults", json!([fault])).claims.faults[0].resolved = "n1-n2".to_owned();
+    run.set("faults", json!([fault])).reported.faults[0].resolved = "n1-n2".to_owned();
     let (cut, flaps) = (
         Condition::Partitioned,
         [(2000, 3000), (4000, 5000), (6000, 7000)],
     );
     run.set_periods("n1>n2", cut, &flaps)
-        .assert_findings(&[Kind::FaultNotAsPlanned]);
+        .assert_findings(&[FindingKind::FaultNotAsPlanned]);
     run.set_periods("n2>n1", cut, &flaps[..1])
-        .assert_findings(&[Kind::FaultTiming]);
+        .assert_findings(&[FindingKind::FaultTiming]);
     run.set_periods("n2>n1", cut, &flaps).assert_findings(&[]);
 }
 
@@ -225,34 +227,34 @@ fn a_flapping_partition_must_keep_flapping_in_both_directions() {
 fn every_asserted_checker_must_have_run() {
     Run::passing()
         .set("asserts", json!(["bank"]))
-        .assert_findings(&[Kind::CheckerNotRun]);
+        .assert_findings(&[FindingKind::CheckerNotRun]);
     Run::passing()
         .set("checker-params", json!({"max_terms": 3}))
-        .assert_findings(&[Kind::CheckerNotRun]);
+        .assert_findings(&[FindingKind::CheckerNotRun]);
     let mut run = Run::passing();
     run.property("crash").asserted = false;
     run.property("split-brain").checked.verdict =
         Verdict::Unknown(Reason::NotApplicable("no terms".into()));
-    run.assert_findings(&[Kind::CheckerNotRun; 2]);
+    run.assert_findings(&[FindingKind::CheckerNotRun; 2]);
 }
 
 #[test]
 fn the_plan_must_agree_with_the_suite() {
     let mut run = Run::passing();
     run.case.cell["time-limit"] = "10000ms".into();
-    run.claims.plan["workload-params"]["ttl"] = "3s".into();
+    run.reported.plan["workload-params"]["ttl"] = "3s".into();
     run.assert_findings(&[]);
     run.case.cell["faults"][0]["for"] = "5s".into();
     run.case.cell["resource-params"]["fencing"] = false.into();
     run.case.cell["random-faults"]["faults"] = json!(["cut"]);
-    run.assert_findings(&[Kind::SettingIgnored; 3]);
+    run.assert_findings(&[FindingKind::SettingIgnored; 3]);
 }
 
 #[test]
 fn check_must_give_the_exit_code_of_the_run() {
     let mut run = Run::passing();
-    run.claims.exit = 3;
-    run.assert_findings(&[Kind::CheckDisagrees]);
+    run.reported.exit = 3;
+    run.assert_findings(&[FindingKind::CheckDisagrees]);
 }
 
 #[test]
@@ -260,12 +262,12 @@ fn a_time_limit_may_cut_a_fault_short_only_if_that_is_reported() {
     let mut run = Run::passing();
     run.case.cell["time-limit"] = "6s".into();
     run.case.cell["faults"][0]["for"] = "9s".into();
-    run.claims.plan = run.case.cell.clone();
-    run.assert_findings(&[Kind::FaultNotAsPlanned]);
-    run.claims
+    run.reported.plan = run.case.cell.clone();
+    run.assert_findings(&[FindingKind::FaultNotAsPlanned]);
+    run.reported
         .notes
         .push("fault 1 (freeze holder at 2s) was cut short".to_owned());
     run.assert_findings(&[]);
     run.case.cell.as_object_mut().unwrap().remove("time-limit");
-    run.assert_findings(&[Kind::FaultNotAsPlanned]);
+    run.assert_findings(&[FindingKind::FaultNotAsPlanned]);
 }

@@ -12,7 +12,7 @@ use crate::etcd::gateway::{
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
 
-/// The key directory of the workload `watch`.
+/// The key prefix of the `watch` workload.
 const KIND: &str = "watch";
 
 pub(in crate::etcd) struct WatchClient {
@@ -108,7 +108,7 @@ impl WatchClient {
     }
 }
 
-/// One line of `/v3/watch`.
+/// One line of the `/v3/watch` response stream.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Line {
@@ -149,7 +149,8 @@ struct KeyVersion {
     version: u64,
 }
 
-/// Translates a line, if it is a message for the first watch of its stream.
+/// Converts a watch response to the client protocol's format; `None` if it concerns another watch
+/// than the stream's first or reports only its creation.
 fn parse_watch_line(line: &[u8], prefix: &str) -> Result<Option<Value>, Failure> {
     let unavailable = |why: String| Failure::definite(format!("unavailable: {why}"));
     let response = match serde_json::from_slice::<Line>(line) {
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_bare_response_to_the_recorded_watch_is_progress() {
+    fn only_an_eventless_response_for_the_first_watch_is_a_progress_notification() {
         for (result, expected) in [
             (json!({}), Some(json!({"progress": 9}))),
             (json!({"watch_id": "-1"}), Some(json!({"progress": 9}))),

@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use super::fixtures::{TestImage, write_executable};
-use super::{containers, docker};
-use crate::lifecycle::{Running, pause};
+use super::{container_ids, docker};
+use crate::lifecycle::{BackgroundRun, pause};
 use crate::support::{Finished, command, program, schism};
 
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
@@ -16,7 +16,7 @@ fn wait_until(what: &str, condition: impl Fn() -> bool) {
     assert!(condition(), "timed out waiting until {what}");
 }
 
-fn long_run(image: &TestImage) -> String {
+fn long_running_suite(image: &TestImage) -> String {
     format!(
         "name = 't'\n[[cell]]\nid = 'a'\nworkload = 'register'\nworkload-params = {{ clients = 1 }}\n\
          nodes = 1\nsystem = 'conclave'\ntime-limit = '2m'\nimage = '{}'",
@@ -25,7 +25,7 @@ fn long_run(image: &TestImage) -> String {
 }
 
 /// Writes a mock program, and returns a `PATH` that finds it first.
-fn mock(dir: &Path, name: &str, script: &str) -> String {
+fn install_mock_program(dir: &Path, name: &str, script: &str) -> String {
     write_executable(
         &dir.join("bin").join(name),
         format!("#!/bin/sh\n{script}\n"),
@@ -37,17 +37,17 @@ fn mock(dir: &Path, name: &str, script: &str) -> String {
 #[ignore = "needs Docker: ./test all"]
 fn a_controller_that_is_killed_during_creation_leaves_no_container() {
     let (image, dir) = (TestImage::empty(), tempfile::tempdir().unwrap());
-    std::fs::write(dir.path().join("s.toml"), long_run(&image)).unwrap();
+    std::fs::write(dir.path().join("s.toml"), long_running_suite(&image)).unwrap();
     // The controller asks for process ids when the containers run and have no network yet.
     let script = "PATH=${PATH#*:}\ncase $* in *State.Pid*) kill -KILL $PPID ;; *) exec docker \"$@\" ;; esac";
     let mut run = command(dir.path(), &["run", "s.toml"]);
     let mut run = run
-        .env("PATH", mock(dir.path(), "docker", script))
+        .env("PATH", install_mock_program(dir.path(), "docker", script))
         .spawn()
         .unwrap();
     assert_eq!(run.wait().unwrap().code(), None);
     wait_until("the containers are gone", || {
-        containers(run.id()).is_empty()
+        container_ids(run.id()).is_empty()
     });
 }
 
@@ -55,8 +55,9 @@ fn a_controller_that_is_killed_during_creation_leaves_no_container() {
 #[ignore = "needs root and Docker: ./test all"]
 fn cleanup_removes_only_the_containers_of_dead_controllers() {
     let image = TestImage::empty();
-    let mut running = Running::until_step("running workload", &long_run(&image));
-    let live = containers(running.pid());
+    let mut running =
+        BackgroundRun::start_until_step("running workload", &long_running_suite(&image));
+    let live = container_ids(running.pid());
     let first = live.lines().next().unwrap();
     let inspect = |format| docker(&["inspect", "--format", format, first]).unwrap();
     // The same process id with another start time is a controller that has exited.
@@ -89,7 +90,7 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
     wait_until("the orphan is gone", || {
         docker(&["inspect", orphan.trim()]).is_none()
     });
-    let remaining = containers(running.pid());
+    let remaining = container_ids(running.pid());
     running.kill();
     assert_eq!(
         (elsewhere.code, here.code),
@@ -104,7 +105,7 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
         "the user's container is gone"
     );
     wait_until("the containers are gone", || {
-        containers(running.pid()).is_empty()
+        container_ids(running.pid()).is_empty()
     });
 }
 
@@ -136,7 +137,7 @@ fn a_remote_engine_is_refused_and_not_contacted() {
 #[test]
 fn an_engine_in_a_virtual_machine_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let path = mock(
+    let path = install_mock_program(
         dir.path(),
         "docker",
         "[ $1 != version ] || echo 6.6.0-guest",
@@ -158,12 +159,12 @@ fn an_engine_in_a_virtual_machine_is_refused() {
 #[test]
 fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
     let dir = tempfile::tempdir().unwrap();
-    mock(
+    install_mock_program(
         dir.path(),
         "mmdebstrap",
         "case $* in *' trixie -'*) echo files ;; *) exit 1 ;; esac",
     );
-    let path = mock(
+    let path = install_mock_program(
         dir.path(),
         "docker",
         "[ $1 != import ] || echo $3 $(cat) >>imported",

@@ -1,4 +1,5 @@
-//! Images as vendors ship them: without a shell, a C library or Python, and with their own settings.
+//! Tests vendor-style images, which lack a shell, a C library or Python, and set their own user and
+//! entrypoint.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -36,7 +37,7 @@ fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
     write_executable(&dir.join("own/system.toml"), system);
 }
 
-/// The result of a run that passed with this many verified faults.
+/// Asserts that the run passed with this many verified faults, and returns its result.
 fn assert_passed(dir: &Path, out: &Finished, faults: usize) -> Value {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let result = fs::read(results(dir, "t").join("a/result.json")).unwrap();
@@ -170,7 +171,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
 
 #[test]
 #[ignore = "needs Docker: ./test all"]
-fn a_service_drops_root_under_clock_skew_and_its_client_runtime_is_only_in_the_image() {
+fn clock_skew_works_with_a_non_root_service_and_an_image_only_client_runtime() {
     let image = TestImage::build(
         &[],
         &[("usr/bin/vendor-runtime", "#!/bin/sh\nexec \"$@\"")],
@@ -194,7 +195,7 @@ fn a_service_drops_root_under_clock_skew_and_its_client_runtime_is_only_in_the_i
 
 #[test]
 #[ignore = "needs Docker: ./test all"]
-fn a_server_that_the_image_lacks_is_not_sought_on_the_host() {
+fn a_server_binary_missing_from_the_image_does_not_fall_back_to_the_host() {
     let image = TestImage::empty();
     let dir = suite("etcd", &image, "");
     let client_test = [

@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::Signal;
 
-use super::{Lab, signal, until_verified};
+use super::{SshHosts, signal, spawn_until_verified};
 use crate::lifecycle::{pause, result};
 use crate::support::{Finished, results};
 
@@ -28,8 +28,8 @@ faults = [
 "#;
 
 /// The network namespace and the address of a running node.
-fn locate(lab: &Lab, node: &str) -> (String, String) {
-    let processes = fs::read_dir(format!("/proc/{}/root/proc", lab.first_process()));
+fn node_namespace_and_address(lab: &SshHosts, node: &str) -> (String, String) {
+    let processes = fs::read_dir(format!("/proc/{}/root/proc", lab.init_pid()));
     let found = processes.unwrap().flatten().find_map(|process| {
         let line = fs::read_to_string(process.path().join("cmdline")).ok()?;
         let rest = line.strip_prefix(&format!("schism\0agent\0{node}\0"))?;
@@ -39,7 +39,7 @@ fn locate(lab: &Lab, node: &str) -> (String, String) {
     found.unwrap()
 }
 
-fn connects(namespace: String, to: &str) -> JoinHandle<bool> {
+fn spawn_connection_probe(namespace: String, to: &str) -> JoinHandle<bool> {
     let to: SocketAddr = to.parse().unwrap();
     thread::spawn(move || {
         setns(fs::File::open(namespace).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
@@ -48,15 +48,15 @@ fn connects(namespace: String, to: &str) -> JoinHandle<bool> {
 }
 
 /// Connects from every node to every port of the test, and lists the attempts that fail.
-fn blocked_links(lab: &Lab) -> Vec<String> {
+fn blocked_links(lab: &SshHosts) -> Vec<String> {
     let ports = ["n1", "n2", "n3"].map(|node| [(node, 7100), (node, 7101)]);
     let mut attempts = Vec::new();
     for from in ["n1", "n2", "n3", "c1", "c2", "c3", "vault"] {
         for (to, port) in ports.into_iter().flatten().chain([("vault", 7200)]) {
-            let addr = format!("{}:{port}", locate(lab, to).1);
+            let addr = format!("{}:{port}", node_namespace_and_address(lab, to).1);
             attempts.push((
                 format!("{from}>{to}:{port}"),
-                connects(locate(lab, from).0, &addr),
+                spawn_connection_probe(node_namespace_and_address(lab, from).0, &addr),
             ));
         }
     }
@@ -68,15 +68,18 @@ fn blocked_links(lab: &Lab) -> Vec<String> {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn partitions_block_exactly_their_links_and_ports() {
-    let lab = Lab::new();
+    let lab = SshHosts::new();
     // With three hosts all nodes are isolated; with four, the servers use their hosts' addresses.
     for hosts in [3, 4] {
         let dir = tempfile::tempdir().unwrap();
         let mut controller =
-            until_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
+            spawn_until_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
         let blocked_links = blocked_links(&lab).join(" ");
         let _other_server = lab.listen(1, 9000);
-        let other_traffic_passes = connects(lab.network(2), "10.77.0.1:9000").join().unwrap();
+        let other_traffic_passes =
+            spawn_connection_probe(lab.network_namespace(2), "10.77.0.1:9000")
+                .join()
+                .unwrap();
         signal(
             &controller,
             if hosts == 3 {
@@ -110,18 +113,18 @@ checker-params = { max_terms = 9 }
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn three_hosts_run_a_partition_unless_a_firewall_blocks_the_tunnel() {
-    let lab = Lab::new();
+fn a_partition_on_three_hosts_works_unless_a_firewall_blocks_the_tunnel() {
+    let lab = SshHosts::new();
     let run = |dir: &Path| Finished::of(&lab.run_on(3, dir, PARTITION, &[]).output().unwrap());
-    lab.on(1, "rm -rf /run/m1/logs");
+    lab.exec(1, "rm -rf /run/m1/logs");
     let out = run(tempfile::tempdir().unwrap().path());
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    lab.on(1, "test ! -e /run/m1/logs");
+    lab.exec(1, "test ! -e /run/m1/logs");
 
     let dir = tempfile::tempdir().unwrap();
-    drop_input(&lab, 2, "udp dport 7789");
+    drop_incoming_packets(&lab, 2, "udp dport 7789");
     let out = run(dir.path());
-    lab.on(2, "nft delete table inet firewall");
+    lab.exec(2, "nft delete table inet firewall");
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     let error = result(&results(dir.path(), "t").join("a"))["harness"].to_string();
     assert!(
@@ -131,9 +134,9 @@ fn three_hosts_run_a_partition_unless_a_firewall_blocks_the_tunnel() {
     lab.wait_until_clean();
 }
 
-fn drop_input(lab: &Lab, host: u32, packets: &str) {
+fn drop_incoming_packets(lab: &SshHosts, host: u32, packets: &str) {
     let chain = format!("type filter hook input priority 0; {packets} drop;");
-    lab.on(
+    lab.exec(
         host,
         &format!("nft 'table inet firewall {{ chain input {{ {chain} }}; }}'"),
     );
@@ -142,23 +145,23 @@ fn drop_input(lab: &Lab, host: u32, packets: &str) {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn logs_survive_a_lost_connection() {
-    let (lab, dir) = (Lab::new(), tempfile::tempdir().unwrap());
-    let mut controller = until_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
+    let (lab, dir) = (SshHosts::new(), tempfile::tempdir().unwrap());
+    let mut controller = spawn_until_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
     let copy = results(dir.path(), "t").join("a/nodes/n1/conclave.log");
     let is_copied = || fs::read_to_string(&copy).is_ok_and(|log| log.contains("before the loss"));
-    lab.on(1, "echo before the loss >>/run/m1/run/n1/node/conclave.log");
+    lab.exec(1, "echo before the loss >>/run/m1/run/n1/node/conclave.log");
     for _ in (0..600).take_while(|_| !is_copied()) {
         pause();
     }
-    drop_input(&lab, 1, "tcp dport 22");
-    lab.on(1, "echo after the loss >>/run/m1/run/n1/node/conclave.log");
+    drop_incoming_packets(&lab, 1, "tcp dport 22");
+    lab.exec(1, "echo after the loss >>/run/m1/run/n1/node/conclave.log");
     let status = controller.wait().unwrap();
-    lab.on(1, "nft delete table inet firewall");
+    lab.exec(1, "nft delete table inet firewall");
     lab.wait_until_clean();
     assert_eq!(status.code(), Some(4));
     assert!(is_copied());
     assert!(
-        lab.on(1, "cat /run/m1/logs/n1/conclave.log")
+        lab.exec(1, "cat /run/m1/logs/n1/conclave.log")
             .contains("after the loss")
     );
 }

@@ -1,13 +1,14 @@
-//! Where `ssh HOST` works, schism works or names the option that it does not support.
+//! Tests that schism honours the user's SSH configuration, or names the option that it does not
+//! support.
 
 use std::fs;
 
-use super::{Lab, run_tool};
+use super::{SshHosts, run_tool};
 use crate::support::{Finished, program};
 
-/// Runs `doctor` for the host `db`, in a new home directory. `setup` is a script that runs in its
-/// `.ssh`, with the lab's keys in `$LAB`. `config` precedes a block that describes `db`.
-fn doctor(lab: &Lab, config: &str, setup: &str) -> Finished {
+/// Runs `doctor` for the host `db` in a new home directory. The script `setup` first runs in
+/// `.ssh`, with the test keys in `$LAB`. `config` is prepended to the SSH configuration.
+fn run_doctor(lab: &SshHosts, config: &str, setup: &str) -> Finished {
     let home = tempfile::tempdir().unwrap();
     let ssh = home.path().join(".ssh");
     fs::create_dir(&ssh).unwrap();
@@ -22,8 +23,8 @@ fn doctor(lab: &Lab, config: &str, setup: &str) -> Finished {
         "cp \"$LAB/key\" id_ed25519; cp \"$LAB/.ssh/known_hosts\" .; KEY=$(cat \"$LAB/host.pub\")\n\
          {setup}\n\"$LAB/schism\" doctor --machines m.toml 2>&1"
     );
-    let network = format!("--net=/proc/{}/ns/net", lab.machines.id());
-    let mut command = program(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);
+    let network_namespace = format!("--net=/proc/{}/ns/net", lab.machines.id());
+    let mut command = program(&ssh, "nsenter", &[&network_namespace, "sh", "-ec", &script]);
     command.env("HOME", home.path()).env("LAB", &lab.home);
     Finished::of(&command.env_remove("SSH_AUTH_SOCK").output().unwrap())
 }
@@ -31,7 +32,7 @@ fn doctor(lab: &Lab, config: &str, setup: &str) -> Finished {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn supported_options_take_effect() {
-    let lab = Lab::new();
+    let lab = SshHosts::new();
     for (config, setup) in [
         (
             "AddKeysToAgent confirm\nForwardAgent DIR/agent\nConnectTimeout 10s",
@@ -59,15 +60,15 @@ fn supported_options_take_effect() {
             "rm known_hosts; trap 'ssh-keygen -F 10.77.0.1 -f known_hosts || exit 9' EXIT",
         ),
     ] {
-        let out = doctor(&lab, config, setup);
+        let out = run_doctor(&lab, config, setup);
         assert_eq!(out.code, 0, "{config}\n{}{}", out.stdout, out.stderr);
     }
 }
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn revoked_keys_and_unsupported_options_are_named() {
-    let lab = Lab::new();
+fn revoked_keys_and_unsupported_options_are_reported() {
+    let lab = SshHosts::new();
     run_tool(&lab.home, "ssh-keygen", &["-kf", "krl", "host.pub"]);
     for (config, setup, expected) in [
         ("", "echo \"@revoked * $KEY\" >>known_hosts", "is revoked"),
@@ -96,7 +97,7 @@ fn revoked_keys_and_unsupported_options_are_named() {
         ("MACs umac-64@openssh.com", "", "`MACs"),
         ("Prot 22", "", "line 1"),
     ] {
-        let out = doctor(&lab, config, setup);
+        let out = run_doctor(&lab, config, setup);
         assert!(
             out.code != 0 && out.stdout.contains(expected),
             "{expected}\n{}{}",

@@ -23,7 +23,8 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// The coverage of these cells, the suites of the end-to-end tests, and the matrix sample.
+    /// Collects the registry entries used by `cells`, the end-to-end test suites and the matrix
+    /// sample.
     pub fn of(cells: &str) -> Coverage {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut coverage = Coverage::default();
@@ -47,15 +48,15 @@ impl Coverage {
         }
     }
 
-    /// Adds the cells whose ids contain one of `selected`; all if there are none.
+    /// Adds the cells whose ids contain one of `selected`, or all cells if it is empty.
     fn add_suite(&mut self, path: &Path, selected: &[&str]) {
         let text = fs::read_to_string(path).unwrap();
         let suite = serde_json::to_value(text.parse::<toml::Table>().unwrap()).unwrap();
         let dir = path.parent().unwrap();
-        for included in items(&suite["include"]) {
+        for included in array_items(&suite["include"]) {
             self.add_suite(&dir.join(included.as_str().unwrap()), selected);
         }
-        for (id, cell) in cells(&suite) {
+        for (id, cell) in expand_cells(&suite) {
             if selected.is_empty() || selected.iter().any(|part| id.contains(part)) {
                 self.add_cell(&cell, dir);
             }
@@ -79,9 +80,11 @@ impl Coverage {
             .extend(cell["system"].as_str().map(str::to_owned));
         self.checkers.extend(workload.checkers(&params));
         // Custom checkers and faults are in no registry.
-        let asserted = items(&cell["asserts"]).filter_map(|name| checkers::find(name.as_str()?));
+        let asserted =
+            array_items(&cell["asserts"]).filter_map(|name| checkers::find(name.as_str()?));
         self.checkers.extend(asserted.map(|checker| checker.name()));
-        let faults = items(&cell["faults"]).filter_map(|one| nemeses::find(one["fault"].as_str()?));
+        let faults =
+            array_items(&cell["faults"]).filter_map(|one| nemeses::find(one["fault"].as_str()?));
         self.faults.extend(faults.map(|fault| fault.name()));
     }
 }
@@ -96,15 +99,15 @@ fn suites_in(dir: &Path) -> impl Iterator<Item = PathBuf> {
     })
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+fn array_items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
 /// The cells of one suite file by id, with its defaults and its matrix applied.
-fn cells(suite: &Value) -> BTreeMap<String, Value> {
+fn expand_cells(suite: &Value) -> BTreeMap<String, Value> {
     let defaults = merged(&json!({}), &suite["defaults"]);
     let mut combinations = vec![(Vec::<&str>::new(), defaults.clone())];
-    for dimension in items(&suite["matrix"]) {
+    for dimension in array_items(&suite["matrix"]) {
         let mut longer = Vec::new();
         for (names, cell) in &combinations {
             for (name, entry) in dimension.as_object().unwrap() {
@@ -120,7 +123,7 @@ fn cells(suite: &Value) -> BTreeMap<String, Value> {
     for (excluded, _) in suite["without"].as_object().into_iter().flatten() {
         cells.retain(|id, _| !id.starts_with(excluded));
     }
-    for cell in items(&suite["cell"]) {
+    for cell in array_items(&suite["cell"]) {
         let id = cell["id"].as_str().unwrap().to_owned();
         let cell = merged(cells.get(&id).unwrap_or(&defaults), cell);
         cells.insert(id, cell);

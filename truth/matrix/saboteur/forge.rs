@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::order::Request;
 
-/// Successful writes, as models for the acknowledgements of dropped ones.
+/// Recorded successful writes, used as templates for forging the acknowledgements of dropped
+/// writes.
 #[derive(Debug, Default)]
 pub struct Examples {
     /// The functions that have returned their argument.
@@ -15,7 +16,7 @@ pub struct Examples {
     latest: BTreeMap<(String, bool), (Value, Value)>,
 }
 
-/// Groups requests by function and by null argument, which often means another operation (delete).
+/// Groups requests by function and by whether the argument is null, which often means a delete.
 fn example_key(request: &Request) -> (String, bool) {
     (request.f.clone(), request.value.is_null())
 }
@@ -40,7 +41,7 @@ impl Examples {
     }
 }
 
-/// The result of a read that finds nothing, in the form of a real `result`.
+/// Forges an empty read result with the same shape as the real `result`.
 pub fn empty_read_result(argument: &Value, result: &Value) -> Value {
     match result {
         _ if has_read_placeholders(argument) => argument.clone(),

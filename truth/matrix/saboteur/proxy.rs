@@ -9,17 +9,17 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::forge::{self, Examples};
-use crate::order::{Order, Request, Victim};
+use crate::order::{Instruction, RefusalTarget, Request};
 use crate::profile::{GROUPS, Profile};
 
 const NOW: Duration = Duration::ZERO;
 /// The latency of a forged reply.
 const LATENCY: Duration = Duration::from_millis(5);
-/// A withheld notification takes as long as a poll that finds none.
+/// The delay of the reply when a notification is withheld, equal to that of an empty poll.
 const SILENT_POLL: Duration = Duration::from_millis(100);
 /// The delay before a duplicate write, long enough for other writes to intervene.
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
-/// The first id of the saboteur's own requests, above all ids of the harness.
+/// The first id of the proxy's own requests, above all ids of the harness.
 const FIRST_OWN_ID: u64 = 1 << 52;
 
 /// An action for the I/O loop. Messages are sent after the given delay.
@@ -33,7 +33,7 @@ pub enum Output {
 
 /// Why a request was sent to the client.
 #[derive(Debug, Clone, Copy)]
-enum Purpose {
+enum RequestPurpose {
     Relay,
     Repetition,
     Snapshot,
@@ -42,9 +42,9 @@ enum Purpose {
 pub struct Proxy {
     profile: Profile,
     is_sharded: bool,
-    order: Option<Order>,
+    order: Option<Instruction>,
     /// The invocations that await the client's response, by id.
-    pending: BTreeMap<u64, (Purpose, Value)>,
+    pending: BTreeMap<u64, (RequestPurpose, Value)>,
     next_own_id: u64,
     examples: Examples,
     /// The server that each thread addressed last, which also serves its watch.
@@ -87,8 +87,8 @@ impl Proxy {
     }
 
     /// Starts, continues or ends a defect.
-    pub fn set_order(&mut self, order: Option<Order>) {
-        if order == Some(Order::Silence) && self.order.is_none() {
+    pub fn set_instruction(&mut self, order: Option<Instruction>) {
+        if order == Some(Instruction::Silence) && self.order.is_none() {
             self.silenced = self.watching.clone();
         }
         self.order = order;
@@ -108,7 +108,8 @@ impl Proxy {
             outputs = self.take_snapshot(&message);
         }
         if let Some(id) = message["id"].as_u64() {
-            self.pending.insert(id, (Purpose::Relay, message.clone()));
+            self.pending
+                .insert(id, (RequestPurpose::Relay, message.clone()));
         }
         outputs.push(Output::ToClient(message, NOW));
         outputs
@@ -122,19 +123,21 @@ impl Proxy {
         };
         let request = request_of(&invoke);
         match purpose {
-            Purpose::Relay if is_operation(&invoke) => {
+            RequestPurpose::Relay if is_operation(&invoke) => {
                 self.add_group_to_reply(&request, &mut reply);
                 self.forward_reply(&invoke, &request, reply)
             }
-            Purpose::Relay => {
+            RequestPurpose::Relay => {
                 if self.is_sharded && reply["x"] == "ok" {
                     reply["value"] = sharded_status(reply["value"].take());
                 }
                 vec![Output::ToHarness(reply, NOW)]
             }
             _ if reply["x"] != "ok" => Vec::new(),
-            Purpose::Repetition => vec![Output::Effect(format!("applied `{}` twice", request.f))],
-            Purpose::Snapshot => {
+            RequestPurpose::Repetition => {
+                vec![Output::Effect(format!("applied `{}` twice", request.f))]
+            }
+            RequestPurpose::Snapshot => {
                 let snapshot = self.snapshot.get_or_insert_default();
                 snapshot.push((request, reply["value"].take()));
                 Vec::new()
@@ -147,7 +150,7 @@ impl Proxy {
         if let Some(node) = invoke["node"].as_str() {
             self.servers.insert(thread, node.to_owned());
         }
-        if self.profile.silent_reply(&request.f).is_some() {
+        if self.profile.no_notification_reply(&request.f).is_some() {
             self.watching.insert(thread);
         } else {
             self.watching.remove(&thread);
@@ -164,16 +167,16 @@ impl Proxy {
     fn intercept(&self, invoke: &Value, request: &Request) -> Option<(Value, Duration, String)> {
         let f = &request.f;
         match self.order.as_ref()? {
-            Order::Refuse(victim) if self.belongs_to(victim, invoke, request) => {
+            Instruction::Refuse(victim) if self.matches_refusal_target(victim, invoke, request) => {
                 let reply = json!({"x": "fail", "error": "unavailable: refused by the saboteur"});
                 Some((reply, LATENCY, format!("refused `{f}`")))
             }
-            Order::Drop if self.profile.is_write(request) => {
+            Instruction::Drop if self.profile.is_write(request) => {
                 let reply =
                     json!({"x": "ok", "value": self.examples.forge_acknowledgement(request)?});
                 Some((reply, LATENCY, format!("dropped `{f}`")))
             }
-            Order::Stall => {
+            Instruction::Stall => {
                 let timeout = Duration::from_millis(invoke["timeout_ms"].as_u64()?);
                 let reply = json!({"x": "info", "error": "timeout"});
                 Some((reply, timeout, format!("let `{f}` time out")))
@@ -182,18 +185,24 @@ impl Proxy {
         }
     }
 
-    fn belongs_to(&self, victim: &Victim, invoke: &Value, request: &Request) -> bool {
+    fn matches_refusal_target(
+        &self,
+        victim: &RefusalTarget,
+        invoke: &Value,
+        request: &Request,
+    ) -> bool {
         match victim {
-            Victim::Kind(kind) => self.profile.kind(request) == *kind,
-            Victim::Key(key) => self.profile.key(request) == Some(key),
-            Victim::Group(group) => self.profile.group(request) == Some(group),
-            Victim::Server(server) => self.is_addressed_to(invoke, server),
+            RefusalTarget::Kind(kind) => self.profile.kind(request) == *kind,
+            RefusalTarget::Key(key) => self.profile.key(request) == Some(key),
+            RefusalTarget::Group(group) => self.profile.group(request) == Some(group),
+            RefusalTarget::Server(server) => self.is_addressed_to(invoke, server),
         }
     }
 
     /// Reads the state of a frozen server, once, on the thread of the next operation.
     fn take_snapshot(&mut self, next: &Value) -> Vec<Output> {
-        let (Some(Order::Freeze { server, reads }), None) = (self.order.clone(), &self.snapshot)
+        let (Some(Instruction::Freeze { server, reads }), None) =
+            (self.order.clone(), &self.snapshot)
         else {
             return Vec::new();
         };
@@ -204,12 +213,17 @@ impl Proxy {
             invoke["f"] = read.f.into();
             invoke["key"] = read.key;
             invoke["value"] = read.value;
-            self.send_own_request(Purpose::Snapshot, invoke, NOW)
+            self.send_proxy_request(RequestPurpose::Snapshot, invoke, NOW)
         };
         reads.into_iter().map(send).collect()
     }
 
-    fn send_own_request(&mut self, purpose: Purpose, mut invoke: Value, delay: Duration) -> Output {
+    fn send_proxy_request(
+        &mut self,
+        purpose: RequestPurpose,
+        mut invoke: Value,
+        delay: Duration,
+    ) -> Output {
         invoke["id"] = self.next_own_id.into();
         self.pending
             .insert(self.next_own_id, (purpose, invoke.clone()));
@@ -225,14 +239,14 @@ impl Proxy {
         mut reply: Value,
     ) -> Vec<Output> {
         let frozen = match &self.order {
-            Some(Order::Freeze { server, reads }) if self.is_addressed_to(invoke, server) => {
+            Some(Instruction::Freeze { server, reads }) if self.is_addressed_to(invoke, server) => {
                 Some(reads.contains(request))
             }
             _ => None,
         };
         let is_ok = reply["x"] == "ok";
         let mut outputs = Vec::new();
-        if let Some(mut silent) = self.profile.silent_reply(&request.f)
+        if let Some(mut silent) = self.profile.no_notification_reply(&request.f)
             && (frozen.is_some() || self.silenced.contains(&thread_of(invoke)))
         {
             if is_ok && !reply["value"].is_null() {
@@ -244,9 +258,9 @@ impl Proxy {
         }
         if is_ok && self.profile.is_write(request) {
             self.examples.record(request, &reply["value"]);
-            if self.order == Some(Order::Duplicate) {
-                outputs.push(self.send_own_request(
-                    Purpose::Repetition,
+            if self.order == Some(Instruction::Duplicate) {
+                outputs.push(self.send_proxy_request(
+                    RequestPurpose::Repetition,
                     invoke.clone(),
                     REPEAT_AFTER,
                 ));
@@ -286,7 +300,7 @@ impl Proxy {
     }
 }
 
-/// The status of a system in which every group has the leader and the term of `status`.
+/// Converts a status to that of a sharded system whose groups all have the same leader and term.
 fn sharded_status(mut status: Value) -> Value {
     let ready = status.as_object_mut().and_then(|all| all.remove("ready"));
     let groups = GROUPS.map(|group| (group.to_owned(), status.clone()));

@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::proxy::{Output, Proxy};
-use crate::order::{Order, Request, Victim};
+use crate::order::{Instruction, RefusalTarget, Request};
 use crate::profile::Profile;
 
 fn profile(workload: &str) -> Profile {
@@ -41,20 +41,20 @@ fn exchange(proxy: &mut Proxy, mut invoke: Value, result: &Value) -> Exchange {
 }
 
 #[test]
-fn a_refusal_hits_only_its_victim_and_never_status() {
+fn a_refusal_affects_only_its_target_and_never_status_requests() {
     let write = json!({"f": "write", "key": "k0", "value": 1, "node": "n1"});
     let read = json!({"f": "read", "key": "k1", "node": "n2"});
     let status = json!({"f": "status", "node": "n1"});
     let request: Request = serde_json::from_value(write.clone()).unwrap();
     for victim in [
-        Victim::Kind("write".to_owned()),
-        Victim::Key(json!("k0")),
-        Victim::Group(profile("register").group(&request).unwrap().to_owned()),
-        Victim::Server("n1".to_owned()),
+        RefusalTarget::Kind("write".to_owned()),
+        RefusalTarget::Key(json!("k0")),
+        RefusalTarget::Group(profile("register").group(&request).unwrap().to_owned()),
+        RefusalTarget::Server("n1".to_owned()),
     ] {
         let mut proxy = Proxy::new(profile("register"), false);
         assert!(!exchange(&mut proxy, write.clone(), &json!(1)).fired);
-        proxy.set_order(Some(Order::Refuse(victim)));
+        proxy.set_instruction(Some(Instruction::Refuse(victim)));
         let refused = exchange(&mut proxy, write.clone(), &json!(1));
         assert!(refused.fired && refused.sent.is_empty() && refused.reply["x"] == "fail");
         for other in [&status, &read] {
@@ -89,7 +89,7 @@ fn a_dropped_write_is_acknowledged_like_a_real_one() {
         ),
     ] {
         let mut proxy = Proxy::new(profile(workload), false);
-        proxy.set_order(Some(Order::Drop));
+        proxy.set_instruction(Some(Instruction::Drop));
         let first = exchange(&mut proxy, json!({"f": f, "value": real}), &real_result);
         assert!(!first.fired && first.sent.len() == 1, "{workload}");
         let second = exchange(&mut proxy, json!({"f": f, "value": dropped}), &json!(0));
@@ -101,7 +101,7 @@ fn a_dropped_write_is_acknowledged_like_a_real_one() {
 #[test]
 fn only_writes_are_applied_twice() {
     let mut proxy = Proxy::new(profile("append"), false);
-    proxy.set_order(Some(Order::Duplicate));
+    proxy.set_instruction(Some(Instruction::Duplicate));
     for (step, times) in [(json!(["append", 1, 2]), 2), (json!(["r", 1, null]), 1)] {
         let txn = exchange(&mut proxy, json!({"f": "txn", "value": [step]}), &json!([]));
         assert_eq!((txn.sent.len(), txn.fired), (times, times == 2));
@@ -111,7 +111,7 @@ fn only_writes_are_applied_twice() {
 #[test]
 fn only_the_frozen_server_returns_its_old_state() {
     let mut proxy = Proxy::new(profile("set"), false);
-    proxy.set_order(Some(Order::Freeze {
+    proxy.set_instruction(Some(Instruction::Freeze {
         server: "n2".to_owned(),
         reads: profile("set").final_reads(),
     }));
@@ -128,27 +128,27 @@ fn only_the_frozen_server_returns_its_old_state() {
 }
 
 #[test]
-fn a_watch_is_silent_until_it_is_replaced() {
+fn notifications_are_withheld_until_the_watch_is_reopened() {
     let mut proxy = Proxy::new(profile("watch"), false);
     let poll = |proxy: &mut Proxy| exchange(proxy, json!({"f": "poll"}), &json!([{"progress": 3}]));
     poll(&mut proxy);
-    proxy.set_order(Some(Order::Silence));
+    proxy.set_instruction(Some(Instruction::Silence));
     let silent = poll(&mut proxy);
     assert!(silent.fired && silent.reply["error"] == "empty");
     exchange(&mut proxy, json!({"f": "watch"}), &Value::Null);
-    proxy.set_order(Some(Order::Silence));
+    proxy.set_instruction(Some(Instruction::Silence));
     assert_eq!(poll(&mut proxy).reply["x"], "ok");
 }
 
 #[test]
-fn an_outage_times_operations_out_until_its_order_is_withdrawn() {
+fn an_outage_times_out_operations_until_it_ends() {
     let mut proxy = Proxy::new(profile("ids"), false);
-    proxy.set_order(Some(Order::Stall));
+    proxy.set_instruction(Some(Instruction::Stall));
     let invoke = json!({"x": "invoke", "id": 1, "process": 0, "f": "generate", "timeout_ms": 900});
     let timeout = json!({"x": "info", "id": 1, "error": "timeout"});
     let expected = Output::ToHarness(timeout, Duration::from_millis(900));
     assert_eq!(proxy.request(invoke).last(), Some(&expected));
-    proxy.set_order(None);
+    proxy.set_instruction(None);
     assert!(!exchange(&mut proxy, json!({"f": "generate"}), &json!(1)).fired);
 }
 
