@@ -224,13 +224,7 @@ fn checksum(head: &[u8], payload: &[u8]) -> u32 {
 
 /// Whether a valid frame with a higher sequence number than `sequence` begins anywhere in `bytes`.
 fn has_later_frame(bytes: &[u8], sequence: u64) -> bool {
-    let starts = bytes
-        .windows(MAGIC.len())
-        .enumerate()
-        .filter(|(_, w)| *w == MAGIC);
-    starts
-        .map(|(at, _)| at)
-        .any(|at| parse_frame(&bytes[at..]).is_some_and(|f| f.sequence > sequence))
+    (0..bytes.len()).any(|at| parse_frame(&bytes[at..]).is_some_and(|f| f.sequence > sequence))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::pending::Refusal;
 use crate::web::{Answer, Call, Failure, Service, line, ok, stream};
 use bytes::Bytes;
 use hyper::StatusCode;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -57,28 +58,12 @@ impl Service for Routes {
             }
             "/lock/acquire" => {
                 let AcquireRequest { key, session } = call.parse()?;
-                let value = serde_json::Value::Null;
-                self.write(Command::Acquire {
-                    key,
-                    session,
-                    value,
-                    minted: None,
-                })
-                .await
+                self.acquire(key, session, Value::Null).await
             }
             "/leader/campaign" => {
-                let CampaignRequest {
-                    key,
-                    session,
-                    value,
-                } = call.parse()?;
-                self.write(Command::Acquire {
-                    key,
-                    session,
-                    value,
-                    minted: None,
-                })
-                .await
+                let request: CampaignRequest = call.parse()?;
+                self.acquire(request.key, request.session, request.value)
+                    .await
             }
             "/lock/release" | "/leader/resign" => {
                 let ReleaseRequest {
@@ -161,14 +146,11 @@ impl Routes {
 
     /// If `linearizable`, waits until this node has applied every acknowledged write.
     async fn confirm_read(&self, linearizable: bool) -> Result<(), Failure> {
-        match linearizable {
-            true => self
-                .handle
-                .confirm()
-                .await
-                .map_err(|refusal| self.refusal_response(refusal)),
-            false => Ok(()),
+        if linearizable {
+            let confirmed = self.handle.confirm().await;
+            confirmed.map_err(|refusal| self.refusal_response(refusal))?;
         }
+        Ok(())
     }
 
     async fn write(&self, command: Command) -> Result<Answer, Failure> {
@@ -198,6 +180,16 @@ impl Routes {
                 Err(failure)
             }
         }
+    }
+
+    async fn acquire(&self, key: String, session: u64, value: Value) -> Result<Answer, Failure> {
+        self.write(Command::Acquire {
+            key,
+            session,
+            value,
+            minted: None,
+        })
+        .await
     }
 
     fn refusal_response(&self, refusal: Refusal) -> Failure {

@@ -218,11 +218,7 @@ fn read_snapshot(path: &Path) -> Result<Option<Snapshot>, Error> {
 fn remove_temporary_files(directory: &Path) -> Result<(), Error> {
     for file in fs::read_dir(directory).map_err(Error::file("read", directory))? {
         let path = file.map_err(Error::file("read", directory))?.path();
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
         if name == "log.new" || name.starts_with("snapshot.") {
             fs::remove_file(&path).map_err(Error::file("remove", &path))?;
         }

@@ -101,11 +101,7 @@ async fn killing_leaders_under_load_loses_no_acknowledged_write() {
     }
     eprintln!("{} acknowledged", acknowledged.len());
     cluster.wait_until_converged().await;
-    for node in 0..3 {
-        let values = cluster.local_set(node).await;
-        let lost = acknowledged.iter().filter(|v| !values.contains(v)).count();
-        assert_eq!(lost, 0, "lost on n{}", node + 1);
-    }
+    cluster.assert_set_contains(&acknowledged).await;
 }
 
 #[tokio::test]
@@ -218,11 +214,8 @@ async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     cluster.nodes[behind].start();
     let wait_until_converged = cluster.wait_until_converged().await;
     assert_eq!(wait_until_converged["kv"].as_object().unwrap().len(), 56);
-    assert!(
-        cluster.nodes[behind]
-            .log()
-            .contains("installing the leader's snapshot")
-    );
+    let log = cluster.nodes[behind].log();
+    assert!(log.contains("installing the leader's snapshot"));
     // Kill the node right away: it must recover from the installed snapshot.
     cluster.nodes[behind].kill();
     cluster.nodes[behind].start();

@@ -250,25 +250,17 @@ async fn all_guarantees_hold_under_random_faults() {
     let history = Arc::new(History::default());
     let mut tasks = Vec::new();
     for n in 0..3 {
-        tasks.push(tokio::spawn(increment_counter(
-            client(),
-            Arc::clone(&history),
-        )));
-        tasks.push(tokio::spawn(add_elements_and_generate_ids(
-            client(),
-            Arc::clone(&history),
-            n,
-        )));
         let random = StdRng::seed_from_u64(random.random());
-        tasks.push(tokio::spawn(acquire_and_release_repeatedly(
-            client(),
-            Arc::clone(&history),
-            random,
-        )));
-        tasks.push(tokio::spawn(poll_leader(
-            addresses[n as usize].clone(),
-            Arc::clone(&history),
-        )));
+        tasks.extend([
+            tokio::spawn(increment_counter(client(), history.clone())),
+            tokio::spawn(add_elements_and_generate_ids(client(), history.clone(), n)),
+            tokio::spawn(acquire_and_release_repeatedly(
+                client(),
+                history.clone(),
+                random,
+            )),
+            tokio::spawn(poll_leader(addresses[n as usize].clone(), history.clone())),
+        ]);
     }
     let begin = Instant::now();
     while begin.elapsed() < time && tasks.iter().all(|task| !task.is_finished()) {
@@ -304,17 +296,7 @@ async fn check_final_state(cluster: &Cluster, history: &History) {
         "the counter went back to {last}"
     );
     let added = history.added.lock().unwrap().clone();
-    for node in 0..3 {
-        let values = cluster.local_set(node).await;
-        let lost = added.iter().filter(|v| !values.contains(v)).count();
-        assert_eq!(
-            lost,
-            0,
-            "of {} added were lost on n{}",
-            added.len(),
-            node + 1
-        );
-    }
+    cluster.assert_set_contains(&added).await;
     let mut ids = history.ids.lock().unwrap().clone();
     ids.sort();
     assert!(

@@ -67,11 +67,8 @@ impl Program {
     }
 
     pub fn signal(&self, signal: Signal) {
-        kill(
-            Pid::from_raw(self.child.as_ref().unwrap().id() as i32),
-            signal,
-        )
-        .unwrap();
+        let pid = self.child.as_ref().unwrap().id();
+        kill(Pid::from_raw(pid as i32), signal).unwrap();
     }
 
     fn read_proc_file(&self, file: &str) -> String {
@@ -416,11 +413,16 @@ impl Cluster {
         self.call_leader("/lock/acquire", acquire).await
     }
 
-    /// The elements of the set `s` in a node's local state.
-    pub async fn local_set(&self, node: usize) -> BTreeSet<u64> {
-        let read = json!({"key": "s", "local": true});
-        let read = self.call(node, "/set/read", read).await;
-        serde_json::from_value(read.ok()["values"].clone()).unwrap()
+    /// Asserts that the set `s` has all these elements in the local state of every node.
+    pub async fn assert_set_contains(&self, elements: &[u64]) {
+        for node in 0..self.nodes.len() {
+            let read = json!({"key": "s", "local": true});
+            let read = self.call(node, "/set/read", read).await;
+            let values: BTreeSet<u64> =
+                serde_json::from_value(read.ok()["values"].clone()).unwrap();
+            let lost = elements.iter().filter(|v| !values.contains(v)).count();
+            assert_eq!(lost, 0, "of {} lost on n{}", elements.len(), node + 1);
+        }
     }
 
     pub async fn term(&self, node: usize) -> u64 {
@@ -435,12 +437,8 @@ impl Cluster {
     }
 
     pub async fn status(&self, node: usize) -> Option<Value> {
-        Some(
-            self.try_call(node, "/status", json!({}))
-                .await?
-                .ok()
-                .clone(),
-        )
+        let reply = self.try_call(node, "/status", json!({})).await?;
+        Some(reply.ok().clone())
     }
 
     /// Waits for a node that leads in the highest term and is followed by a majority.

@@ -72,12 +72,8 @@ async fn unreplicated_tokens_and_ids_restart_with_each_leader() {
         for n in 0..3 {
             let granted = cluster.acquire(&format!("{key}{n}"), session).await;
             tokens.push(granted.int("token"));
-            ids.push(
-                cluster
-                    .call_leader("/ids/generate", json!({}))
-                    .await
-                    .int("id"),
-            );
+            let generated = cluster.call_leader("/ids/generate", json!({})).await;
+            ids.push(generated.int("id"));
         }
         cluster.fail_over(leader).await;
     }

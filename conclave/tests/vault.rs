@@ -7,28 +7,17 @@ use serde_json::json;
 async fn stale_tokens_are_rejected_even_after_a_crash() {
     let mut vault = Vault::start(&[]).await;
     let put = |v, token| json!({"key": "a", "v": v, "token": token});
-    assert_eq!(
-        vault.call("/put", put("one", 33)).await.ok(),
-        &json!({"seq": 1})
-    );
-    assert_eq!(
-        vault.call("/put", put("two", 33)).await.ok(),
-        &json!({"seq": 2})
-    );
-    assert_eq!(
-        vault
-            .call("/fence", json!({"key": "a", "token": 34}))
-            .await
-            .ok()["seq"],
-        3
-    );
+    for (v, seq) in [("one", 1), ("two", 2)] {
+        let ack = vault.call("/put", put(v, 33)).await;
+        assert_eq!(ack.ok(), &json!({"seq": seq}));
+    }
+    let fence = json!({"key": "a", "token": 34});
+    assert_eq!(vault.call("/fence", fence).await.ok()["seq"], 3);
     for _ in 0..2 {
         let stale = vault.call("/put", put("three", 33)).await;
         assert_eq!((stale.status, stale.error()), (409, "stale-token"));
-        assert_eq!(
-            (&stale.body["definite"], &stale.body["max"]),
-            (&json!(true), &json!(34))
-        );
+        assert_eq!(stale.body["definite"], true);
+        assert_eq!(stale.body["max"], 34);
         vault.program.kill();
         vault.program.start();
         vault.ready().await;

@@ -8,27 +8,19 @@ use std::process::{Child, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::write;
 use crate::support::{command, results};
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 #[test]
 fn a_run_defined_by_flags_stores_a_replayable_plan() {
     let dir = tempfile::tempdir().unwrap();
-    let out = exits(
-        1,
-        dir.path(),
-        &words("run --system conclave --workload lock --fault freeze:holder"),
-    );
+    let line = "run --system conclave --workload lock --fault freeze:holder";
+    let out = exits(1, &dir, &words(line));
     assert_contains(&out.stdout, &["stale-writes"]);
-    let run = results(dir.path(), "adhoc").join("conclave-lock-freeze-holder");
-    assert_contains(
-        &exits(1, &run, &["run", "plan.toml"]).stdout,
-        &["stale-writes"],
-    );
+    let run = results(&dir, "adhoc").join("conclave-lock-freeze-holder");
+    let stdout = exits(1, &run, &["run", "plan.toml"]).stdout;
+    assert_contains(&stdout, &["stale-writes"]);
 }
 
 #[test]
@@ -43,7 +35,7 @@ fn errors_point_at_the_flag() {
         ("--workload-param raet=5", "`rate`"),
         ("--asserts linearisable", "unknown property"),
     ] {
-        let error = exits(2, dir.path(), &words(&format!("run {VALID} {flag}"))).stderr;
+        let error = exits(2, &dir, &words(&format!("run {VALID} {flag}"))).stderr;
         let underline = format!("| {} {}\n", " ".repeat(VALID.len()), "^".repeat(flag.len()));
         assert_contains(&error, &[message, &underline]);
     }
@@ -52,22 +44,18 @@ fn errors_point_at_the_flag() {
         ("run --workload lock", "--system"),
         ("run first --fault kill:n1", "cannot be used with"),
     ] {
-        assert_contains(&exits(2, dir.path(), &words(line)).stderr, &[message]);
+        assert_contains(&exits(2, &dir, &words(line)).stderr, &[message]);
     }
 }
 
 /// A process that is killed when dropped.
-struct BackgroundProcess(Child);
+pub struct BackgroundProcess(pub Child);
 
 impl BackgroundProcess {
     fn spawn_until_ready(dir: &Path, args: &[&str]) -> BackgroundProcess {
-        let mut process = BackgroundProcess(
-            command(dir, args)
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .spawn()
-                .unwrap(),
-        );
+        let mut command = command(dir, args);
+        command.stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut process = BackgroundProcess(command.spawn().unwrap());
         let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap().contains("ready")));
         process
@@ -88,32 +76,18 @@ fn exec_runs_commands_in_a_cluster_started_by_up() {
     let dir = &dir.path().join("d".repeat(120));
     fs::create_dir(dir).unwrap();
     let mut up = BackgroundProcess::spawn_until_ready(dir, &["up", "conclave"]);
-    assert_contains(
-        &exits(2, dir, &["up", "conclave"]).stderr,
-        &["already running"],
-    );
+    let stderr = exits(2, dir, &["up", "conclave"]).stderr;
+    assert_contains(&stderr, &["already running"]);
 
-    let out = exits(
-        7,
-        dir,
-        &[
-            "exec",
-            "n2",
-            "--",
-            "sh",
-            "-c",
-            "uname -n; echo \"$0\" >&2; exit 7",
-            "it's $HOME",
-        ],
-    );
+    let script = "uname -n; echo \"$0\" >&2; exit 7";
+    let args = ["exec", "n2", "--", "sh", "-c", script, "it's $HOME"];
+    let out = exits(7, dir, &args);
     assert_eq!((&*out.stdout, &*out.stderr), ("n2\n", "it's $HOME\n"));
     exits(127, dir, &words("exec c1 -- no-such-program"));
-    assert_contains(
-        &exits(125, dir, &words("exec n9 -- true")).stderr,
-        &["n1, n2, n3, c1"],
-    );
+    let stderr = exits(125, dir, &words("exec n9 -- true")).stderr;
+    assert_contains(&stderr, &["n1, n2, n3, c1"]);
     let bytes: Vec<u8> = (0..=250).cycle().take(3 << 20).collect();
-    fs::write(dir.join("input"), &bytes).unwrap();
+    write(dir, "input", &bytes);
     let output = command(dir, &words("exec n1 -- cat"))
         .stdin(File::open(dir.join("input")).unwrap())
         .output()
@@ -121,28 +95,17 @@ fn exec_runs_commands_in_a_cluster_started_by_up() {
     assert!(output.stdout == bytes);
 
     // A command dies with its client, and so releases the lock.
-    drop(BackgroundProcess::spawn_until_ready(
-        dir,
-        &[
-            "exec",
-            "n1",
-            "--",
-            "flock",
-            "held",
-            "-c",
-            "echo ready; sleep 600",
-        ],
-    ));
+    let script = "echo ready; sleep 600";
+    let args = ["exec", "n1", "--", "flock", "held", "-c", script];
+    drop(BackgroundProcess::spawn_until_ready(dir, &args));
     exits(0, dir, &words("exec n1 -- flock -w 60 held true"));
 
     kill(Pid::from_raw(up.0.id().cast_signed()), Signal::SIGINT).unwrap();
     assert!(up.0.wait().unwrap().success());
     // The second cluster finds the socket of a killed one.
     for _ in 0..2 {
-        assert_contains(
-            &exits(125, dir, &words("exec n1 -- true")).stderr,
-            &["no cluster is running"],
-        );
+        let stderr = exits(125, dir, &words("exec n1 -- true")).stderr;
+        assert_contains(&stderr, &["no cluster is running"]);
         let _up = BackgroundProcess::spawn_until_ready(dir, &words("up conclave --nodes 1"));
         exits(0, dir, &words("exec n1 -- true"));
     }

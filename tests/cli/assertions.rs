@@ -6,7 +6,7 @@ use crate::support::{Finished, schism};
 
 /// Runs `schism` and asserts its exit code.
 #[track_caller]
-pub fn exits(code: i32, dir: &Path, args: &[&str]) -> Finished {
+pub fn exits(code: i32, dir: impl AsRef<Path>, args: &[&str]) -> Finished {
     let out = schism(dir, args);
     assert_eq!(out.code, code, "{args:?}: {}{}", out.stdout, out.stderr);
     out
@@ -18,4 +18,34 @@ pub fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "no {part:?} in:\n{text}");
     }
+}
+
+/// Runs a `schism` command line, and asserts its exit code and a part of its output.
+#[track_caller]
+pub fn assert_run(dir: impl AsRef<Path>, line: &str, code: i32, text: &str) -> Finished {
+    let out = exits(code, dir, &words(line));
+    assert_contains(&format!("{}{}", out.stdout, out.stderr), &[text]);
+    out
+}
+
+/// Splits a command line at its spaces.
+pub fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Polls a condition for up to two minutes.
+#[track_caller]
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    for _ in 0..2400 {
+        if condition() {
+            return;
+        }
+        pause();
+    }
+    panic!("timed out waiting until {what}");
+}
+
+#[expect(clippy::disallowed_methods, reason = "waits for another process")]
+pub fn pause() {
+    std::thread::sleep(std::time::Duration::from_millis(50));
 }

@@ -8,7 +8,9 @@ use std::process::{Child, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::lifecycle::{pause, result};
+use crate::assertions::{assert_contains, wait_until, words};
+use crate::files::{read, write};
+use crate::lifecycle::result;
 use crate::machines::SshHosts;
 use crate::support::{Finished, results, schism};
 
@@ -30,6 +32,8 @@ const LASTING_FAULTS: &str = r#"faults = [
     { at = "1s", fault = "cut", target = "c1-n3", for = "5m" },
 ]"#;
 
+const PAUSE_N1: &str = "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]";
+
 fn suite_with_cell(cell: &str) -> String {
     format!(
         "name = 't'\n[defaults]\nsystem = 'etcd'\nworkload = 'register'\n[[cell]]\nid = 'a'\n{cell}"
@@ -37,7 +41,13 @@ fn suite_with_cell(cell: &str) -> String {
 }
 
 #[track_caller]
-fn assert_exit(out: &Finished, code: i32, message: &str) {
+fn assert_exit(controller: Child, code: i32, message: &str) {
+    let out = Finished::of(&controller.wait_with_output().unwrap());
+    assert_output(&out, code, message);
+}
+
+#[track_caller]
+fn assert_output(out: &Finished, code: i32, message: &str) {
     let output = format!("{}{}", out.stdout, out.stderr);
     let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
@@ -45,17 +55,6 @@ fn assert_exit(out: &Finished, code: i32, message: &str) {
         "exit {}, expected {code} and `{message}`: {output}",
         out.code
     );
-}
-
-#[track_caller]
-fn wait_until(mut holds: impl FnMut() -> bool) {
-    for _ in 0..2400 {
-        if holds() {
-            return;
-        }
-        pause();
-    }
-    panic!("the condition never held");
 }
 
 struct AttachedEtcd {
@@ -67,31 +66,30 @@ struct AttachedEtcd {
 
 impl AttachedEtcd {
     fn new() -> AttachedEtcd {
-        let mut staging = AttachedEtcd {
+        let mut etcd = AttachedEtcd {
             lab: SshHosts::new(),
             dir: tempfile::tempdir().unwrap(),
             data: Value::Null,
         };
-        let lab = &staging.lab;
-        fs::write(
-            format!("/proc/{}/root/run/member", lab.init_pid()),
-            include_str!("attach.sh"),
-        )
-        .unwrap();
+        let lab = &etcd.lab;
+        let path = format!("/proc/{}/root/run/member", lab.init_pid());
+        fs::write(path, include_str!("attach.sh")).unwrap();
         lab.exec(1, "for i in 1 2 3 4 5 6; do touch /run/m$i/allow-attach; done; mkdir /run/etcd; echo 'panic: last year' >/run/etcd/log");
         for host in 2..=4 {
             lab.exec(host, "sh /run/member start");
         }
-        wait_until(|| lab.exec(1, &format!("{CTL} endpoint health >&2; echo $?")) == "0\n");
+        wait_until("etcd is healthy", || {
+            lab.exec(1, &format!("{CTL} endpoint health >&2; echo $?")) == "0\n"
+        });
         // The keys that the client uses without a prefix, and neighbours of the prefix.
         let keys = "register/0 register/1 register/default lock/0 lock/default set/default/1 ids compact schism/mine schism0";
         lab.exec(
             1,
             &format!("for key in {keys}; do {CTL} put $key precious; done"),
         );
-        staging.data = staging.dump_keys()["kvs"].take();
-        assert_eq!(staging.data.as_array().unwrap().len(), 10);
-        staging
+        etcd.data = etcd.dump_keys()["kvs"].take();
+        assert_eq!(etcd.data.as_array().unwrap().len(), 10);
+        etcd
     }
 
     fn dump_keys(&self) -> Value {
@@ -101,7 +99,7 @@ impl AttachedEtcd {
     fn spawn(&self, attach: &str, cell: &str, flags: &[&str]) -> Child {
         let dir = self.dir.path();
         let _ = fs::remove_dir_all(dir.join("results"));
-        fs::write(dir.join("attach.toml"), attach).unwrap();
+        write(dir, "attach.toml", attach);
         let mut command = self.lab.run(dir, &suite_with_cell(cell), &[]);
         command.args(["--attach", "attach.toml"]).args(flags);
         command
@@ -120,7 +118,7 @@ impl AttachedEtcd {
                 .matches(r#""verified""#)
                 .count()
         };
-        wait_until(|| {
+        wait_until("the faults are verified", || {
             let mut batches = fs::read_dir(self.dir.path().join("results/t"))
                 .into_iter()
                 .flatten();
@@ -145,17 +143,11 @@ impl AttachedEtcd {
                 "{CTL} endpoint health && ! ls /run/schism-attach-* && ! cat /run/m*/attach.log"
             ),
         );
-        let dump_keys = self.dump_keys();
-        assert_eq!(dump_keys["kvs"], self.data);
-        assert!(
-            dump_keys["header"]["revision"].as_u64().unwrap() > 11,
-            "the run wrote nothing"
-        );
+        let store = self.dump_keys();
+        assert_eq!(store["kvs"], self.data);
+        let revision = store["header"]["revision"].as_u64().unwrap();
+        assert!(revision > 11, "the run wrote nothing");
     }
-}
-
-fn wait_for_output(controller: Child) -> Finished {
-    Finished::of(&controller.wait_with_output().unwrap())
 }
 
 #[test]
@@ -163,25 +155,12 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
     let dir = tempfile::tempdir().unwrap();
     let hosts =
         (1..=6).map(|at| format!("[[machine]]\nname = 'vm{at}'\nhost = '127.0.0.1'\nport = 0\n"));
-    fs::write(dir.path().join("m.toml"), hosts.collect::<String>()).unwrap();
+    write(&dir, "m.toml", hosts.collect::<String>());
     let refused = |attach: &str, cell: &str, message: &str| {
-        fs::write(dir.path().join("a.toml"), attach).unwrap();
-        fs::write(dir.path().join("s.toml"), suite_with_cell(cell)).unwrap();
-        assert_exit(
-            &schism(
-                dir.path(),
-                &[
-                    "run",
-                    "s.toml",
-                    "--machines",
-                    "m.toml",
-                    "--attach",
-                    "a.toml",
-                ],
-            ),
-            2,
-            message,
-        );
+        write(&dir, "a.toml", attach);
+        write(&dir, "s.toml", suite_with_cell(cell));
+        let args = words("run s.toml --machines m.toml --attach a.toml");
+        assert_output(&schism(&dir, &args), 2, message);
     };
     for (cell, message) in [
         ("faults = [{ fault = 'wipe' }]", "`wipe` destroys data"),
@@ -232,130 +211,99 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn dry_and_refused_runs_change_nothing() {
-    let staging = AttachedEtcd::new();
-    let pids = || staging.lab.exec(1, "cat /run/etcd/*/pid");
+    let etcd = AttachedEtcd::new();
+    let pids = || etcd.lab.exec(1, "cat /run/etcd/*/pid");
     let before = pids();
-    assert_exit(
-        &wait_for_output(staging.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"])),
-        0,
-        "kill n2 for",
-    );
+    let controller = etcd.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"]);
+    assert_exit(controller, 0, "kill n2 for");
     let other = ATTACH
         .replace("\"etcd\"", "\"conclave\"")
         .replace(".etcd]", ".conclave]");
-    assert_exit(
-        &wait_for_output(staging.spawn(&other, "system = 'conclave'", &[])),
-        2,
-        "does not support `delete-prefix`",
-    );
+    let controller = etcd.spawn(&other, "system = 'conclave'", &[]);
+    assert_exit(controller, 2, "does not support `delete-prefix`");
     let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
-    assert_exit(
-        &wait_for_output(staging.spawn(&wrong, "", &["--dry-run"])),
-        2,
-        "belongs to another process",
-    );
+    let controller = etcd.spawn(&wrong, "", &["--dry-run"]);
+    assert_exit(controller, 2, "belongs to another process");
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
-    assert_exit(
-        &wait_for_output(staging.spawn(&stopped, "", &[])),
-        4,
-        "n1, on vm2: etcd: not running",
-    );
-    staging.lab.exec(1, "rm /run/m5/allow-attach");
-    assert_exit(
-        &wait_for_output(staging.spawn(ATTACH, "", &[])),
-        4,
-        "does not allow `--attach`",
-    );
-    staging.lab.wait_until_clean();
-    assert_eq!(staging.dump_keys()["header"]["revision"], 11);
+    let controller = etcd.spawn(&stopped, "", &[]);
+    assert_exit(controller, 4, "n1, on vm2: etcd: not running");
+    etcd.lab.exec(1, "rm /run/m5/allow-attach");
+    let controller = etcd.spawn(ATTACH, "", &[]);
+    assert_exit(controller, 4, "does not allow `--attach`");
+    etcd.lab.wait_until_clean();
+    assert_eq!(etcd.dump_keys()["header"]["revision"], 11);
     assert_eq!(pids(), before);
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn an_attached_run_ignores_old_log_lines_and_preserves_existing_keys() {
-    let staging = AttachedEtcd::new();
+    let etcd = AttachedEtcd::new();
     let cell = r#"asserts = ["crash", "log-pattern", "linearizable"]
     faults = [
         { at = "1s", fault = "restart", target = "follower", for = "500ms" },
         { at = "4s", fault = "kill", target = "leader", params = { restart = false } },
     ]"#;
-    assert_exit(&wait_for_output(staging.spawn(ATTACH, cell, &[])), 0, "");
-    let history = fs::read_to_string(staging.cell_dir("a").join("history.jsonl")).unwrap();
+    assert_exit(etcd.spawn(ATTACH, cell, &[]), 0, "");
+    let history = read(etcd.cell_dir("a").join("history.jsonl"));
     assert_eq!(history.matches(r#""f":"exit""#).count(), 2);
-    let log = fs::read_to_string(staging.cell_dir("a").join("nodes/n1/etcd.log")).unwrap();
+    let log = read(etcd.cell_dir("a").join("nodes/n1/etcd.log"));
     assert!(log.contains("became leader"), "{log}");
-    staging.assert_restored();
+    etcd.assert_restored();
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn hosts_restore_the_cluster_after_the_controller_is_killed() {
-    let staging = AttachedEtcd::new();
-    let mut controller = staging.spawn_until_faults_verified(LASTING_FAULTS, 3);
+    let etcd = AttachedEtcd::new();
+    let mut controller = etcd.spawn_until_faults_verified(LASTING_FAULTS, 3);
     controller.kill().unwrap();
     controller.wait().unwrap();
-    staging.assert_restored();
+    etcd.assert_restored();
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn a_failed_health_check_heals_and_stops_the_suite() {
-    let staging = AttachedEtcd::new();
+    let etcd = AttachedEtcd::new();
     let controller =
-        staging.spawn_until_faults_verified(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
-    fs::write(staging.dir.path().join("alert"), "checkout is down").unwrap();
-    assert_exit(&wait_for_output(controller), 4, "the health command failed");
-    assert!(
-        result(&staging.cell_dir("b"))["harness"]
-            .to_string()
-            .contains("not started")
-    );
-    assert!(!staging.cell_dir("b").join("nodes").exists());
-    staging.assert_restored();
+        etcd.spawn_until_faults_verified(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
+    write(&etcd.dir, "alert", "checkout is down");
+    assert_exit(controller, 4, "the health command failed");
+    let stages = result(&etcd.cell_dir("b"))["harness"].to_string();
+    assert_contains(&stages, &["not started"]);
+    assert!(!etcd.cell_dir("b").join("nodes").exists());
+    etcd.assert_restored();
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn a_supervisor_neither_causes_nor_hides_a_crash() {
-    let staging = AttachedEtcd::new();
+    let etcd = AttachedEtcd::new();
     let unstoppable = ATTACH.replace("sh /run/member stop", "true");
     let kill = "faults = [{ at = '1s', fault = 'kill', target = 'follower', for = '2s' }]";
-    assert_exit(
-        &wait_for_output(staging.spawn(&unstoppable, kill, &[])),
-        4,
-        "restarted while a fault kept it down",
-    );
+    let controller = etcd.spawn(&unstoppable, kill, &[]);
+    assert_exit(controller, 4, "restarted while a fault kept it down");
     for (host, code, message) in [
         (2, 4, "terminated while paused"),
         (3, 1, "Unexpected exit of etcd on n2"),
     ] {
-        let controller = staging.spawn_until_faults_verified(
-            "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]",
-            1,
-        );
-        staging.lab.exec(host, "kill -KILL $(sh /run/member pid)");
-        assert_exit(&wait_for_output(controller), code, message);
+        let controller = etcd.spawn_until_faults_verified(PAUSE_N1, 1);
+        etcd.lab.exec(host, "kill -KILL $(sh /run/member pid)");
+        assert_exit(controller, code, message);
     }
-    staging.assert_restored();
+    etcd.assert_restored();
 }
 
 #[test]
 #[ignore = "needs root, sshd, nftables and etcd: ./test all"]
 fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
-    let staging = AttachedEtcd::new();
-    let controller = staging.spawn_until_faults_verified(
-        "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]",
-        1,
-    );
+    let etcd = AttachedEtcd::new();
+    let controller = etcd.spawn_until_faults_verified(PAUSE_N1, 1);
     // The agent is the only child of the process that the restore plan is named after.
-    staging.lab.exec(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
-    assert_exit(&wait_for_output(controller), 4, "n1");
-    assert!(
-        staging
-            .cell_dir("a")
-            .join("history.unchecked.jsonl")
-            .exists()
-    );
-    staging.assert_restored();
+    etcd.lab.exec(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
+    assert_exit(controller, 4, "n1");
+    let run = etcd.cell_dir("a");
+    assert!(run.join("history.unchecked.jsonl").exists());
+    etcd.assert_restored();
 }

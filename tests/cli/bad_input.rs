@@ -1,7 +1,11 @@
 //! Tests that invalid input gives the usage exit code, the error's location and a remedy.
 
+use crate::assertions::{assert_contains, exits};
+use crate::files::{dir_with_suite, write};
 use crate::support::schism;
 
+const HEADER: &str =
+    r#"{"schism":1,"kind":"history","workload":"register","checkers":["linearizable"]}"#;
 const GOOD: &str = r#"
 name = "t"
 [[cell]]
@@ -12,37 +16,33 @@ time-limit = "2s"
 faults = [{ at = "1s", fault = "freeze", target = "n1", for = "500ms" }]
 "#;
 
-/// Runs an invalid suite, and returns the error output.
-fn assert_refused(suite: &str, code: i32) -> String {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), suite).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, code, "{}", out.stderr);
+/// Asserts that a suite is refused before it starts, with this exit code and these error texts.
+#[track_caller]
+fn assert_refused(suite: &str, code: i32, texts: &[&str]) {
+    let dir = dir_with_suite(suite);
+    let out = exits(code, &dir, &["run", "s.toml"]);
     assert!(out.stdout.is_empty(), "{}", out.stdout);
     assert!(
         !dir.path().join("results").exists(),
         "something was started"
     );
-    out.stderr
+    assert_contains(&out.stderr, texts);
 }
 
 #[test]
 fn an_unknown_key_is_reported_with_its_line_and_a_suggestion() {
-    let stderr = assert_refused(&GOOD.replace("time-limit", "time-limt"), 2);
-    assert!(stderr.contains("s.toml:7"), "{stderr}");
-    assert!(
-        stderr.contains("time-limt") && stderr.contains("did you mean `time-limit`?"),
-        "{stderr}"
+    let suite = GOOD.replace("time-limit", "time-limt");
+    assert_refused(
+        &suite,
+        2,
+        &["s.toml:7", "time-limt", "did you mean `time-limit`?"],
     );
 }
 
 #[test]
 fn an_unknown_duration_unit_is_reported_with_its_line() {
-    let stderr = assert_refused(&GOOD.replace("\"2s\"", "\"2sek\""), 2);
-    assert!(
-        stderr.contains("s.toml:7") && stderr.contains("unknown unit `sek`"),
-        "{stderr}"
-    );
+    let suite = GOOD.replace("\"2s\"", "\"2sek\"");
+    assert_refused(&suite, 2, &["s.toml:7", "unknown unit `sek`"]);
 }
 
 #[test]
@@ -53,11 +53,8 @@ fn unknown_workloads_systems_faults_and_targets_are_refused() {
         ("\"freeze\"", "\"freze\"", "did you mean `freeze`?"),
         ("\"n1\"", "\"laeder\"", "laeder"),
     ] {
-        let stderr = assert_refused(&GOOD.replace(from, to), 2);
-        assert!(
-            stderr.contains(expected_text) && stderr.contains("s.toml:"),
-            "{stderr}"
-        );
+        let suite = GOOD.replace(from, to);
+        assert_refused(&suite, 2, &[expected_text, "s.toml:"]);
     }
 }
 
@@ -115,23 +112,15 @@ fn invalid_values_are_refused_with_their_line() {
             "workload with holders: lock, leader",
         ),
     ] {
-        let stderr = assert_refused(&suite, 2);
         let place = format!("s.toml:{line}");
-        assert!(
-            stderr.contains(&place) && stderr.contains(expected_text),
-            "{expected_text}: {stderr}"
-        );
+        assert_refused(&suite, 2, &[&place, expected_text]);
     }
 }
 
 #[test]
 fn an_unknown_parameter_is_refused_with_its_line() {
     let suite = GOOD.replace("time-limit", "workload-params = { kays = 3 }\ntime-limit");
-    let stderr = assert_refused(&suite, 2);
-    assert!(
-        stderr.contains("s.toml:7") && stderr.contains("did you mean `keys`?"),
-        "{stderr}"
-    );
+    assert_refused(&suite, 2, &["s.toml:7", "did you mean `keys`?"]);
 }
 
 #[test]
@@ -141,11 +130,8 @@ fn an_invalid_log_pattern_is_refused_with_its_line() {
         ("\"a\"", "takes a list of regular expressions"),
     ] {
         let params = format!("checker-params = {{ log_must_not = {patterns} }}\ntime-limit");
-        let stderr = assert_refused(&GOOD.replace("time-limit", &params), 2);
-        assert!(
-            stderr.contains("s.toml:7") && stderr.contains(expected_text),
-            "{stderr}"
-        );
+        let suite = GOOD.replace("time-limit", &params);
+        assert_refused(&suite, 2, &["s.toml:7", expected_text]);
     }
 }
 
@@ -155,80 +141,61 @@ fn an_invalid_checker_parameter_is_refused() {
         ("max_trems = 3", "did you mean `max_terms`?"),
         ("max_terms = \"3\"", "expected a whole number"),
     ] {
-        let suite = GOOD.replace(
-            "time-limit",
-            &format!("checker-params = {{ {given} }}\ntime-limit"),
-        );
-        let stderr = assert_refused(&suite, 2);
-        assert!(
-            stderr.contains("s.toml:7") && stderr.contains(expected_text),
-            "{stderr}"
-        );
+        let params = format!("checker-params = {{ {given} }}\ntime-limit");
+        let suite = GOOD.replace("time-limit", &params);
+        assert_refused(&suite, 2, &["s.toml:7", expected_text]);
     }
 }
 
 #[test]
 fn a_suite_without_cells_exits_5() {
-    let stderr = assert_refused("name = \"t\"\n", 5);
-    assert!(stderr.contains("no cell"), "{stderr}");
+    assert_refused("name = \"t\"\n", 5, &["no cell"]);
 }
 
 #[test]
 fn a_cell_filter_without_matches_exits_5() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), GOOD).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml", "--cell", "zzz"]);
-    assert_eq!(out.code, 5, "{}", out.stderr);
-    assert!(out.stderr.contains("zzz"), "{}", out.stderr);
+    let dir = dir_with_suite(GOOD);
+    let out = exits(5, &dir, &["run", "s.toml", "--cell", "zzz"]);
+    assert_contains(&out.stderr, &["zzz"]);
 }
 
 #[test]
 fn a_missing_file_is_a_usage_error() {
     let dir = tempfile::tempdir().unwrap();
-    let out = schism(dir.path(), &["run", "nowhere.toml"]);
-    assert_eq!(out.code, 2);
-    assert!(out.stderr.contains("nowhere.toml"), "{}", out.stderr);
+    let out = exits(2, &dir, &["run", "nowhere.toml"]);
+    assert_contains(&out.stderr, &["nowhere.toml"]);
 }
 
 #[test]
 fn an_unwritable_results_directory_exits_4() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), GOOD).unwrap();
-    std::fs::write(dir.path().join("results"), "in the way").unwrap();
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 4, "{}", out.stderr);
-    assert!(out.stderr.contains("results"), "{}", out.stderr);
+    let dir = dir_with_suite(GOOD);
+    write(&dir, "results", "in the way");
+    let out = exits(4, &dir, &["run", "s.toml"]);
+    assert_contains(&out.stderr, &["results"]);
 }
 
 #[test]
 fn a_damaged_history_is_refused_with_its_line() {
     let dir = tempfile::tempdir().unwrap();
-    let header =
-        r#"{"schism":1,"kind":"history","workload":"register","checkers":["linearizable"]}"#;
+
     let event = r#"{"t":0,"p":1,"type":"invoke","f":"read","value":null}"#;
-    std::fs::write(
-        dir.path().join("h.jsonl"),
-        format!("{header}\ngarbage\n{event}\n"),
-    )
-    .unwrap();
-    let out = schism(dir.path(), &["check", "h.jsonl"]);
-    assert_eq!(out.code, 2);
-    assert!(out.stderr.contains("line 2"), "{}", out.stderr);
+    write(&dir, "h.jsonl", format!("{HEADER}\ngarbage\n{event}\n"));
+    let out = exits(2, &dir, &["check", "h.jsonl"]);
+    assert_contains(&out.stderr, &["line 2"]);
 }
 
 #[test]
 fn a_torn_tail_is_dropped_with_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    let header =
-        r#"{"schism":1,"kind":"history","workload":"register","checkers":["linearizable"]}"#;
+
     let event = r#"{"t":0,"p":1,"type":"invoke","f":"read","key":"x","value":null}"#;
-    std::fs::write(
-        dir.path().join("h.jsonl"),
-        format!("{header}\n{event}\n{{\"t\":1,\"p\""),
-    )
-    .unwrap();
-    let out = schism(dir.path(), &["check", "h.jsonl"]);
-    assert!(out.stderr.contains("torn"), "{}", out.stderr);
+    write(
+        &dir,
+        "h.jsonl",
+        format!("{HEADER}\n{event}\n{{\"t\":1,\"p\""),
+    );
+    let out = schism(&dir, &["check", "h.jsonl"]);
+    assert_contains(&out.stderr, &["torn"]);
     assert_ne!(out.code, 2, "{}", out.stderr);
 }
 
@@ -236,15 +203,11 @@ fn a_torn_tail_is_dropped_with_a_warning() {
 fn a_time_limit_too_short_for_a_random_plan_is_refused() {
     let suite =
         GOOD.replace("faults = [", "# faults = [") + "random-faults = { faults = [\"freeze\"] }\n";
-    let stderr = assert_refused(&suite, 2);
-    assert!(
-        stderr.contains("random plan") && stderr.contains("s.toml:9"),
-        "{stderr}"
-    );
+    assert_refused(&suite, 2, &["random plan", "s.toml:9"]);
 }
 
 #[test]
 fn the_hit_key_requires_a_target_key() {
-    let stderr = assert_refused(&GOOD.replace("target = \"n1\"", "hit = \"n1\""), 2);
-    assert!(stderr.contains("set `target`"), "{stderr}");
+    let suite = GOOD.replace("target = \"n1\"", "hit = \"n1\"");
+    assert_refused(&suite, 2, &["set `target`"]);
 }

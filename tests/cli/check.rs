@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::support::schism;
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::{read, write};
+use crate::support::{Finished, schism};
 
 fn cases_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/cases")
@@ -10,19 +12,19 @@ fn cases_dir() -> PathBuf {
 
 #[test]
 fn every_fixture_history_gets_its_expected_exit_code() {
-    let index = std::fs::read_to_string(cases_dir().join("INDEX.tsv")).unwrap();
+    let index = read(cases_dir().join("INDEX.tsv"));
     let mut count = 0;
     for line in index.lines().skip(1) {
         let mut fields = line.split('\t');
         let (file, expected) = (fields.next().unwrap(), fields.next().unwrap());
-        let out = schism(&cases_dir(), &["check", file]);
+
         let code = match expected {
             "valid" => 0,
             "invalid" => 1,
             "inconclusive" => 3,
             other => panic!("{file}: unknown verdict {other}"),
         };
-        assert_eq!(out.code, code, "{file}\n{}{}", out.stdout, out.stderr);
+        exits(code, cases_dir(), &["check", file]);
         count += 1;
     }
     assert_eq!(count, 40);
@@ -30,22 +32,14 @@ fn every_fixture_history_gets_its_expected_exit_code() {
 
 #[test]
 fn a_violation_is_printed_with_its_operations() {
-    let out = schism(&cases_dir(), &["check", "u01-bad.jsonl"]);
-    assert_eq!(out.code, 1);
-    for word in ["stale-writes", "VIOLATED", "33", "34"] {
-        assert!(
-            out.stdout.contains(word),
-            "{word} is missing in\n{}",
-            out.stdout
-        );
-    }
+    let out = exits(1, cases_dir(), &["check", "u01-bad.jsonl"]);
+    assert_contains(&out.stdout, &["stale-writes", "VIOLATED", "33", "34"]);
     assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
 }
 
 #[test]
 fn json_output_has_verdict_counts_and_counterexample() {
-    let out = schism(&cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
-    assert_eq!(out.code, 1);
+    let out = exits(1, cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
     let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
     let property = &value["properties"][0];
     assert_eq!(property["verdict"], "invalid");
@@ -55,54 +49,36 @@ fn json_output_has_verdict_counts_and_counterexample() {
 
 #[test]
 fn an_unknown_checker_is_refused_with_a_suggestion() {
-    let out = schism(
-        &cases_dir(),
+    let out = exits(
+        2,
+        cases_dir(),
         &["check", "u01-bad.jsonl", "--checker", "stale-write"],
     );
-    assert_eq!(out.code, 2);
-    assert!(
-        out.stderr.contains("did you mean `stale-writes`?"),
-        "{}",
-        out.stderr
-    );
+    assert_contains(&out.stderr, &["did you mean `stale-writes`?"]);
 }
 
-/// The value of a parameter of the first checker, and whether the user set it.
-fn checker_setting(json: &str, name: &str) -> (String, bool) {
+/// Asserts the value of a parameter of the first checker, and whether the user set it.
+#[track_caller]
+fn assert_setting(json: &str, name: &str, value: &str, is_given: bool) {
     let result: serde_json::Value = serde_json::from_str(json).expect(json);
     let settings = result["properties"][0]["checked_with"].as_array();
     let mut settings = settings.expect("settings").iter();
     let setting = settings.find(|setting| setting["name"] == name);
     let setting = setting.expect("the parameter");
-    let value = setting["value"].as_str().expect("words").to_owned();
-    (value, setting["given"] == true)
+
+    assert_eq!(setting["value"], value, "{name}");
+    assert_eq!(setting["given"] == true, is_given, "{name}");
 }
 
 #[test]
 fn parameters_are_applied_and_invalid_ones_refused() {
     let check = |param: &str| {
-        schism(
-            &cases_dir(),
-            &[
-                "check",
-                "u01-good.jsonl",
-                "--json",
-                "--checker",
-                "linearizable",
-                "--param",
-                param,
-            ],
-        )
+        let line = format!("check u01-good.jsonl --json --checker linearizable --param {param}");
+        schism(cases_dir(), &words(&line))
     };
     let out = check("nil_reads=unknown");
-    assert_eq!(
-        checker_setting(&out.stdout, "nil_reads"),
-        ("unknown".to_owned(), true)
-    );
-    assert_eq!(
-        checker_setting(&out.stdout, "cas_fail"),
-        ("no-op".to_owned(), false)
-    );
+    assert_setting(&out.stdout, "nil_reads", "unknown", true);
+    assert_setting(&out.stdout, "cas_fail", "no-op", false);
     for (param, expected_text) in [
         ("nil_reads=unknwon", "did you mean `unknown`?"),
         ("nil_read=unknown", "did you mean `nil_reads`?"),
@@ -114,7 +90,7 @@ fn parameters_are_applied_and_invalid_ones_refused() {
     ] {
         let out = check(param);
         assert_eq!(out.code, 2, "{param}");
-        assert!(out.stderr.contains(expected_text), "{}", out.stderr);
+        assert_contains(&out.stderr, &[expected_text]);
     }
 }
 
@@ -128,19 +104,15 @@ fn a_misspelt_parameter_of_the_header_is_refused() {
         });
         let events = "{\"t\":0,\"p\":1,\"type\":\"invoke\",\"f\":\"read\",\"value\":null}\n\
                       {\"t\":1,\"p\":1,\"type\":\"ok\",\"f\":\"read\",\"value\":1}\n";
-        std::fs::write(dir.path().join("h.jsonl"), format!("{header}\n{events}")).unwrap();
-        schism(dir.path(), &["check", "h.jsonl"])
+        write(&dir, "h.jsonl", format!("{header}\n{events}"));
+        schism(&dir, &["check", "h.jsonl"])
     };
     // The read is valid only if `initial` is set.
     assert_eq!(check("register", "initial").code, 0);
     for workload in ["register", "", "of another harness"] {
         let out = check(workload, "inital");
         assert_eq!(out.code, 2, "{}", out.stdout);
-        assert!(
-            out.stderr.contains("did you mean `initial`?"),
-            "{}",
-            out.stderr
-        );
+        assert_contains(&out.stderr, &["did you mean `initial`?"]);
     }
     // Informational parameters of schism, and any parameter of another harness, are accepted.
     assert_eq!(check("register", "election_timeout_ms").code, 1);
@@ -148,7 +120,7 @@ fn a_misspelt_parameter_of_the_header_is_refused() {
     assert_eq!(check("register", "colour").code, 2);
 }
 
-fn check_public_history(file: &str, args: &[&str]) -> crate::support::Finished {
+fn check_public_history(file: &str, args: &[&str]) -> Finished {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/public");
     schism(&folder, &[&["check", file], args].concat())
 }
@@ -157,11 +129,11 @@ fn check_public_history(file: &str, args: &[&str]) -> crate::support::Finished {
 fn checkers_are_inferred_for_an_imported_history() {
     let out = check_public_history("porcupine/jepsen/etcd_000.log", &[]);
     assert_eq!(out.code, 1, "{}", out.stderr);
-    assert!(
-        out.stderr
-            .contains("note: inferred from the operations: --checker linearizable")
+    assert_contains(
+        &out.stderr,
+        &["note: inferred from the operations: --checker linearizable"],
     );
-    assert!(out.stdout.contains("format: log"), "{}", out.stdout);
+    assert_contains(&out.stdout, &["format: log"]);
     let out = check_public_history("porcupine/jepsen/etcd_002.log", &["--json"]);
     assert_eq!(out.code, 0, "{}", out.stderr);
     let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
@@ -177,77 +149,50 @@ fn checkers_are_inferred_for_an_imported_history() {
 #[test]
 fn flags_select_the_model_isolation_level_and_format() {
     let kv = "porcupine/kv/c01-bad.txt";
-    let out = check_public_history(
-        kv,
-        &["--checker", "linearizable", "--model", "kv", "--json"],
-    );
-    assert_eq!(
-        checker_setting(&out.stdout, "model"),
-        ("kv".to_owned(), true)
-    );
+    let out = check_public_history(kv, &words("--checker linearizable --model kv --json"));
+    assert_setting(&out.stdout, "model", "kv", true);
     let lists = "generated/txn/la-si-16-1.edn";
     let out = check_public_history(
         lists,
-        &[
-            "--checker",
-            "list-append",
-            "--level",
-            "snapshot-isolation",
-            "--json",
-        ],
+        &words("--checker list-append --level snapshot-isolation --json"),
     );
-    let level = "snapshot-isolation".to_owned();
-    assert_eq!(checker_setting(&out.stdout, "level"), (level, true));
+    assert_setting(&out.stdout, "level", "snapshot-isolation", true);
     for (args, expected_text) in [
+        ("--model kvs --checker linearizable", "did you mean `kv`?"),
         (
-            &["--model", "kvs", "--checker", "linearizable"][..],
-            "did you mean `kv`?",
-        ),
-        (
-            &["--level", "serializable", "--checker", "linearizable"],
+            "--level serializable --checker linearizable",
             "`append` would",
         ),
         (
-            &["--format", "ednn"],
+            "--format ednn",
             "unknown format `ednn`; known: schism, jepsen, etcd, json, edn, log",
         ),
         (
-            &["--format", "plume"],
+            "--format plume",
             "line 1, column 1: expected `r(KEY,VALUE,SESSION,TRANSACTION)`",
         ),
     ] {
-        let out = check_public_history(kv, args);
+        let out = check_public_history(kv, &words(args));
         assert_eq!(out.code, 2, "{args:?}");
-        assert!(
-            out.stderr.contains(expected_text),
-            "{args:?}: {}",
-            out.stderr
-        );
+        assert_contains(&out.stderr, &[expected_text]);
     }
 }
 
 #[test]
 fn a_jepsen_test_directory_resolves_to_its_history() {
     let dir = tempfile::tempdir().unwrap();
-    let out = schism(dir.path(), &["check", "."]);
-    assert_eq!(out.code, 2);
-    assert!(
-        out.stderr
-            .contains("expected history.jsonl or history.edn or"),
-        "{}",
-        out.stderr
-    );
+    let out = exits(2, &dir, &["check", "."]);
+    assert_contains(&out.stderr, &["expected history.jsonl or history.edn or"]);
     let ops = [
         "{:type :invoke, :f :write, :value [:x 1], :process 0}",
         "{:type :ok, :f :write, :value [:x 1], :process 0}",
         "{:type :invoke, :f :read, :value [:x nil], :process 0}",
         "{:type :ok, :f :read, :value [:x 2], :process 0}",
     ];
-    std::fs::write(dir.path().join("history.edn"), ops.join("\n")).unwrap();
-    let out = schism(dir.path(), &["check", "."]);
-    assert_eq!(out.code, 1, "{}", out.stderr);
-    assert!(out.stdout.contains("key x"), "{}", out.stdout);
-    let out = schism(dir.path(), &["check", ".", "--independent=false"]);
+    write(&dir, "history.edn", ops.join("\n"));
+    let out = exits(1, &dir, &["check", "."]);
+    assert_contains(&out.stdout, &["key x"]);
+    let out = schism(&dir, &["check", ".", "--independent=false"]);
     assert!(!out.stdout.contains("key x"), "{}", out.stdout);
 }
 
@@ -264,8 +209,8 @@ fn unasserted_checkers_do_not_change_the_exit_code() {
         let header = format!(
             r#"{{"schism":1,"kind":"history","checkers":["unique-ids","lease-stuck"]{asserts}}}"#
         );
-        std::fs::write(dir.path().join("h.jsonl"), format!("{header}\n{events}")).unwrap();
-        schism(dir.path(), &["check", "h.jsonl"]).code
+        write(&dir, "h.jsonl", format!("{header}\n{events}"));
+        schism(&dir, &["check", "h.jsonl"]).code
     };
     assert_eq!(code(r#","asserts":["unique-ids"]"#), 0);
     assert_eq!(code(r#","asserts":["unique-ids","lease-stuck"]"#), 3);

@@ -6,8 +6,10 @@ mod images;
 
 use std::fs::File;
 
+use crate::assertions::{assert_contains, exits, wait_until};
+use crate::files::{dir_with_suite, read};
 use crate::lifecycle::BackgroundRun;
-use crate::support::{program, results, schism};
+use crate::support::{program, results};
 
 const SPEC: &str = r#"
 name = "t"
@@ -25,7 +27,7 @@ expect = "invalid:stale-writes"
 
 /// The output of a Docker command, or `None` if it fails.
 fn docker(args: &[&str]) -> Option<String> {
-    let output = program(std::path::Path::new("/"), "docker", args).output();
+    let output = program("/", "docker", args).output();
     let output = output.ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -36,8 +38,7 @@ pub fn ensure_image() {
     let lock = File::create(concat!(env!("CARGO_TARGET_TMPDIR"), "/image.lock")).unwrap();
     lock.lock().unwrap();
     if docker(&["image", "inspect", "schism/conclave"]).is_none() {
-        let out = schism(std::path::Path::new("/"), &["image", "build", "conclave"]);
-        assert_eq!(out.code, 0, "{}", out.stderr);
+        exits(0, "/", &["image", "build", "conclave"]);
     }
 }
 
@@ -51,12 +52,10 @@ fn container_ids(controller: u32) -> String {
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn a_paused_holder_in_a_container_makes_a_stale_write() {
     ensure_image();
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let run = results(dir.path(), "t").join("a");
-    let plan = std::fs::read_to_string(run.join("plan.toml")).unwrap();
+    let dir = dir_with_suite(SPEC);
+    exits(0, &dir, &["run", "s.toml"]);
+    let run = results(&dir, "t").join("a");
+    let plan = read(run.join("plan.toml"));
     assert!(plan.contains("image = \"schism/conclave\""), "{plan}");
 }
 
@@ -68,33 +67,23 @@ fn containers_are_removed_when_their_controller_is_killed() {
     let pid = running.pid();
     assert_ne!(container_ids(pid), "");
     running.kill();
-    for _ in 0..600 {
-        if container_ids(pid).is_empty() {
-            return;
-        }
-        crate::lifecycle::pause();
-    }
-    panic!("still there after half a minute: {}", container_ids(pid));
+    wait_until("the containers are gone", || container_ids(pid).is_empty());
 }
 
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn a_missing_image_is_reported_with_a_remedy() {
     ensure_image();
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
-    let out = schism(
-        dir.path(),
-        &["run", "s.toml", "--image", "schism/nowhere:1"],
+    let dir = dir_with_suite(SPEC);
+    let out = exits(4, &dir, &["run", "s.toml", "--image", "schism/nowhere:1"]);
+    assert_contains(
+        &out.stderr,
+        &[
+            "cannot find or pull image `schism/nowhere:1`",
+            "never pulled",
+            "schism image build",
+        ],
     );
-    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    for expected_text in [
-        "cannot find or pull image `schism/nowhere:1`",
-        "never pulled",
-        "schism image build",
-    ] {
-        assert!(out.stderr.contains(expected_text), "{}", out.stderr);
-    }
 }
 
 #[test]
@@ -111,8 +100,6 @@ fn a_user_defined_fault_is_healed_when_the_controller_is_killed() {
     let (mark, pid) = (running.run_dir().join("nodes/n1/mark"), running.pid());
     assert!(mark.exists());
     running.kill();
-    for _ in (0..1200).take_while(|_| !container_ids(pid).is_empty()) {
-        crate::lifecycle::pause();
-    }
+    wait_until("the containers are gone", || container_ids(pid).is_empty());
     assert!(!mark.exists());
 }

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::{dir_with_suite, read, write};
 use crate::support::results;
 
 const VALID: &str = r#"echo '{"verdict":"valid","checked":1}'"#;
@@ -18,7 +19,7 @@ const CELL: &str = "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nworkloa
 fn a_custom_checker_passes_only_with_valid_output_and_exit_0() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(dir.join("h.jsonl"), HISTORY).unwrap();
+    write(dir, "h.jsonl", HISTORY);
     for (code, command, message) in [
         (0, format!("grep -q frob && {VALID}"), "\"valid\""),
         (0, format!("sleep 600 & {VALID}"), "\"valid\""),
@@ -32,30 +33,13 @@ fn a_custom_checker_passes_only_with_valid_output_and_exit_0() {
         (3, "true".to_owned(), "malformed"),
         (3, "yes".to_owned(), "exceeds"),
     ] {
-        assert_contains(
-            &exits(
-                code,
-                dir,
-                &["check", "h.jsonl", "--json", "--command", &command],
-            )
-            .stdout,
-            &[message],
-        );
+        let args = ["check", "h.jsonl", "--json", "--command", &command];
+        assert_contains(&exits(code, dir, &args).stdout, &[message]);
     }
     let hangs = format!("{VALID}; sleep 600");
-    let out = exits(
-        3,
-        dir,
-        &[
-            "check",
-            "h.jsonl",
-            "--json",
-            "--time-limit",
-            "200ms",
-            "--command",
-            &hangs,
-        ],
-    );
+    let mut args = words("check h.jsonl --json --time-limit 200ms --command");
+    args.push(&hangs);
+    let out = exits(3, dir, &args);
     assert_contains(&out.stdout, &["timed out"]);
     fs::write(
         dir.join("h.jsonl"),
@@ -70,18 +54,18 @@ fn stored_custom_checkers_run_only_with_the_opt_in_flag() {
     const FLAG: &str = "--run-custom-checkers";
     let dir = tempfile::tempdir().unwrap();
     let (dir, marker) = (dir.path(), dir.path().join("ran"));
-    fs::write(
-        dir.join("good.sh"),
+    write(
+        dir,
+        "good.sh",
         format!("touch {}\r\ngrep -q write && {VALID}\r\n", marker.display()),
-    )
-    .unwrap();
+    );
     let checkers = format!(
         "checkers.good = 'sh good.sh'\ncheckers.even.command = {INVALID:?}\nasserts = ['good', 'even']\nexpect = 'invalid:even'"
     );
-    fs::write(dir.join("s.toml"), format!("{CELL}{checkers}")).unwrap();
+    write(dir, "s.toml", format!("{CELL}{checkers}"));
     exits(0, dir, &["run", "s.toml"]);
     let run = results(dir, "s").join("c");
-    let page = fs::read_to_string(run.join("report.html")).unwrap();
+    let page = read(run.join("report.html"));
     assert_contains(&page, &["sh good.sh", "value: &lt;b&gt;1"]);
     fs::remove_file(dir.join("good.sh")).unwrap();
     let run = run.to_str().unwrap();
@@ -105,13 +89,8 @@ fn stored_custom_checkers_run_only_with_the_opt_in_flag() {
 
 #[test]
 fn a_checker_is_asserted_by_default_and_its_crash_is_inconclusive() {
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(
-        dir.path().join("s.toml"),
-        format!("{CELL}checkers.own = 'echo kaput >&2; exit 9'"),
-    )
-    .unwrap();
-    assert_contains(&exits(3, dir.path(), &["run", "s.toml"]).stdout, &["kaput"]);
+    let dir = dir_with_suite(format!("{CELL}checkers.own = 'echo kaput >&2; exit 9'"));
+    assert_contains(&exits(3, &dir, &["run", "s.toml"]).stdout, &["kaput"]);
 }
 
 #[test]
@@ -128,14 +107,8 @@ fn bad_definitions_are_refused() {
         ),
         ("own = { command = 'x', sources.'../x' = '' }", "outside"),
     ] {
-        fs::write(
-            dir.path().join("s.toml"),
-            format!("{CELL}checkers.{definition}"),
-        )
-        .unwrap();
-        assert_contains(
-            &exits(2, dir.path(), &["plan", "s.toml"]).stderr,
-            &["s.toml:8:", message],
-        );
+        write(&dir, "s.toml", format!("{CELL}checkers.{definition}"));
+        let stderr = exits(2, &dir, &["plan", "s.toml"]).stderr;
+        assert_contains(&stderr, &["s.toml:8:", message]);
     }
 }

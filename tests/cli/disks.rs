@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+use crate::assertions::{assert_contains, wait_until};
 use crate::containers::ensure_image;
-use crate::lifecycle::{BackgroundRun, pause, processes_using};
-use crate::support::{Finished, program, results, schism};
+use crate::files::dir_with_suite;
+use crate::lifecycle::{BackgroundRun, processes_using};
+use crate::support::{Finished, program, results, run_to_exit, schism};
 
 const LOSES_WRITES: &str = r#"
 name = "t"
@@ -30,12 +32,6 @@ time-limit = "5m"
 faults = [{ at = "500ms", fault = "disk-slow", target = "all", for = "4m", params = { delay = "1h" } }]
 "#;
 
-fn suite(spec: &str) -> tempfile::TempDir {
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("s.toml"), spec).unwrap();
-    dir
-}
-
 fn assert_lost_writes_and_kept_data(dir: &Path, out: &Finished) {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let mut data = fs::read_dir(results(dir, "t").join("a/nodes/n1/conclave")).unwrap();
@@ -46,8 +42,8 @@ fn assert_lost_writes_and_kept_data(dir: &Path, out: &Finished) {
 #[ignore = "needs Docker, mmdebstrap and /dev/fuse: ./test all"]
 fn power_loss_works_in_containers() {
     ensure_image();
-    let dir = suite(&format!("{LOSES_WRITES}backend = \"docker\"\n"));
-    let out = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
+    let dir = dir_with_suite(format!("{LOSES_WRITES}backend = \"docker\"\n"));
+    let out = schism(&dir, &["run", "s.toml", "--keep-data"]);
     assert_lost_writes_and_kept_data(dir.path(), &out);
 }
 
@@ -60,7 +56,7 @@ fn power_loss_works_over_ssh() {
         tempfile::tempdir().unwrap(),
     );
     let mut run = lab.run(dir.path(), LOSES_WRITES, &[]);
-    let out = Finished::of(&run.arg("--keep-data").output().unwrap());
+    let out = run_to_exit(run.arg("--keep-data"));
     assert_lost_writes_and_kept_data(dir.path(), &out);
     lab.wait_until_clean();
 }
@@ -73,24 +69,19 @@ fn a_killed_controller_leaves_no_process_in_a_stalled_fsync() {
     let dir = running.run_dir();
     assert!(!processes_using(&dir).is_empty());
     running.kill();
-    for _ in 0..1200 {
-        if processes_using(&dir).is_empty() {
-            return;
-        }
-        pause();
-    }
-    panic!("still running: {:?}", processes_using(&dir));
+    wait_until("no process is left", || processes_using(&dir).is_empty());
 }
 
 #[test]
 #[ignore = "needs root and /dev/fuse: ./test all"]
 fn disk_faults_are_refused_without_access_to_dev_fuse() {
-    let dir = suite(LOSES_WRITES);
+    let dir = dir_with_suite(LOSES_WRITES);
     let script = "mount --bind -o nodev /dev/fuse /dev/fuse && exec \"$0\" run s.toml";
     let args = ["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_schism")];
-    let out = Finished::of(&program(dir.path(), "unshare", &args).output().unwrap());
+    let out = run_to_exit(&mut program(&dir, "unshare", &args));
     assert_ne!(out.code, 0);
-    for text in ["cannot inject `power-loss`", "chmod 666 /dev/fuse"] {
-        assert!(out.stderr.contains(text), "{}", out.stderr);
-    }
+    assert_contains(
+        &out.stderr,
+        &["cannot inject `power-loss`", "chmod 666 /dev/fuse"],
+    );
 }

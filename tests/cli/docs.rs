@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
+use crate::assertions::{assert_contains, exits};
 use crate::support::schism;
 
 #[test]
 fn generated_pages_are_up_to_date() {
     let generated = tempfile::tempdir().unwrap();
-    let out = schism(generated.path(), &["docs", "--write", "."]);
-    assert_eq!(out.code, 0, "{}", out.stderr);
+    exits(0, generated.path(), &["docs", "--write", "."]);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     for (dir, count) in [("", 6), ("checkers", checkers::CHECKERS.len() + 1)] {
         let pages = fs::read_dir(generated.path().join(dir))
@@ -31,19 +31,14 @@ fn generated_pages_are_up_to_date() {
 #[test]
 fn a_page_is_printed_and_a_misspelt_name_gets_a_suggestion() {
     let dir = tempfile::tempdir().unwrap();
-    let page = schism(dir.path(), &["docs", "client-protocol"]);
+    let page = schism(&dir, &["docs", "client-protocol"]);
     assert!(page.stdout.starts_with("# "), "{}", page.stdout);
-    let page = schism(dir.path(), &["docs", "checkers/stale-writes"]);
+    let page = schism(&dir, &["docs", "checkers/stale-writes"]);
     assert!(
         page.stdout.starts_with("# stale-writes\n"),
         "{}",
         page.stdout
     );
-    let wrong = schism(dir.path(), &["docs", "checker"]);
-    assert_eq!(wrong.code, 2);
-    assert!(
-        wrong.stderr.contains("did you mean `checkers`"),
-        "{}",
-        wrong.stderr
-    );
+    let wrong = exits(2, &dir, &["docs", "checker"]);
+    assert_contains(&wrong.stderr, &["did you mean `checkers`"]);
 }

@@ -1,7 +1,6 @@
 //! Tests that event files are read correctly across encodings, line endings and log rotation.
 
-use std::fs;
-
+use crate::files::write;
 use crate::support::{results, schism};
 
 /// A Python application that logs 60 events, one with a stale token, in the style given as its
@@ -43,25 +42,24 @@ time.sleep(600)
 fn every_event_is_read_once_across_encodings_and_log_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::create_dir(dir.join("app")).unwrap();
-    fs::write(dir.join("app/app.py"), APPLICATION).unwrap();
+    write(dir, "app/app.py", APPLICATION);
     let system = "start = 'exec python3 {{folder}}/app.py {{style}}'\nparams.style = ''\n\
         [events]\nfollow = 'app.events'\nignore = '^INFO '\ntime-zone = 'Asia/Tokyo'";
-    fs::write(dir.join("app/system.toml"), system).unwrap();
+    write(dir, "app/system.toml", system);
     let styles = [
         "windows", "mac", "logger", "rotate", "copy", "truncate", "link",
     ];
     let cells =
         styles.map(|style| format!("[[cell]]\nid = '{style}'\nsystem-params.style = '{style}'\n"));
     let defaults = "[defaults]\nsystem = './app'\nnodes = 1\ntime-limit = '5s'\nsettle = '1s'";
-    fs::write(
-        dir.join("s.toml"),
+    write(
+        dir,
+        "s.toml",
         format!(
             "name = 't'\njobs = 4\nfollow-up = '0s'\n{defaults}\n{}",
             cells.concat()
         ),
-    )
-    .unwrap();
+    );
     let out = schism(dir, &["run", "s.toml"]);
     for style in styles {
         let run = results(dir, "t").join(style);

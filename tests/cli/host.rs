@@ -1,12 +1,13 @@
 //! Host stalls and resource exhaustion never cause a false positive.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::assertions::assert_contains;
+use crate::files::{dir_with_suite, read, write};
 use crate::lifecycle::{BackgroundRun, result};
 use crate::support::{program, schism};
 
@@ -23,7 +24,7 @@ checker-params = { max_terms = 3 }
 
 /// The node and duration in ms of each host problem with this reason in a run's history.
 fn host_problems(running: &BackgroundRun, why: &str) -> Vec<(Value, u64)> {
-    let history = std::fs::read_to_string(running.run_dir().join("history.jsonl")).unwrap();
+    let history = read(running.run_dir().join("history.jsonl"));
     let events = history.lines().filter(|line| line.contains("\"host\""));
     let events = events.map(|line| serde_json::from_str::<Value>(line).unwrap());
     events
@@ -40,22 +41,20 @@ fn host_problems(running: &BackgroundRun, why: &str) -> Vec<(Value, u64)> {
 
 /// A process and its descendants.
 fn process_tree(root: u32) -> Vec<Pid> {
-    let mut process_tree = vec![root];
-    let mut known = HashSet::from([root]);
-    while let Some(next) = process_tree.iter().copied().find(|pid| known.remove(pid)) {
+    let mut pids = vec![root];
+    let mut visited = 0;
+    while let Some(&next) = pids.get(visited) {
+        visited += 1;
         let tasks = std::fs::read_dir(format!("/proc/{next}/task")).into_iter();
         for task in tasks.flatten().flatten() {
             let children = std::fs::read_to_string(task.path().join("children"));
-            let children = children.unwrap_or_default();
-            let children = children.split_whitespace().map(|pid| pid.parse().unwrap());
-            for child in children {
-                process_tree.push(child);
-                known.insert(child);
+            for child in children.unwrap_or_default().split_whitespace() {
+                pids.push(child.parse().unwrap());
             }
         }
     }
-    let pids = process_tree.into_iter().map(|pid| pid.try_into().unwrap());
-    pids.map(Pid::from_raw).collect()
+    let to_pid = |pid: u32| Pid::from_raw(pid.cast_signed());
+    pids.into_iter().map(to_pid).collect()
 }
 
 #[expect(clippy::disallowed_methods, reason = "other processes stand still")]
@@ -104,8 +103,7 @@ fn time_after_the_workload_stops_does_not_count_as_an_outage() {
 
 #[test]
 fn a_briefly_full_disk_exits_4() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), WITHOUT_FAULTS).unwrap();
+    let dir = dir_with_suite(WITHOUT_FAULTS);
     std::fs::create_dir(dir.path().join("small")).unwrap();
     // The small file system exists only in this mount namespace.
     let script = "mount -t tmpfs -o size=8m none small || exit 99
@@ -115,7 +113,7 @@ fn a_briefly_full_disk_exits_4() {
         sleep 1; rm small/filler
         wait $pid";
     let exe = env!("CARGO_BIN_EXE_schism");
-    let output = program(dir.path(), "unshare", &["-rm", "sh", "-c", script, exe]).output();
+    let output = program(&dir, "unshare", &["-rm", "sh", "-c", script, exe]).output();
     let output = output.unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(4), "{printed}");
@@ -123,15 +121,14 @@ fn a_briefly_full_disk_exits_4() {
 
 #[test]
 fn cpu_starvation_causes_no_false_positive() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), WITHOUT_FAULTS).unwrap();
+    let dir = dir_with_suite(WITHOUT_FAULTS);
     // Everything shares one CPU with busy loops of a higher priority.
     let script = "for i in 1 2 3; do while :; do :; done & busy=\"$busy $!\"; done
         nice -n 15 \"$0\" run s.toml; code=$?
         kill $busy; exit $code";
     let exe = env!("CARGO_BIN_EXE_schism");
     let args = ["-c", "0", "sh", "-c", script, exe];
-    let output = program(dir.path(), "taskset", &args).output().unwrap();
+    let output = program(&dir, "taskset", &args).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
     // Startup or healing may time out.
     let code = output.status.code();
@@ -146,12 +143,12 @@ fn an_out_of_memory_kill_is_not_reported_as_a_crash() {
 {"i":1,"t":700,"p":"observer","node":"n1","type":"info","f":"exit","value":{"service":"db","how":"signal 9"}}
 "#;
     let check = |history: &str| {
-        std::fs::write(dir.path().join("h.jsonl"), history).unwrap();
-        schism(dir.path(), &["check", "h.jsonl", "--checker", "crash"])
+        write(&dir, "h.jsonl", history);
+        schism(&dir, &["check", "h.jsonl", "--checker", "crash"])
     };
     assert_eq!(check(history).code, 1);
     let killed = r#"{"i":2,"t":900,"p":"observer","node":"n1","type":"info","f":"host","value":{"why":"out-of-memory","from_ns":500,"until_ns":900}}"#;
     let out = check(&format!("{history}{killed}\n"));
     assert_eq!(out.code, 3, "{}{}", out.stdout, out.stderr);
-    assert!(out.stdout.contains("ran out of memory"), "{}", out.stdout);
+    assert_contains(&out.stdout, &["ran out of memory"]);
 }

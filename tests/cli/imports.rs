@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::path::Path;
 
+use crate::assertions::{assert_contains, exits};
+use crate::files::write;
 use crate::support::{Finished, schism};
 
 const STALE: &str = "
@@ -17,10 +19,8 @@ fn gzipped(text: &str) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn write_and_check(dir: &Path, file: &str, text: &[u8], args: &[&str]) -> Finished {
-    let path = dir.join(file);
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    std::fs::write(&path, text).unwrap();
+fn check_file(dir: impl AsRef<Path>, file: &str, text: &[u8], args: &[&str]) -> Finished {
+    write(&dir, file, text);
     schism(dir, &[&["check", file], args].concat())
 }
 
@@ -110,7 +110,7 @@ const CASES: &[Case] = &[
 fn histories_of_other_harnesses_are_checked() {
     let dir = tempfile::tempdir().unwrap();
     for (file, text, args, code, expected_text) in CASES {
-        let out = write_and_check(dir.path(), file, text.as_bytes(), args);
+        let out = check_file(&dir, file, text.as_bytes(), args);
         assert_eq!(out.code, *code, "{file}\n{}{}", out.stdout, out.stderr);
         let printed = out.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(printed.contains(expected_text), "{file}\n{}", out.stdout);
@@ -120,20 +120,14 @@ fn histories_of_other_harnesses_are_checked() {
 #[test]
 fn every_history_in_a_jepsen_store_is_checked() {
     let dir = tempfile::tempdir().unwrap();
-    let out = write_and_check(
-        dir.path(),
-        "store/raft/1/history.edn.gz",
-        &gzipped(STALE),
-        &[],
-    );
+    let out = check_file(&dir, "store/raft/1/history.edn.gz", &gzipped(STALE), &[]);
     assert_eq!(out.code, 1, "{}", out.stderr);
     let good = STALE.replace("[0 nil], :process 1}", "[0 3], :process 1}");
     let good = good.replacen("[0 3], :process 1}", "[0 nil], :process 1}", 1);
-    write_and_check(dir.path(), "store/raft/2/history.edn", good.as_bytes(), &[]);
+    check_file(&dir, "store/raft/2/history.edn", good.as_bytes(), &[]);
     std::os::unix::fs::symlink("2", dir.path().join("store/raft/latest")).unwrap();
-    assert_eq!(schism(dir.path(), &["check", "store/raft/latest"]).code, 0);
-    let all = schism(dir.path(), &["check", "store"]);
-    assert_eq!(all.code, 1, "{}", all.stderr);
+    exits(0, &dir, &["check", "store/raft/latest"]);
+    let all = exits(1, &dir, &["check", "store"]);
     assert_eq!(
         all.stdout.matches("== store/raft/").count(),
         2,
@@ -142,28 +136,17 @@ fn every_history_in_a_jepsen_store_is_checked() {
     );
 
     // Given Jepsen's results file, `check` reads the history beside it.
-    let results = write_and_check(
-        dir.path(),
-        "store/raft/1/results.edn",
-        b"{:valid? false}",
-        &[],
-    );
+    let results = check_file(&dir, "store/raft/1/results.edn", b"{:valid? false}", &[]);
     assert_eq!(results.code, 1);
-    assert!(
-        results
-            .stderr
-            .contains("a Jepsen results file, `:valid? false`; checking"),
-        "{}",
-        results.stderr
+    assert_contains(
+        &results.stderr,
+        &["a Jepsen results file, `:valid? false`; checking"],
     );
-    let alone = write_and_check(dir.path(), "results.edn", b"{:valid? false}", &[]);
+    let alone = check_file(&dir, "results.edn", b"{:valid? false}", &[]);
     assert_eq!(alone.code, 2);
-    assert!(
-        alone
-            .stderr
-            .contains("not a history; expected a history in the same directory"),
-        "{}",
-        alone.stderr
+    assert_contains(
+        &alone.stderr,
+        &["not a history; expected a history in the same directory"],
     );
 }
 
@@ -177,21 +160,11 @@ fn operations_after_a_long_log_preamble_are_found() {
 2026-12-01 12:00:00,1{GMT}\tINFO\t[w 0] jepsen.util: 0\t:invoke\t:read\tnil
 2026-12-01 12:00:00,1{GMT}\tINFO\t[w 0] jepsen.util: 0\t:ok\t:read\t2\n";
     let log = setup.repeat(8_000) + ops;
-    let out = write_and_check(dir.path(), "jepsen.log", log.as_bytes(), &[]);
+    let out = check_file(&dir, "jepsen.log", log.as_bytes(), &[]);
     assert_eq!(out.code, 1, "{}", out.stderr);
-    let out = write_and_check(
-        dir.path(),
-        "jepsen.log",
-        setup.repeat(8_000).as_bytes(),
-        &[],
-    );
+    let out = check_file(&dir, "jepsen.log", setup.repeat(8_000).as_bytes(), &[]);
     assert_eq!(out.code, 2);
-    assert!(
-        out.stderr
-            .contains("expected a history in one of the formats"),
-        "{}",
-        out.stderr
-    );
+    assert_contains(&out.stderr, &["expected a history in one of the formats"]);
 }
 
 #[test]
@@ -200,11 +173,7 @@ fn a_decompression_bomb_stops_at_the_memory_limit() {
     let op = "{:type :invoke, :f :read, :process nil}";
     let bomb = gzipped(&op.repeat(1_000_000));
     assert!(bomb.len() < 1 << 20);
-    let out = write_and_check(dir.path(), "history.edn.gz", &bomb, &["--memory", "8"]);
+    let out = check_file(&dir, "history.edn.gz", &bomb, &["--memory", "8"]);
     assert_eq!(out.code, 2);
-    assert!(
-        out.stderr.contains("more than 8 MiB of memory"),
-        "{}",
-        out.stderr
-    );
+    assert_contains(&out.stderr, &["more than 8 MiB of memory"]);
 }

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::assertions::{assert_contains, exits};
+use crate::files::{dir_with_suite, read};
 use crate::support::{Finished, command, schism};
 
 const LISTS: &[&str] = &[
@@ -21,8 +23,7 @@ fn repository() -> &'static Path {
 
 /// The names that `schism list` prints for a registry.
 fn listed_names(what: &str) -> Vec<String> {
-    let out = schism(repository(), &["list", what, "--markdown"]);
-    assert_eq!(out.code, 0, "{}", out.stderr);
+    let out = exits(0, repository(), &["list", what, "--markdown"]);
     let rows = out.stdout.lines().skip(2);
     rows.map(|row| row.split(" | ").next().unwrap().trim_start_matches("| "))
         .map(str::to_owned)
@@ -31,8 +32,7 @@ fn listed_names(what: &str) -> Vec<String> {
 
 #[test]
 fn doctor_reports_this_host_as_usable() {
-    let out = schism(repository(), &["doctor", "--json"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let out = exits(0, repository(), &["doctor", "--json"]);
     let all: Value = serde_json::from_str(&out.stdout).unwrap();
     assert_eq!(all["usable"], true);
     let local = &all["backends"][0];
@@ -63,8 +63,7 @@ fn doctor_reports_this_host_as_usable() {
         assert!(works, "{capability}");
         assert_ne!(capability["found"], "", "{capability}");
     }
-    let printed = schism(repository(), &["doctor"]);
-    assert_eq!(printed.code, 0);
+    let printed = exits(0, repository(), &["doctor"]);
     assert!(
         printed.stdout.starts_with("A cluster can run here.\n"),
         "{}",
@@ -77,11 +76,10 @@ fn every_list_can_be_printed() {
     for what in LISTS {
         let names = listed_names(what);
         assert!(!names.is_empty(), "{what} is empty");
-        let out = schism(repository(), &["list", what]);
-        assert_eq!(out.code, 0, "{}", out.stderr);
+        let out = exits(0, repository(), &["list", what]);
         assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
         for name in names {
-            assert!(out.stdout.contains(&name), "{name} is missing in {what}");
+            assert_contains(&out.stdout, &[&name]);
             let printed = schism(repository(), &["list", what, &name]);
             let more = printed.stdout.lines().count() > 1;
             assert!(
@@ -95,17 +93,11 @@ fn every_list_can_be_printed() {
 
 #[test]
 fn list_prints_one_entry_in_full() {
-    let out = schism(repository(), &["list", "faults", "freeze"]);
-    assert_eq!(out.code, 0, "{}", out.stderr);
-    assert!(out.stdout.contains("SIGSTOP"), "{}", out.stdout);
+    let out = exits(0, repository(), &["list", "faults", "freeze"]);
+    assert_contains(&out.stdout, &["SIGSTOP"]);
     assert!(!out.stdout.contains("\n## "), "{}", out.stdout);
-    let out = schism(repository(), &["list", "faults", "freze"]);
-    assert_eq!(out.code, 2);
-    assert!(
-        out.stderr.contains("did you mean `freeze`?"),
-        "{}",
-        out.stderr
-    );
+    let out = exits(2, repository(), &["list", "faults", "freze"]);
+    assert_contains(&out.stderr, &["did you mean `freeze`?"]);
 }
 
 #[test]
@@ -140,7 +132,7 @@ fn every_registry_entry_has_a_section_in_the_docs() {
                 "checkers" => format!("docs/checkers/{name}.md"),
                 _ => format!("docs/{what}.md"),
             };
-            let page = std::fs::read_to_string(repository().join(&path)).unwrap();
+            let page = read(repository().join(&path));
             let headed = page
                 .lines()
                 .any(|line| line.starts_with('#') && line.contains(&name));
@@ -151,7 +143,7 @@ fn every_registry_entry_has_a_section_in_the_docs() {
 
 #[test]
 fn the_readme_lists_the_current_exit_codes() {
-    let readme = std::fs::read_to_string(repository().join("README.md")).unwrap();
+    let readme = read(repository().join("README.md"));
     let table = schism(repository(), &["list", "exit-codes", "--markdown"]).stdout;
     assert!(
         readme.contains(&table),
@@ -161,7 +153,6 @@ fn the_readme_lists_the_current_exit_codes() {
 
 #[test]
 fn progress_goes_to_stderr_and_the_table_to_stdout() {
-    let dir = tempfile::tempdir().unwrap();
     let spec = r#"
 name = "t"
 about = "nothing happens"
@@ -174,9 +165,8 @@ time-limit = "2s"
 settle = "2s"
 checker-params = { max_terms = 3 }
 "#;
-    std::fs::write(dir.path().join("s.toml"), spec).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let dir = dir_with_suite(spec);
+    let out = exits(0, &dir, &["run", "s.toml", "--seed", "1"]);
     for text in [&out.stdout, &out.stderr] {
         assert!(
             !text.contains(['\u{1b}', '\r']),
@@ -194,7 +184,7 @@ checker-params = { max_terms = 3 }
     for (line, begin) in lines.iter().zip(begins) {
         assert!(line.starts_with(begin), "{line} instead of {begin}");
     }
-    assert!(out.stdout.contains("quiet") && out.stdout.contains("passed"));
+    assert_contains(&out.stdout, &["quiet", "passed"]);
     assert!(!out.stdout.contains("running workload"), "{}", out.stdout);
     let last: Vec<&str> = out.stdout.lines().rev().take(2).collect();
     let [report, summary] = last[..] else {

@@ -1,18 +1,17 @@
 //! `schism init --from`: copies of built-in systems, and conversions of Compose files.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use ::systems::{Server, System};
 
 use crate::assertions::{assert_contains, exits};
-use crate::support::{Finished, program};
+use crate::files::{read, write, write_executable};
+use crate::support::{program, run_to_exit};
 
 const ETCD: &str = include_str!("compose/etcd.yml");
 
 fn convert_compose_file(dir: &Path, compose: impl AsRef<[u8]>, code: i32) -> String {
-    fs::write(dir.join("compose.yml"), compose).unwrap();
+    write(dir, "compose.yml", compose);
     exits(code, dir, &["init", "db", "--from", "compose.yml"]).stderr
 }
 
@@ -28,33 +27,22 @@ fn run_start_script(dir: &Path, number: usize) -> String {
     let services = system
         .services(&servers[number - 1], &servers, system.defaults(), "schism")
         .unwrap();
-    fs::write(
-        dir.join("entrypoint"),
-        "#!/bin/sh\nprintf '[%s]' \"$@\"; echo; env",
-    )
-    .unwrap();
-    fs::set_permissions(dir.join("entrypoint"), fs::Permissions::from_mode(0o755)).unwrap();
+    let entrypoint = "#!/bin/sh\nprintf '[%s]' \"$@\"; echo; env";
+    write_executable(dir, "entrypoint", entrypoint);
     let mut shell = program(dir, "/bin/sh", &["-c", &services[0].script]);
-    assert_contains(
-        &Finished::of(&shell.output().unwrap()).stderr,
-        &["needs its image"],
-    );
+    let stderr = run_to_exit(&mut shell).stderr;
+    assert_contains(&stderr, &["needs its image"]);
     shell.env("PATH", ".:/usr/bin:/bin");
-    let definition = fs::read_to_string(dir.join("db/system.toml")).unwrap();
+    let definition = read(dir.join("db/system.toml"));
     let definition: toml::Table = definition.parse().unwrap();
     let tables = ["secrets", "environment"].map(|table| definition.get(table)?.as_table());
     for (name, command) in tables.into_iter().flatten().flatten() {
         let mut print = program(dir, "/bin/sh", &["-c", command.as_str().unwrap()]);
-        let value = Finished::of(
-            &print
-                .env("SCHISM", env!("CARGO_BIN_EXE_schism"))
-                .output()
-                .unwrap(),
-        );
+        let value = run_to_exit(print.env("SCHISM", env!("CARGO_BIN_EXE_schism")));
         assert_eq!(value.code, 0, "{}", value.stderr);
         shell.env(name.to_uppercase(), value.stdout.trim_end());
     }
-    Finished::of(&shell.output().unwrap()).stdout
+    run_to_exit(&mut shell).stdout
 }
 
 #[test]
@@ -65,12 +53,10 @@ fn every_built_in_system_is_copied_with_a_suite_that_uses_the_copy() {
         exits(0, dir, &args);
         let copy = dir.join(format!("my-{}", system.name()));
         exits(0, &copy, &["plan", "suite.toml"]);
-        fs::write(copy.join("system.toml"), "edited = 1").unwrap();
+        write(&copy, "system.toml", "edited = 1");
         assert_contains(&exits(2, dir, &args).stderr, &["already exists"]);
-        assert_contains(
-            &exits(2, &copy, &["plan", "suite.toml"]).stderr,
-            &["`edited`"],
-        );
+        let stderr = exits(2, &copy, &["plan", "suite.toml"]).stderr;
+        assert_contains(&stderr, &["`edited`"]);
     }
 }
 
@@ -81,8 +67,9 @@ fn etcd_members_become_nodes_and_unsupported_keys_are_listed() {
     for compose in [ETCD.as_bytes(), windows.as_bytes(), &utf16] {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
+        let summary = convert_compose_file(dir, compose, 0);
         assert_contains(
-            &convert_compose_file(dir, compose, 0),
+            &summary,
             &[
                 "n3 = etcd-3\n",
                 "Role dashboard",
@@ -94,17 +81,16 @@ fn etcd_members_become_nodes_and_unsupported_keys_are_listed() {
                 "volume /tmp/etcd-data",
             ],
         );
+        let output = run_start_script(dir, 1);
         assert_contains(
-            &run_start_script(dir, 1),
+            &output,
             &[
                 "[etcd][--name][n1]",
                 "=n1=http://n1:2380,n2=http://n2:2380,n3=http://10.9.0.3:2380\n",
             ],
         );
-        assert_contains(
-            &run_start_script(dir, 3),
-            &["ETCD_NAME=n3\n", "TOKEN=staging\n"],
-        );
+        let output = run_start_script(dir, 3);
+        assert_contains(&output, &["ETCD_NAME=n3\n", "TOKEN=staging\n"]);
     }
 }
 
@@ -112,8 +98,9 @@ fn etcd_members_become_nodes_and_unsupported_keys_are_listed() {
 fn zookeeper_server_ids_are_preserved() {
     let dir = tempfile::tempdir().unwrap();
     convert_compose_file(dir.path(), include_str!("compose/zookeeper.yml"), 0);
+    let output = run_start_script(dir.path(), 2);
     assert_contains(
-        &run_start_script(dir.path(), 2),
+        &output,
         &["[]\n", "ZOO_MY_ID=2\n", "=n1:2888:3888;2181 server.2=n2:"],
     );
 }
@@ -122,17 +109,19 @@ fn zookeeper_server_ids_are_preserved() {
 fn the_redis_primary_becomes_n1_and_its_config_file_is_copied() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(dir.join("redis.conf"), include_str!("compose/redis.conf")).unwrap();
+    write(dir, "redis.conf", include_str!("compose/redis.conf"));
+    let summary = convert_compose_file(dir, include_str!("compose/redis.yml"), 0);
     assert_contains(
-        &convert_compose_file(dir, include_str!("compose/redis.yml"), 0),
+        &summary,
         &[
             "n1 = redis, n2 = replica, n3 = replica\n",
             "sentinel: the whole",
         ],
     );
     assert_contains(&run_start_script(dir, 1), &["[--save][]"]);
+    let output = run_start_script(dir, 3);
     assert_contains(
-        &run_start_script(dir, 3),
+        &output,
         &["[redis-server][/node/mount1-redis.conf][--replicaof][n1][6380]"],
     );
     assert_eq!(System::load(&dir.join("db")).unwrap().port(), 6380);
@@ -142,7 +131,11 @@ fn the_redis_primary_becomes_n1_and_its_config_file_is_copied() {
 fn compose_variables_are_substituted_without_shell_expansion_or_stored_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(dir.join(".env"), "\u{feff}V_A=a # note\r\nexport V_B=\"$V_A b\"\r\nV_C='$V_A'\r\nV_E=\r\nDB_PASSWORD=hunter2hunter2\r\n").unwrap();
+    write(
+        dir,
+        ".env",
+        "\u{feff}V_A=a # note\r\nexport V_B=\"$V_A b\"\r\nV_C='$V_A'\r\nV_E=\r\nDB_PASSWORD=hunter2hunter2\r\n",
+    );
     let compose = r#"
 services:
   app:
@@ -153,23 +146,21 @@ services:
       - ~/x
       - --auth=${DB_PASSWORD}
 "#;
+    let summary = convert_compose_file(dir, compose, 0);
     assert_contains(
-        &convert_compose_file(dir, compose, 0),
+        &summary,
         &[
             "V_UNSET: not set",
             "DB_PASSWORD: the value is a secret",
             "scaffold",
         ],
     );
+    let output = run_start_script(dir, 1);
     assert_contains(
-        &run_start_script(dir, 1),
+        &output,
         &[r"[a b $V_A a y][$(id) `id` {{{name}}} {% x {# ''' \ é][~/x][--auth=hunter2hunter2]"],
     );
-    assert!(
-        !fs::read_to_string(dir.join("db/system.toml"))
-            .unwrap()
-            .contains("hunter2")
-    );
+    assert!(!read(dir.join("db/system.toml")).contains("hunter2"));
 }
 
 #[test]
@@ -200,17 +191,17 @@ fn a_bad_compose_file_is_refused_with_its_line() {
 fn env_file_values_are_not_copied_into_the_definition() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(
-        dir.join(".env"),
+    write(
+        dir,
+        ".env",
         "V_TAG=7\nV_FLAGS=--mode Marmalade0\nV_RP=Marmalade4\n",
-    )
-    .unwrap();
-    fs::write(
-        dir.join("a.env"),
+    );
+    write(
+        dir,
+        "a.env",
         "DB_PWD=Marmalade1\nODD=Marmalade2\nTZ=Marmalade$V_TAG\n",
-    )
-    .unwrap();
-    fs::write(dir.join("b.env"), "ODD=Marmalade3\n").unwrap();
+    );
+    write(dir, "b.env", "ODD=Marmalade3\n");
     let compose = r#"
 services:
   a: { image: "app:${V_TAG}", env_file: a.env, command: "app ${V_FLAGS} '${V_FLAGS}'" }
@@ -225,24 +216,21 @@ services:
             "first unquoted",
         ],
     );
-    let written = fs::read_to_string(dir.join("db/system.toml")).unwrap();
+    let written = read(dir.join("db/system.toml"));
     assert!(!(written + &summary).contains("Marmalade"));
+    let output = run_start_script(dir, 1);
     assert_contains(
-        &run_start_script(dir, 1),
+        &output,
         &[
             "[app][--mode][Marmalade0][--mode Marmalade0]",
             "\nODD=Marmalade2\n",
             "\nTZ=Marmalade7\n",
         ],
     );
-    assert_contains(
-        &run_start_script(dir, 2),
-        &["[literal-one]\n", "\nODD=Marmalade3\n"],
-    );
-    assert_contains(
-        &fs::read_to_string(dir.join("db/suite.toml")).unwrap(),
-        &["app:7"],
-    );
+    let output = run_start_script(dir, 2);
+    assert_contains(&output, &["[literal-one]\n", "\nODD=Marmalade3\n"]);
+    let output = read(dir.join("db/suite.toml"));
+    assert_contains(&output, &["app:7"]);
 }
 
 #[test]
@@ -262,8 +250,9 @@ services:
     depends_on: [cache]
   api-2: { <<: *api, expose: [82] }
 "#;
+    let summary = convert_compose_file(dir.path(), compose, 0);
     assert_contains(
-        &convert_compose_file(dir.path(), compose, 0),
+        &summary,
         &[
             "Nodes: n1 = api-1, n2 = api-2\n",
             "Role store: store1",
@@ -271,8 +260,9 @@ services:
             "/w: its content would survive",
         ],
     );
+    let output = run_start_script(dir.path(), 2);
     assert_contains(
-        &run_start_script(dir.path(), 2),
+        &output,
         &["CACHE=redis://cache:6379\n", "MODE=493\n", "ON=true\n"],
     );
     let system = System::load(&dir.path().join("db")).unwrap();
@@ -290,9 +280,7 @@ fn a_port_for_tls_is_not_given_to_a_plaintext_client() {
     let dir = tempfile::tempdir().unwrap();
     let compose =
         "services: { a: { image: zookeeper, environment: [ZOO_CFG_EXTRA=secureClientPort=2281] } }";
-    assert_contains(
-        &convert_compose_file(dir.path(), compose, 0),
-        &["neither TLS"],
-    );
+    let summary = convert_compose_file(dir.path(), compose, 0);
+    assert_contains(&summary, &["neither TLS"]);
     assert_eq!(System::load(&dir.path().join("db")).unwrap().port(), 2181);
 }

@@ -1,14 +1,13 @@
 //! Cleanup and results after a run is interrupted, killed, out of disk space or unable to start.
 
-use std::fs::Permissions;
 use std::io::{BufRead, BufReader};
-use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::time::Duration;
 
-use crate::support::{Finished, command, results, schism};
+use crate::assertions::{assert_contains, exits, pause, wait_until};
+use crate::files::{dir_with_suite, install_mock_program, read, write};
+use crate::support::{Finished, command, program, results, run_to_exit, schism};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -46,9 +45,8 @@ impl BackgroundRun {
 
     /// Starts a run, and waits until it reports this step.
     pub fn start_until_step(step: &str, spec: &str) -> BackgroundRun {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("s.toml"), spec).unwrap();
-        let mut command = command(dir.path(), &["run", "s.toml"]);
+        let dir = dir_with_suite(spec);
+        let mut command = command(&dir, &["run", "s.toml"]);
         let mut child = command
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
@@ -70,14 +68,10 @@ impl BackgroundRun {
 
     /// Waits until a file in the run directory contains `words`.
     pub fn wait_for(&self, file: &str, words: &str) {
-        for _ in 0..600 {
-            let text = std::fs::read_to_string(self.run_dir().join(file));
-            if text.is_ok_and(|text| text.contains(words)) {
-                return;
-            }
-            pause();
-        }
-        panic!("{file} does not say {words}");
+        wait_until(&format!("{file} contains {words}"), || {
+            std::fs::read_to_string(self.run_dir().join(file))
+                .is_ok_and(|text| text.contains(words))
+        });
     }
 
     /// Signals the whole process group, as Ctrl-C in a terminal does.
@@ -101,11 +95,6 @@ impl BackgroundRun {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "another process is waited for")]
-pub fn pause() {
-    std::thread::sleep(Duration::from_millis(50));
-}
-
 /// Processes whose command line or environment names this directory.
 pub fn processes_using(dir: &Path) -> Vec<String> {
     let marker = dir.to_str().unwrap().as_bytes().to_vec();
@@ -124,7 +113,7 @@ pub fn processes_using(dir: &Path) -> Vec<String> {
 
 /// Asserts that no mount or process of the run remains.
 fn assert_no_mounts_or_processes(dir: &Path) {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
+    let mounts = read("/proc/self/mountinfo");
     assert!(!mounts.contains(dir.to_str().unwrap()), "{mounts}");
     for _ in 0..200 {
         if processes_using(dir).is_empty() {
@@ -149,11 +138,10 @@ fn assert_signal_heals_and_saves_results(signal: Signal, code: i32) {
     assert_eq!(result["outcome"], "interrupted");
     assert_eq!(result["faults"][0]["landed"], true, "{}", result["faults"]);
     assert_eq!(result["faults"][0]["healed"], true, "{}", result["faults"]);
-    let ledger = std::fs::read_to_string(dir.join("faults.jsonl")).unwrap();
+    let ledger = read(dir.join("faults.jsonl"));
     assert!(ledger.contains("\"verified-healed\"") && ledger.contains("\"healed-all\""));
     assert!(dir.join("report.html").exists() && dir.join("plan.toml").exists());
-    let checked = schism(&dir, &["check", ".", "--checker", "linearizable"]);
-    assert_eq!(checked.code, 0, "{}{}", checked.stdout, checked.stderr);
+    exits(0, &dir, &["check", ".", "--checker", "linearizable"]);
     assert_no_mounts_or_processes(running.dir.path());
 }
 
@@ -194,13 +182,13 @@ fn a_killed_controller_leaves_a_readable_history_and_no_processes() {
     running.signal(Signal::SIGKILL);
     assert_eq!(running.wait_for_exit(), None);
     assert_no_mounts_or_processes(running.dir.path());
-    let checked = schism(
-        &running.run_dir(),
+    // A truncated history cannot pass.
+    let checked = exits(
+        3,
+        running.run_dir(),
         &["check", ".", "--checker", "linearizable"],
     );
-    // A truncated history cannot pass.
-    assert_eq!(checked.code, 3, "{}{}", checked.stdout, checked.stderr);
-    assert!(checked.stdout.contains("has no end"), "{}", checked.stdout);
+    assert_contains(&checked.stdout, &["has no end"]);
 }
 
 /// Finds a node's agent among the descendants of a controller.
@@ -236,7 +224,7 @@ fn a_run_ends_when_a_node_is_lost() {
     let why = drive.unwrap()["error"].as_str().unwrap();
     assert!(why.starts_with("n2 was lost"), "{why}");
     // The loss is recorded as a host problem, so that `schism check` excuses it too.
-    let history = std::fs::read_to_string(dir.join("history.jsonl")).unwrap();
+    let history = read(dir.join("history.jsonl"));
     let stopped = |line: &str| line.contains(r#""node":"n2""#) && line.contains(r#""stopped""#);
     assert!(history.lines().any(stopped));
     assert_no_mounts_or_processes(running.dir.path());
@@ -244,26 +232,21 @@ fn a_run_ends_when_a_node_is_lost() {
 
 #[test]
 fn a_stored_plan_replays_unchanged() {
-    let dir = tempfile::tempdir().unwrap();
     let spec = paused_follower_suite("8s").replace("faults = [", "# faults = [")
         + "random-faults = { faults = [\"freeze\", \"cut\"] }\ncoverage = { required = [] }\n";
-    std::fs::write(dir.path().join("s.toml"), spec).unwrap();
+    let dir = dir_with_suite(spec);
     let plan = |spec: &str, seed: &[&str]| {
         let results = tempfile::tempdir_in(dir.path()).unwrap();
         let mut args = vec!["run", spec, "--results", results.path().to_str().unwrap()];
         args.extend(seed);
-        let out = schism(dir.path(), &args);
-        assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+        let out = exits(0, &dir, &args);
         assert!(
             !out.stdout.contains('\u{1b}') && !out.stderr.contains('\u{1b}'),
             "colour"
         );
-        let batch = std::fs::read_dir(results.path().join("t"))
-            .unwrap()
-            .next()
-            .unwrap()
-            .unwrap();
-        let plan = std::fs::read_to_string(batch.path().join("a/plan.toml")).unwrap();
+        let mut batches = std::fs::read_dir(results.path().join("t")).unwrap();
+        let batch = batches.next().unwrap().unwrap();
+        let plan = read(batch.path().join("a/plan.toml"));
         // `hit` records the resolved target, which differs between runs with the leader.
         let (hits, plan): (Vec<&str>, Vec<&str>) =
             plan.lines().partition(|line| line.starts_with("hit = "));
@@ -271,11 +254,8 @@ fn a_stored_plan_replays_unchanged() {
         plan.join("\n")
     };
     let first = plan("s.toml", &["--seed", "7"]);
-    assert!(
-        first.contains("seed = 7") && first.contains("fault = "),
-        "{first}"
-    );
-    std::fs::write(dir.path().join("plan.toml"), &first).unwrap();
+    assert_contains(&first, &["seed = 7", "fault = "]);
+    write(&dir, "plan.toml", &first);
     assert_eq!(plan("plan.toml", &[]), first);
     assert_eq!(plan("s.toml", &["--seed", "7"]), first);
 }
@@ -302,11 +282,8 @@ fn an_interrupted_doctor_removes_its_temporary_files() {
 
 #[test]
 fn a_full_disk_exits_4_and_keeps_the_history() {
-    let dir = tempfile::tempdir().unwrap();
-    let spec = paused_follower_suite("6s");
-    std::fs::write(dir.path().join("s.toml"), spec).unwrap();
-    let small = dir.path().join("small");
-    std::fs::create_dir(&small).unwrap();
+    let dir = dir_with_suite(paused_follower_suite("6s"));
+    std::fs::create_dir(dir.path().join("small")).unwrap();
     // The small file system exists only in this mount namespace, so the history is copied out.
     let script = "mount -t tmpfs -o size=4m none small || exit 99
         \"$0\" run s.toml --results small & pid=$!
@@ -315,29 +292,20 @@ fn a_full_disk_exits_4_and_keeps_the_history() {
         wait $pid; code=$?
         cp small/t/2*/a/history.jsonl kept.jsonl; exit $code";
     let exe = env!("CARGO_BIN_EXE_schism");
-    let mut unshare =
-        crate::support::program(dir.path(), "unshare", &["-rm", "sh", "-c", script, exe]);
-    let output = unshare.output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(4), "{printed}");
-    assert!(
-        printed.contains("No space left") && printed.contains("history.jsonl"),
-        "{printed}"
-    );
-    let checked = schism(
-        dir.path(),
+    let mut unshare = program(&dir, "unshare", &["-rm", "sh", "-c", script, exe]);
+    let out = run_to_exit(&mut unshare);
+    assert_eq!(out.code, 4, "{}", out.stderr);
+    assert_contains(&out.stderr, &["No space left", "history.jsonl"]);
+    exits(
+        3,
+        &dir,
         &["check", "kept.jsonl", "--checker", "linearizable"],
     );
-    assert_eq!(checked.code, 3, "{}{}", checked.stdout, checked.stderr);
 }
 
 /// Runs a cell without faults, with a script in place of `etcd`.
 fn run_with_fake_etcd(script: &str, dir: &Path) -> Finished {
-    let bin = dir.join("bin");
-    std::fs::create_dir(&bin).unwrap();
-    let etcd = bin.join("etcd");
-    std::fs::write(&etcd, format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(&etcd, Permissions::from_mode(0o755)).unwrap();
+    let path = install_mock_program(dir, "etcd", script);
     let spec = r#"
 name = "t"
 [[cell]]
@@ -348,12 +316,8 @@ time-limit = "6s"
 settle = "2s"
 asserts = ["linearizable"]
 "#;
-    std::fs::write(dir.join("s.toml"), spec).unwrap();
-    let path = std::env::var("PATH").unwrap();
-    let output = command(dir, &["run", "s.toml"])
-        .env("PATH", format!("{}:{path}", bin.display()))
-        .output();
-    Finished::of(&output.unwrap())
+    write(dir, "s.toml", spec);
+    run_to_exit(command(dir, &["run", "s.toml"]).env("PATH", path))
 }
 
 #[test]
@@ -365,13 +329,10 @@ fn a_startup_failure_is_reported_with_its_node_and_log() {
     let dir = tempfile::tempdir().unwrap();
     let out = run_with_fake_etcd(script, dir.path());
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    for word in ["n2", "system", "status 7", "the disk is on fire"] {
-        assert!(
-            out.stderr.contains(word),
-            "{word} is missing in\n{}",
-            out.stderr
-        );
-    }
+    assert_contains(
+        &out.stderr,
+        &["n2", "system", "status 7", "the disk is on fire"],
+    );
     assert_no_mounts_or_processes(dir.path());
 }
 

@@ -1,6 +1,8 @@
 //! Server logs are checked for forbidden and required patterns.
 
-use crate::support::{results, schism};
+use crate::assertions::{assert_contains, exits};
+use crate::files::{dir_with_suite, read, read_json_lines, write};
+use crate::support::results;
 use serde_json::Value;
 
 /// Cells that require or forbid a line in conclave's log.
@@ -29,11 +31,9 @@ expect = "invalid:log-pattern"
 
 #[test]
 fn logs_are_scanned_for_required_and_forbidden_patterns() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let batch = results(dir.path(), "t");
+    let dir = dir_with_suite(SPEC);
+    exits(0, &dir, &["run", "s.toml"]);
+    let batch = results(&dir, "t");
     for (cell, code, expected_text) in [
         ("there", 0, "log-pattern"),
         (
@@ -50,24 +50,13 @@ fn logs_are_scanned_for_required_and_forbidden_patterns() {
         // `check` needs only the history.
         let run_dir = batch.join(cell);
         std::fs::remove_dir_all(run_dir.join("nodes")).unwrap();
-        let checked = schism(&run_dir, &["check", ".", "--checker", "log-pattern"]);
-        assert_eq!(checked.code, code, "{cell}: {}", checked.stdout);
-        assert!(
-            checked.stdout.contains(expected_text),
-            "{cell}: {}",
-            checked.stdout
-        );
-        let report = std::fs::read_to_string(run_dir.join("report.html")).unwrap();
-        assert!(
-            report.contains(expected_text),
-            "{cell}: the report says nothing"
-        );
+        let checked = exits(code, &run_dir, &["check", ".", "--checker", "log-pattern"]);
+        assert_contains(&checked.stdout, &[expected_text]);
+        let report = read(run_dir.join("report.html"));
+        assert_contains(&report, &[expected_text]);
     }
     // The built-in crash patterns are searched for in every log too.
-    let history = std::fs::read_to_string(batch.join("there/history.jsonl")).unwrap();
-    let events = history
-        .lines()
-        .map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let events = read_json_lines(batch.join("there/history.jsonl")).into_iter();
     let logs: Vec<Value> = events.filter(|event| event["f"] == "log").collect();
     assert_eq!(logs.len(), 3);
     for log in logs {
@@ -80,7 +69,7 @@ fn logs_are_scanned_for_required_and_forbidden_patterns() {
 fn a_rotated_log_is_scanned_and_saved() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    std::fs::create_dir(dir.join("app")).unwrap();
+
     let system = r#"
 start = """
 echo 'panic: boom' >app.log.1
@@ -88,12 +77,11 @@ while :; do echo '{"f":"put","token":1}' >>app.events; sleep 0.1; done
 """
 events.follow = "app.events"
 "#;
-    std::fs::write(dir.join("app/system.toml"), system).unwrap();
+    write(dir, "app/system.toml", system);
     let suite = "name = 't'\nfollow-up = '0s'\n\
         [[cell]]\nid = 'a'\nsystem = './app'\nnodes = 1\ntime-limit = '1s'";
-    std::fs::write(dir.join("s.toml"), suite).unwrap();
-    let out = schism(dir, &["run", "s.toml"]);
-    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
-    assert!(out.stderr.contains("in app.log.1"), "{}", out.stderr);
+    write(dir, "s.toml", suite);
+    let out = exits(1, dir, &["run", "s.toml"]);
+    assert_contains(&out.stderr, &["in app.log.1"]);
     assert!(results(dir, "t").join("a/nodes/n1/app.log.1").is_file());
 }

@@ -15,18 +15,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::lifecycle::{pause, result};
-use crate::support::{Finished, program, results};
+use crate::assertions::{assert_contains, pause};
+use crate::files::{read, read_json_lines, write};
+use crate::lifecycle::result;
+use crate::support::{program, results, run_to_exit};
 
-const TOOLS: &[&str] = &[
-    "sshd",
-    "ssh-keygen",
-    "sudo",
-    "ip",
-    "nft",
-    "nsenter",
-    "unshare",
-];
+const TOOLS: &str = "sshd ssh-keygen sudo ip nft nsenter unshare";
 
 /// Six SSH hosts in network namespaces, which exit with the test.
 pub struct SshHosts {
@@ -48,13 +42,13 @@ fn missing_prerequisite() -> Option<&'static str> {
     if !nix::unistd::geteuid().is_root() {
         return Some("root");
     }
-    let is_installed = |tool: &&&str| {
+    let is_installed = |tool: &str| {
         let directories = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
         directories
             .iter()
             .any(|directory| Path::new(directory).join(tool).exists())
     };
-    TOOLS.iter().find(|tool| !is_installed(tool)).copied()
+    TOOLS.split(' ').find(|tool| !is_installed(tool))
 }
 
 impl SshHosts {
@@ -64,11 +58,8 @@ impl SshHosts {
         let home = home.unwrap().keep();
         fs::create_dir_all(home.join(".ssh")).unwrap();
         for key in ["key", "other", "host"] {
-            run_tool(
-                &home,
-                "ssh-keygen",
-                &["-q", "-t", "ed25519", "-N", "", "-f", key],
-            );
+            let args = ["-q", "-t", "ed25519", "-N", "", "-f", key];
+            run_tool(&home, "ssh-keygen", &args);
         }
         // A stripped binary uploads faster.
         let (built, schism) = (env!("CARGO_BIN_EXE_schism"), home.join("schism"));
@@ -98,20 +89,20 @@ impl SshHosts {
         let config = format!(
             "Host gated\n  HostName 10.77.0.1\n  ProxyJump ada@10.77.0.2\nHost 10.77.0.2\n  IdentityFile {key}\n"
         );
-        fs::write(lab.home.join(".ssh/config"), config).unwrap();
+        write(&lab.home, ".ssh/config", config);
         lab
     }
 
     /// Writes `known_hosts`. `first` is the key file for the first host; `None` omits that host.
     fn write_known_hosts(&self, first: Option<&str>) {
         let line = |(machine, key)| {
-            let key = fs::read_to_string(self.home.join(key)).unwrap();
+            let key = read(self.home.join(key));
             format!("10.77.0.{machine} {key}")
         };
         let others = (2..=6).map(|machine| (machine, "host.pub"));
         let all = first.map(|key| (1, key)).into_iter().chain(others);
         let lines: String = all.map(line).collect();
-        fs::write(self.home.join(".ssh/known_hosts"), lines).unwrap();
+        write(&self.home, ".ssh/known_hosts", lines);
     }
 
     /// Prepares `schism run` of a suite in `dir`. `first` adds or overrides settings of the first
@@ -142,10 +133,10 @@ impl SshHosts {
                 .map(|(what, value)| format!("{what} = {value:?}\n"));
             machines.extend(lines);
         }
-        fs::write(dir.join("machines.toml"), machines).unwrap();
-        fs::write(dir.join("s.toml"), spec).unwrap();
-        let network_namespace = format!("--net=/proc/{}/ns/net", self.machines.id());
-        let mut command = program(dir, "nsenter", &[&network_namespace]);
+        write(dir, "machines.toml", machines);
+        write(dir, "s.toml", spec);
+        let network = format!("--net=/proc/{}/ns/net", self.machines.id());
+        let mut command = program(dir, "nsenter", &[&network]);
         command
             .arg(&self.schism)
             .args(["run", "s.toml", "--machines", "machines.toml"]);
@@ -167,13 +158,9 @@ impl SshHosts {
 
     /// Listens on a port of a host, to simulate a server that schism did not start.
     fn listen(&self, machine: u32, port: u16) -> TcpListener {
-        let network_namespace = self.network_namespace(machine);
+        let network = self.network_namespace(machine);
         let bind = std::thread::spawn(move || {
-            setns(
-                fs::File::open(network_namespace).unwrap(),
-                CloneFlags::CLONE_NEWNET,
-            )
-            .unwrap();
+            setns(fs::File::open(network).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
             TcpListener::bind(("0.0.0.0", port)).unwrap()
         });
         bind.join().unwrap()
@@ -192,12 +179,8 @@ impl SshHosts {
     /// The processes, firewall rules, links and run files that schism has left on the hosts.
     fn leftovers(&self) -> String {
         let programs = self.exec(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
-        let rules = (1..=6).map(|machine| {
-            self.exec(
-                machine,
-                "nft list tables; ip -o link | grep schism; ls /run/m*/run",
-            )
-        });
+        let script = "nft list tables; ip -o link | grep schism; ls /run/m*/run";
+        let rules = (1..=6).map(|machine| self.exec(machine, script));
         let files = |printed: &String| {
             printed
                 .lines()
@@ -220,17 +203,14 @@ impl SshHosts {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "no run is measured, but what comes after it"
-)]
+#[expect(clippy::disallowed_methods, reason = "times the cleanup")]
 fn now() -> Instant {
     Instant::now()
 }
 
 /// Runs a tool that must succeed, and returns its output.
 fn run_tool(dir: &Path, tool: &str, args: &[&str]) -> String {
-    let out = Finished::of(&program(dir, tool, args).output().unwrap());
+    let out = run_to_exit(&mut program(dir, tool, args));
     assert_eq!(out.code, 0, "{tool} {args:?}: {}{}", out.stdout, out.stderr);
     out.stdout
 }
@@ -262,40 +242,32 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
     let dir = tempfile::tempdir().unwrap();
     // The first host is reached through the second, by `ProxyJump` in the user's SSH configuration.
     let first = [("host", "gated")];
-    let out = Finished::of(&lab.run(dir.path(), SUITE, &first).output().unwrap());
+    let out = run_to_exit(&mut lab.run(dir.path(), SUITE, &first));
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     for cell in ["cut", "frozen"] {
-        let run = results(dir.path(), "t").join(cell);
+        let run = results(&dir, "t").join(cell);
         let fault = &result(&run)["faults"][0];
         assert!(
             fault["landed"] == true && fault["healed"] == true,
             "{fault}"
         );
-        let log = fs::read_to_string(run.join("nodes/n1/conclave.log")).unwrap();
+        let log = read(run.join("nodes/n1/conclave.log"));
         assert!(!log.is_empty());
     }
-    assert_times_on_controller_clock(&results(dir.path(), "t").join("cut/faults.jsonl"));
+    assert_times_on_controller_clock(&results(&dir, "t").join("cut/faults.jsonl"));
     assert_eq!(lab.leftovers(), "");
 }
 
 /// Asserts that the ledger's remote timestamps are on the controller's clock, although the hosts'
 /// monotonic clocks are hours apart.
 fn assert_times_on_controller_clock(ledger: &Path) {
-    let ledger = fs::read_to_string(ledger).unwrap();
-    let steps = ledger
-        .lines()
-        .map(|line| serde_json::from_str::<Value>(line).unwrap());
-    let steps: Vec<Value> = steps.collect();
+    let steps = read_json_lines(ledger);
     let time = |value: &Value| value.as_u64().unwrap();
     let (asked, installed) = (&steps[0], &steps[1]);
-    assert_eq!(
-        (&asked["step"], &installed["step"]),
-        (&"asked".into(), &"installed".into())
-    );
-    let (first, last) = (
-        &installed["facts"]["first_ns"],
-        &installed["facts"]["at_ns"],
-    );
+    assert_eq!(asked["step"], "asked");
+    assert_eq!(installed["step"], "installed");
+    let facts = &installed["facts"];
+    let (first, last) = (&facts["first_ns"], &facts["at_ns"]);
     // The clock offset is accurate to half a round trip.
     let slack_ns = 2_000_000;
     assert!(
@@ -321,9 +293,9 @@ system = "conclave"
     let taken = [("n2", 2, 7100), ("n3", 3, 7101), ("vault", 6, 7200)];
     let listeners = taken.map(|(_, machine, port)| lab.listen(machine, port));
     let dir = tempfile::tempdir().unwrap();
-    let out = Finished::of(&lab.run(dir.path(), spec, &[]).output().unwrap());
+    let out = run_to_exit(&mut lab.run(dir.path(), spec, &[]));
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    let run = results(dir.path(), "t").join("a");
+    let run = results(&dir, "t").join("a");
     let error = result(&run)["harness"].to_string();
     assert!(error.contains("stop that server"), "{error}");
     for ((node, machine, port), listener) in taken.into_iter().zip(listeners) {
@@ -432,12 +404,11 @@ time-limit = "1s"
     ];
     let refused = |first: &[(&str, &str)], why: &str, remedy: &str| {
         let dir = tempfile::tempdir().unwrap();
-        let out = Finished::of(&lab.run(dir.path(), spec, first).output().unwrap());
+        let out = run_to_exit(&mut lab.run(dir.path(), spec, first));
         assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-        let result: Value = result(&results(dir.path(), "t").join("a"));
+        let result: Value = result(&results(&dir, "t").join("a"));
         let printed = result["harness"][0]["error"].as_str().unwrap();
-        let all = ["n1, on vm1", why, remedy];
-        assert!(all.iter().all(|part| printed.contains(part)), "{printed}");
+        assert_contains(printed, &["n1, on vm1", why, remedy]);
     };
     for (what, value, why, remedy) in cases {
         refused(&[(what, value)], why, remedy);

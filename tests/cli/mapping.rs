@@ -1,5 +1,7 @@
 //! `schism check` on histories with foreign function names and fields, with and without `--map`.
 
+use crate::assertions::assert_contains;
+use crate::files::write;
 use crate::support::{Finished, schism};
 
 /// Checks sequential operations `PROCESS FUNCTION ARGUMENT -> TYPE RESULT [FIELDS]`, separated by
@@ -22,12 +24,12 @@ fn check_operations(ops: &str, args: &str) -> Finished {
         }
     }
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("h.edn"), edn.replace('\'', "\"")).unwrap();
+    write(&dir, "h.edn", edn.replace('\'', "\""));
     let args: Vec<&str> = ["check", "h.edn"]
         .into_iter()
         .chain(args.split_whitespace())
         .collect();
-    schism(dir.path(), &args)
+    schism(&dir, &args)
 }
 
 /// Asserts the exit code for each combination of history ending and arguments.
@@ -341,6 +343,6 @@ fn invalid_map_rules_are_usage_errors() {
             &format!("--map {rules}"),
         );
         assert_eq!(out.code, 2, "{rules}");
-        assert!(out.stderr.contains(message), "{rules}: {}", out.stderr);
+        assert_contains(&out.stderr, &[message]);
     }
 }

@@ -2,10 +2,10 @@
 //! results.
 
 use std::fs;
-use std::path::Path;
 
+use crate::assertions::assert_run;
+use crate::files::{read, write};
 use crate::suite_runs::summary;
-use crate::support::{Finished, schism};
 
 const SUITE: &str = r#"
 name = "t"
@@ -20,52 +20,37 @@ time-limit = "2s"
 
 fn dir_with_good_and_bad_suites() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("good.toml"), SUITE).unwrap();
+    write(&dir, "good.toml", SUITE);
     let bad = SUITE.replace(
         r#"id = "b""#,
         r#"id = "b", checker-params = { log_must = ["never"] }"#,
     );
-    fs::write(dir.path().join("bad.toml"), bad).unwrap();
+    write(&dir, "bad.toml", bad);
     dir
-}
-
-/// Runs a command line, and checks its exit code and a part of its output.
-#[track_caller]
-pub fn expect(dir: &Path, line: &str, code: i32, text: &str) -> Finished {
-    let out = schism(dir, &line.split(' ').collect::<Vec<_>>());
-    let output = format!("{}{}", out.stdout, out.stderr);
-    assert!(
-        out.code == code && output.contains(text),
-        "{line}: exit {}\n{output}",
-        out.code
-    );
-    out
 }
 
 #[test]
 fn an_older_pass_does_not_fill_a_missing_shard() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    expect(dir, "run good.toml --shard 1/2 --results one", 0, "");
-    expect(dir, "run good.toml --shard 2/2 --results two", 0, "");
-    expect(dir, "merge one two", 0, "PASSED");
-    expect(dir, "merge one two typo", 4, "typo: no such directory");
-    expect(dir, "run bad.toml --shard 1/2 --results changed", 0, "");
-    expect(
+    assert_run(dir, "run good.toml --shard 1/2 --results one", 0, "");
+    assert_run(dir, "run good.toml --shard 2/2 --results two", 0, "");
+    assert_run(dir, "merge one two", 0, "PASSED");
+    assert_run(dir, "merge one two typo", 4, "typo: no such directory");
+    assert_run(dir, "run bad.toml --shard 1/2 --results changed", 0, "");
+    assert_run(
         dir,
         "merge changed two",
         2,
         "different versions of the suite",
     );
-    expect(dir, "run good.toml --shard 1/2 --results next", 0, "");
-    expect(dir, "merge one two next", 2, "different runs");
-    expect(dir, "merge results next", 2, "different runs");
+    assert_run(dir, "run good.toml --shard 1/2 --results next", 0, "");
+    assert_run(dir, "merge one two next", 2, "different runs");
+    assert_run(dir, "merge results next", 2, "different runs");
     let plan = dir.join("two/t/latest/night.json");
-    let last_century = fs::read_to_string(&plan)
-        .unwrap()
-        .replace("\"started\": \"20", "\"started\": \"19");
+    let last_century = read(&plan).replace("\"started\": \"20", "\"started\": \"19");
     fs::write(plan, last_century).unwrap();
-    expect(dir, "merge two next", 2, "12 hours apart");
+    assert_run(dir, "merge two next", 2, "12 hours apart");
 }
 
 #[test]
@@ -73,21 +58,21 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     let latest = || dir.join("results/t/latest").canonicalize().unwrap();
-    expect(dir, "run good.toml --shard 1/2 --run-id monday", 0, "");
+    assert_run(dir, "run good.toml --shard 1/2 --run-id monday", 0, "");
     let (shard, before) = (latest(), summary(&latest()));
-    expect(dir, "run good.toml --shard 2/2 --run-id monday", 0, "");
-    expect(dir, "merge results", 0, "PASSED");
+    assert_run(dir, "run good.toml --shard 2/2 --run-id monday", 0, "");
+    assert_run(dir, "merge results", 0, "PASSED");
     let notes = ["notes.txt", "a/notes.txt"].map(|name| latest().join(name));
     notes
         .iter()
         .for_each(|file| fs::write(file, "mine").unwrap());
-    expect(dir, "merge results", 0, "PASSED");
+    assert_run(dir, "merge results", 0, "PASSED");
     assert_eq!(summary(&shard), before);
     assert!(!shard.join("b").exists());
-    expect(dir, "run good.toml --shard 1/2 --run-id tuesday", 0, "");
-    expect(dir, "merge results", 2, "different run ids");
-    expect(dir, "merge results --run-id tuesday", 4, "never ran: b");
-    expect(dir, "prune results --keep 1", 0, "");
+    assert_run(dir, "run good.toml --shard 1/2 --run-id tuesday", 0, "");
+    assert_run(dir, "merge results", 2, "different run ids");
+    assert_run(dir, "merge results --run-id tuesday", 4, "never ran: b");
+    assert_run(dir, "prune results --keep 1", 0, "");
     assert!(notes.iter().all(|file| file.exists()));
 }
 
@@ -95,73 +80,55 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
 fn a_partial_run_does_not_become_latest_and_trends_list_changed_settings() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    expect(dir, "run good.toml", 0, "");
+    assert_run(dir, "run good.toml", 0, "");
     let good = dir.join("results/t/latest").canonicalize().unwrap();
-    expect(dir, "run bad.toml", 1, "");
-    expect(dir, "run bad.toml --cell a", 0, "");
-    expect(dir, "run results/t/latest/a/plan.toml", 0, "");
+    assert_run(dir, "run bad.toml", 1, "");
+    assert_run(dir, "run bad.toml --cell a", 0, "");
+    assert_run(dir, "run results/t/latest/a/plan.toml", 0, "");
     assert_eq!(summary(&dir.join("results/t/latest"))["exit"], 1);
-    expect(
+    assert_run(
         dir,
         "trends results/t",
         0,
         "checker-params.log_must: not set → [\"never\"]",
     );
-    expect(&good, "compare . ../latest", 0, "checker-params.log_must:");
+    assert_run(&good, "compare . ../latest", 0, "checker-params.log_must:");
 }
 
 #[test]
 fn unfinished_repetitions_do_not_pass() {
     let dir = dir_with_good_and_bad_suites();
-    expect(dir.path(), "run good.toml --repeat 9 --deadline 8s", 4, "");
-    expect(dir.path(), "merge results --results merged", 4, "");
+    assert_run(&dir, "run good.toml --repeat 9 --deadline 8s", 4, "");
+    assert_run(&dir, "merge results --results merged", 4, "");
 }
 
 #[test]
 fn rendered_jobs_set_a_run_id_and_escape_paths() {
     let dir = dir_with_good_and_bad_suites();
-    fs::write(dir.path().join("${{secrets.X}}.toml"), SUITE).unwrap();
-    let out = expect(
-        dir.path(),
+    write(&dir, "${{secrets.X}}.toml", SUITE);
+    let out = assert_run(
+        &dir,
         "render github ${{secrets.X}}.toml --shards 2",
         0,
         "${{ '${{' }}secrets.X}}",
     );
     assert_eq!(out.stdout.matches("--run-id").count(), 2);
-    expect(
-        dir.path(),
-        "render slurm good.toml --shards 2",
-        0,
-        "--run-id",
-    );
+    assert_run(&dir, "render slurm good.toml --shards 2", 0, "--run-id");
 }
 
 #[test]
 fn a_damaged_shard_is_not_replaced_by_its_retry() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    expect(
-        dir,
-        "run bad.toml --shard 2/2 --run-id r --results red",
-        1,
-        "",
-    );
-    expect(
-        dir,
-        "run bad.toml --shard 1/2 --run-id r --results green",
-        0,
-        "",
-    );
+    let run = "run bad.toml --run-id r";
+    assert_run(dir, &format!("{run} --shard 2/2 --results red"), 1, "");
+    assert_run(dir, &format!("{run} --shard 1/2 --results green"), 0, "");
     let (red, green) = (dir.join("red/t/latest"), dir.join("green/t/latest"));
     // A passing retry of `b`.
-    let retry = fs::read_to_string(green.join("a/result.json")).unwrap();
-    fs::create_dir(green.join("b")).unwrap();
-    fs::write(
-        green.join("b/result.json"),
-        retry.replace(r#""cell": "a""#, r#""cell": "b""#),
-    )
-    .unwrap();
-    expect(dir, "merge green --run-id r --results alone", 0, "PASSED");
+    let retry = read(green.join("a/result.json"));
+    let retry = retry.replace(r#""cell": "a""#, r#""cell": "b""#);
+    write(&green, "b/result.json", retry);
+    assert_run(dir, "merge green --run-id r --results alone", 0, "PASSED");
     let damages = [Some(""), Some("{"), None].into_iter();
     let damages = damages.flat_map(|text| ["night.json", "b/result.json"].map(|file| (file, text)));
     for (number, (file, text)) in damages.enumerate() {
@@ -170,41 +137,30 @@ fn a_damaged_shard_is_not_replaced_by_its_retry() {
             Some(text) => fs::write(&path, text).unwrap(),
             None => fs::remove_file(&path).unwrap(),
         }
-        expect(
-            dir,
-            &format!("merge red green --run-id r --results m{number}"),
-            4,
-            file,
-        );
-        expect(
-            dir,
-            &format!("merge m{number} --results again{number}"),
-            4,
-            file,
-        );
-        expect(
-            dir,
-            &format!("publish m{number}/t/latest --out report"),
-            4,
-            file,
-        );
+        for line in [
+            format!("merge red green --run-id r --results m{number}"),
+            format!("merge m{number} --results again{number}"),
+            format!("publish m{number}/t/latest --out report"),
+        ] {
+            assert_run(dir, &line, 4, file);
+        }
         fs::write(path, original).unwrap();
     }
-    expect(dir, "merge red green --run-id r --results whole", 1, "");
+    assert_run(dir, "merge red green --run-id r --results whole", 1, "");
 }
 
 #[test]
 fn a_published_shard_says_that_it_is_partial() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    expect(dir, "run good.toml --shard 1/2", 0, "");
-    expect(dir, "publish results/t/latest --out report", 0, "");
-    let page = fs::read_to_string(dir.join("report/report.md")).unwrap();
+    assert_run(dir, "run good.toml --shard 1/2", 0, "");
+    assert_run(dir, "publish results/t/latest --out report", 0, "");
+    let page = read(dir.join("report/report.md"));
     assert!(
         page.lines()
             .take(8)
             .any(|line| line.contains("This report is partial")),
         "{page}"
     );
-    expect(dir, "verify report", 0, "");
+    assert_run(dir, "verify report", 0, "");
 }

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::merging::expect;
-use crate::support::program;
+use crate::assertions::assert_run;
+use crate::files::{read, write};
+use crate::support::{program, run_to_exit};
 
 const SYSTEM: &str = r#"
 port = 7100
@@ -26,20 +27,15 @@ const COARSE: &str = "log-pattern:forbidden-pattern-bpanicked-at";
 
 /// Writes a system with CRLF line endings, and a suite whose cells log these texts.
 fn write_suite(dir: &Path, defaults: &str, logs: &[&str]) {
-    fs::create_dir_all(dir.join("acme")).unwrap();
-    fs::write(dir.join("acme/system.toml"), SYSTEM.replace('\n', "\r\n")).unwrap();
-    fs::write(dir.join("acme/claims.toml"), CLAIM).unwrap();
+    write(dir, "acme/system.toml", SYSTEM.replace('\n', "\r\n"));
+    write(dir, "acme/claims.toml", CLAIM);
     let mut suite = format!(
         "name = 't'\njobs = 2\n[defaults]\nsystem = './acme'\nworkload = 'ids'\nnodes = 1\ntime-limit = '2 s'\n{defaults}\n"
     );
     for (id, log) in logs.iter().enumerate() {
         suite += &format!("[[cell]]\nid = 'c{id}'\nsystem-params = {{ log = {log:?} }}\n");
     }
-    fs::write(dir.join("s.toml"), suite).unwrap();
-}
-
-fn read(dir: &Path, file: &str) -> String {
-    fs::read_to_string(dir.join(file)).unwrap()
+    write(dir, "s.toml", suite);
 }
 
 #[test]
@@ -47,9 +43,9 @@ fn quoted_parameters_are_not_shell_expanded_and_unquoted_ones_warn() {
     let dir = tempfile::tempdir().unwrap();
     let text = "it's $(echo expanded) pa$$word";
     write_suite(dir.path(), "system-params = { bare = '$HOME' }", &[text]);
-    let out = expect(dir.path(), "run s.toml", 0, "{{bare | quote}}");
+    let out = assert_run(&dir, "run s.toml", 0, "{{bare | quote}}");
     assert!(!out.stderr.contains("{{log | quote}}"));
-    assert!(read(dir.path(), "results/t/latest/c0/nodes/n1/acme.log").contains(text));
+    assert!(read(dir.path().join("results/t/latest/c0/nodes/n1/acme.log")).contains(text));
 }
 
 #[test]
@@ -76,7 +72,7 @@ fn a_known_log_violation_does_not_mask_a_new_one() {
             "known = {{ fingerprint = '{fingerprint}', issue = 'https://example.org', owner = 'us', expires = 2999-01-01 }}"
         );
         write_suite(dir.path(), &known, &[&log]);
-        expect(dir.path(), "run s.toml", code, &text);
+        assert_run(&dir, "run s.toml", code, &text);
     }
 }
 
@@ -85,18 +81,17 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     write_suite(dir, "", &["", OLD]);
-    expect(dir, "run s.toml", 1, "");
+    assert_run(dir, "run s.toml", 1, "");
     let publish = "publish results/t/latest --out out";
 
-    fs::create_dir(dir.join("out")).unwrap();
-    fs::write(dir.join("out/index.html"), "mine").unwrap();
-    expect(dir, publish, 2, "index.html");
+    write(dir, "out/index.html", "mine");
+    assert_run(dir, publish, 2, "index.html");
     fs::rename(dir.join("out/index.html"), dir.join("out/notes.html")).unwrap();
 
-    expect(dir, &format!("{publish} --disclose"), 0, "2 runs");
-    assert!(read(dir, "out/report.md").contains("✗ contradicted"));
-    expect(dir, publish, 0, "withheld: c1");
-    let page = read(dir, "out/report.md");
+    assert_run(dir, &format!("{publish} --disclose"), 0, "2 runs");
+    assert!(read(dir.join("out/report.md")).contains("✗ contradicted"));
+    assert_run(dir, publish, 0, "withheld: c1");
+    let page = read(dir.join("out/report.md"));
     assert!(
         page.lines()
             .take(5)
@@ -107,12 +102,12 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     for hidden in ["No violation", "not contradicted", "old bug"] {
         assert!(!page.contains(hidden), "{hidden} is in {page}");
     }
-    expect(dir, "verify out", 0, "1 of 1 run");
+    assert_run(dir, "verify out", 0, "1 of 1 run");
 
-    fs::write(dir.join("acme/claims.toml"), format!("{CLAIM}{FINDING}")).unwrap();
-    expect(dir, publish, 0, "2 runs");
-    assert!(read(dir, "out/report.md").contains("a public panic"));
-    assert_eq!(read(dir, "out/notes.html"), "mine");
+    write(dir, "acme/claims.toml", format!("{CLAIM}{FINDING}"));
+    assert_run(dir, publish, 0, "2 runs");
+    assert!(read(dir.join("out/report.md")).contains("a public panic"));
+    assert_eq!(read(dir.join("out/notes.html")), "mine");
 
     let id = report::results::read_result(&dir.join("results/t/latest/c1"))
         .unwrap()
@@ -120,7 +115,7 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         .id;
     fs::remove_dir_all(dir.join("acme")).unwrap();
     fs::remove_dir_all(dir.join("results")).unwrap();
-    expect(
+    assert_run(
         dir,
         &format!("run out/runs/{id}/plan.toml"),
         1,
@@ -142,13 +137,9 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         let script = format!(
             "rm -rf forged; cp -r out forged; cd forged; {forgery}; rm SHA256SUMS; find * -type f | xargs sha256sum >../sums; mv ../sums SHA256SUMS"
         );
-        assert!(
-            program(dir, "sh", &["-ec", &script])
-                .status()
-                .unwrap()
-                .success()
-        );
-        expect(dir, "verify forged", code, "");
+        let forged = run_to_exit(&mut program(dir, "sh", &["-ec", &script]));
+        assert_eq!(forged.code, 0, "{}", forged.stderr);
+        assert_run(dir, "verify forged", code, "");
     }
 }
 
@@ -158,24 +149,15 @@ fn published_reports_verify_and_have_enough_runs() {
     let reports = report::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
-        let warnings = expect(published, &format!("verify {name}"), 0, "").stderr;
+        let warnings = assert_run(published, &format!("verify {name}"), 0, "").stderr;
         let is_about_version = |line: &str| line.contains("another version of schism");
         assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");
-        let page = read(published, &format!("{name}/report.md"));
+        let page = read(published.join(format!("{name}/report.md")));
         for flaw in ["weak evidence", "withheld", "another plan", "not run"] {
             assert!(!page.contains(flaw), "{name}: {flaw}");
         }
     }
-    let size = program(published, "du", &["-sb", "."])
-        .output()
-        .unwrap()
-        .stdout;
-    let bytes: u64 = String::from_utf8(size)
-        .unwrap()
-        .split('\t')
-        .next()
-        .unwrap()
-        .parse()
-        .unwrap();
+    let size = run_to_exit(&mut program(published, "du", &["-sb", "."])).stdout;
+    let bytes: u64 = size.split('\t').next().unwrap().parse().unwrap();
     assert!(bytes < 25_000_000, "{bytes}");
 }

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::support::{Finished, command, results, schism};
+use crate::files::{dir_with_suite, read};
+use crate::support::{Finished, command, results, run_to_exit, schism};
 
 /// Runs schism with a closed stdout pipe, and optionally a closed stderr pipe.
 fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> Finished {
@@ -12,17 +13,14 @@ fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> Finis
     if close_stderr {
         command.stderr(closed());
     }
-    Finished::of(&command.output().unwrap())
+    run_to_exit(&mut command)
 }
 
 #[test]
 fn closed_pipes_change_neither_exit_code_nor_stderr() {
     let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/cases");
-    let own_client = [
-        "client-test",
-        "--protocol-only",
-        env!("CARGO_BIN_EXE_schism"),
-    ];
+    let exe = env!("CARGO_BIN_EXE_schism");
+    let own_client = ["client-test", "--protocol-only", exe];
     let commands: &[&[&str]] = &[
         &["list", "checkers"],
         &["list", "exit-codes", "--markdown"],
@@ -38,22 +36,15 @@ fn closed_pipes_change_neither_exit_code_nor_stderr() {
     for args in commands {
         let normal = schism(&cases, args);
         let out = run_with_closed_pipes(&cases, args, false);
-        assert_eq!(
-            (out.code, &out.stderr),
-            (normal.code, &normal.stderr),
-            "{args:?}"
-        );
-        assert_eq!(
-            run_with_closed_pipes(&cases, args, true).code,
-            normal.code,
-            "{args:?}"
-        );
+        assert_eq!(out.code, normal.code, "{args:?}");
+        assert_eq!(out.stderr, normal.stderr, "{args:?}");
+        let out = run_with_closed_pipes(&cases, args, true);
+        assert_eq!(out.code, normal.code, "{args:?}");
     }
 }
 
 #[test]
 fn a_suite_finishes_with_closed_pipes() {
-    let dir = tempfile::tempdir().unwrap();
     let spec = r#"
 name = "t"
 [[cell]]
@@ -64,9 +55,9 @@ nodes = 1
 time-limit = "2s"
 settle = "2s"
 "#;
-    std::fs::write(dir.path().join("s.toml"), spec).unwrap();
+    let dir = dir_with_suite(spec);
     let out = run_with_closed_pipes(dir.path(), &["run", "s.toml"], true);
-    let summary = std::fs::read_to_string(results(dir.path(), "t").join("summary.json")).unwrap();
+    let summary = read(results(&dir, "t").join("summary.json"));
     assert!(summary.contains("\"outcome\": \"passed\""), "{summary}");
     assert_eq!(out.code, 0);
 }

@@ -4,44 +4,39 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Finished, schism};
+use crate::assertions::{assert_contains, exits};
+use crate::files::{read, write};
+use crate::support::schism;
 
-fn plan(dir: &Path, system: &str, workload: &str, flags: &[&str]) -> Finished {
+fn write_suite(dir: &Path, system: &str, workload: &str) {
     let suite =
         format!("name = 't'\n[[cell]]\nid = 'a'\nsystem = '{system}'\nworkload = '{workload}'");
-    fs::write(dir.join("s.toml"), suite).unwrap();
-    schism(dir, &[&["plan", "s.toml"], flags].concat())
-}
-
-#[track_caller]
-fn assert_stderr(out: &Finished, code: i32, texts: &[&str]) {
-    assert_eq!(out.code, code, "{}", out.stderr);
-    for text in texts {
-        assert!(out.stderr.contains(text), "{text} in {}", out.stderr);
-    }
+    write(dir, "s.toml", suite);
 }
 
 #[test]
 fn a_custom_client_is_queried_for_its_functions() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    assert_eq!(schism(dir, &["init", "db"]).code, 0);
-    let queue = |flags: &[&str]| plan(dir, "./db", "queue", flags);
+    exits(0, dir, &["init", "db"]);
+    write_suite(dir, "./db", "queue");
+    let plan =
+        |code, flags: &[&str]| exits(code, dir, &[&["plan", "s.toml"], flags].concat()).stderr;
     let refusal = ["does not support enqueue", "s.toml:5", "register (with"];
-    assert_stderr(&queue(&[]), 2, &refusal);
-    assert_stderr(&queue(&["--no-client"]), 0, &["cannot tell"]);
+    assert_contains(&plan(2, &[]), &refusal);
+    assert_contains(&plan(0, &["--no-client"]), &["cannot tell"]);
 
     let path = dir.join("db/system.toml");
-    let definition = fs::read_to_string(&path).unwrap();
+    let definition = read(&path);
     let keys = "functions = ['read', 'write']\nsecrets.password = 'touch asked'";
     fs::write(&path, format!("{keys}\n{definition}")).unwrap();
-    assert_stderr(&queue(&["--no-client"]), 2, &refusal);
-    assert_stderr(&queue(&[]), 2, &["disagree about status", "system.toml:1"]);
+    assert_contains(&plan(2, &["--no-client"]), &refusal);
+    assert_contains(&plan(2, &[]), &["disagree about status", "system.toml:1"]);
     assert!(!dir.join("db/asked").exists());
 
     fs::write(&path, definition).unwrap();
-    fs::write(dir.join("db/client.py"), "import not_installed").unwrap();
-    assert_stderr(&queue(&[]), 0, &["cannot tell", "not_installed"]);
+    write(dir, "db/client.py", "import not_installed");
+    assert_contains(&plan(0, &[]), &["cannot tell", "not_installed"]);
 }
 
 /// `plan` starts the client of a copied system and compares its functions with the declared ones.
@@ -56,7 +51,8 @@ fn built_in_systems_list_the_functions_of_their_clients() {
         let copy = dir.path().join(system.name());
         fs::create_dir(&copy).unwrap();
         system.folder().write_to(&copy).unwrap();
-        let out = plan(dir.path(), &format!("./{}", system.name()), "ids", &[]);
+        write_suite(dir.path(), &format!("./{}", system.name()), "ids");
+        let out = schism(&dir, &["plan", "s.toml"]);
         assert!(out.code == 0 || out.stderr.contains("does not support generate"));
         assert!(!out.stderr.contains("disagree"), "{}", out.stderr);
     }
@@ -69,14 +65,7 @@ fn a_matrix_beyond_the_limit_is_refused_before_it_is_expanded() {
         .map(|number| format!("k{number} = {{}}\n"))
         .collect();
     let matrix = format!("[[matrix]]\n{entries}").repeat(30);
-    fs::write(
-        dir.path().join("big.toml"),
-        format!("name = 'big'\n{matrix}"),
-    )
-    .unwrap();
-    assert_stderr(
-        &schism(dir.path(), &["plan", "big.toml"]),
-        2,
-        &["1000000 cells", "limit is 100000"],
-    );
+    write(&dir, "big.toml", format!("name = 'big'\n{matrix}"));
+    let out = exits(2, &dir, &["plan", "big.toml"]);
+    assert_contains(&out.stderr, &["1000000 cells", "limit is 100000"]);
 }

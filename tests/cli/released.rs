@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use checkers::Count;
 use report::result::Outcome;
 
-use crate::assertions::exits;
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::write;
 
 fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
@@ -16,12 +17,8 @@ fn fixtures_dir() -> PathBuf {
 /// The fixture directory with the stored runs `naive` and `fenced` of a result schema version.
 fn stored_runs_dir(schema: u32) -> PathBuf {
     let mut entries = fs::read_dir(fixtures_dir().join(format!("result-{schema}"))).unwrap();
-    entries
-        .next()
-        .unwrap()
-        .unwrap()
-        .path()
-        .join("frozen-holder")
+    let suite_run = entries.next().unwrap().unwrap();
+    suite_run.path().join("frozen-holder")
 }
 
 #[test]
@@ -34,14 +31,14 @@ fn results_plans_and_reports_of_earlier_releases_are_readable() {
             (0, &["compare", "naive", "fenced"]),
             (0, &["trends", "../.."]),
         ] {
-            let errors = exits(code, &stored_runs_dir(schema), args).stderr;
+            let errors = exits(code, stored_runs_dir(schema), args).stderr;
             assert!(
                 !errors.contains("skipped") && !errors.contains("JSON"),
                 "{errors}"
             );
         }
     }
-    exits(0, &fixtures_dir(), &["verify", "published"]);
+    exits(0, fixtures_dir(), &["verify", "published"]);
 }
 
 #[test]
@@ -63,43 +60,25 @@ fn schema_1_keeps_its_assertions_counts_and_parameters() {
 #[test]
 fn a_result_from_a_newer_version_asks_for_an_upgrade() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("result.json"), r#"{"schema": 99}"#).unwrap();
-    let errors = exits(2, dir.path(), &["compare", ".", "."]).stderr;
+    write(&dir, "result.json", r#"{"schema": 99}"#);
+    let errors = exits(2, &dir, &["compare", ".", "."]).stderr;
     assert!(errors.contains("upgrade schism"), "{errors}");
 }
 
 #[test]
 fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
     let program = env!("CARGO_BIN_EXE_schism");
-    let args = [
-        "client-test",
-        "--workload",
-        "register",
-        "--",
-        program,
-        "client",
-        "--system",
-        "conclave",
-    ];
-    let table = exits(0, &fixtures_dir(), &args).stdout;
-    assert!(
-        table.contains("does not retry") && table.contains("read by another"),
-        "{table}"
-    );
+    let mut args = words("client-test --workload register --");
+    args.extend([program, "client", "--system", "conclave"]);
+    let table = exits(0, fixtures_dir(), &args).stdout;
+    assert_contains(&table, &["does not retry", "read by another"]);
 
     let misreports = r#""$0" client conclave | sed -u 's/"info"/"fail"/'"#;
-    let args = [
-        "client-test",
-        "--protocol-only",
-        "--",
-        "sh",
-        "-c",
-        misreports,
-        program,
-    ];
-    let table = exits(1, &fixtures_dir(), &args).stdout;
+    let mut args = words("client-test --protocol-only -- sh -c");
+    args.extend([misreports, program]);
+    let table = exits(1, fixtures_dir(), &args).stdout;
     assert!(table.contains("expected `info`"), "{table}");
-    exits(2, &fixtures_dir(), &["client-test", "conclave", "register"]);
+    exits(2, fixtures_dir(), &["client-test", "conclave", "register"]);
 }
 
 /// Checks that the enum names of release 29a657c still allow variant imports, which a type alias

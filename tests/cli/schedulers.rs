@@ -4,14 +4,15 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Stdio};
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::assertions::{assert_contains, exits, wait_until};
+use crate::files::{write, write_executable};
 use crate::suite_runs::{SUITE, python, summary};
-use crate::support::{Finished, program, results, schism};
+use crate::support::{program, results, run_to_exit, schism};
 
 /// A single-node Slurm cluster in a temporary directory, stopped when dropped.
 struct Slurm {
@@ -46,12 +47,10 @@ impl Slurm {
         ];
         let munge: Vec<&str> = munge.iter().map(String::as_str).collect();
         slurm.spawn_daemon("/usr/sbin/munged", &munge);
-        slurm.wait("munge is there", |slurm| {
-            slurm.dir.path().join("munge").exists()
-        });
+        wait_until("munge is there", || slurm.dir.path().join("munge").exists());
         slurm.spawn_daemon("/usr/sbin/slurmctld", &["-D"]);
         slurm.spawn_daemon("/usr/sbin/slurmd", &["-D"]);
-        slurm.wait("the node is idle", |slurm| {
+        wait_until("the node is idle", || {
             let nodes = slurm
                 .command("sinfo", &["--noheader", "--format=%T"])
                 .output();
@@ -73,20 +72,6 @@ impl Slurm {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         self.daemons.push(daemon.spawn().unwrap());
-    }
-
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "Slurm tells nobody when it is ready"
-    )]
-    fn wait(&self, what: &str, condition: impl Fn(&Slurm) -> bool) {
-        for _ in 0..300 {
-            if condition(self) {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
-        panic!("waited in vain until {what}");
     }
 }
 
@@ -145,23 +130,14 @@ exec @SCHISM@ "$@"
 fn slurm_runs_a_suite_and_requeues_a_failed_shard() {
     let slurm = Slurm::start();
     let dir = slurm.dir.path();
-    fs::write(dir.join("s.toml"), SUITE).unwrap();
+    write(dir, "s.toml", SUITE);
     let wrapper = dir.join("schism");
-    fs::write(
-        &wrapper,
-        BREAKS_ONCE.replace("@SCHISM@", env!("CARGO_BIN_EXE_schism")),
-    )
-    .unwrap();
-    fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
-    let script = schism(dir, &["render", "slurm", "s.toml", "--shards", "2"]);
-    assert_eq!(script.code, 0, "{}", script.stderr);
-    fs::write(dir.join("night.sh"), script.stdout).unwrap();
+    let script = BREAKS_ONCE.replace("@SCHISM@", env!("CARGO_BIN_EXE_schism"));
+    write_executable(dir, "schism", script);
+    let script = exits(0, dir, &["render", "slurm", "s.toml", "--shards", "2"]);
+    write(dir, "night.sh", script.stdout);
 
-    let night = slurm
-        .command("sh", &["night.sh"])
-        .env("SCHISM", &wrapper)
-        .output();
-    let night = Finished::of(&night.unwrap());
+    let night = run_to_exit(slurm.command("sh", &["night.sh"]).env("SCHISM", &wrapper));
     assert_eq!(night.code, 1, "{}\n{}", night.stdout, night.stderr);
     assert!(dir.join("broken").is_dir(), "nothing broke");
     let merged = summary(&results(dir, "t"));
@@ -187,16 +163,12 @@ fn the_rendered_github_workflow_matches_its_schema() {
     let dir = tempfile::tempdir().unwrap();
     // The suite's file name must be quoted in the workflow.
     let name = "it's: \"x\" #1.toml";
-    fs::write(dir.path().join(name), SUITE).unwrap();
-    assert_eq!(
-        schism(dir.path(), &["render", "github", name, "--shards", "9"]).code,
-        2
-    );
-    let file = schism(dir.path(), &["render", "github", name, "--shards", "3"]);
-    assert_eq!(file.code, 0, "{}", file.stderr);
-    assert!(file.stdout.contains("never run"));
-    fs::write(dir.path().join("night.yml"), file.stdout).unwrap();
-    fs::write(dir.path().join("schema.json"), WORKFLOW).unwrap();
+    write(&dir, name, SUITE);
+    exits(2, &dir, &["render", "github", name, "--shards", "9"]);
+    let file = exits(0, &dir, &["render", "github", name, "--shards", "3"]);
+    assert_contains(&file.stdout, &["never run"]);
+    write(&dir, "night.yml", file.stdout);
+    write(&dir, "schema.json", WORKFLOW);
     let read = python(dir.path(), VALIDATE);
     assert_eq!(
         (read.stdout.as_str(), read.stderr.as_str()),

@@ -3,14 +3,17 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
+use crate::adhoc::BackgroundProcess;
+use crate::assertions::{assert_contains, words};
+use crate::files::{dir_with_suite, read, write};
 use crate::suite_runs::SUITE;
-use crate::support::{Finished, command, program, results};
+use crate::support::{command, program, results, run_to_exit};
 
 /// A `schism serve` process, killed when dropped.
 struct Server {
-    child: Child,
+    _process: BackgroundProcess,
     address: String,
 }
 
@@ -26,7 +29,10 @@ impl Server {
             .trim_start_matches("http://")
             .trim_end_matches('/');
         let address = address.to_owned();
-        Server { child, address }
+        Server {
+            _process: BackgroundProcess(child),
+            address,
+        }
     }
 
     /// Sends a request line with a `Host` header, and returns the raw response.
@@ -44,13 +50,6 @@ impl Server {
 
     fn get(&self, path: &str) -> String {
         self.request(&format!("GET {path}"), &self.address)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -73,13 +72,12 @@ fn find_link<'a>(page: &'a str, end: &str) -> &'a str {
 #[test]
 #[ignore = "needs chromium: ./test all"]
 fn pages_link_to_running_and_finished_runs() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
+    let dir = dir_with_suite(SUITE);
     std::fs::create_dir(dir.path().join("results")).unwrap();
     let server = Server::start(dir.path());
     assert!(server.get("/").contains("No results yet"));
 
-    let mut run = command(dir.path(), &["run", "s.toml"]);
+    let mut run = command(&dir, &["run", "s.toml"]);
     let run = run.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     let mut run = run.unwrap();
     let mut seen_live = false;
@@ -89,7 +87,7 @@ fn pages_link_to_running_and_finished_runs() {
         assert!(["200", "404"].contains(&status_code(&page)), "{page}");
         seen_live |= all.contains("refresh: 3") && all.contains("to come");
     }
-    assert!(seen_live, "a night that runs is told");
+    assert!(seen_live, "no page showed the running suite");
 
     let suites = server.get("/");
     assert!(!suites.contains("refresh:"), "{suites}");
@@ -99,36 +97,26 @@ fn pages_link_to_running_and_finished_runs() {
     let directory = suite_run.trim_end_matches("index.html");
     let run = find_link(&page, "a/violated/report.html");
     let page = server.get(&format!("/{directory}{run}"));
-    assert!(
-        page.contains("never said") && page.contains("id=\"files\""),
-        "{page}"
-    );
+    assert_contains(&page, &["never said", "id=\"files\""]);
     let history = server.get(&format!("/{directory}a/violated/history.jsonl"));
     assert!(history.contains("text/plain") && history.contains("\"invoke\""));
     let compared = server.get(&format!("/?a={directory}a/passes&b={directory}a/violated"));
     assert!(compared.contains("new: log-pattern"), "{compared}");
 
     // Truncated files are shown as far as they can be read.
-    let suite_run = results(dir.path(), "t");
-    let text = std::fs::read_to_string(suite_run.join("little/history.jsonl")).unwrap();
-    std::fs::write(
-        suite_run.join("little/history.jsonl"),
-        &text[..text.len() / 2],
-    )
-    .unwrap();
+    let suite_run = results(&dir, "t");
+    let text = read(suite_run.join("little/history.jsonl"));
+    write(&suite_run, "little/history.jsonl", &text[..text.len() / 2]);
     let page = server.get(&format!("/{directory}little/report.html"));
     assert!(
         status_code(&page) == "200" && page.contains("Notes"),
         "{page}"
     );
-    std::fs::write(suite_run.join("little/result.json"), "{\"sch").unwrap();
+    write(&suite_run, "little/result.json", "{\"sch");
     let page = server.get(&format!("/{directory}little/report.html"));
     assert!(page.contains("result.json cannot be read"), "{page}");
-    assert!(
-        server
-            .get(&format!("/{directory}index.html"))
-            .contains("Unreadable results")
-    );
+    let page = server.get(&format!("/{directory}index.html"));
+    assert_contains(&page, &["Unreadable results"]);
 
     assert_renders_in_browser(
         dir.path(),
@@ -139,26 +127,11 @@ fn pages_link_to_running_and_finished_runs() {
 /// Asserts that Chromium renders a run's page without console errors.
 fn assert_renders_in_browser(dir: &Path, url: &str) {
     let profile = format!("--user-data-dir={}", dir.join("profile").display());
-    let args = [
-        "--headless",
-        "--no-sandbox",
-        "--disable-gpu",
-        "--enable-logging=stderr",
-    ];
-    let args = [
-        &args[..],
-        &["--virtual-time-budget=2000", &profile, "--dump-dom", url],
-    ]
-    .concat();
-    let browser = program(dir, "chromium", &args)
-        .output()
-        .expect("chromium is installed");
-    let browser = Finished::of(&browser);
-    assert!(
-        browser.stdout.contains("whole run</button>"),
-        "{}",
-        browser.stderr
-    );
+    let flags = "--headless --no-sandbox --disable-gpu --enable-logging=stderr";
+    let mut chromium = program(dir, "chromium", &words(flags));
+    chromium.args(["--virtual-time-budget=2000", &profile, "--dump-dom", url]);
+    let browser = run_to_exit(&mut chromium);
+    assert_contains(&browser.stdout, &["whole run</button>"]);
     assert!(!browser.stderr.contains("CONSOLE"), "{}", browser.stderr);
 }
 
@@ -166,10 +139,10 @@ fn assert_renders_in_browser(dir: &Path, url: &str) {
 fn files_outside_the_results_directory_are_not_served() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("results");
-    std::fs::create_dir_all(root.join("t")).unwrap();
-    std::fs::write(dir.path().join("secret.txt"), "secret").unwrap();
-    std::fs::write(root.join("t/a b#.log"), "inside").unwrap();
-    std::fs::write(root.join("t/evil.html"), "<script>1</script>").unwrap();
+
+    write(&dir, "secret.txt", "secret");
+    write(&root, "t/a b#.log", "inside");
+    write(&root, "t/evil.html", "<script>1</script>");
     let link = |to: &str, name: &str| std::os::unix::fs::symlink(to, root.join(name)).unwrap();
     link("../secret.txt", "out.txt");
     link("..", "up");

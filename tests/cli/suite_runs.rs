@@ -5,7 +5,9 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Finished, command, program, results, schism};
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::{dir_with_suite, read, write};
+use crate::support::{Finished, command, program, results, run_to_exit, schism};
 
 /// Four short cells: a pass, a violation, an inconclusive run and an expected violation.
 pub const SUITE: &str = r#"
@@ -33,17 +35,16 @@ expect = "invalid:log-pattern"
 
 #[test]
 fn an_expected_violation_gets_three_attempts() {
-    let dir = tempfile::tempdir().unwrap();
     let begin = SUITE.split("[[cell]]").next().unwrap();
     let cell = "[[cell]]\nid = \"control\"\nexpect = \"invalid:log-pattern\"\n";
-    std::fs::write(dir.path().join("s.toml"), format!("{begin}{cell}")).unwrap();
-    let mut run = command(dir.path(), &["run", "s.toml"]);
-    let out = Finished::of(&run.env("GITHUB_ACTIONS", "true").output().unwrap());
+    let dir = dir_with_suite(format!("{begin}{cell}"));
+    let mut run = command(&dir, &["run", "s.toml"]);
+    let out = run_to_exit(run.env("GITHUB_ACTIONS", "true"));
     assert_eq!(out.code, 1, "{}", out.stderr);
     assert_eq!(out.stdout.matches("::error ").count(), 1, "{}", out.stdout);
     let printed = "control (3 of 3): NOT AS EXPECTED: passed";
-    assert!(out.stderr.contains(printed), "{}", out.stderr);
-    let summary = summary(&results(dir.path(), "t"));
+    assert_contains(&out.stderr, &[printed]);
+    let summary = summary(&results(&dir, "t"));
     let attempts = summary["cells"][0]["attempts"].as_array().unwrap();
     assert_eq!(attempts.len(), 2, "{summary}");
 }
@@ -62,44 +63,29 @@ pub fn python(dir: &Path, script: &str) -> Finished {
 #[test]
 #[ignore = "needs parsers for JUnit, Prometheus and Markdown: ./test all"]
 fn third_party_parsers_read_the_summaries() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
-    let mut run = command(dir.path(), &["run", "s.toml"]);
-    let out = Finished::of(&run.env("GITHUB_ACTIONS", "true").output().unwrap());
+    let dir = dir_with_suite(SUITE);
+    let mut run = command(&dir, &["run", "s.toml"]);
+    let out = run_to_exit(run.env("GITHUB_ACTIONS", "true"));
     assert_eq!(out.code, 1, "{}", out.stderr);
     let errors = out
         .stdout
         .lines()
         .filter(|line| line.starts_with("::error title="));
     assert_eq!(errors.count(), 2, "{}", out.stdout);
-    assert!(
-        out.stdout.contains("::error title=a/violated::"),
-        "{}",
-        out.stdout
-    );
+    assert_contains(&out.stdout, &["::error title=a/violated::"]);
 
-    let suite_run = results(dir.path(), "t");
+    let suite_run = results(&dir, "t");
     let latest = dir.path().join("results/t/latest");
     assert_eq!(
         latest.canonicalize().unwrap(),
         suite_run.canonicalize().unwrap()
     );
     let summary = summary(&suite_run);
-    assert_eq!(
-        (&summary["exit"], &summary["verdict"]),
-        (&1.into(), &"violation".into())
-    );
-    let counts = &summary["counts"];
-    let of = |outcome: &str| counts[outcome].as_u64().unwrap();
-    assert_eq!(
-        [
-            of("passed"),
-            of("violation"),
-            of("inconclusive"),
-            of("absent")
-        ],
-        [2, 1, 1, 0]
-    );
+    assert_eq!(summary["exit"], 1);
+    assert_eq!(summary["verdict"], "violation");
+    let outcomes = ["passed", "violation", "inconclusive", "absent"];
+    let counts = outcomes.map(|outcome| summary["counts"][outcome].as_u64().unwrap());
+    assert_eq!(counts, [2, 1, 1, 0]);
 
     let read = python(&suite_run, JUNIT);
     let printed =
@@ -107,12 +93,7 @@ fn third_party_parsers_read_the_summaries() {
     assert_eq!((read.stdout.as_str(), read.stderr.as_str()), (printed, ""));
     let read = python(&suite_run, PROMETHEUS);
     let printed = "schism_cells passed 2\nschism_cells violation 1\nschism_exit_code 1\n";
-    assert!(
-        read.stdout.contains(printed),
-        "{}{}",
-        read.stdout,
-        read.stderr
-    );
+    assert_contains(&read.stdout, &[printed]);
     let check = run_external(
         &suite_run,
         "sh",
@@ -125,7 +106,7 @@ fn third_party_parsers_read_the_summaries() {
         read.stdout.find("<table>"),
     );
     assert!(red.is_some() && red < table, "{}", read.stdout);
-    assert!(read.stdout.contains("<td>a/passes</td>"), "{}", read.stdout);
+    assert_contains(&read.stdout, &["<td>a/passes</td>"]);
 }
 
 const JUNIT: &str = r#"
@@ -169,31 +150,20 @@ const VIOLATED: &str = "log-pattern:required-pattern-never-said";
 
 #[test]
 fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
-    let cell = |id: &str, must: &str, known_entry: &str| {
-        format!(
-            "[[cell]]\nid = \"{id}\"\nchecker-params = {{ log_must = [{must}] }}\n{known_entry}"
-        )
+    let known = known_entry(VIOLATED, "2999-12-31");
+    let cell = |id: &str, must: &str| {
+        format!("[[cell]]\nid = \"{id}\"\nchecker-params = {{ log_must = [{must}] }}\n{known}")
     };
     let (head, _) = SUITE.split_once("[[cell]]").unwrap();
-    let suite = format!(
-        "{head}{}{}",
-        cell(
-            "known",
-            "\"never said\"",
-            &known_entry(VIOLATED, "2999-12-31")
-        ),
-        cell("mended", "", &known_entry(VIOLATED, "2999-12-31")),
-    );
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), &suite).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    let suite_run = results(dir.path(), "t");
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let suite = head.to_owned() + &cell("known", "\"never said\"") + &cell("mended", "");
+    let dir = dir_with_suite(&suite);
+    exits(0, &dir, &["run", "s.toml"]);
+    let suite_run = results(&dir, "t");
     assert_eq!(fingerprints(&suite_run, "known"), [VIOLATED]);
     assert_eq!(summary(&suite_run)["counts"]["known-violation"], 1);
-    let page = std::fs::read_to_string(suite_run.join("summary.md")).unwrap();
+    let page = read(suite_run.join("summary.md"));
     assert!(page.contains("Not seen this time"), "{page}");
-    let junit = std::fs::read_to_string(suite_run.join("junit.xml")).unwrap();
+    let junit = read(suite_run.join("junit.xml"));
     let cases: Vec<&str> = junit.split("<testcase ").skip(1).collect();
     let is_skipped =
         |case: &str| case.contains("<skipped") && case.contains("type=\"known-violation\"");
@@ -203,22 +173,16 @@ fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
         "{junit}"
     );
     // `check` and the stored plan keep the known violation.
-    assert_eq!(schism(&suite_run, &["check", "known"]).code, 0);
-    let all = schism(dir.path(), &["check", "results/t"]);
+    exits(0, &suite_run, &["check", "known"]);
+    let all = exits(0, &dir, &["check", "results/t"]);
     let last = all.stdout.lines().last();
-    assert_eq!(
-        (all.code, last),
-        (0, Some("2 of 2 had the expected outcome"))
-    );
-    let plan = std::fs::read_to_string(suite_run.join("known/plan.toml")).unwrap();
+    assert_eq!(last, Some("2 of 2 had the expected outcome"));
+    let plan = read(suite_run.join("known/plan.toml"));
     assert!(plan.contains(VIOLATED), "{plan}");
 
     let expired = suite.replace("2999-12-31", "2026-01-31");
-    std::fs::write(dir.path().join("s.toml"), expired).unwrap();
-    assert_eq!(
-        schism(dir.path(), &["run", "s.toml", "--cell", "known"]).code,
-        1
-    );
+    write(&dir, "s.toml", expired);
+    exits(1, &dir, &["run", "s.toml", "--cell", "known"]);
 }
 
 #[test]
@@ -227,40 +191,30 @@ fn invalid_known_entries_are_refused() {
     let refuses = |known_entry: &str, expected_text: &str| {
         let (head, _) = SUITE.split_once("[[cell]]").unwrap();
         let suite = format!("{head}[[cell]]\nid = \"a\"\n{known_entry}");
-        std::fs::write(dir.path().join("s.toml"), suite).unwrap();
-        let out = schism(dir.path(), &["plan", "s.toml"]);
-        assert!(
-            out.code == 2 && out.stderr.contains(expected_text),
-            "{expected_text}: {}",
-            out.stderr
-        );
+        write(&dir, "s.toml", suite);
+        let out = exits(2, &dir, &["plan", "s.toml"]);
+        assert_contains(&out.stderr, &[expected_text]);
     };
+    let valid = known_entry(VIOLATED, "2026-12-31");
     refuses(
-        &known_entry("x:y", "2026-12-31"),
+        &valid.replace(VIOLATED, "x:y"),
         "does not begin with a property",
     );
     refuses(
         &known_entry(VIOLATED, "\"soon\""),
         "expected a date such as",
     );
-    refuses(
-        &known_entry(VIOLATED, "2026-12-31").replace("owner", "by"),
-        "by",
-    );
+    refuses(&valid.replace("owner", "by"), "by");
     refuses("known = 7", "a table with `fingerprint`");
     refuses("known = [{ fingerprint = \"crash\" }]", "issue");
-    let expected = format!(
-        "expect = \"invalid:log-pattern\"\n{}",
-        known_entry(VIOLATED, "2026-12-31")
-    );
+    let expected = format!("expect = \"invalid:log-pattern\"\n{valid}");
     refuses(&expected, "cannot appear in both");
 }
 
 #[test]
 fn merged_shards_equal_a_single_run() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
-    let plan = schism(dir.path(), &["plan", "s.toml", "--json"]);
+    let dir = dir_with_suite(SUITE);
+    let plan = schism(&dir, &["plan", "s.toml", "--json"]);
     let plan: Value = serde_json::from_str(&plan.stdout).unwrap();
     let ids = plan["cells"]
         .as_array()
@@ -273,18 +227,14 @@ fn merged_shards_equal_a_single_run() {
     );
 
     let shard = |shard: &str, to: &str| {
-        let out = schism(
-            dir.path(),
-            &["run", "s.toml", "--shard", shard, "--results", to],
-        );
-        out.code
+        schism(&dir, &["run", "s.toml", "--shard", shard, "--results", to]).code
     };
     assert_eq!(shard("9/9", "none"), 5);
     assert_eq!(shard("2/1", "none"), 2);
     assert_eq!(shard("1/2", "shards/1"), 3);
     let merge = |from: &[&str]| {
-        let out = schism(dir.path(), &[&["merge"], from].concat());
-        let text = std::fs::read_to_string(results(dir.path(), "t").join("summary.json"));
+        let out = schism(&dir, &[&["merge"], from].concat());
+        let text = std::fs::read_to_string(results(&dir, "t").join("summary.json"));
         (out.code, text.unwrap_or_default())
     };
     // The other shard is missing, and this one has no violation.
@@ -302,7 +252,7 @@ fn merged_shards_equal_a_single_run() {
     );
     assert_eq!(merge(&["results"]), (1, whole));
 
-    let suite_run = results(dir.path(), "t");
+    let suite_run = results(&dir, "t");
     let summary = summary(&suite_run);
     let cells = summary["cells"].as_array().unwrap();
     let printed = |cell: &Value| (cell["cell"].clone(), cell["counts_as"].clone());
@@ -324,10 +274,7 @@ fn merged_shards_equal_a_single_run() {
     );
     assert_eq!(summary["absent"], Value::Array(Vec::new()));
 
-    assert_eq!(
-        schism(dir.path(), &["merge", "nowhere", "--results", "x"]).code,
-        4
-    );
+    exits(4, &dir, &["merge", "nowhere", "--results", "x"]);
 }
 
 #[test]
@@ -338,8 +285,8 @@ fn suite_runs_are_compared_and_pruned() {
         let cells = format!(
             "{head}[[cell]]\nid = \"x\"\n[[cell]]\nid = \"y\"\nchecker-params = {{ log_must = [{must}] }}\n"
         );
-        std::fs::write(dir.path().join("s.toml"), cells).unwrap();
-        schism(dir.path(), &["run", "s.toml"]).code
+        write(&dir, "s.toml", cells);
+        schism(&dir, &["run", "s.toml"]).code
     };
     let suite_runs = || -> Vec<std::path::PathBuf> {
         let entries = std::fs::read_dir(dir.path().join("results/t")).unwrap();
@@ -359,71 +306,44 @@ fn suite_runs_are_compared_and_pruned() {
         .unwrap();
 
     // A damaged suite run only causes a warning.
-    std::fs::create_dir_all(dir.path().join("results/t/20260101T000000Z-half/x")).unwrap();
-    std::fs::write(
-        dir.path()
-            .join("results/t/20260101T000000Z-half/x/result.json"),
+    write(
+        &dir,
+        "results/t/20260101T000000Z-half/x/result.json",
         "{\"sch",
-    )
-    .unwrap();
-    let trends = schism(dir.path(), &["trends", "results/t"]);
-    assert_eq!(trends.code, 0);
-    assert!(trends.stdout.contains("✓✓✗✓"), "{}", trends.stdout);
-    assert!(
-        trends.stdout.contains(VIOLATED) && trends.stdout.contains("in 1 of 2 runs ("),
-        "{}",
-        trends.stdout
     );
-    assert!(trends.stderr.contains("half"), "{}", trends.stderr);
-    let page = std::fs::read_to_string(dir.path().join("results/t/latest/index.html")).unwrap();
+    let trends = exits(0, &dir, &["trends", "results/t"]);
+    assert_contains(&trends.stdout, &["✓✓✗✓", VIOLATED, "in 1 of 2 runs ("]);
+    assert_contains(&trends.stderr, &["half"]);
+    let page = read(dir.path().join("results/t/latest/index.html"));
     let link = format!(
         "../{}/y/report.html",
         all[red].file_name().unwrap().to_str().unwrap()
     );
     assert!(page.contains(&link), "{link}");
-    assert_eq!(schism(dir.path(), &["trends", "nowhere"]).code, 5);
+    exits(5, &dir, &["trends", "nowhere"]);
 
     let [a, b] = [&all[0], &all[red]].map(|suite_run| suite_run.to_str().unwrap());
-    let compared = schism(dir.path(), &["compare", a, b]);
-    assert!(
-        compared.stdout.contains("new:") && compared.stdout.contains("log-pattern"),
-        "{}",
-        compared.stdout
-    );
+    let compared = schism(&dir, &["compare", a, b]);
+    assert_contains(&compared.stdout, &["new:", "log-pattern"]);
     let runs = [a, b].map(|suite_run| format!("{suite_run}/y"));
-    let compared = schism(dir.path(), &["compare", &runs[0], &runs[1]]);
-    assert!(
-        compared.stdout.contains("second run"),
-        "{}",
-        compared.stdout
-    );
-    assert_eq!(schism(dir.path(), &["compare", a, "nowhere"]).code, 2);
+    let compared = schism(&dir, &["compare", &runs[0], &runs[1]]);
+    assert_contains(&compared.stdout, &["second run"]);
+    exits(2, &dir, &["compare", a, "nowhere"]);
 
-    let would = schism(
-        dir.path(),
-        &["prune", "results", "--keep", "1", "--dry-run"],
-    );
-    assert_eq!(
-        (would.stdout.lines().count(), suite_runs().len()),
-        (2, 5),
-        "{}",
-        would.stdout
-    );
-    assert_eq!(
-        schism(dir.path(), &["prune", "results", "--keep", "1"]).code,
-        0
-    );
+    let would = schism(&dir, &words("prune results --keep 1 --dry-run"));
+    assert_eq!(would.stdout.lines().count(), 2, "{}", would.stdout);
+    assert_eq!(suite_runs().len(), 5);
+    exits(0, &dir, &["prune", "results", "--keep", "1"]);
     assert!(suite_runs().contains(&all[red]) && suite_runs().contains(&all[3]));
     assert_eq!(suite_runs().len(), 3);
 }
 
 #[test]
 fn concurrent_runs_and_merges_do_not_collide() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
+    let dir = dir_with_suite(SUITE);
     let both = |args: [&[&str]; 2]| {
         let started = args.map(|args| {
-            let mut command = command(dir.path(), args);
+            let mut command = command(&dir, args);
             command
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
@@ -440,7 +360,7 @@ fn concurrent_runs_and_merges_do_not_collide() {
         let merge = ["merge", "shards"];
         assert_eq!(both([&merge, &merge]), [0, 0]);
     }
-    let suite_run = results(dir.path(), "t");
+    let suite_run = results(&dir, "t");
     let cells = summary(&suite_run)["cells"].clone();
     assert_eq!(cells[0]["attempts"].as_array().unwrap().len(), 1, "{cells}");
 }
@@ -465,81 +385,54 @@ faults = [
 
 #[test]
 fn a_violation_stops_its_run_early_and_is_repeated_and_shrunk() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), DUPLICATE_IDS).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml", "--repeat", "2"]);
-    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
+    let dir = dir_with_suite(DUPLICATE_IDS);
+    let out = exits(1, &dir, &["run", "s.toml", "--repeat", "2"]);
     let often = "a: unique-ids:duplicate-id in 2 of 2 runs (34 to 100 %), first after";
-    assert!(out.stdout.contains(often), "{}", out.stdout);
-    let suite_run = results(dir.path(), "t");
+    assert_contains(&out.stdout, &[often]);
+    let suite_run = results(&dir, "t");
     let cell = &summary(&suite_run)["cells"][0];
-    assert_eq!(
-        (&cell["shown"][0]["times"], &cell["shown"][0]["runs"]),
-        (&2.into(), &2.into())
-    );
+    assert_eq!(cell["shown"][0]["times"], 2);
+    assert_eq!(cell["shown"][0]["runs"], 2);
     assert!(cell["duration_ms"].as_u64() < Some(40_000), "{cell}");
     // The later fault was not injected, and does not make the run inconclusive.
     assert_eq!(cell["outcome"], "violation");
 
     let run = suite_run.join("a");
-    let args = [
-        "shrink",
-        run.to_str().unwrap(),
-        "--within",
-        "2m",
-        "--repeat",
-        "2",
-    ];
-    let out = schism(dir.path(), &args);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    assert!(
-        out.stdout.contains("smallest plan: 1 fault, "),
-        "{}",
-        out.stdout
-    );
+    let run = run.to_str().unwrap();
+    let args = ["shrink", run, "--within", "2m", "--repeat", "2"];
+    let out = exits(0, &dir, &args);
+    assert_contains(&out.stdout, &["smallest plan: 1 fault, "]);
     let plan = std::path::Path::new(out.stdout.lines().last().unwrap());
-    let again = schism(dir.path(), &["plan", plan.to_str().unwrap()]);
-    assert_eq!(again.code, 0, "{}{}", again.stdout, again.stderr);
+    exits(0, &dir, &["plan", plan.to_str().unwrap()]);
 }
 
 #[test]
 fn a_new_violation_is_rerun_and_shrunk_only_once() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), DUPLICATE_IDS).unwrap();
-    let suite_run = || schism(dir.path(), &["run", "s.toml", "--follow-up", "50s"]);
+    let dir = dir_with_suite(DUPLICATE_IDS);
+    let suite_run = || exits(1, &dir, &["run", "s.toml", "--follow-up", "50s"]);
     let out = suite_run();
-    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
-    assert!(out.stdout.contains("new violation in a:"), "{}", out.stdout);
-    let first = results(dir.path(), "t");
+    assert_contains(&out.stdout, &["new violation in a:"]);
+    let first = results(&dir, "t");
     let shown = &summary(&first)["cells"][0]["shown"][0];
     assert!(shown["runs"].as_u64() > Some(1), "{shown}");
     let smallest = first.join("a/smallest.toml");
-    let again = schism(dir.path(), &["plan", smallest.to_str().unwrap()]);
-    assert_eq!(
-        again.code, 0,
-        "{}{}{}",
-        again.stderr, out.stdout, out.stderr
-    );
+    exits(0, &dir, &["plan", smallest.to_str().unwrap()]);
 
     let out = suite_run();
-    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
     assert!(!out.stdout.contains("new violation in"), "{}", out.stdout);
 }
 
 #[test]
 fn a_suite_run_stops_at_its_deadline_and_lists_the_missing_cells() {
-    let dir = tempfile::tempdir().unwrap();
     let suite = format!("{DUPLICATE_IDS}[[cell]]\nid = \"b\"\n").replace("dup-ids = true", "");
-    std::fs::write(dir.path().join("s.toml"), suite).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml", "--deadline", "8s"]);
-    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    assert!(out.stdout.contains("never ran: b"), "{}", out.stdout);
-    let suite_run = results(dir.path(), "t");
+    let dir = dir_with_suite(suite);
+    let out = exits(4, &dir, &["run", "s.toml", "--deadline", "8s"]);
+    assert_contains(&out.stdout, &["never ran: b"]);
+    let suite_run = results(&dir, "t");
     let summary = summary(&suite_run);
     assert_eq!(summary["cells"][0]["outcome"], "interrupted");
     assert_eq!(summary["absent"], serde_json::json!(["b"]));
-    let page = std::fs::read_to_string(suite_run.join("summary.md")).unwrap();
+    let page = read(suite_run.join("summary.md"));
     assert!(page.contains("stopped at its deadline"), "{page}");
-    let merged = schism(dir.path(), &["merge", "results", "--results", "x"]);
-    assert_eq!(merged.code, 4, "{}{}", merged.stdout, merged.stderr);
+    exits(4, &dir, &["merge", "results", "--results", "x"]);
 }

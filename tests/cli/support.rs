@@ -10,6 +10,11 @@ pub struct Finished {
     pub stderr: String,
 }
 
+/// Runs a command, which must exit normally.
+pub fn run_to_exit(command: &mut Command) -> Finished {
+    Finished::of(&command.output().expect("the program can be started"))
+}
+
 impl Finished {
     /// Converts the output of a process that exited normally.
     pub fn of(output: &Output) -> Finished {
@@ -22,16 +27,12 @@ impl Finished {
 }
 
 /// Runs `schism` in a directory and waits for it.
-pub fn schism(dir: &Path, args: &[&str]) -> Finished {
-    Finished::of(
-        &command(dir, args)
-            .output()
-            .expect("the program can be started"),
-    )
+pub fn schism(dir: impl AsRef<Path>, args: &[&str]) -> Finished {
+    run_to_exit(&mut command(dir, args))
 }
 
 /// Prepares `schism` to run in a directory.
-pub fn command(dir: &Path, args: &[&str]) -> Command {
+pub fn command(dir: impl AsRef<Path>, args: &[&str]) -> Command {
     program(dir, env!("CARGO_BIN_EXE_schism"), args)
 }
 
@@ -40,15 +41,15 @@ pub fn command(dir: &Path, args: &[&str]) -> Command {
     clippy::disallowed_methods,
     reason = "tests start the program under test themselves"
 )]
-pub fn program(dir: &Path, program: &str, args: &[&str]) -> Command {
+pub fn program(dir: impl AsRef<Path>, program: &str, args: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.current_dir(dir).args(args);
     command
 }
 
 /// The results directory of a suite's only run.
-pub fn results(dir: &Path, suite: &str) -> PathBuf {
-    let batches = std::fs::read_dir(dir.join("results").join(suite)).unwrap();
+pub fn results(dir: impl AsRef<Path>, suite: &str) -> PathBuf {
+    let batches = std::fs::read_dir(dir.as_ref().join("results").join(suite)).unwrap();
     let batches = batches.map(|entry| entry.unwrap().path());
     let mut batches: Vec<PathBuf> = batches.filter(|path| !path.is_symlink()).collect();
     assert_eq!(batches.len(), 1, "{batches:?}");

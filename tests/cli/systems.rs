@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Finished, program, schism};
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::{dir_with_suite, read, write};
+use crate::support::{program, results, run_to_exit, schism};
 
-/// Writes a valid system directory, and a suite with one short cell.
-fn scaffold_system(dir: &Path) {
-    let out = schism(dir, &["init", "db"]);
-    assert_eq!(out.code, 0, "{}", out.stderr);
+/// Creates a directory with a valid system and a suite with one short cell.
+fn scaffold_system() -> tempfile::TempDir {
     let suite = r#"
 name = "t"
 [[cell]]
@@ -21,30 +21,28 @@ start-within = "12s"
 time-limit = "2s"
 settle = "2s"
 "#;
-    fs::write(dir.join("s.toml"), suite).unwrap();
+    let dir = dir_with_suite(suite);
+    exits(0, &dir, &["init", "db"]);
+    dir
 }
 
 fn replace_in_file(path: &Path, from: &str, to: &str) {
-    let text = fs::read_to_string(path).unwrap();
+    let text = read(path);
     assert!(text.contains(from), "{from} is not in {}", path.display());
     fs::write(path, text.replace(from, to)).unwrap();
 }
 
 #[test]
 fn a_scaffolded_system_passes_client_test_runs_and_replays() {
-    let dir = tempfile::tempdir().unwrap();
-    scaffold_system(dir.path());
-    let out = schism(dir.path(), &["client-test", "db"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    assert!(out.stdout.contains("checks passed"), "{}", out.stdout);
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let run = crate::support::results(dir.path(), "t").join("a");
+    let dir = scaffold_system();
+    let out = exits(0, &dir, &["client-test", "db"]);
+    assert_contains(&out.stdout, &["checks passed"]);
+    exits(0, &dir, &["run", "s.toml"]);
+    let run = results(&dir, "t").join("a");
     assert!(run.join("db/client.py").exists(), "no copy was kept");
     // The stored plan is self-contained.
     fs::remove_dir_all(dir.path().join("db")).unwrap();
-    let out = schism(&run, &["run", "plan.toml"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    exits(0, &run, &["run", "plan.toml"]);
 }
 
 #[test]
@@ -93,18 +91,11 @@ fn errors_in_a_system_directory_are_refused_before_the_run() {
             &["timed out after 12s"],
         ),
     ] {
-        let dir = tempfile::tempdir().unwrap();
-        scaffold_system(dir.path());
+        let dir = scaffold_system();
         replace_in_file(&dir.path().join("db").join(file), from, to);
-        let out = schism(dir.path(), &["run", "s.toml"]);
+        let out = schism(&dir, &["run", "s.toml"]);
         assert_eq!(out.code, 2, "{to}: {}{}", out.stdout, out.stderr);
-        for expected_text in expected_text {
-            assert!(
-                out.stderr.contains(expected_text),
-                "{to}: {expected_text} in {}",
-                out.stderr
-            );
-        }
+        assert_contains(&out.stderr, expected_text);
         assert!(
             !dir.path().join("results").exists(),
             "{to}: something was started"
@@ -114,22 +105,19 @@ fn errors_in_a_system_directory_are_refused_before_the_run() {
 
 #[test]
 fn targeting_the_leader_requires_the_status_function() {
-    let dir = tempfile::tempdir().unwrap();
-    scaffold_system(dir.path());
+    let dir = scaffold_system();
     replace_in_file(
         &dir.path().join("db/client.py"),
         "def status",
         "def _status",
     );
     // A node is ready when its port accepts connections.
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    exits(0, &dir, &["run", "s.toml"]);
     let fault =
         "settle = \"2s\"\nfaults = [{ at = \"1s\", fault = \"freeze\", target = \"leader\" }]";
     replace_in_file(&dir.path().join("s.toml"), "settle = \"2s\"", fault);
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 2, "{}", out.stderr);
-    assert!(out.stderr.contains("no `status`"), "{}", out.stderr);
+    let out = exits(2, &dir, &["run", "s.toml"]);
+    assert_contains(&out.stderr, &["no `status`"]);
 }
 
 #[test]
@@ -160,33 +148,29 @@ fn a_node_failure_is_reported_with_its_log() {
             "a response to id 999999, which is not pending",
         ),
     ] {
-        let dir = tempfile::tempdir().unwrap();
-        scaffold_system(dir.path());
+        let dir = scaffold_system();
         replace_in_file(&dir.path().join("db").join(file), from, to);
-        let out = schism(dir.path(), &["run", "s.toml"]);
+        let out = schism(&dir, &["run", "s.toml"]);
         assert_eq!(out.code, 4, "{to}: {}{}", out.stdout, out.stderr);
-        assert!(out.stderr.contains(expected_text), "{to}: {}", out.stderr);
+        assert_contains(&out.stderr, &[expected_text]);
     }
 }
 
 #[test]
 fn client_test_detects_a_wrong_reply() {
-    let dir = tempfile::tempdir().unwrap();
-    scaffold_system(dir.path());
+    let dir = scaffold_system();
     let lie = "return op.value\n\n    def generate(self, op):\n        return 7";
     replace_in_file(&dir.path().join("db/client.py"), "return op.value", lie);
-    let out = schism(dir.path(), &["client-test", "db", "--workload", "ids"]);
-    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
-    assert!(out.stdout.contains("another id"), "{}", out.stdout);
+    let out = exits(1, &dir, &["client-test", "db", "--workload", "ids"]);
+    assert_contains(&out.stdout, &["another id"]);
 }
 
 /// The service, the client and the client's error messages all print the password.
 #[test]
 fn secrets_are_masked_in_all_results_and_output() {
     const PASSWORD: &str = r#"Tr0ub4dor "and" 3"#;
-    let dir = tempfile::tempdir().unwrap();
-    scaffold_system(dir.path());
-    fs::write(dir.path().join("db/.password"), format!("{PASSWORD}\n")).unwrap();
+    let dir = scaffold_system();
+    write(&dir, "db/.password", format!("{PASSWORD}\n"));
     let description = dir.path().join("db/system.toml");
     replace_in_file(
         &description,
@@ -204,12 +188,11 @@ fn secrets_are_masked_in_all_results_and_output() {
         "def read(self, op):\n",
         "def read(self, op):\n        import os, sys\n        print(os.environ['ADMIN_PASSWORD'], file=sys.stderr)\n        if op.process % 2: raise schism.Fail('wrong: ' + os.environ['ADMIN_PASSWORD'])\n",
     );
-    let out = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let run = crate::support::results(dir.path(), "t").join("a");
-    let log = fs::read_to_string(run.join("nodes/n1/note.log")).unwrap();
+    let out = exits(0, &dir, &["run", "s.toml", "--keep-data"]);
+    let run = results(&dir, "t").join("a");
+    let log = read(run.join("nodes/n1/note.log"));
     assert!(log.starts_with("user admin, *"), "{log}");
-    let history = fs::read_to_string(run.join("history.jsonl")).unwrap();
+    let history = read(run.join("history.jsonl"));
     assert!(history.contains("wrong: ****"), "no client said it");
     let part = "4dor \"";
     let escaped = "4dor \\\"";
@@ -236,8 +219,7 @@ fn secrets_are_masked_in_all_results_and_output() {
 
     // The secret is also masked in a startup error.
     replace_in_file(&description, "tee note.log\n", "cat; exit 7\n");
-    let out = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
+    let out = exits(4, &dir, &["run", "s.toml"]);
     let printed = out.stdout + &out.stderr;
     assert!(
         printed.contains("user admin, ***") && !printed.contains(part),
@@ -251,14 +233,11 @@ fn secrets_are_masked_in_all_results_and_output() {
 fn clients_in_go_and_java_work() {
     for language in ["go", "java"] {
         let dir = tempfile::tempdir().unwrap();
-        let out = schism(dir.path(), &["init", "db", "--client", language]);
-        assert_eq!(out.code, 0, "{}", out.stderr);
-        let out = schism(dir.path(), &["client-test", "db"]);
-        assert_eq!(out.code, 0, "{language}: {}{}", out.stdout, out.stderr);
+        exits(0, &dir, &["init", "db", "--client", language]);
+        exits(0, &dir, &["client-test", "db"]);
         let suite = dir.path().join("db/suite.toml");
         replace_in_file(&suite, "time-limit = \"15s\"", "time-limit = \"10s\"");
-        let out = schism(dir.path(), &["run", "db/suite.toml", "--cell", "killed"]);
-        assert_eq!(out.code, 0, "{language}: {}{}", out.stdout, out.stderr);
+        exits(0, &dir, &["run", "db/suite.toml", "--cell", "killed"]);
     }
 }
 
@@ -273,7 +252,7 @@ fn run_python_tests(module: &str) {
         &["-B", "-m", "unittest", "-v", module],
     );
     command.env("SCHISM", env!("CARGO_BIN_EXE_schism"));
-    let out = Finished::of(&command.output().unwrap());
+    let out = run_to_exit(&mut command);
     eprintln!("{}", out.stderr);
     assert_eq!(out.code, 0);
 }
@@ -304,15 +283,15 @@ fn a_suite_runs_the_cells_of_included_suites() {
              time-limit = \"1s\"\ncoverage = {{ min-ok = 1 }}\n"
         )
     };
-    let write = |name: &str, text: String| fs::write(dir.path().join(name), text).unwrap();
-    write("one.toml", format!("name = \"one\"\n{}", cell("a")));
+
+    write(&dir, "one.toml", format!("name = \"one\"\n{}", cell("a")));
     write(
+        &dir,
         "all.toml",
         format!("name = \"all\"\ninclude = [\"one.toml\"]\n{}", cell("b")),
     );
-    let out = schism(dir.path(), &["run", "all.toml"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let results = crate::support::results(dir.path(), "all");
+    exits(0, &dir, &["run", "all.toml"]);
+    let results = results(&dir, "all");
     assert!(results.join("a").is_dir() && results.join("b").is_dir());
     for (include, expected_text) in [
         (
@@ -323,23 +302,19 @@ fn a_suite_runs_the_cells_of_included_suites() {
         ("[\"gone.toml\"]", "gone.toml"),
     ] {
         write(
+            &dir,
             "itself.toml",
             format!("name = \"x\"\ninclude = {include}\n"),
         );
-        let out = schism(dir.path(), &["run", "itself.toml"]);
+        let out = schism(&dir, &["run", "itself.toml"]);
         assert_eq!(out.code, 2, "{include}: {}", out.stderr);
-        assert!(
-            out.stderr.contains(expected_text),
-            "{include}: {}",
-            out.stderr
-        );
+        assert_contains(&out.stderr, &[expected_text]);
     }
 }
 
 /// The single client sends to one server only, so the leader may receive no requests.
 #[test]
 fn an_idle_leader_is_not_reported_as_an_outage() {
-    let dir = tempfile::tempdir().unwrap();
     let suite = r#"
 name = "t"
 [[cell]]
@@ -350,8 +325,8 @@ system = "conclave"
 time-limit = "4s"
 coverage = { min-ok = 0 }
 "#;
-    fs::write(dir.path().join("s.toml"), suite).unwrap();
-    let out = schism(dir.path(), &["run", "s.toml", "--repeat", "3"]);
+    let dir = dir_with_suite(suite);
+    let out = schism(&dir, &["run", "s.toml", "--repeat", "3"]);
     assert_ne!(out.code, 1, "{}{}", out.stdout, out.stderr);
 }
 
@@ -368,18 +343,12 @@ exec {{schism}} conclave serve --name {{name}} --data-dir data \
     --peers {% for n in nodes %}{{n.name}}={{n.ip}}:7101{{ "," if not loop.last }}{% endfor %} \
     --clients {% for n in nodes %}{{n.name}}={{n.ip}}:{{n.port}}{{ "," if not loop.last }}{% endfor %}
 '''"#;
-    fs::create_dir(dir.path().join("own")).unwrap();
-    fs::write(dir.path().join("own/system.toml"), system).unwrap();
-    let test = |more: &[&str]| {
-        schism(
-            dir.path(),
-            &[&["client-test", "own", "--workload", "register"], more].concat(),
-        )
-    };
-    let out = test(&[]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    assert!(out.stdout.contains("after a restart"), "{}", out.stdout);
-    assert!(test(&["--nodes", "1"]).stderr.contains("exit status 9"));
+    write(&dir, "own/system.toml", system);
+    let line = "client-test own --workload register";
+    let out = exits(0, &dir, &words(line));
+    assert_contains(&out.stdout, &["after a restart"]);
+    let out = schism(&dir, &words(&format!("{line} --nodes 1")));
+    assert_contains(&out.stderr, &["exit status 9"]);
 }
 
 #[test]
@@ -392,17 +361,12 @@ fn a_set_and_register_client_is_not_tested_as_a_counter_client() {
         "port = 7100\nclient = '''{client}'''\nstart = 'exec {{{{schism}}}} conclave serve --name n1 \
          --data-dir data --peers n1={{{{ip}}}}:7101 --clients n1={{{{ip}}}}:7100'"
     );
-    fs::create_dir(dir.path().join("own")).unwrap();
-    fs::write(dir.path().join("own/system.toml"), system).unwrap();
-    let out = schism(dir.path(), &["client-test", "own"]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    write(&dir, "own/system.toml", system);
+    let out = exits(0, &dir, &["client-test", "own"]);
     assert!(
         out.stdout.contains("set") && !out.stdout.contains("counter"),
         "{}",
         out.stdout
     );
-    assert_eq!(
-        schism(dir.path(), &["client-test", "own", "--workload", "counter"]).code,
-        1
-    );
+    exits(1, &dir, &["client-test", "own", "--workload", "counter"]);
 }

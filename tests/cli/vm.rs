@@ -9,7 +9,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::{Finished, command, results, schism};
+use crate::assertions::{assert_contains, exits};
+use crate::files::{read_json_lines, write};
+use crate::support::{command, results, run_to_exit};
 
 const SUITE: &str = include_str!("vm.toml");
 
@@ -30,12 +32,9 @@ fn suspend_is_refused_on_the_local_backend() {
     let suite = SUITE
         .replace("\"vm\"", "\"local\"")
         .replace("machine-clock", "clock");
-    fs::write(dir.path().join("guests.toml"), suite).unwrap();
-    let out = schism(dir.path(), &["run", "guests.toml"]);
-    assert_eq!(out.code, 2, "{}{}", out.stdout, out.stderr);
-    for expected in ["cannot inject `suspend`", "--backend vm"] {
-        assert!(out.stderr.contains(expected), "{}", out.stderr);
-    }
+    write(&dir, "guests.toml", suite);
+    let out = exits(2, &dir, &["run", "guests.toml"]);
+    assert_contains(&out.stderr, &["cannot inject `suspend`", "--backend vm"]);
 }
 
 #[test]
@@ -43,14 +42,9 @@ fn suspend_is_refused_on_the_local_backend() {
 fn a_guest_is_suspended_and_its_clock_is_stepped() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(dir.join("guests.toml"), SUITE).unwrap();
+    write(dir, "guests.toml", SUITE);
     let run = |args: &[&str], code| {
-        let out = Finished::of(
-            &command(dir, args)
-                .env("XDG_CACHE_HOME", dir)
-                .output()
-                .unwrap(),
-        );
+        let out = run_to_exit(command(dir, args).env("XDG_CACHE_HOME", dir));
         assert_eq!(out.code, code, "{}{}", out.stdout, out.stderr);
     };
     run(&["image", "build", "conclave", "--backend", "vm"], 0);
@@ -67,11 +61,7 @@ fn a_guest_is_suspended_and_its_clock_is_stepped() {
         }
     });
 
-    let history = fs::read_to_string(results(dir, "guests").join("faults/history.jsonl")).unwrap();
-    let events: Vec<Value> = history
-        .lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect();
+    let events = read_json_lines(results(dir, "guests").join("faults/history.jsonl"));
     let fault = |id: u64, phase: &str| {
         let mut faults = events.iter().filter(|event| event["p"] == "nemesis");
         faults

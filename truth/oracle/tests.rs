@@ -212,10 +212,8 @@ fn a_flapping_partition_must_keep_flapping_in_both_directions() {
         "params": {"down": "1s", "up": "1s"},
     });
     run.set("faults", json!([fault])).reported.faults[0].resolved = "n1-n2".to_owned();
-    let (cut, flaps) = (
-        Condition::Partitioned,
-        [(2000, 3000), (4000, 5000), (6000, 7000)],
-    );
+    let cut = Condition::Partitioned;
+    let flaps = [(2000, 3000), (4000, 5000), (6000, 7000)];
     run.set_periods("n1>n2", cut, &flaps)
         .assert_findings(&[FindingKind::FaultNotAsPlanned]);
     run.set_periods("n2>n1", cut, &flaps[..1])

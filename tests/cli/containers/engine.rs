@@ -2,19 +2,13 @@
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
-use std::path::Path;
 
-use super::fixtures::{TestImage, write_executable};
+use super::fixtures::TestImage;
 use super::{container_ids, docker};
-use crate::lifecycle::{BackgroundRun, pause};
-use crate::support::{Finished, command, program, schism};
-
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    for _ in (0..1200).take_while(|_| !condition()) {
-        pause();
-    }
-    assert!(condition(), "timed out waiting until {what}");
-}
+use crate::assertions::{assert_contains, exits, wait_until};
+use crate::files::{dir_with_suite, install_mock_program, read};
+use crate::lifecycle::BackgroundRun;
+use crate::support::{command, program, run_to_exit, schism};
 
 fn long_running_suite(image: &TestImage) -> String {
     format!(
@@ -24,23 +18,14 @@ fn long_running_suite(image: &TestImage) -> String {
     )
 }
 
-/// Writes a mock program, and returns a `PATH` that finds it first.
-fn install_mock_program(dir: &Path, name: &str, script: &str) -> String {
-    write_executable(
-        &dir.join("bin").join(name),
-        format!("#!/bin/sh\n{script}\n"),
-    );
-    format!("{}/bin:{}", dir.display(), std::env::var("PATH").unwrap())
-}
-
 #[test]
 #[ignore = "needs Docker: ./test all"]
 fn a_controller_that_is_killed_during_creation_leaves_no_container() {
-    let (image, dir) = (TestImage::empty(), tempfile::tempdir().unwrap());
-    std::fs::write(dir.path().join("s.toml"), long_running_suite(&image)).unwrap();
+    let image = TestImage::empty();
+    let dir = dir_with_suite(long_running_suite(&image));
     // The controller asks for process ids when the containers run and have no network yet.
     let script = "PATH=${PATH#*:}\ncase $* in *State.Pid*) kill -KILL $PPID ;; *) exec docker \"$@\" ;; esac";
-    let mut run = command(dir.path(), &["run", "s.toml"]);
+    let mut run = command(&dir, &["run", "s.toml"]);
     let mut run = run
         .env("PATH", install_mock_program(dir.path(), "docker", script))
         .spawn()
@@ -74,31 +59,16 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
     // It has the labels, as if its image had been committed from a node.
     let users = create(&format!("mine-{}", running.pid()));
 
-    let elsewhere = [
-        "--pid",
-        "--fork",
-        "--mount-proc",
-        env!("CARGO_BIN_EXE_schism"),
-        "clean",
-    ];
-    let elsewhere = Finished::of(
-        &program(Path::new("/"), "unshare", &elsewhere)
-            .output()
-            .unwrap(),
-    );
-    let here = schism(Path::new("/"), &["clean"]);
+    let mut unshare = program("/", "unshare", &["--pid", "--fork", "--mount-proc"]);
+    let elsewhere = run_to_exit(unshare.args([env!("CARGO_BIN_EXE_schism"), "clean"]));
+    let here = schism("/", &["clean"]);
     wait_until("the orphan is gone", || {
         docker(&["inspect", orphan.trim()]).is_none()
     });
     let remaining = container_ids(running.pid());
     running.kill();
-    assert_eq!(
-        (elsewhere.code, here.code),
-        (0, 0),
-        "{}{}",
-        elsewhere.stderr,
-        here.stderr
-    );
+    assert_eq!(elsewhere.code, 0, "{}", elsewhere.stderr);
+    assert_eq!(here.code, 0, "{}", here.stderr);
     assert_eq!(remaining, live);
     assert!(
         docker(&["rm", users.trim()]).is_some(),
@@ -112,24 +82,14 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
 #[test]
 #[ignore = "needs Docker: ./test all"]
 fn a_remote_engine_is_refused_and_not_contacted() {
-    let (engine, dir) = (
-        TcpListener::bind("127.0.0.2:0").unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let engine = TcpListener::bind("127.0.0.2:0").unwrap();
+    let url = format!("tcp://{}", engine.local_addr().unwrap());
+    let dir = tempfile::tempdir().unwrap();
     engine.set_nonblocking(true).unwrap();
     for args in [&["clean"][..], &["run", "first", "--backend", "docker"]] {
-        let mut command = command(dir.path(), args);
-        command.env(
-            "DOCKER_HOST",
-            format!("tcp://{}", engine.local_addr().unwrap()),
-        );
-        let out = Finished::of(&command.output().unwrap());
+        let out = run_to_exit(command(&dir, args).env("DOCKER_HOST", &url));
         assert_eq!(out.code, 4);
-        assert!(
-            out.stderr.contains("remote engines are not supported"),
-            "{}",
-            out.stderr
-        );
+        assert_contains(&out.stderr, &["remote engines are not supported"]);
     }
     assert_eq!(engine.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 }
@@ -142,18 +102,9 @@ fn an_engine_in_a_virtual_machine_is_refused() {
         "docker",
         "[ $1 != version ] || echo 6.6.0-guest",
     );
-    let out = Finished::of(
-        &command(dir.path(), &["clean"])
-            .env("PATH", path)
-            .output()
-            .unwrap(),
-    );
+    let out = run_to_exit(command(&dir, &["clean"]).env("PATH", path));
     assert_eq!(out.code, 4);
-    assert!(
-        out.stderr.contains("its kernel is 6.6.0-guest"),
-        "{}",
-        out.stderr
-    );
+    assert_contains(&out.stderr, &["its kernel is 6.6.0-guest"]);
 }
 
 #[test]
@@ -170,14 +121,11 @@ fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
         "[ $1 != import ] || echo $3 $(cat) >>imported",
     );
     for (release, code) in [("trixie", 0), ("misspelled", 4), ("13", 2)] {
-        let mut build = command(
-            dir.path(),
-            &["image", "build", "etcd", "--release", release],
-        );
-        let out = Finished::of(&build.env("PATH", &path).output().unwrap());
+        let mut build = command(&dir, &["image", "build", "etcd", "--release", release]);
+        let out = run_to_exit(build.env("PATH", &path));
         assert_eq!(out.code, code, "{}", out.stderr);
     }
-    let imported = std::fs::read_to_string(dir.path().join("imported")).unwrap();
+    let imported = read(dir.path().join("imported"));
     assert_eq!(imported, "schism/etcd:trixie files\n");
 }
 
@@ -185,15 +133,16 @@ fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
 #[ignore = "needs Docker: ./test all"]
 fn the_startup_benchmark_runs_on_the_given_image() {
     let image = TestImage::empty();
-    let out = schism(
-        Path::new("/"),
+    let out = exits(
+        0,
+        "/",
         &["bench", "startup", "--repeat=1", "--image", &image.name],
     );
-    assert_eq!(out.code, 0, "{}", out.stderr);
-    for line in [
-        "run 1 on docker, 6 nodes",
-        "time to first operation: median",
-    ] {
-        assert!(out.stdout.contains(line), "{}", out.stdout);
-    }
+    assert_contains(
+        &out.stdout,
+        &[
+            "run 1 on docker, 6 nodes",
+            "time to first operation: median",
+        ],
+    );
 }

@@ -1,11 +1,10 @@
 //! Small images that are built from files of this host.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
 use super::docker;
-use crate::support::{Finished, program};
+use crate::files::write_executable;
+use crate::support::{program, run_to_exit};
 
 /// An image that is removed when it is dropped.
 pub struct TestImage {
@@ -21,25 +20,21 @@ impl TestImage {
         let root = dir.path().join("root");
         fs::create_dir(&root).unwrap();
         for name in programs {
-            let ldd = Finished::of(&program(&root, "ldd", &[name]).output().unwrap()).stdout;
+            let ldd = run_to_exit(&mut program(&root, "ldd", &[name])).stdout;
             for path in ldd
                 .split_whitespace()
                 .chain([*name])
                 .filter(|word| word.starts_with('/'))
             {
-                write_executable(&root.join(&path[1..]), fs::read(path).unwrap());
+                write_executable(&root, &path[1..], fs::read(path).unwrap());
             }
         }
         for (path, content) in files {
-            write_executable(&root.join(path), content);
+            write_executable(&root, path, content);
         }
         let archive = dir.path().join("image.tar").display().to_string();
-        assert!(
-            program(&root, "tar", &["-cf", &archive, "."])
-                .status()
-                .unwrap()
-                .success()
-        );
+        let tar = run_to_exit(&mut program(&root, "tar", &["-cf", &archive, "."]));
+        assert_eq!(tar.code, 0, "{}", tar.stderr);
         let name = format!("schism-test:t{}", dir.path().file_name().unwrap().display());
         let mut args = vec!["import"];
         args.extend(instructions.iter().flat_map(|&line| ["--change", line]));
@@ -60,10 +55,4 @@ impl Drop for TestImage {
     fn drop(&mut self) {
         docker(&["rmi", "--force", &self.name]);
     }
-}
-
-pub fn write_executable(path: &Path, content: impl AsRef<[u8]>) {
-    fs::create_dir_all(path.parent().unwrap()).unwrap();
-    fs::write(path, content).unwrap();
-    fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
 }

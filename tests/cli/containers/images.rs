@@ -10,38 +10,36 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::docker;
-use super::fixtures::{TestImage, write_executable};
-use crate::support::{Finished, program, results, schism};
+use super::fixtures::TestImage;
+use crate::assertions::{assert_contains, exits, words};
+use crate::files::{dir_with_suite, read, write, write_executable};
+use crate::support::{Finished, program, results, run_to_exit, schism};
 
 const NOBODY: u32 = 65534;
 const SERVE: &str = "{{schism}} conclave serve --name n1 --data-dir {{dir}}/data \
     --peers n1={{ip}}:7101 --clients n1={{ip}}:7100";
 
 /// A directory with a suite for one server and one client.
-fn suite(system: &str, image: &TestImage, faults: &str) -> TempDir {
-    let dir = tempfile::tempdir().unwrap();
-    let suite = format!(
+fn dir_with_image_suite(system: &str, image: &TestImage, faults: &str) -> TempDir {
+    dir_with_suite(format!(
         "name = 't'\n[[cell]]\nid = 'a'\nworkload = 'register'\nworkload-params = {{ clients = 1 }}\n\
          nodes = 1\ntime-limit = '6s'\nasserts = ['crash', 'linearizable']\n\
          system = '{system}'\nimage = '{}'\nfaults = [{faults}]",
         image.name
-    );
-    fs::write(dir.path().join("s.toml"), suite).unwrap();
-    dir
+    ))
 }
 
 fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
     let system = format!(
         "port = 7100\ndata = 'data'\nclient = '{client}'\nstart = '{launcher} {SERVE}'\n{more}"
     );
-    write_executable(&dir.join("own/system.toml"), system);
+    write_executable(dir, "own/system.toml", system);
 }
 
 /// Asserts that the run passed with this many verified faults, and returns its result.
 fn assert_passed(dir: &Path, out: &Finished, faults: usize) -> Value {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let result = fs::read(results(dir, "t").join("a/result.json")).unwrap();
-    let result: Value = serde_json::from_slice(&result).unwrap();
+    let result = crate::lifecycle::result(&results(dir, "t").join("a"));
     let all = result["faults"].as_array().unwrap().iter();
     assert_eq!(all.filter(|fault| fault["landed"] == true).count(), faults);
     result
@@ -57,12 +55,12 @@ fn distroless_etcd_runs_with_the_shipped_definition() {
         r#"ENTRYPOINT ["etcd"]"#,
     ];
     let image = TestImage::build(&["/usr/bin/etcd", "/usr/bin/etcdctl"], &[], &settings);
-    let dir = suite(
+    let dir = dir_with_image_suite(
         "etcd",
         &image,
         "{ at = '1s', fault = 'compact', for = '1ms' }",
     );
-    let out = schism(dir.path(), &["run", "s.toml"]);
+    let out = schism(&dir, &["run", "s.toml"]);
     let result = assert_passed(dir.path(), &out, 1);
     assert_eq!(result["environment"]["image-id"], image.id);
     let programs = result["system"]["programs"].as_object().unwrap();
@@ -70,13 +68,13 @@ fn distroless_etcd_runs_with_the_shipped_definition() {
         programs.keys().collect::<Vec<_>>(),
         ["container image", "etcd"]
     );
-    let read = |file| fs::read_to_string(results(dir.path(), "t").join("a").join(file)).unwrap();
-    assert!(read("nodes/n1/etcd.log").contains("ETCD_MAX_WALS"));
+    let run = results(&dir, "t").join("a");
+    assert!(read(run.join("nodes/n1/etcd.log")).contains("ETCD_MAX_WALS"));
     for report in ["report.html", "report.md"] {
-        assert!(read(report).contains(&image.id), "{report}");
+        assert!(read(run.join(report)).contains(&image.id), "{report}");
     }
     let warning = r#"bypasses the image's ENTRYPOINT ["etcd"], WORKDIR /var/lib/etcd"#;
-    assert!(out.stderr.contains(warning), "{}", out.stderr);
+    assert_contains(&out.stderr, &[warning]);
 }
 
 #[test]
@@ -87,20 +85,14 @@ fn the_redis_client_needs_no_python_in_the_image() {
         &[],
         &["USER 999:999", "ENV PYTHONHOME=/nowhere"],
     );
-    let dir = suite("redis", &image, "");
-    let result = assert_passed(dir.path(), &schism(dir.path(), &["run", "s.toml"]), 0);
+    let dir = dir_with_image_suite("redis", &image, "");
+    let result = assert_passed(dir.path(), &schism(&dir, &["run", "s.toml"]), 0);
     assert_eq!(result["environment"]["client-runtime"], "host");
-    let out = schism(
-        dir.path(),
-        &[
-            "client-test",
-            "--workload=register",
-            "--image",
-            &image.name,
-            "redis",
-        ],
+    let line = format!(
+        "client-test --workload=register --image {} redis",
+        image.name
     );
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    exits(0, &dir, &words(&line));
 }
 
 #[test]
@@ -122,7 +114,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
     let image = TestImage::build(&[], &files, &settings);
     let faults = "{ at = '500ms', fault = 'edit', target = 'n1', for = '1ms' }, \
         { at = '2s', fault = 'power-loss', target = 'n1', for = '100ms' }";
-    let dir = suite("./own", &image, faults);
+    let dir = dir_with_image_suite("./own", &image, faults);
     let fault = "files.conf = ''\n[faults.edit]\neffect = 'none'\n\
         inject = '/usr/bin/python3 -c \"import os; print(os.getuid())\" >>conf'\nverify = 'grep -x 1001 conf'";
     define_system(
@@ -132,19 +124,14 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
         fault,
     );
 
-    let endpoint = docker(&[
-        "context",
-        "inspect",
-        "--format",
-        "{{.Endpoints.docker.Host}}",
-    ])
-    .unwrap();
+    let inspect = words("context inspect --format {{.Endpoints.docker.Host}}");
+    let endpoint = docker(&inspect).unwrap();
     let socket = fs::metadata(endpoint.trim().trim_start_matches("unix://")).unwrap();
     let exe = dir.path().join("schism");
     fs::copy(env!("CARGO_BIN_EXE_schism"), &exe).unwrap();
     chown(dir.path(), Some(NOBODY), None).unwrap();
     let mut command = program(
-        dir.path(),
+        &dir,
         exe.to_str().unwrap(),
         &["run", "s.toml", "--keep-data"],
     );
@@ -152,15 +139,12 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
         .uid(NOBODY)
         .gid(socket.gid())
         .env("HOME", dir.path());
-    let result = assert_passed(dir.path(), &Finished::of(&command.output().unwrap()), 2);
+    let result = assert_passed(dir.path(), &run_to_exit(&mut command), 2);
 
-    assert!(
-        !result["notes"].to_string().contains("bypasses"),
-        "{}",
-        result["notes"]
-    );
-    let run = results(dir.path(), "t").join("a");
-    let log = fs::read_to_string(run.join("nodes/n1/own.log")).unwrap();
+    let notes = result["notes"].to_string();
+    assert!(!notes.contains("bypasses"), "{notes}");
+    let run = results(&dir, "t").join("a");
+    let log = read(run.join("nodes/n1/own.log"));
     assert!(
         log.starts_with("1001 1002 1003 /home/app /srv strict it's $1\ndefault command\n"),
         "{log}"
@@ -177,7 +161,7 @@ fn clock_skew_works_with_a_non_root_service_and_an_image_only_client_runtime() {
         &[("usr/bin/vendor-runtime", "#!/bin/sh\nexec \"$@\"")],
         &[],
     );
-    let dir = suite(
+    let dir = dir_with_image_suite(
         "./own",
         &image,
         "{ at = '1s', fault = 'clock', target = 'n1', for = '1s' }",
@@ -189,7 +173,7 @@ fn clock_skew_works_with_a_non_root_service_and_an_image_only_client_runtime() {
         launcher,
         "",
     );
-    let result = assert_passed(dir.path(), &schism(dir.path(), &["run", "s.toml"]), 1);
+    let result = assert_passed(dir.path(), &schism(&dir, &["run", "s.toml"]), 1);
     assert_eq!(result["environment"]["client-runtime"], "image");
 }
 
@@ -197,22 +181,11 @@ fn clock_skew_works_with_a_non_root_service_and_an_image_only_client_runtime() {
 #[ignore = "needs Docker: ./test all"]
 fn a_server_binary_missing_from_the_image_does_not_fall_back_to_the_host() {
     let image = TestImage::empty();
-    let dir = suite("etcd", &image, "");
-    let client_test = [
-        "client-test",
-        "--backend=docker",
-        "--image",
-        &image.name,
-        "etcd",
-    ];
-    for (args, code) in [(&["run", "s.toml"][..], 2), (&client_test[..], 4)] {
-        let out = schism(dir.path(), args);
-        assert_eq!(out.code, code, "{}{}", out.stdout, out.stderr);
-        assert!(
-            out.stderr.contains(&format!("in the image {}", image.name)),
-            "{}",
-            out.stderr
-        );
+    let dir = dir_with_image_suite("etcd", &image, "");
+    let client_test = format!("client-test --backend=docker --image {} etcd", image.name);
+    for (line, code) in [("run s.toml", 2), (client_test.as_str(), 4)] {
+        let out = exits(code, &dir, &words(line));
+        assert_contains(&out.stderr, &[&format!("in the image {}", image.name)]);
         assert!(!out.stderr.contains("apt install"), "{}", out.stderr);
     }
 }
@@ -241,30 +214,23 @@ fn a_compose_file_runs_confined_with_an_image_for_each_role() {
     );
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(dir.join("compose.yml"), compose).unwrap();
-    fs::write(dir.join("db.env"), "CACHE=the-cache\n").unwrap();
-    assert_eq!(
-        schism(dir, &["init", "own", "--from", "compose.yml"]).code,
-        0
-    );
+    write(dir, "compose.yml", compose);
+    write(dir, "db.env", "CACHE=the-cache\n");
+    exits(0, dir, &["init", "own", "--from", "compose.yml"]);
     let suite = format!(
         "name = 't'\n[[cell]]\nid = 'a'\nsystem = './own'\nworkload = 'register'\nimage = '{name}'\ntime-limit = '6s'\n\
          faults = [{{ fault = 'freeze', for = '500ms' }}, {{ at = '3s', fault = 'kill', for = '500ms' }}]"
     );
-    fs::write(dir.join("s.toml"), suite).unwrap();
+    write(dir, "s.toml", suite);
     let result = assert_passed(dir, &schism(dir, &["run", "s.toml"]), 2);
     let environment = &result["environment"];
-    assert!(
-        environment["image-of-thecache"]
-            .as_str()
-            .unwrap()
-            .contains(&cache.id)
-    );
+    let cache_image = environment["image-of-thecache"].as_str().unwrap();
+    assert_contains(cache_image, &[&cache.id]);
     let privileges = environment["container-privileges"].as_str().unwrap();
     assert!(
         !privileges.contains("seccomp") && !privileges.contains("PTRACE"),
         "{privileges}"
     );
-    let log = fs::read_to_string(results(dir, "t").join("a/nodes/n1/server.log")).unwrap();
+    let log = read(results(dir, "t").join("a/nodes/n1/server.log"));
     assert!(log.contains("Seccomp:\t2") && log.contains("PONG"), "{log}");
 }

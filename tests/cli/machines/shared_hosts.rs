@@ -10,8 +10,9 @@ use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::Signal;
 
 use super::{SshHosts, signal, spawn_until_verified};
-use crate::lifecycle::{pause, result};
-use crate::support::{Finished, results};
+use crate::assertions::{assert_contains, wait_until};
+use crate::lifecycle::result;
+use crate::support::{results, run_to_exit};
 
 const CUTS: &str = r#"
 name = "t"
@@ -70,24 +71,15 @@ fn blocked_links(lab: &SshHosts) -> Vec<String> {
 fn partitions_block_exactly_their_links_and_ports() {
     let lab = SshHosts::new();
     // With three hosts all nodes are isolated; with four, the servers use their hosts' addresses.
-    for hosts in [3, 4] {
+    for (hosts, stop) in [(3, Signal::SIGINT), (4, Signal::SIGKILL)] {
         let dir = tempfile::tempdir().unwrap();
         let mut controller =
             spawn_until_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
         let blocked_links = blocked_links(&lab).join(" ");
         let _other_server = lab.listen(1, 9000);
-        let other_traffic_passes =
-            spawn_connection_probe(lab.network_namespace(2), "10.77.0.1:9000")
-                .join()
-                .unwrap();
-        signal(
-            &controller,
-            if hosts == 3 {
-                Signal::SIGINT
-            } else {
-                Signal::SIGKILL
-            },
-        );
+        let probe = spawn_connection_probe(lab.network_namespace(2), "10.77.0.1:9000");
+        let other_traffic_passes = probe.join().unwrap();
+        signal(&controller, stop);
         controller.wait().unwrap();
         assert_eq!(
             blocked_links,
@@ -115,7 +107,7 @@ checker-params = { max_terms = 9 }
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn a_partition_on_three_hosts_works_unless_a_firewall_blocks_the_tunnel() {
     let lab = SshHosts::new();
-    let run = |dir: &Path| Finished::of(&lab.run_on(3, dir, PARTITION, &[]).output().unwrap());
+    let run = |dir: &Path| run_to_exit(&mut lab.run_on(3, dir, PARTITION, &[]));
     lab.exec(1, "rm -rf /run/m1/logs");
     let out = run(tempfile::tempdir().unwrap().path());
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
@@ -126,11 +118,8 @@ fn a_partition_on_three_hosts_works_unless_a_firewall_blocks_the_tunnel() {
     let out = run(dir.path());
     lab.exec(2, "nft delete table inet firewall");
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    let error = result(&results(dir.path(), "t").join("a"))["harness"].to_string();
-    assert!(
-        error.contains("on 10.77.0.2: no packet") && error.contains("allow UDP port 7789"),
-        "{error}"
-    );
+    let error = result(&results(&dir, "t").join("a"))["harness"].to_string();
+    assert_contains(&error, &["on 10.77.0.2: no packet", "allow UDP port 7789"]);
     lab.wait_until_clean();
 }
 
@@ -147,12 +136,10 @@ fn drop_incoming_packets(lab: &SshHosts, host: u32, packets: &str) {
 fn logs_survive_a_lost_connection() {
     let (lab, dir) = (SshHosts::new(), tempfile::tempdir().unwrap());
     let mut controller = spawn_until_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
-    let copy = results(dir.path(), "t").join("a/nodes/n1/conclave.log");
+    let copy = results(&dir, "t").join("a/nodes/n1/conclave.log");
     let is_copied = || fs::read_to_string(&copy).is_ok_and(|log| log.contains("before the loss"));
     lab.exec(1, "echo before the loss >>/run/m1/run/n1/node/conclave.log");
-    for _ in (0..600).take_while(|_| !is_copied()) {
-        pause();
-    }
+    wait_until("the log is copied", is_copied);
     drop_incoming_packets(&lab, 1, "tcp dport 22");
     lab.exec(1, "echo after the loss >>/run/m1/run/n1/node/conclave.log");
     let status = controller.wait().unwrap();
@@ -160,8 +147,6 @@ fn logs_survive_a_lost_connection() {
     lab.wait_until_clean();
     assert_eq!(status.code(), Some(4));
     assert!(is_copied());
-    assert!(
-        lab.exec(1, "cat /run/m1/logs/n1/conclave.log")
-            .contains("after the loss")
-    );
+    let log = lab.exec(1, "cat /run/m1/logs/n1/conclave.log");
+    assert_contains(&log, &["after the loss"]);
 }

@@ -1,32 +1,29 @@
 //! Tests that schism honours the user's SSH configuration, or names the option that it does not
 //! support.
 
-use std::fs;
-
 use super::{SshHosts, run_tool};
-use crate::support::{Finished, program};
+use crate::assertions::assert_contains;
+use crate::files::write;
+use crate::support::{Finished, program, run_to_exit};
 
 /// Runs `doctor` for the host `db` in a new home directory. The script `setup` first runs in
 /// `.ssh`, with the test keys in `$LAB`. `config` is prepended to the SSH configuration.
 fn run_doctor(lab: &SshHosts, config: &str, setup: &str) -> Finished {
     let home = tempfile::tempdir().unwrap();
     let ssh = home.path().join(".ssh");
-    fs::create_dir(&ssh).unwrap();
+
     let config = config.replace("DIR", ssh.to_str().unwrap());
-    fs::write(
-        ssh.join("config"),
-        config + "\nHost db\nHostName 10.77.0.1\nUser ada\n",
-    )
-    .unwrap();
-    fs::write(ssh.join("m.toml"), "[[machine]]\nhost = 'db'").unwrap();
+    let host = "\nHost db\nHostName 10.77.0.1\nUser ada\n";
+    write(&ssh, "config", config + host);
+    write(&ssh, "m.toml", "[[machine]]\nhost = 'db'");
     let script = format!(
         "cp \"$LAB/key\" id_ed25519; cp \"$LAB/.ssh/known_hosts\" .; KEY=$(cat \"$LAB/host.pub\")\n\
          {setup}\n\"$LAB/schism\" doctor --machines m.toml 2>&1"
     );
-    let network_namespace = format!("--net=/proc/{}/ns/net", lab.machines.id());
-    let mut command = program(&ssh, "nsenter", &[&network_namespace, "sh", "-ec", &script]);
+    let network = format!("--net=/proc/{}/ns/net", lab.machines.id());
+    let mut command = program(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);
     command.env("HOME", home.path()).env("LAB", &lab.home);
-    Finished::of(&command.env_remove("SSH_AUTH_SOCK").output().unwrap())
+    run_to_exit(command.env_remove("SSH_AUTH_SOCK"))
 }
 
 #[test]
@@ -98,11 +95,7 @@ fn revoked_keys_and_unsupported_options_are_reported() {
         ("Prot 22", "", "line 1"),
     ] {
         let out = run_doctor(&lab, config, setup);
-        assert!(
-            out.code != 0 && out.stdout.contains(expected),
-            "{expected}\n{}{}",
-            out.stdout,
-            out.stderr
-        );
+        assert_ne!(out.code, 0, "{expected}\n{}{}", out.stdout, out.stderr);
+        assert_contains(&out.stdout, &[expected]);
     }
 }
