@@ -173,7 +173,7 @@ mod tests {
     use super::*;
     use clap::{Args, Command, FromArgMatches};
 
-    fn flags(command: Command) -> Vec<String> {
+    fn long_flags(command: Command) -> Vec<String> {
         let mut flags: Vec<String> = command
             .get_arguments()
             .filter_map(|a| a.get_long().map(str::to_owned))
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn the_registry_matches_the_command_line_flags() {
-        let listed_flags = |vault| {
+        let listed = |vault| {
             let names = SWITCHES
                 .iter()
                 .filter(|s| s.vault == vault)
@@ -203,12 +203,12 @@ mod tests {
             names.collect::<Vec<_>>()
         };
         assert_eq!(
-            listed_flags(false),
-            flags(Switches::augment_args(Command::new("node")))
+            listed(false),
+            long_flags(Switches::augment_args(Command::new("node")))
         );
         assert_eq!(
-            listed_flags(true),
-            flags(VaultSwitches::augment_args(Command::new("vault")))
+            listed(true),
+            long_flags(VaultSwitches::augment_args(Command::new("vault")))
         );
     }
 }

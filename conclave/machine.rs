@@ -165,13 +165,13 @@ impl Machine {
     pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
         self.applied = index;
         match command {
-            Command::Put { key, value } => self.write(index, key, value),
+            Command::Put { key, value } => self.write_register(index, key, value),
             Command::Cas { key, old, new } => {
                 let actual = self.get(&key).value;
                 if actual != old {
                     return Outcome::Mismatch(actual);
                 }
-                self.write(index, key, new)
+                self.write_register(index, key, new)
             }
             Command::Open { ttl_ms } => {
                 self.sessions.insert(
@@ -233,7 +233,7 @@ impl Machine {
         self.applied = index;
     }
 
-    fn write(&mut self, revision: u64, key: String, value: Value) -> Outcome {
+    fn write_register(&mut self, revision: u64, key: String, value: Value) -> Outcome {
         self.registers.insert(
             key.clone(),
             GetResponse {
@@ -467,7 +467,7 @@ mod tests {
         prop::sample::select(vec!["a", "b"]).prop_map(str::to_owned)
     }
 
-    fn value() -> impl Strategy<Value = Value> {
+    fn any_value() -> impl Strategy<Value = Value> {
         prop::sample::select(vec![Value::Null, 1.into(), "x".into()])
     }
 
@@ -475,8 +475,8 @@ mod tests {
     fn any_command() -> impl Strategy<Value = Command> {
         let id = 1..40u64;
         prop_oneof![
-            (any_key(), value()).prop_map(|(key, value)| Command::Put { key, value }),
-            (any_key(), value(), value()).prop_map(|(key, old, new)| Command::Cas {
+            (any_key(), any_value()).prop_map(|(key, value)| Command::Put { key, value }),
+            (any_key(), any_value(), any_value()).prop_map(|(key, old, new)| Command::Cas {
                 key,
                 old,
                 new
@@ -500,7 +500,7 @@ mod tests {
                 session,
                 token
             }),
-            (any_key(), value()).prop_map(|(key, v)| Command::Add { key, v }),
+            (any_key(), any_value()).prop_map(|(key, v)| Command::Add { key, v }),
             Just(Command::GenerateId),
         ]
     }

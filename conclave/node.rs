@@ -206,8 +206,8 @@ impl Node {
                     info!(self.log, "took a snapshot"; "index" => index);
                 }
             }
-            Input::Write(command, reply) => self.write(command, reply),
-            Input::Read(reply) => self.read(reply),
+            Input::Write(command, reply) => self.handle_write(command, reply),
+            Input::Read(reply) => self.handle_read(reply),
         }
         Ok(())
     }
@@ -233,7 +233,7 @@ impl Node {
         proposed.map_err(|_| Refusal::Unavailable("too much uncommitted data"))
     }
 
-    fn write(&mut self, mut command: Command, reply: WriteReply) {
+    fn handle_write(&mut self, mut command: Command, reply: WriteReply) {
         if self.writes.len() >= WRITES_MAX {
             let _ = reply.send(Err(Refusal::Unavailable("too many pending writes")));
             return;
@@ -267,7 +267,7 @@ impl Node {
         }
     }
 
-    fn read(&mut self, reply: ReadReply) {
+    fn handle_read(&mut self, reply: ReadReply) {
         if !self.is_leader() {
             let _ = reply.send(Err(self.not_leader_refusal()));
         } else if self.config.switches.stale_reads {
@@ -328,7 +328,7 @@ impl Node {
                 .confirm(round, index.max(self.acknowledged_early));
         }
         // Respond to committed writes before waiting for the disk.
-        self.apply(ready.committed)?;
+        self.apply_committed(ready.committed)?;
         if ready.must_sync {
             self.disk.append(&ready.entries, ready.hard.as_ref())?;
         }
@@ -343,7 +343,7 @@ impl Node {
         Ok(())
     }
 
-    fn apply(&mut self, entries: Vec<Entry>) -> Result<(), Error> {
+    fn apply_committed(&mut self, entries: Vec<Entry>) -> Result<(), Error> {
         if entries.is_empty() {
             return Ok(());
         }

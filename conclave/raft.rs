@@ -434,7 +434,7 @@ impl Raft {
         self.election_timeout = self.random.random_range(shortest..shortest * 2);
     }
 
-    fn quorum(&self) -> usize {
+    fn quorum_size(&self) -> usize {
         self.config.voters.len() / 2 + 1
     }
 

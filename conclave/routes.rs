@@ -41,20 +41,21 @@ impl Service for Routes {
             "/kv/get" => self.read_register(call.parse()?).await,
             "/kv/put" => {
                 let PutRequest { key, value } = call.parse()?;
-                self.write(Command::Put { key, value }).await
+                self.propose_and_respond(Command::Put { key, value }).await
             }
             "/kv/cas" => {
                 let CasRequest { key, old, new } = call.parse()?;
-                self.write(Command::Cas { key, old, new }).await
+                self.propose_and_respond(Command::Cas { key, old, new })
+                    .await
             }
             "/session/open" => self.open_session(call.parse()?).await,
             "/session/renew" => {
                 let SessionRequest { session } = call.parse()?;
-                self.write(Command::Renew { session }).await
+                self.propose_and_respond(Command::Renew { session }).await
             }
             "/session/close" => {
                 let SessionRequest { session } = call.parse()?;
-                self.write(Command::Close { session }).await
+                self.propose_and_respond(Command::Close { session }).await
             }
             "/lock/acquire" => {
                 let AcquireRequest { key, session } = call.parse()?;
@@ -71,7 +72,7 @@ impl Service for Routes {
                     session,
                     token,
                 } = call.parse()?;
-                self.write(Command::Release {
+                self.propose_and_respond(Command::Release {
                     key,
                     session,
                     token,
@@ -81,11 +82,11 @@ impl Service for Routes {
             "/lock/holder" | "/leader/observe" => self.read_holder(call.parse()?).await,
             "/set/add" => {
                 let AddRequest { key, v } = call.parse()?;
-                self.write(Command::Add { key, v }).await
+                self.propose_and_respond(Command::Add { key, v }).await
             }
             "/set/read" => self.read_set(call.parse()?).await,
-            "/ids/generate" => self.write(Command::GenerateId).await,
-            "/watch" => self.watch(call.parse()?),
+            "/ids/generate" => self.propose_and_respond(Command::GenerateId).await,
+            "/watch" => self.start_watch(call.parse()?),
             _ => Err(Failure::definite(StatusCode::NOT_FOUND, "no-route")),
         }
     }
@@ -141,7 +142,7 @@ impl Routes {
                 "ttl_ms must be 1 to {TTL_MS_MAX}"
             )));
         }
-        self.write(Command::Open { ttl_ms }).await
+        self.propose_and_respond(Command::Open { ttl_ms }).await
     }
 
     /// If `linearizable`, waits until this node has applied every acknowledged write.
@@ -153,7 +154,7 @@ impl Routes {
         Ok(())
     }
 
-    async fn write(&self, command: Command) -> Result<Answer, Failure> {
+    async fn propose_and_respond(&self, command: Command) -> Result<Answer, Failure> {
         let outcome = self
             .handle
             .write(command)
@@ -183,7 +184,7 @@ impl Routes {
     }
 
     async fn acquire(&self, key: String, session: u64, value: Value) -> Result<Answer, Failure> {
-        self.write(Command::Acquire {
+        self.propose_and_respond(Command::Acquire {
             key,
             session,
             value,
@@ -212,7 +213,7 @@ impl Routes {
         }
     }
 
-    fn watch(&self, request: WatchRequest) -> Result<Answer, Failure> {
+    fn start_watch(&self, request: WatchRequest) -> Result<Answer, Failure> {
         let applied = self.handle.look(Machine::applied);
         let from = match request.from_revision {
             // Seeded bug `--watch-gap`: events written before the watch was resumed are skipped.

@@ -170,10 +170,10 @@ fn validate_timeouts(args: &ServeArgs) -> Result<(), Error> {
 pub fn serve(args: ServeArgs) -> Result<(), Error> {
     validate_timeouts(&args)?;
     let cluster = Membership::from_args(&args)?;
-    web::runtime()?.block_on(run(args, cluster))
+    web::runtime()?.block_on(run_node(args, cluster))
 }
 
-async fn run(args: ServeArgs, cluster: Membership) -> Result<(), Error> {
+async fn run_node(args: ServeArgs, cluster: Membership) -> Result<(), Error> {
     let log = trace::logger(&args.name);
     let clients =
         web::bind(&cluster.listen_address(args.listen_clients.as_ref(), &cluster.clients)?).await?;

@@ -148,7 +148,7 @@ enum VaultRequest {
 pub fn vault(args: VaultArgs) -> Result<(), Error> {
     web::runtime()?.block_on(async {
         let listener = web::bind(&args.listen).await?;
-        let (contents, file, _lock) = open(&args.data_dir, args.switches)?;
+        let (contents, file, _lock) = recover_state(&args.data_dir, args.switches)?;
         let (requests, request_receiver) = mpsc::channel(BATCH_MAX);
         let (result_sender, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name("keeper".to_owned());
@@ -170,11 +170,14 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
 pub fn accepted(directory: &Path) -> Result<Vec<VaultEntry>, Error> {
     let path = directory.join(FILE);
     path.metadata().map_err(Error::file("open", &path))?;
-    let (contents, ..) = open(directory, VaultSwitches::default())?;
+    let (contents, ..) = recover_state(directory, VaultSwitches::default())?;
     Ok(contents.accepted)
 }
 
-fn open(directory: &Path, switches: VaultSwitches) -> Result<(Contents, FrameFile, File), Error> {
+fn recover_state(
+    directory: &Path,
+    switches: VaultSwitches,
+) -> Result<(Contents, FrameFile, File), Error> {
     let lock = lock_directory(directory)?;
     let path = directory.join(FILE);
     if !path.exists() {

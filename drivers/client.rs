@@ -104,7 +104,7 @@ impl Failure {
     }
 
     /// Whether this is a definite failure with the given code, ignoring any details.
-    pub(crate) fn is_definite(&self, code: &str) -> bool {
+    pub(crate) fn is_definite_with_code(&self, code: &str) -> bool {
         matches!(self, Failure::Definite(error) if error.split(':').next() == Some(code))
     }
 
@@ -263,7 +263,7 @@ impl Setup {
     /// [`Error::Unsupported`] if an address is not an IP address with a port, or there is no node.
     pub fn new(hello: Hello) -> Result<Setup, Error> {
         let nodes = hello.nodes.into_iter().map(|node| {
-            let addr = socket_addr(&node.addr)?;
+            let addr = parse_socket_addr(&node.addr)?;
             let name = node.id;
             Ok(Node { name, addr })
         });
@@ -297,7 +297,7 @@ impl Setup {
     }
 }
 
-fn socket_addr(text: &str) -> Result<SocketAddr, Error> {
+fn parse_socket_addr(text: &str) -> Result<SocketAddr, Error> {
     // Host names are not resolved: DNS uses the network, and faults must not change which server a
     // client contacts.
     text.parse()

@@ -74,8 +74,8 @@ impl Client for Conclave {
             "read-serializable" => self.nodes.read(op, true, timeout).await,
             "write" => self.nodes.write(op, timeout).await,
             "cas" => self.nodes.cas(op, timeout).await,
-            "add" if self.is_counter => self.nodes.increment(op, timeout).await,
-            "add" => self.nodes.add(op, timeout).await,
+            "add" if self.is_counter => self.nodes.increment_counter(op, timeout).await,
+            "add" => self.nodes.add_to_set(op, timeout).await,
             "final-read" => self.nodes.final_read(op, timeout).await,
             "generate" => self.nodes.generate_id(op, timeout).await,
             "status" => self.nodes.status(op, timeout).await,
@@ -278,7 +278,7 @@ impl Connections {
         Ok(op.value.clone())
     }
 
-    async fn add(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn add_to_set(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let add = api::AddRequest {
             key: op.key_or(DEFAULT_KEY),
             v: op.value.clone(),
@@ -306,7 +306,11 @@ impl Connections {
     }
 
     /// Increments a counter with a read and a compare-and-set. A conflict fails without a retry.
-    async fn increment(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn increment_counter(
+        &mut self,
+        op: &Op,
+        timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
         let Some(by) = op.value.as_i64() else {
             return Err(Failure::bad_argument(op, "an integer"));
         };

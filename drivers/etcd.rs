@@ -100,7 +100,7 @@ impl Client for Etcd {
                 let ready = !check_readiness || self.members.is_healthy(op, timeout).await?;
                 Ok(self.format_status(&status, ready))
             }
-            "add" if self.is_counter => self.members.increment(op, timeout).await,
+            "add" if self.is_counter => self.members.increment_counter(op, timeout).await,
             _ => self.members.invoke(op, timeout).await,
         }
     }

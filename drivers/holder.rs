@@ -272,7 +272,7 @@ impl Holder {
                 held.ttl = ttl_of(reply).unwrap_or(held.ttl);
                 held.deadline = sent + held.ttl.min(FOREVER);
             }
-            (Err(failure), _) if is_not_held(failure) => self.mark_lost(op, key),
+            (Err(failure), _) if is_not_held_error(failure) => self.mark_lost(op, key),
             _ => {}
         }
         renewed
@@ -284,7 +284,7 @@ impl Holder {
         let lost = || find_lease(&self.lost, op, |lost| lost.token);
         let key = self.find_held_key(op).or_else(lost).ok_or(NOT_HELD)?;
         let released = self.system.request(op, &op.f, &op.value).await;
-        if released.is_ok() || released.as_ref().is_err_and(is_not_held) {
+        if released.is_ok() || released.as_ref().is_err_and(is_not_held_error) {
             self.held.remove(&key);
             self.lost.remove(&key);
         }
@@ -363,8 +363,8 @@ fn ttl_of(value: &Value) -> Option<Duration> {
     value.get("ttl_ms")?.as_u64().map(Duration::from_millis)
 }
 
-fn is_not_held(failure: &Failure) -> bool {
-    failure.is_definite(NOT_HELD.text())
+fn is_not_held_error(failure: &Failure) -> bool {
+    failure.is_definite_with_code(NOT_HELD.text())
 }
 
 /// The TTL of a lease that never expires: longer than any test.

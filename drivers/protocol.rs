@@ -633,7 +633,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_requests_are_refused_and_quoted() {
+    fn a_request_parse_error_quotes_the_line() {
         for (line, expected) in [
             ("hello there", "expected"),
             ("[1]", "invalid"),
@@ -675,7 +675,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_replies_are_refused_and_quoted() {
+    fn a_reply_parse_error_quotes_the_line() {
         for (line, expected) in [
             ("connected!", "expected"),
             (r#"{"x":"ok"}"#, "needs `id`"),

@@ -115,11 +115,11 @@ impl Secrets {
             if secret.len() < LEAST_BYTES && lines.contains_key(name) {
                 return Err(SecretError::Short(name.clone()));
             }
-            variables.push((variable(name), secret));
+            variables.push((env_name(name), secret));
         }
         Ok(Secrets {
             variables,
-            unmasked: unmasked.keys().map(|name| variable(name)).collect(),
+            unmasked: unmasked.keys().map(|name| env_name(name)).collect(),
             mask: OnceLock::new(),
         })
     }
@@ -208,12 +208,12 @@ impl Secrets {
 
 /// Whether the name maps to an environment variable that every process already gets, such as
 /// `PATH`.
-pub(crate) fn is_reserved(name: &str) -> bool {
-    ["PATH", "HOME", "LANG", "TZ"].contains(&variable(name).as_str())
+pub(crate) fn is_reserved_env_name(name: &str) -> bool {
+    ["PATH", "HOME", "LANG", "TZ"].contains(&env_name(name).as_str())
 }
 
 /// The environment variable of a secret: `API_KEY` for `api-key`.
-pub(crate) fn variable(name: &str) -> String {
+pub(crate) fn env_name(name: &str) -> String {
     name.to_ascii_uppercase().replace('-', "_")
 }
 

@@ -219,10 +219,10 @@ impl System {
                 secrets.check_absent_from(&file.display().to_string(), content)?;
             }
             // A client may read a generated secret as it loads, also when it is only probed.
-            Ok(
-                secrets
-                    .with_variables(self.generated_variables().map(|name| (name, String::new()))),
-            )
+            Ok(secrets.with_variables(
+                self.generated_secret_names()
+                    .map(|name| (name, String::new())),
+            ))
         };
         self.secrets.get_or_try_init(fetch).await
     }
@@ -233,8 +233,8 @@ impl System {
             .secret_lines
             .keys()
             .chain(self.environment_lines.keys());
-        let variables = names.map(|name| crate::secrets::variable(name));
-        let variables = variables.chain(self.generated_variables());
+        let variables = names.map(|name| crate::secrets::env_name(name));
+        let variables = variables.chain(self.generated_secret_names());
         Secrets::none().with_variables(variables.map(|name| (name, String::new())))
     }
 

@@ -44,14 +44,14 @@ impl Case {
     }
 
     /// The enabled seeded bugs.
-    pub fn bugs(&self) -> Vec<&'static str> {
+    pub fn seeded_bugs(&self) -> Vec<&'static str> {
         let flags = SWITCHES.iter().map(|switch| switch.flag);
         flags
             .filter(|flag| self.cell["system-params"][flag] == true)
             .collect()
     }
 
-    pub fn has_resource(&self) -> bool {
+    pub fn has_protected_resource(&self) -> bool {
         let (workload, params) = self.workload();
         workload.vault(&params).is_some()
     }
@@ -62,7 +62,8 @@ impl Case {
         let (workload, params) = self.workload();
         let fenced = workload.vault(&params).is_some_and(|vault| vault.fencing)
             && self.cell["resource-params"]["fencing"] != false;
-        self.bugs().is_empty() && (fenced || !workload.checkers(&params).contains(&"stale-writes"))
+        self.seeded_bugs().is_empty()
+            && (fenced || !workload.checkers(&params).contains(&"stale-writes"))
     }
 
     /// The canonical names of the checkers that the cell asserts, explicitly or by default.
@@ -102,7 +103,7 @@ impl fmt::Display for Case {
         if self.testbed().is_real() {
             write!(f, " on {}", self.testbed().name)?;
         }
-        for bug in self.bugs() {
+        for bug in self.seeded_bugs() {
             write!(f, " +{bug}")?;
         }
         for fault in list(&self.cell["faults"]) {

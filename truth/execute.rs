@@ -140,7 +140,7 @@ fn read_ground_truth(case: &Case, dir: &Path, result: &RunResult) -> Result<Grou
         .and_then(|zero| zero.timestamp_nanos_opt());
     Ok(GroundTruth {
         timeline: timeline::parse(&journal, zero_ns.ok_or("result.json has no clock_zero")?)?,
-        accepted: match case.has_resource() {
+        accepted: match case.has_protected_resource() {
             true => conclave::vault::accepted(&dir.join(RUN).join("nodes/vault/vault"))?,
             false => Vec::new(),
         },

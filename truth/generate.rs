@@ -122,7 +122,7 @@ fn has_lock_holders(workload: &dyn Workload) -> bool {
 
 fn draw_workload(dice: &mut Dice) -> Value {
     // Only lock workloads have a record of accepted writes, so they get a large share.
-    let locks = dice.percent(45);
+    let locks = dice.chance_percent(45);
     let mut candidates = workloads::driven().collect::<Vec<_>>();
     candidates.retain(|workload| has_lock_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
@@ -131,13 +131,13 @@ fn draw_workload(dice: &mut Dice) -> Value {
     let on_conclave = CONCLAVE.supports_workload(workload, &default_params(workload));
     let given = dice.draw_until_valid(|dice| {
         let mut given = values::draw_params(dice, &varied_params, 15);
-        if has("holder") && dice.percent(80) {
+        if has("holder") && dice.chance_percent(80) {
             given["holder"] = dice.one_of(&["fenced", "fenced", "deadline"]).into();
         }
-        if has("ttl") && dice.percent(45) {
+        if has("ttl") && dice.chance_percent(45) {
             given["ttl"] = duration(dice.one_of(&[1500, 2000]));
         }
-        if given["holder"] == "deadline" && has("check-to-write-pause") && dice.percent(60) {
+        if given["holder"] == "deadline" && has("check-to-write-pause") && dice.chance_percent(60) {
             // Without this pause, only `freeze holder` reliably falls between the check and the write.
             given["check-to-write-pause"] = duration(100);
         }
@@ -173,7 +173,7 @@ fn draw_workload(dice: &mut Dice) -> Value {
 /// a real system. Returns the required fault, if any.
 fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
     let (workload, params) = case.workload();
-    let has_leases = case.has_resource();
+    let has_leases = case.has_protected_resource();
     let real = || {
         REAL.iter()
             .filter(|real| real.supports_workload(workload, &params))
@@ -182,7 +182,10 @@ fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> 
         .filter(|&fault| !CONCLAVE.tolerates_fault(fault, has_leases))
         .filter(|&fault| real().any(|real| real.tolerates_fault(fault, has_leases)))
         .collect();
-    let fault = dice.pick(&lacking).copied().filter(|_| dice.percent(6));
+    let fault = dice
+        .pick(&lacking)
+        .copied()
+        .filter(|_| dice.chance_percent(6));
     let testbed: &Testbed = if fault.is_none() && CONCLAVE.supports_workload(workload, &params) {
         CONCLAVE
     } else {
@@ -206,11 +209,11 @@ fn draw_conclave_params(dice: &mut Dice, case: &mut Case) {
     for (name, default) in conclave.defaults().iter() {
         if SWITCHES.iter().any(|switch| switch.flag == name) {
             bugs.push(name);
-        } else if dice.percent(12) {
+        } else if dice.chance_percent(12) {
             case.cell["system-params"][name] = values::draw_near_default(dice, name, default);
         }
     }
-    if dice.percent(25) {
+    if dice.chance_percent(25) {
         let count = dice.one_of(&[1, 1, 2, 3]);
         for bug in dice.shuffled(&bugs).into_iter().take(count) {
             case.cell["system-params"][bug] = true.into();
@@ -220,11 +223,11 @@ fn draw_conclave_params(dice: &mut Dice, case: &mut Case) {
 
 fn draw_resource(dice: &mut Dice, case: &mut Case) {
     if !case.workload_param("holder").is_null() {
-        if dice.percent(15) {
+        if dice.chance_percent(15) {
             case.cell["resource"] = "vault".into();
         }
         for (name, default) in systems::VAULT.defaults().iter() {
-            if dice.percent(12) {
+            if dice.chance_percent(12) {
                 case.cell["resource-params"][name] = values::draw_near_default(dice, name, default);
             }
         }
@@ -242,7 +245,7 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
         ("max-harmed", 10, json!([1, 2])),
         ("expect", 5, json!(["valid"])),
     ] {
-        if dice.percent(percent) {
+        if dice.chance_percent(percent) {
             case.cell[key] = dice.one_of(list(&choices));
         }
     }
@@ -253,7 +256,9 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
     let (workload, params) = case.workload();
     let declaration = workload.declaration(&params).unwrap_or_default();
     let least_ms = declaration.op_timeout_min_ns / 1_000_000;
-    if !case.has_resource() && millis(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms) {
+    if !case.has_protected_resource()
+        && millis(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms)
+    {
         case.cell["op-timeout"] = duration(least_ms);
     }
 }
@@ -264,12 +269,12 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     // Asserting or configuring a checker that cannot decide is inconclusive by design.
     let is_real = case.testbed().is_real();
     names.retain(|name| !(is_real && is_optional(name)));
-    if dice.percent(30) {
+    if dice.chance_percent(30) {
         let main = names[0];
-        names.retain(|name| *name == main || dice.percent(40));
+        names.retain(|name| *name == main || dice.chance_percent(40));
         // These apply to every run of conclave, whether or not the workload lists them.
         for extra in ["split-brain", "election-churn"] {
-            if !is_real && !names.contains(&extra) && dice.percent(25) {
+            if !is_real && !names.contains(&extra) && dice.chance_percent(25) {
                 names.push(extra);
             }
         }
@@ -282,13 +287,13 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     let (workload, params) = case.workload();
     let counts_terms =
         case.cell["asserts"].is_null() && workload.checkers(&params).contains(&"election-churn");
-    if names.contains(&"election-churn") || (counts_terms && dice.percent(15)) {
+    if names.contains(&"election-churn") || (counts_terms && dice.chance_percent(15)) {
         let bound = dice.one_of(&["max_terms", "max_leader_changes"]);
         case.cell["checker-params"][bound] = 2000.into();
     }
     for param in names.iter().flat_map(|name| find(name).params()) {
         if let Some(value) = values::checker_param(param.name)
-            && dice.percent(4)
+            && dice.chance_percent(4)
         {
             case.cell["checker-params"][param.name] = value;
         }
@@ -301,10 +306,10 @@ fn draw_coverage(dice: &mut Dice, case: &mut Case) {
     if rate.is_some_and(|rate| rate <= 10) {
         // A short run at this rate cannot be expected to reach the default.
         case.cell["coverage"]["min-ok"] = 2.into();
-    } else if dice.percent(10) {
+    } else if dice.chance_percent(10) {
         case.cell["coverage"]["min-ok"] = dice.one_of(&[1, 10, 25]).into();
     }
-    if dice.percent(10) {
+    if dice.chance_percent(10) {
         let mut names = vec![json!(workload.functions(&params)[0].0)];
         names.extend(
             list(&case.cell["faults"])

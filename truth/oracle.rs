@@ -159,7 +159,7 @@ fn find_false_positive(
     reported: &ReportedResults,
     truth: &GroundTruth,
 ) -> Option<Finding> {
-    if !case.bugs().is_empty() {
+    if !case.seeded_bugs().is_empty() {
         return None;
     }
     // Without fencing the holder can be at fault, but the servers still cannot.

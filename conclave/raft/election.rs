@@ -104,12 +104,12 @@ impl Raft {
         }
         self.votes.entry(from).or_insert(granted);
         let tally = |kind: bool| self.votes.values().filter(|vote| **vote == kind).count();
-        if tally(true) >= self.quorum() {
+        if tally(true) >= self.quorum_size() {
             match self.role {
                 Role::PreCandidate => self.start_election(),
                 _ => self.become_leader(),
             }
-        } else if tally(false) >= self.quorum() {
+        } else if tally(false) >= self.quorum_size() {
             self.become_follower(self.hard.term, None);
         }
     }

@@ -63,7 +63,7 @@ impl Raft {
             let recently_active = self.followers.values_mut();
             let recently_active = recently_active
                 .filter_map(|follower| std::mem::take(&mut follower.recently_active).then_some(()));
-            if recently_active.count() + 1 < self.quorum() && self.config.check_quorum {
+            if recently_active.count() + 1 < self.quorum_size() && self.config.check_quorum {
                 return self.become_follower(self.hard.term, None);
             }
         }
@@ -108,7 +108,7 @@ impl Raft {
     fn highest_reached_by_quorum(&self, mut numbers: Vec<u64>, own: u64) -> u64 {
         numbers.push(own);
         numbers.sort_unstable_by(|follower, other| other.cmp(follower));
-        numbers[self.quorum() - 1]
+        numbers[self.quorum_size() - 1]
     }
 
     pub(super) fn advance_commit(&mut self) {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 async fn a_cluster_elects_a_leader_and_serves_requests() {
     let begin = Instant::now();
     let cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     eprintln!("a leader after {:?}", begin.elapsed());
     let put = cluster
         .call(leader, "/kv/put", json!({"key": "a", "value": 1}))
@@ -66,7 +66,7 @@ async fn add_until_stopped(
 #[tokio::test]
 async fn killing_leaders_under_load_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "500"]).await;
-    cluster.leader().await;
+    cluster.await_leader().await;
     let addresses = cluster.clients.clone();
     let (stop, stopped) = watch::channel(false);
     let writers: Vec<_> = (0..4)
@@ -74,7 +74,7 @@ async fn killing_leaders_under_load_loses_no_acknowledged_write() {
         .collect();
     let mut terms = [0; 3];
     for _ in 0..4 {
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         let before = cluster.status(leader).await.unwrap()["applied"]
             .as_u64()
             .unwrap();
@@ -112,7 +112,7 @@ async fn writes_survive_killing_all_nodes() {
         let term = cluster.term(0).await;
         cluster.nodes.iter_mut().for_each(|node| node.kill());
         cluster.nodes.iter_mut().for_each(|node| node.start());
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         let status = cluster.status(leader).await.unwrap();
         assert!(
             status["term"].as_u64().unwrap() > term,
@@ -129,7 +129,7 @@ async fn a_resumed_stale_leader_refuses_requests() {
     let cluster = Cluster::start(3, &[]).await;
     for round in 0..3 {
         cluster.put("a", round).await;
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         cluster.nodes[leader].signal(Signal::SIGSTOP);
         // These requests wait in the stopped leader's sockets.
         let requests: Vec<_> = ["/kv/get", "/kv/put", "/lock/acquire"]
@@ -143,8 +143,8 @@ async fn a_resumed_stale_leader_refuses_requests() {
                 cluster.spawn_call(leader, path, body)
             })
             .collect();
-        let other_nodes = cluster.other_nodes(leader);
-        let next = cluster.leader_among(&other_nodes).await;
+        let others = cluster.other_nodes(leader);
+        let next = cluster.await_leader_among(&others).await;
         let put = json!({"key": "a", "value": round + 100});
         let put = poll_until("the new leader writes", async || {
             let reply = cluster.try_call(next, "/kv/put", put.clone()).await?;
@@ -163,7 +163,7 @@ async fn a_resumed_stale_leader_refuses_requests() {
 #[tokio::test]
 async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
     let cluster = Cluster::start(3, &["--request-timeout-ms", "1500"]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     cluster.put("a", 0).await;
     cluster.isolate(leader, true);
     let (write, read) = tokio::join!(
@@ -180,11 +180,13 @@ async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
         (cluster.status(leader).await?["role"] != "leader").then_some(())
     })
     .await;
-    let next = cluster.leader_among(&cluster.other_nodes(leader)).await;
+    let next = cluster
+        .await_leader_among(&cluster.other_nodes(leader))
+        .await;
     let term = cluster.status(next).await.unwrap()["term"].clone();
     cluster.isolate(leader, false);
-    let wait_until_converged = cluster.wait_until_converged().await;
-    assert_eq!(wait_until_converged["kv"]["a"]["value"], 0);
+    let converged = cluster.wait_until_converged().await;
+    assert_eq!(converged["kv"]["a"]["value"], 0);
     // With pre-vote, the rejoining node does not force a new term.
     assert_eq!(cluster.status(leader).await.unwrap()["term"], term);
 }
@@ -192,11 +194,13 @@ async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
 #[tokio::test]
 async fn a_superseded_write_fails_definitely() {
     let cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     cluster.isolate(leader, true);
     let body = json!({"key": "a", "value": "lost"});
     let write = cluster.spawn_call(leader, "/kv/put", body);
-    cluster.leader_among(&cluster.other_nodes(leader)).await;
+    cluster
+        .await_leader_among(&cluster.other_nodes(leader))
+        .await;
     cluster.isolate(leader, false);
     let reply = write.await.unwrap();
     assert_eq!(reply.error(), "superseded", "{reply:?}");
@@ -206,14 +210,14 @@ async fn a_superseded_write_fails_definitely() {
 #[tokio::test]
 async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "200"]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     let behind = cluster.other_nodes(leader)[0];
     cluster.nodes[behind].kill();
     let key = |writer, n| format!("{writer} {}", n % 7);
     cluster.put_many(leader, 8, 400, key).await;
     cluster.nodes[behind].start();
-    let wait_until_converged = cluster.wait_until_converged().await;
-    assert_eq!(wait_until_converged["kv"].as_object().unwrap().len(), 56);
+    let converged = cluster.wait_until_converged().await;
+    assert_eq!(converged["kv"].as_object().unwrap().len(), 56);
     let log = cluster.nodes[behind].log();
     assert!(log.contains("installing the leader's snapshot"));
     // Kill the node right away: it must recover from the installed snapshot.
@@ -221,9 +225,9 @@ async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     cluster.nodes[behind].start();
     assert_eq!(
         without_applied_index(&cluster.wait_until_converged().await),
-        without_applied_index(&wait_until_converged)
+        without_applied_index(&converged)
     );
-    let log = std::fs::metadata(cluster.data(leader).join("log"))
+    let log = std::fs::metadata(cluster.data_dir(leader).join("log"))
         .unwrap()
         .len();
     assert!(log < 1 << 20, "the log has grown to {log} bytes");

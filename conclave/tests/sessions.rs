@@ -13,7 +13,7 @@ const SLACK: Duration = Duration::from_secs(5);
 #[tokio::test]
 async fn a_session_expires_soon_after_its_ttl() {
     let cluster = Cluster::start(3, &[]).await;
-    cluster.leader().await;
+    cluster.await_leader().await;
     let ttl = Duration::from_millis(1000);
     let requested = Instant::now();
     let first = cluster.open_session(1000).await;
@@ -63,7 +63,7 @@ async fn tokens_increase_and_sessions_survive_across_leader_changes() {
         last = token;
         // The session that holds the lock gets the same token again.
         assert_eq!(cluster.acquire("L", session).await.int("token"), token);
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         cluster.fail_over(leader).await;
         cluster.session_call("/session/renew", keeper).await.ok();
         let release = match round % 2 {
@@ -134,10 +134,10 @@ async fn a_stale_leader_expires_no_renewed_session() {
     for _ in 0..20 {
         sessions.push(cluster.open_session(1500).await);
     }
-    let old = cluster.leader().await;
+    let old = cluster.await_leader().await;
     cluster.nodes[old].signal(Signal::SIGSTOP);
     let stopped = Instant::now();
-    let new = cluster.leader_among(&cluster.other_nodes(old)).await;
+    let new = cluster.await_leader_among(&cluster.other_nodes(old)).await;
     let renew = async || {
         for session in &sessions {
             let body = json!({"session": session});

@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep};
 
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn time_to_first_leader() {
+async fn measure_time_to_first_leader() {
     let mut times = Vec::new();
     for _ in 0..20 {
         let begin = Instant::now();
         let cluster = Cluster::start(3, &[]).await;
-        cluster.leader().await;
+        cluster.await_leader().await;
         times.push(begin.elapsed());
     }
     times.sort();
@@ -25,10 +25,10 @@ async fn time_to_first_leader() {
 
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn write_throughput_and_latency() {
+async fn measure_write_throughput_and_latency() {
     for connections in [1, 16, 64, 256] {
         let cluster = Cluster::start(3, &[]).await;
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         let begin = Instant::now();
         let clients = (0..connections).map(|client| {
             let address = cluster.address(leader).to_owned();
@@ -62,9 +62,9 @@ async fn write_throughput_and_latency() {
 
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn idle_cpu_usage() {
+async fn measure_idle_cpu_usage() {
     let cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     let before: Vec<_> = cluster.nodes.iter().map(|node| node.cpu_time()).collect();
     sleep(Duration::from_secs(10)).await;
     for (node, before) in before.into_iter().enumerate() {
@@ -90,7 +90,7 @@ async fn elections_under_a_partial_partition() {
     ] {
         for flapping in [false, true] {
             let cluster = Cluster::start(3, flags).await;
-            let leader = cluster.leader().await;
+            let leader = cluster.await_leader().await;
             let cut = cluster.other_nodes(leader)[0];
             let links = [(leader, cut), (cut, leader)];
 
@@ -99,7 +99,7 @@ async fn elections_under_a_partial_partition() {
             let (mut writes, mut gap, mut written) = (0, Duration::ZERO, Instant::now());
             while begin.elapsed() < Duration::from_secs(24) {
                 let phase = begin.elapsed().as_millis() % 3000;
-                cluster.cut(&links, !flapping || phase < 2000);
+                cluster.set_links_blocked(&links, !flapping || phase < 2000);
                 for node in 0..3 {
                     let put = json!({"key": "a", "value": writes});
                     if cluster

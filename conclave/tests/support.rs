@@ -282,7 +282,7 @@ impl Cluster {
                     .links
                     .insert((from, to), LinkProxy::new(listener, peer.clone()));
             }
-            let program = cluster.program(from, &peer_addresses, flags);
+            let program = cluster.node_program(from, &peer_addresses, flags);
             cluster.nodes.push(program);
         }
         drop(reserved);
@@ -290,7 +290,7 @@ impl Cluster {
         cluster
     }
 
-    fn program(&self, at: usize, peers: &[String], flags: &[&str]) -> Program {
+    fn node_program(&self, at: usize, peers: &[String], flags: &[&str]) -> Program {
         let list = |addresses: &[String]| {
             let members = (1..)
                 .zip(addresses)
@@ -298,7 +298,7 @@ impl Cluster {
             members.collect::<Vec<_>>().join(",")
         };
         let name = format!("n{}", at + 1);
-        let data = self.data(at).to_string_lossy().into_owned();
+        let data = self.data_dir(at).to_string_lossy().into_owned();
         let mut arguments: Vec<String> = vec!["serve".into(), "--name".into(), name.clone()];
         arguments.extend(["--data-dir".into(), data, "--peers".into(), list(peers)]);
         arguments.extend(["--clients".into(), list(&self.clients)]);
@@ -306,7 +306,7 @@ impl Cluster {
         Program::new(self.directory.path().join(format!("{name}.log")), arguments)
     }
 
-    pub fn data(&self, node: usize) -> PathBuf {
+    pub fn data_dir(&self, node: usize) -> PathBuf {
         self.directory.path().join(format!("n{}", node + 1))
     }
 
@@ -324,7 +324,7 @@ impl Cluster {
     }
 
     /// Partitions or heals the given directed links.
-    pub fn cut(&self, links: &[(usize, usize)], cut: bool) {
+    pub fn set_links_blocked(&self, links: &[(usize, usize)], cut: bool) {
         for link in links {
             self.links[link].open.send_replace(!cut);
         }
@@ -344,7 +344,7 @@ impl Cluster {
     /// Sends a request to the current leader, retrying on 421, 503 and timeouts.
     pub async fn call_leader(&self, path: &str, body: Value) -> Reply {
         poll_until("the leader answers", async || {
-            let leader = self.leader().await;
+            let leader = self.await_leader().await;
             let limit = Duration::from_secs(10);
             let reply = try_call(&self.clients[leader], path, body.clone(), limit).await?;
             (reply.status != 421 && reply.status != 503).then_some(reply)
@@ -432,7 +432,7 @@ impl Cluster {
     /// Kills the leader, and restarts it once another node leads.
     pub async fn fail_over(&mut self, leader: usize) {
         self.nodes[leader].kill();
-        self.leader_among(&self.other_nodes(leader)).await;
+        self.await_leader_among(&self.other_nodes(leader)).await;
         self.nodes[leader].start();
     }
 
@@ -442,13 +442,13 @@ impl Cluster {
     }
 
     /// Waits for a node that leads in the highest term and is followed by a majority.
-    pub async fn leader(&self) -> usize {
-        self.leader_among(&(0..self.nodes.len()).collect::<Vec<_>>())
+    pub async fn await_leader(&self) -> usize {
+        self.await_leader_among(&(0..self.nodes.len()).collect::<Vec<_>>())
             .await
     }
 
     /// Waits for a leader among `nodes`, which must be a majority.
-    pub async fn leader_among(&self, nodes: &[usize]) -> usize {
+    pub async fn await_leader_among(&self, nodes: &[usize]) -> usize {
         poll_until("there is a leader", async || {
             let mut reported = BTreeMap::new();
             for node in nodes {
@@ -508,11 +508,11 @@ impl Vault {
             address,
             _directory: directory,
         };
-        vault.ready().await;
+        vault.wait_until_ready().await;
         vault
     }
 
-    pub async fn ready(&self) {
+    pub async fn wait_until_ready(&self) {
         let limit = Duration::from_secs(1);
         poll_until("the vault answers", async || {
             try_call(&self.address, "/health", json!({}), limit).await

@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
     let cluster = Cluster::start(3, &["--stale-reads", "--no-check-quorum"]).await;
     cluster.put("a", "old").await;
-    let old = cluster.leader().await;
+    let old = cluster.await_leader().await;
     cluster.isolate(old, true);
-    let new = cluster.leader_among(&cluster.other_nodes(old)).await;
+    let new = cluster.await_leader_among(&cluster.other_nodes(old)).await;
     cluster.put_on(new, "a", "new").await;
     let read = cluster.call(old, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(read.ok()["value"], "old");
@@ -29,13 +29,13 @@ async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
 #[tokio::test]
 async fn writes_acknowledged_before_commit_are_lost_on_failover() {
     let cluster = Cluster::start(3, &["--ack-before-commit"]).await;
-    let old = cluster.leader().await;
+    let old = cluster.await_leader().await;
     cluster.put_on(old, "a", "kept").await;
     // Without faults a read sees what was acknowledged.
     assert_eq!(cluster.get("a").await, "kept");
     cluster.isolate(old, true);
     cluster.put_on(old, "a", "lost").await;
-    cluster.leader_among(&cluster.other_nodes(old)).await;
+    cluster.await_leader_among(&cluster.other_nodes(old)).await;
     cluster.isolate(old, false);
     assert_eq!(
         cluster.wait_until_converged().await["kv"]["a"]["value"],
@@ -48,7 +48,7 @@ async fn a_forgotten_vote_gives_a_term_two_leaders() {
     let mut cluster = Cluster::start(3, &["--forget-vote"]).await;
     let mut leaders: BTreeMap<u64, usize> = BTreeMap::new();
     let twice = loop {
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         let term = cluster.term(leader).await;
         if leaders
             .insert(term, leader)
@@ -67,7 +67,7 @@ async fn unreplicated_tokens_and_ids_restart_with_each_leader() {
     let mut cluster = Cluster::start(3, &["--token-from-stale-state", "--dup-ids"]).await;
     let (mut tokens, mut ids) = (Vec::new(), Vec::new());
     for key in ["a", "b"] {
-        let leader = cluster.leader().await;
+        let leader = cluster.await_leader().await;
         let session = cluster.open_session(60_000).await;
         for n in 0..3 {
             let granted = cluster.acquire(&format!("{key}{n}"), session).await;
@@ -101,7 +101,7 @@ async fn with_watch_gap_a_resumed_watch_skips_events() {
 #[tokio::test]
 async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
     let cluster = Cluster::start(3, &["--no-prevote"]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     let term = cluster.term(leader).await;
     let cut = cluster.other_nodes(leader)[0];
     cluster.isolate(cut, true);
@@ -114,7 +114,7 @@ async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
         (cluster.status(leader).await?["term"].as_u64()? > term + 1).then_some(())
     })
     .await;
-    cluster.leader().await;
+    cluster.await_leader().await;
 }
 
 #[tokio::test]
@@ -125,10 +125,10 @@ async fn with_stale_reads_a_resumed_leader_returns_an_old_value() {
     let mut round = 0;
     poll_until("an old value is read", async || {
         round += 1;
-        let old = cluster.leader().await;
+        let old = cluster.await_leader().await;
         cluster.nodes[old].signal(Signal::SIGSTOP);
         let read = cluster.spawn_call(old, "/kv/get", json!({"key": "a"}));
-        let new = cluster.leader_among(&cluster.other_nodes(old)).await;
+        let new = cluster.await_leader_among(&cluster.other_nodes(old)).await;
         let put = json!({"key": "a", "value": round});
         let acknowledged = cluster
             .try_call(new, "/kv/put", put)

@@ -20,7 +20,7 @@ async fn stale_tokens_are_rejected_even_after_a_crash() {
         assert_eq!(stale.body["max"], 34);
         vault.program.kill();
         vault.program.start();
-        vault.ready().await;
+        vault.wait_until_ready().await;
     }
     let get = vault.call("/get", json!({"key": "a"})).await;
     assert_eq!(get.ok(), &json!({"v": "two", "token": 34, "seq": 3}));

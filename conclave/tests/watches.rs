@@ -45,7 +45,7 @@ impl Watch {
 #[tokio::test]
 async fn a_resumed_watch_misses_no_event() {
     let mut cluster = Cluster::start(3, &[]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     let mut watched = cluster.other_nodes(leader)[0];
     let mut watch = Watch::open(cluster.address(watched), None).await;
     assert!(matches!(
@@ -84,7 +84,7 @@ async fn a_resumed_watch_misses_no_event() {
 #[tokio::test]
 async fn a_watch_from_a_compacted_revision_reports_the_oldest_one() {
     let cluster = Cluster::start(1, &[]).await;
-    let leader = cluster.leader().await;
+    let leader = cluster.await_leader().await;
     cluster.put_many(leader, 16, 700, |_, _| "a".into()).await;
     let mut watch = Watch::open(cluster.address(leader), Some(1)).await;
     match watch.next().await {

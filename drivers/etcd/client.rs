@@ -51,7 +51,7 @@ impl Members {
     }
 
     /// The etcd key for an operation, under the key prefix `kind`.
-    fn key(&self, kind: &str, op: &Op) -> String {
+    fn prefixed_key(&self, kind: &str, op: &Op) -> String {
         format!("{}{kind}/{}", self.key_prefix, op.key_or(DEFAULT_KEY))
     }
 
@@ -66,7 +66,9 @@ impl Members {
         let posted = self.endpoints[node].post(path, body, timeout).await;
         let response = posted.inspect_err(|_| self.route.avoid(node))?;
         parse_response(&response).inspect_err(|failure| {
-            if matches!(failure, Failure::Indefinite(_)) || failure.is_definite("unavailable") {
+            if matches!(failure, Failure::Indefinite(_))
+                || failure.is_definite_with_code("unavailable")
+            {
                 self.route.avoid(node);
             }
         })
@@ -149,7 +151,7 @@ impl Leases for LeasedKeys {
         timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
         let lease = self.grant_lease(op, ttl, timeout).await?;
-        let key = to_base64(self.members.key(self.prefix, op));
+        let key = to_base64(self.members.prefixed_key(self.prefix, op));
         let free = Compare::Create {
             key: key.clone(),
             create_revision: "0".to_owned(),
@@ -220,14 +222,14 @@ impl Members {
             range_end: None,
             serializable,
         };
-        let found = self.range(op, &range, timeout).await?;
+        let found = self.read_range(op, &range, timeout).await?;
         match found.kvs.first() {
             None => Ok(Value::Null),
             Some(kv) => decode_value(&kv.value),
         }
     }
 
-    async fn range(
+    async fn read_range(
         &mut self,
         op: &Op,
         range: &RangeRequest,
@@ -258,7 +260,7 @@ impl Members {
     }
 
     /// Adds to a register by a read and a compare-and-set. It fails if another addition intervenes.
-    pub(super) async fn increment(
+    pub(super) async fn increment_counter(
         &mut self,
         op: &Op,
         timeout: &mut OpTimeout,
@@ -306,7 +308,7 @@ impl Members {
     }
 
     /// Adds a set element as a separate key, so that additions do not contend.
-    async fn add(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn add_to_set(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let key = to_base64(format!("{}{}", self.prefix_of_set(op), op.value));
         self.put(op, key, &Value::Null, timeout).await?;
         Ok(op.value.clone())
@@ -320,7 +322,7 @@ impl Members {
             // Read a named member's local state, to compare members.
             serializable: op.node.is_some(),
         };
-        let found = self.range(op, &range, timeout).await?;
+        let found = self.read_range(op, &range, timeout).await?;
         let element = |key: &str| {
             let key = from_base64(key)?;
             serde_json::from_slice(key.get(prefix.len()..)?).ok()
@@ -355,11 +357,11 @@ impl Members {
     }
 
     fn register_key(&self, op: &Op) -> String {
-        to_base64(self.key("register", op))
+        to_base64(self.prefixed_key("register", op))
     }
 
     fn prefix_of_set(&self, op: &Op) -> String {
-        self.key("set", op) + "/"
+        self.prefixed_key("set", op) + "/"
     }
 }
 
@@ -394,7 +396,7 @@ impl Members {
             "read-serializable" => self.read(op, true, timeout).await,
             "write" => self.write(op, timeout).await,
             "cas" => self.cas(op, timeout).await,
-            "add" => self.add(op, timeout).await,
+            "add" => self.add_to_set(op, timeout).await,
             "final-read" => self.final_read(op, timeout).await,
             DELETE_PREFIX => self.delete_prefix(op, timeout).await,
             "generate" => self.generate_id(op, timeout).await,

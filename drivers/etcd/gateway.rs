@@ -197,7 +197,11 @@ pub(crate) struct ErrorClass {
     pub(crate) why: &'static str,
 }
 
-const fn definite(message: &'static str, code: &'static str, why: &'static str) -> ErrorClass {
+const fn definite_error(
+    message: &'static str,
+    code: &'static str,
+    why: &'static str,
+) -> ErrorClass {
     ErrorClass {
         message,
         code,
@@ -206,61 +210,65 @@ const fn definite(message: &'static str, code: &'static str, why: &'static str) 
     }
 }
 
-const fn indefinite(message: &'static str, code: &'static str, why: &'static str) -> ErrorClass {
+const fn indefinite_error(
+    message: &'static str,
+    code: &'static str,
+    why: &'static str,
+) -> ErrorClass {
     ErrorClass {
         definite: false,
-        ..definite(message, code, why)
+        ..definite_error(message, code, why)
     }
 }
 
 /// The classified errors. Any other error is indefinite.
 pub(crate) static ERRORS: &[ErrorClass] = &[
-    definite(
+    definite_error(
         "etcdserver: requested lease not found",
         "no-session",
         "the request was applied but found no lease, so it changed nothing",
     ),
-    definite(
+    definite_error(
         "etcdserver: no leader",
         "unavailable",
         "the member checks for a leader before it processes the request",
     ),
-    definite(
+    definite_error(
         "etcdserver: too many requests",
         "unavailable",
         "the member checks its backlog before it proposes",
     ),
-    definite(
+    definite_error(
         "raft proposal dropped",
         "unavailable",
         "Raft refused the proposal and appended nothing",
     ),
-    definite(
+    definite_error(
         "etcdserver: request is too large",
         "unavailable",
         "the size is checked before the proposal",
     ),
-    indefinite(
+    indefinite_error(
         "etcdserver: mvcc: database space exceeded",
         "unknown",
         "a write that exceeds the quota while it is applied takes effect and still gets this error",
     ),
-    indefinite(
+    indefinite_error(
         "etcdserver: request timed out",
         "unknown",
         "the proposal was made and may yet be committed; also with `possibly due to` and a reason",
     ),
-    indefinite(
+    indefinite_error(
         "etcdserver: leader changed",
         "unknown",
         "returned only for reads, so it proves nothing about a write",
     ),
-    indefinite(
+    indefinite_error(
         "etcdserver: server stopped",
         "unknown",
         "the member stopped while the proposal was in flight",
     ),
-    indefinite(
+    indefinite_error(
         "context ",
         "unknown",
         "`context canceled`, `context deadline exceeded`: the gateway gave up, the member may not have",

@@ -70,7 +70,7 @@ pub(super) struct Transactions {
 impl Client for Transactions {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         match &*op.f {
-            "txn" => self.txn(op, timeout).await,
+            "txn" => self.execute_txn(op, timeout).await,
             "transfer" => self.transfer(op, timeout).await,
             "read" if !self.accounts.is_empty() => {
                 let accounts = self.accounts.clone();
@@ -100,7 +100,7 @@ impl Transactions {
         })
     }
 
-    async fn txn(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn execute_txn(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let steps = Vec::<(MicroOp, u64, Value)>::deserialize(&op.value)
             .map_err(|_| Failure::bad_argument(op, "a list of [step, key, value]"))?;
         let names: Vec<String> = steps.iter().map(|step| step.1.to_string()).collect();
@@ -141,7 +141,7 @@ impl Transactions {
         Ok(op.value.clone())
     }
 
-    fn key(&self, name: &str) -> String {
+    fn encoded_key(&self, name: &str) -> String {
         to_base64(format!("{}{name}", self.prefix))
     }
 
@@ -157,7 +157,7 @@ impl Transactions {
         };
         let mut entries = Entries::new();
         for names in names.chunks(per_request) {
-            let range = |name: &String| json!({"request_range": {"key": self.key(name)}});
+            let range = |name: &String| json!({"request_range": {"key": self.encoded_key(name)}});
             let request = json!({"success": names.iter().map(range).collect::<Value>()});
             let reply = self.members.request(op, TXN_PATH, &request, timeout).await;
             let ranges: RangeResponses = reply.map_err(Failure::harmless)?;
@@ -186,7 +186,7 @@ impl Transactions {
     ) -> Result<(), Failure> {
         let (mut compares, mut puts) = (Vec::new(), Vec::new());
         for (name, entry) in entries {
-            let (key, revision) = (self.key(name), &entry.mod_revision);
+            let (key, revision) = (self.encoded_key(name), &entry.mod_revision);
             if self.isolation == Isolation::Serializable
                 || self.isolation == Isolation::Snapshot && entry.is_written
             {

@@ -32,7 +32,7 @@ impl Mask {
         // The longest first, because one secret may begin with another.
         forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
         let longest = forms.first()?.len() * GROWTH_MAX;
-        let pattern = |form: &String| form.chars().map(escape_pattern).collect::<String>();
+        let pattern = |form: &String| form.chars().map(escaped_char_pattern).collect::<String>();
         let patterns: Vec<String> = forms.iter().map(pattern).collect();
         let mut builder = RegexBuilder::new(&patterns.join("|"));
         let pattern = builder.unicode(false).size_limit(usize::MAX).build();
@@ -109,7 +109,7 @@ fn encodings(secret: &str) -> Vec<String> {
 
 /// A pattern that matches a character verbatim or escaped, also repeatedly, for URLs, JSON, HTML,
 /// SQL, shells or programming languages. ASCII letters and digits are never escaped.
-fn escape_pattern(c: char) -> String {
+fn escaped_char_pattern(c: char) -> String {
     const BACKSLASHES: &str = r"\\{1,8}";
     if c.is_ascii_alphanumeric() {
         return c.to_string();

@@ -148,7 +148,9 @@ impl System {
                 && name
                     .chars()
                     .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-            if !is_word || crate::secrets::is_reserved(name) || self.secret_lines.contains_key(name)
+            if !is_word
+                || crate::secrets::is_reserved_env_name(name)
+                || self.secret_lines.contains_key(name)
             {
                 return Err(self.error_at(
                     secret.span(),

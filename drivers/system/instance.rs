@@ -85,18 +85,18 @@ impl System {
         names
     }
 
-    pub(super) fn generated_variables(&self) -> impl Iterator<Item = String> {
+    pub(super) fn generated_secret_names(&self) -> impl Iterator<Item = String> {
         self.setup
             .iter()
             .flat_map(|setup| &setup.secrets)
-            .map(|name| secrets::variable(name.get_ref()))
+            .map(|name| secrets::env_name(name.get_ref()))
     }
 
     /// Wraps the rendered `setup` script so that it prints its secrets on exit, each after a NUL
     /// byte.
     pub fn printing_secrets(&self, script: &str) -> String {
         let mut print = "{ set +x; } 2>/dev/null".to_owned();
-        for name in self.generated_variables() {
+        for name in self.generated_secret_names() {
             let _ = write!(print, r#"; printf "\000%s" "${name}""#);
         }
         format!("trap '{print}' EXIT; {script}")
@@ -105,7 +105,7 @@ impl System {
     /// Strips the secrets from the output of a [`System::printing_secrets`] script, and returns all
     /// of the system's secrets.
     pub fn split_secrets(&self, output: &mut String) -> secrets::Secrets {
-        let names: Vec<String> = self.generated_variables().collect();
+        let names: Vec<String> = self.generated_secret_names().collect();
         let values = names.into_iter().rev().map(|name| {
             let value = output
                 .rfind('\0')

@@ -73,7 +73,7 @@ impl System {
             bad_log.push(pattern.into_inner());
         }
         for (secret, line) in raw.secrets.iter().chain(&raw.environment) {
-            if crate::secrets::is_reserved(secret) {
+            if crate::secrets::is_reserved_env_name(secret) {
                 let message =
                     format!("`{secret}` is a reserved environment variable: use another name");
                 return Err(at(line.span(), message));

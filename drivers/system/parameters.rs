@@ -132,7 +132,7 @@ impl System {
     }
 
     /// Renders the services of `nodes` sample nodes, and all other commands that a run starts.
-    fn render_all(
+    fn render_all_templates(
         &self,
         nodes: usize,
         params: &Params,
@@ -156,7 +156,7 @@ impl System {
     /// # Errors
     /// A template or parameter is invalid, or a template rejects its parameters.
     pub fn validate(&self, nodes: usize, params: &Params) -> Result<(), SpecError> {
-        self.render_all(nodes, params)?;
+        self.render_all_templates(nodes, params)?;
         let error = |message: String| self.error_at(0..0, message);
         if self.events.is_some()
             && find_param(params, LEASE).is_some()
@@ -192,9 +192,9 @@ impl System {
             // The search for names misses some uses, such as a parameter `name` in `client`.
             let others = params.iter().filter(|(other, _)| *other != name);
             let others = others.map(|(name, value)| (name.to_owned(), value.clone()));
-            let without = self.render_all(nodes, &others.collect());
+            let without = self.render_all_templates(nodes, &others.collect());
             if without.is_ok_and(|without| {
-                self.render_all(nodes, params)
+                self.render_all_templates(nodes, params)
                     .is_ok_and(|with| with == without)
             }) {
                 let why = match template::BUILT_IN.contains(&variable.as_str()) {
@@ -225,7 +225,7 @@ impl System {
             true => (other.to_owned(), format!("{text}{MARKER}").into()),
             false => (other.to_owned(), value.clone()),
         });
-        self.render_all(nodes, &marked.collect())
+        self.render_all_templates(nodes, &marked.collect())
             .is_ok_and(|(services, lines)| {
                 services
                     .iter()
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_slack_follows_the_parameters() {
+    fn lease_expiry_factor_and_lock_delay_come_from_parameters() {
         let slack = |system: &System, params: &Params| {
             let slack = system.lease_slack(params);
             (slack.expiry_factor, slack.lock_delay_ns)

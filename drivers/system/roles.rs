@@ -184,7 +184,7 @@ follow = "audit.log"
     }
 
     #[test]
-    fn errors_have_their_line() {
+    fn role_errors_report_their_line() {
         for (from, to, line, message) in [
             ("db = 1", "db = 0", 2, "1 to 25"),
             ("db = 1", "leader = 1", 2, "role name"),

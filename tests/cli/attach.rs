@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::assertions::{assert_contains, wait_until, words};
 use crate::files::{read, write};
-use crate::lifecycle::result;
+use crate::lifecycle::read_result;
 use crate::machines::SshHosts;
 use crate::support::{Finished, results, schism};
 
@@ -270,7 +270,7 @@ fn a_failed_health_check_heals_and_stops_the_suite() {
         etcd.spawn_until_faults_verified(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
     write(&etcd.dir, "alert", "checkout is down");
     assert_exit(controller, 4, "the health command failed");
-    let stages = result(&etcd.cell_dir("b"))["harness"].to_string();
+    let stages = read_result(&etcd.cell_dir("b"))["harness"].to_string();
     assert_contains(&stages, &["not started"]);
     assert!(!etcd.cell_dir("b").join("nodes").exists());
     etcd.assert_restored();

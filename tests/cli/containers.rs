@@ -96,7 +96,7 @@ fn a_user_defined_fault_is_healed_when_the_controller_is_killed() {
          faults = [{{ fault = 'mark', target = 'n1', for = '10m' }}]"
     );
     let mut running = BackgroundRun::start_until_step("running workload", &spec);
-    running.wait_for("faults.jsonl", "\"verified\"");
+    running.wait_for_text("faults.jsonl", "\"verified\"");
     let (mark, pid) = (running.run_dir().join("nodes/n1/mark"), running.pid());
     assert!(mark.exists());
     running.kill();

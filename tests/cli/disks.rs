@@ -65,7 +65,7 @@ fn power_loss_works_over_ssh() {
 #[ignore = "needs /dev/fuse: ./test all"]
 fn a_killed_controller_leaves_no_process_in_a_stalled_fsync() {
     let mut running = BackgroundRun::start_until_step("running workload", STALLS);
-    running.wait_for("faults.jsonl", "\"verified\"");
+    running.wait_for_text("faults.jsonl", "\"verified\"");
     let dir = running.run_dir();
     assert!(!processes_using(&dir).is_empty());
     running.kill();

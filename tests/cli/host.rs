@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::assertions::assert_contains;
 use crate::files::{dir_with_suite, read, write};
-use crate::lifecycle::{BackgroundRun, result};
+use crate::lifecycle::{BackgroundRun, read_result};
 use crate::support::{program, schism};
 
 const WITHOUT_FAULTS: &str = r#"
@@ -71,14 +71,14 @@ fn pause_processes(pids: &[Pid], ms: u64) {
 #[test]
 fn a_stalled_harness_causes_no_false_positive() {
     let mut running = BackgroundRun::start_until_step("running workload", WITHOUT_FAULTS);
-    running.wait_for("history.jsonl", "\"type\":\"ok\"");
+    running.wait_for_text("history.jsonl", "\"type\":\"ok\"");
     let all = process_tree(running.pid());
     assert!(all.len() > 5, "{all:?}");
     pause_processes(&all[..1], 2_500);
-    running.wait_for("history.jsonl", "\"why\":\"stopped\"");
+    running.wait_for_text("history.jsonl", "\"why\":\"stopped\"");
     pause_processes(&all, 2_500);
     let code = running.wait_for_exit();
-    let result = result(&running.run_dir());
+    let result = read_result(&running.run_dir());
     assert!(matches!(code, Some(0 | 3)), "{}", result["sentence"]);
     let stopped = host_problems(&running, "stopped");
     let long = |of_harness: bool| {
@@ -96,9 +96,9 @@ fn time_after_the_workload_stops_does_not_count_as_an_outage() {
         + "faults = [{ at = \"2500ms\", fault = \"freeze\", target = \"follower\", for = \"5s\" }]";
     let mut running = BackgroundRun::start_until_step("running workload", &spec);
     let code = running.wait_for_exit();
-    let result = result(&running.run_dir());
+    let result = read_result(&running.run_dir());
     assert!(matches!(code, Some(0 | 3)), "{}", result["sentence"]);
-    running.wait_for("history.jsonl", "\"asked\"");
+    running.wait_for_text("history.jsonl", "\"asked\"");
 }
 
 #[test]

@@ -17,13 +17,13 @@ const LISTS: &[&str] = &[
     "exit-codes",
 ];
 
-fn repository() -> &'static Path {
+fn repository_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// The names that `schism list` prints for a registry.
 fn listed_names(what: &str) -> Vec<String> {
-    let out = exits(0, repository(), &["list", what, "--markdown"]);
+    let out = exits(0, repository_root(), &["list", what, "--markdown"]);
     let rows = out.stdout.lines().skip(2);
     rows.map(|row| row.split(" | ").next().unwrap().trim_start_matches("| "))
         .map(str::to_owned)
@@ -32,7 +32,7 @@ fn listed_names(what: &str) -> Vec<String> {
 
 #[test]
 fn doctor_reports_this_host_as_usable() {
-    let out = exits(0, repository(), &["doctor", "--json"]);
+    let out = exits(0, repository_root(), &["doctor", "--json"]);
     let all: Value = serde_json::from_str(&out.stdout).unwrap();
     assert_eq!(all["usable"], true);
     let local = &all["backends"][0];
@@ -63,7 +63,7 @@ fn doctor_reports_this_host_as_usable() {
         assert!(works, "{capability}");
         assert_ne!(capability["found"], "", "{capability}");
     }
-    let printed = exits(0, repository(), &["doctor"]);
+    let printed = exits(0, repository_root(), &["doctor"]);
     assert!(
         printed.stdout.starts_with("A cluster can run here.\n"),
         "{}",
@@ -76,11 +76,11 @@ fn every_list_can_be_printed() {
     for what in LISTS {
         let names = listed_names(what);
         assert!(!names.is_empty(), "{what} is empty");
-        let out = exits(0, repository(), &["list", what]);
+        let out = exits(0, repository_root(), &["list", what]);
         assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
         for name in names {
             assert_contains(&out.stdout, &[&name]);
-            let printed = schism(repository(), &["list", what, &name]);
+            let printed = schism(repository_root(), &["list", what, &name]);
             let more = printed.stdout.lines().count() > 1;
             assert!(
                 printed.code == 0 && more,
@@ -93,10 +93,10 @@ fn every_list_can_be_printed() {
 
 #[test]
 fn list_prints_one_entry_in_full() {
-    let out = exits(0, repository(), &["list", "faults", "freeze"]);
+    let out = exits(0, repository_root(), &["list", "faults", "freeze"]);
     assert_contains(&out.stdout, &["SIGSTOP"]);
     assert!(!out.stdout.contains("\n## "), "{}", out.stdout);
-    let out = exits(2, repository(), &["list", "faults", "freze"]);
+    let out = exits(2, repository_root(), &["list", "faults", "freze"]);
     assert_contains(&out.stderr, &["did you mean `freeze`?"]);
 }
 
@@ -104,7 +104,7 @@ fn list_prints_one_entry_in_full() {
 fn shell_completion_offers_registry_names_and_cell_ids() {
     let complete = |words: &[&str]| {
         let words = [&["--", "schism"], words].concat();
-        let out = command(repository(), &words)
+        let out = command(repository_root(), &words)
             .env("COMPLETE", "fish")
             .output();
         let out = Finished::of(&out.unwrap());
@@ -132,7 +132,7 @@ fn every_registry_entry_has_a_section_in_the_docs() {
                 "checkers" => format!("docs/checkers/{name}.md"),
                 _ => format!("docs/{what}.md"),
             };
-            let page = read(repository().join(&path));
+            let page = read(repository_root().join(&path));
             let headed = page
                 .lines()
                 .any(|line| line.starts_with('#') && line.contains(&name));
@@ -143,8 +143,8 @@ fn every_registry_entry_has_a_section_in_the_docs() {
 
 #[test]
 fn the_readme_lists_the_current_exit_codes() {
-    let readme = read(repository().join("README.md"));
-    let table = schism(repository(), &["list", "exit-codes", "--markdown"]).stdout;
+    let readme = read(repository_root().join("README.md"));
+    let table = schism(repository_root(), &["list", "exit-codes", "--markdown"]).stdout;
     assert!(
         readme.contains(&table),
         "write this into README.md:\n{table}"

@@ -39,7 +39,7 @@ impl BackgroundRun {
     fn start(time_limit: &str) -> BackgroundRun {
         let running =
             BackgroundRun::start_until_step("running workload", &paused_follower_suite(time_limit));
-        running.wait_for("faults.jsonl", "\"verified\"");
+        running.wait_for_text("faults.jsonl", "\"verified\"");
         running
     }
 
@@ -67,7 +67,7 @@ impl BackgroundRun {
     }
 
     /// Waits until a file in the run directory contains `words`.
-    pub fn wait_for(&self, file: &str, words: &str) {
+    pub fn wait_for_text(&self, file: &str, words: &str) {
         wait_until(&format!("{file} contains {words}"), || {
             std::fs::read_to_string(self.run_dir().join(file))
                 .is_ok_and(|text| text.contains(words))
@@ -125,7 +125,7 @@ fn assert_no_mounts_or_processes(dir: &Path) {
 }
 
 /// Reads `result.json` from a run directory.
-pub fn result(dir: &Path) -> Value {
+pub fn read_result(dir: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(dir.join("result.json")).unwrap()).unwrap()
 }
 
@@ -134,7 +134,7 @@ fn assert_signal_heals_and_saves_results(signal: Signal, code: i32) {
     running.signal(signal);
     assert_eq!(running.wait_for_exit(), Some(code));
     let dir = running.run_dir();
-    let result = result(&dir);
+    let result = read_result(&dir);
     assert_eq!(result["outcome"], "interrupted");
     assert_eq!(result["faults"][0]["landed"], true, "{}", result["faults"]);
     assert_eq!(result["faults"][0]["healed"], true, "{}", result["faults"]);
@@ -160,7 +160,7 @@ fn an_interrupt_during_startup_still_writes_a_result() {
     let mut running = BackgroundRun::start_until_step("starting", &paused_follower_suite("60s"));
     running.signal(Signal::SIGINT);
     assert_eq!(running.wait_for_exit(), Some(130));
-    let result = result(&running.run_dir());
+    let result = read_result(&running.run_dir());
     assert_eq!(result["outcome"], "interrupted");
     assert!(running.run_dir().join("report.html").exists());
     assert_no_mounts_or_processes(running.dir.path());
@@ -217,7 +217,7 @@ fn a_run_ends_when_a_node_is_lost() {
     kill(agent_pid(running.pid(), "n2"), Signal::SIGKILL).unwrap();
     assert_eq!(running.wait_for_exit(), Some(4));
     let dir = running.run_dir();
-    let result = result(&dir);
+    let result = read_result(&dir);
     assert_eq!(result["outcome"], "harness-failed", "{result}");
     let stages = result["harness"].as_array().unwrap();
     let drive = stages.iter().find(|stage| stage["name"] == "drive");
@@ -343,7 +343,7 @@ fn run_and_terminate_process(args: &str, workload: &str) -> (BackgroundRun, Opti
         .replace("register", workload)
         .replace("faults = ", "settle = \"1s\" # ");
     let mut running = BackgroundRun::start_until_step("running workload", &spec);
-    running.wait_for("history.jsonl", "\"type\":\"ok\"");
+    running.wait_for_text("history.jsonl", "\"type\":\"ok\"");
     let dir = running.run_dir().to_str().unwrap().to_owned();
     let matches_args = |pid: &String| {
         let own = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -364,7 +364,7 @@ fn an_externally_terminated_server_is_a_crash() {
     let (running, code) = run_and_terminate_process("--name n3", "register");
     assert_eq!(code, Some(1));
     let dir = running.run_dir();
-    let result = result(&dir);
+    let result = read_result(&dir);
     assert_eq!(result["outcome"], "violation");
     let sentence = result["sentence"].to_string();
     assert!(sentence.contains("on n3 at"), "{sentence}");
@@ -378,6 +378,6 @@ fn an_externally_terminated_server_is_a_crash() {
 fn a_terminated_protected_resource_is_a_harness_failure() {
     let (running, code) = run_and_terminate_process("conclave vault", "lock");
     assert_eq!(code, Some(4));
-    let sentence = result(&running.run_dir())["sentence"].to_string();
+    let sentence = read_result(&running.run_dir())["sentence"].to_string();
     assert!(sentence.contains("vault exited (signal 15)"), "{sentence}");
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::assertions::{assert_contains, pause};
 use crate::files::{read, read_json_lines, write};
-use crate::lifecycle::result;
+use crate::lifecycle::read_result;
 use crate::support::{program, results, run_to_exit};
 
 const TOOLS: &str = "sshd ssh-keygen sudo ip nft nsenter unshare";
@@ -177,7 +177,7 @@ impl SshHosts {
     }
 
     /// The processes, firewall rules, links and run files that schism has left on the hosts.
-    fn leftovers(&self) -> String {
+    fn leaked_resources(&self) -> String {
         let programs = self.exec(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
         let script = "nft list tables; ip -o link | grep schism; ls /run/m*/run";
         let rules = (1..=6).map(|machine| self.exec(machine, script));
@@ -194,12 +194,12 @@ impl SshHosts {
     pub fn wait_until_clean(&self) -> Duration {
         let began = now();
         while began.elapsed() < Duration::from_secs(30) {
-            if self.leftovers().is_empty() {
+            if self.leaked_resources().is_empty() {
                 return began.elapsed();
             }
             pause();
         }
-        panic!("left behind: {}", self.leftovers());
+        panic!("left behind: {}", self.leaked_resources());
     }
 }
 
@@ -246,7 +246,7 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     for cell in ["cut", "frozen"] {
         let run = results(&dir, "t").join(cell);
-        let fault = &result(&run)["faults"][0];
+        let fault = &read_result(&run)["faults"][0];
         assert!(
             fault["landed"] == true && fault["healed"] == true,
             "{fault}"
@@ -255,7 +255,7 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
         assert!(!log.is_empty());
     }
     assert_times_on_controller_clock(&results(&dir, "t").join("cut/faults.jsonl"));
-    assert_eq!(lab.leftovers(), "");
+    assert_eq!(lab.leaked_resources(), "");
 }
 
 /// Asserts that the ledger's remote timestamps are on the controller's clock, although the hosts'
@@ -296,7 +296,7 @@ system = "conclave"
     let out = run_to_exit(&mut lab.run(dir.path(), spec, &[]));
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     let run = results(&dir, "t").join("a");
-    let error = result(&run)["harness"].to_string();
+    let error = read_result(&run)["harness"].to_string();
     assert!(error.contains("stop that server"), "{error}");
     for ((node, machine, port), listener) in taken.into_iter().zip(listeners) {
         let line = format!("{node}, on vm{machine}: 10.77.0.{machine}:{port} is already in use");
@@ -310,7 +310,7 @@ system = "conclave"
         !run.join("nodes/n1/conclave.log").exists(),
         "a service was started"
     );
-    assert_eq!(lab.leftovers(), "");
+    assert_eq!(lab.leaked_resources(), "");
 }
 
 /// Starts a run, and waits until its pause and partition are in effect.
@@ -406,7 +406,7 @@ time-limit = "1s"
         let dir = tempfile::tempdir().unwrap();
         let out = run_to_exit(&mut lab.run(dir.path(), spec, first));
         assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-        let result: Value = result(&results(&dir, "t").join("a"));
+        let result: Value = read_result(&results(&dir, "t").join("a"));
         let printed = result["harness"][0]["error"].as_str().unwrap();
         assert_contains(printed, &["n1, on vm1", why, remedy]);
     };
@@ -428,5 +428,5 @@ time-limit = "1s"
     lab.write_known_hosts(None);
     refused(&[], "unknown host key", "log in once manually");
     lab.write_known_hosts(Some("host.pub"));
-    assert_eq!(lab.leftovers(), "");
+    assert_eq!(lab.leaked_resources(), "");
 }

@@ -5,7 +5,7 @@ use std::fs;
 
 use crate::assertions::assert_run;
 use crate::files::{read, write};
-use crate::suite_runs::summary;
+use crate::suite_runs::read_summary;
 
 const SUITE: &str = r#"
 name = "t"
@@ -30,7 +30,7 @@ fn dir_with_good_and_bad_suites() -> tempfile::TempDir {
 }
 
 #[test]
-fn an_older_pass_does_not_fill_a_missing_shard() {
+fn shards_of_different_runs_are_not_merged() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     assert_run(dir, "run good.toml --shard 1/2 --results one", 0, "");
@@ -59,7 +59,7 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
     let dir = dir.path();
     let latest = || dir.join("results/t/latest").canonicalize().unwrap();
     assert_run(dir, "run good.toml --shard 1/2 --run-id monday", 0, "");
-    let (shard, before) = (latest(), summary(&latest()));
+    let (shard, before) = (latest(), read_summary(&latest()));
     assert_run(dir, "run good.toml --shard 2/2 --run-id monday", 0, "");
     assert_run(dir, "merge results", 0, "PASSED");
     let notes = ["notes.txt", "a/notes.txt"].map(|name| latest().join(name));
@@ -67,7 +67,7 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
         .iter()
         .for_each(|file| fs::write(file, "mine").unwrap());
     assert_run(dir, "merge results", 0, "PASSED");
-    assert_eq!(summary(&shard), before);
+    assert_eq!(read_summary(&shard), before);
     assert!(!shard.join("b").exists());
     assert_run(dir, "run good.toml --shard 1/2 --run-id tuesday", 0, "");
     assert_run(dir, "merge results", 2, "different run ids");
@@ -85,7 +85,7 @@ fn a_partial_run_does_not_become_latest_and_trends_list_changed_settings() {
     assert_run(dir, "run bad.toml", 1, "");
     assert_run(dir, "run bad.toml --cell a", 0, "");
     assert_run(dir, "run results/t/latest/a/plan.toml", 0, "");
-    assert_eq!(summary(&dir.join("results/t/latest"))["exit"], 1);
+    assert_eq!(read_summary(&dir.join("results/t/latest"))["exit"], 1);
     assert_run(
         dir,
         "trends results/t",

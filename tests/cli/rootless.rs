@@ -40,7 +40,7 @@ fn an_unprivileged_user_injects_and_heals_faults() {
     }
     let out = run_to_exit(&mut command);
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let result = crate::lifecycle::result(&results(&dir, "t").join("locked"));
+    let result = crate::lifecycle::read_result(&results(&dir, "t").join("locked"));
     assert_ne!(result["environment"]["user"], "root");
     let faults = result["faults"].as_array().unwrap();
     assert_eq!(faults.len(), 3);

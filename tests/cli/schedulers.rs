@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::assertions::{assert_contains, exits, wait_until};
 use crate::files::{write, write_executable};
-use crate::suite_runs::{SUITE, python, summary};
+use crate::suite_runs::{SUITE, read_summary, run_python};
 use crate::support::{program, results, run_to_exit, schism};
 
 /// A single-node Slurm cluster in a temporary directory, stopped when dropped.
@@ -140,10 +140,10 @@ fn slurm_runs_a_suite_and_requeues_a_failed_shard() {
     let night = run_to_exit(slurm.command("sh", &["night.sh"]).env("SCHISM", &wrapper));
     assert_eq!(night.code, 1, "{}\n{}", night.stdout, night.stderr);
     assert!(dir.join("broken").is_dir(), "nothing broke");
-    let merged = summary(&results(dir, "t"));
+    let merged = read_summary(&results(dir, "t"));
 
     let alone = schism(dir, &["run", "s.toml", "--results", "alone"]);
-    let latest = summary(&dir.join("alone/t/latest"));
+    let latest = read_summary(&dir.join("alone/t/latest"));
     assert_eq!(alone.code, night.code);
     for part in ["verdict", "exit", "counts", "absent"] {
         assert_eq!(merged[part], latest[part], "{part}");
@@ -169,7 +169,7 @@ fn the_rendered_github_workflow_matches_its_schema() {
     assert_contains(&file.stdout, &["never run"]);
     write(&dir, "night.yml", file.stdout);
     write(&dir, "schema.json", WORKFLOW);
-    let read = python(dir.path(), VALIDATE);
+    let read = run_python(dir.path(), VALIDATE);
     assert_eq!(
         (read.stdout.as_str(), read.stderr.as_str()),
         ("[1, 2, 3] it's: \"x\" #1.toml\n", "")

@@ -44,7 +44,7 @@ fn an_expected_violation_gets_three_attempts() {
     assert_eq!(out.stdout.matches("::error ").count(), 1, "{}", out.stdout);
     let printed = "control (3 of 3): NOT AS EXPECTED: passed";
     assert_contains(&out.stderr, &[printed]);
-    let summary = summary(&results(&dir, "t"));
+    let summary = read_summary(&results(&dir, "t"));
     let attempts = summary["cells"][0]["attempts"].as_array().unwrap();
     assert_eq!(attempts.len(), 2, "{summary}");
 }
@@ -56,7 +56,7 @@ fn run_external(dir: &Path, name: &str, args: &[&str]) -> Finished {
 }
 
 /// Runs a script with the system's Python.
-pub fn python(dir: &Path, script: &str) -> Finished {
+pub fn run_python(dir: &Path, script: &str) -> Finished {
     run_external(dir, "/usr/bin/python3", &["-c", script])
 }
 
@@ -80,18 +80,18 @@ fn third_party_parsers_read_the_summaries() {
         latest.canonicalize().unwrap(),
         suite_run.canonicalize().unwrap()
     );
-    let summary = summary(&suite_run);
+    let summary = read_summary(&suite_run);
     assert_eq!(summary["exit"], 1);
     assert_eq!(summary["verdict"], "violation");
     let outcomes = ["passed", "violation", "inconclusive", "absent"];
     let counts = outcomes.map(|outcome| summary["counts"][outcome].as_u64().unwrap());
     assert_eq!(counts, [2, 1, 1, 0]);
 
-    let read = python(&suite_run, JUNIT);
+    let read = run_python(&suite_run, JUNIT);
     let printed =
         "a/passes none\na/violated Failure violation\nlittle Error inconclusive\ncontrol none\n";
     assert_eq!((read.stdout.as_str(), read.stderr.as_str()), (printed, ""));
-    let read = python(&suite_run, PROMETHEUS);
+    let read = run_python(&suite_run, PROMETHEUS);
     let printed = "schism_cells passed 2\nschism_cells violation 1\nschism_exit_code 1\n";
     assert_contains(&read.stdout, &[printed]);
     let check = run_external(
@@ -126,7 +126,7 @@ for s in sorted(samples, key=lambda s: (s.name, s.labels.get("outcome", ""))):
 
 /// The fingerprints of a cell's violations in a suite run's summary.
 fn fingerprints(suite_run: &Path, cell: &str) -> Vec<String> {
-    let all = summary(suite_run)["cells"].as_array().unwrap().clone();
+    let all = read_summary(suite_run)["cells"].as_array().unwrap().clone();
     let cell = all.into_iter().find(|found| found["cell"] == cell).unwrap();
     let violations = cell["violations"].as_array().into_iter().flatten();
     violations
@@ -135,7 +135,7 @@ fn fingerprints(suite_run: &Path, cell: &str) -> Vec<String> {
 }
 
 /// Reads `summary.json` of a suite run.
-pub fn summary(suite_run: &Path) -> Value {
+pub fn read_summary(suite_run: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(suite_run.join("summary.json")).unwrap()).unwrap()
 }
 
@@ -160,7 +160,7 @@ fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
     exits(0, &dir, &["run", "s.toml"]);
     let suite_run = results(&dir, "t");
     assert_eq!(fingerprints(&suite_run, "known"), [VIOLATED]);
-    assert_eq!(summary(&suite_run)["counts"]["known-violation"], 1);
+    assert_eq!(read_summary(&suite_run)["counts"]["known-violation"], 1);
     let page = read(suite_run.join("summary.md"));
     assert!(page.contains("Not seen this time"), "{page}");
     let junit = read(suite_run.join("junit.xml"));
@@ -253,7 +253,7 @@ fn merged_shards_equal_a_single_run() {
     assert_eq!(merge(&["results"]), (1, whole));
 
     let suite_run = results(&dir, "t");
-    let summary = summary(&suite_run);
+    let summary = read_summary(&suite_run);
     let cells = summary["cells"].as_array().unwrap();
     let printed = |cell: &Value| (cell["cell"].clone(), cell["counts_as"].clone());
     let printed: Vec<(Value, Value)> = cells.iter().map(printed).collect();
@@ -302,7 +302,7 @@ fn suite_runs_are_compared_and_pruned() {
     let all = suite_runs();
     let red = all
         .iter()
-        .position(|suite_run| summary(suite_run)["exit"] == 1)
+        .position(|suite_run| read_summary(suite_run)["exit"] == 1)
         .unwrap();
 
     // A damaged suite run only causes a warning.
@@ -355,13 +355,13 @@ fn concurrent_runs_and_merges_do_not_collide() {
     let run = ["run", "s.toml", "--cell", "passes", "--results", "shards"];
     assert_eq!(both([&run, &run]), [0, 0]);
     let latest = dir.path().join("shards/t/latest");
-    assert_eq!(summary(&latest)["exit"], 0);
+    assert_eq!(read_summary(&latest)["exit"], 0);
     for _ in 0..5 {
         let merge = ["merge", "shards"];
         assert_eq!(both([&merge, &merge]), [0, 0]);
     }
     let suite_run = results(&dir, "t");
-    let cells = summary(&suite_run)["cells"].clone();
+    let cells = read_summary(&suite_run)["cells"].clone();
     assert_eq!(cells[0]["attempts"].as_array().unwrap().len(), 1, "{cells}");
 }
 
@@ -390,7 +390,7 @@ fn a_violation_stops_its_run_early_and_is_repeated_and_shrunk() {
     let often = "a: unique-ids:duplicate-id in 2 of 2 runs (34 to 100 %), first after";
     assert_contains(&out.stdout, &[often]);
     let suite_run = results(&dir, "t");
-    let cell = &summary(&suite_run)["cells"][0];
+    let cell = &read_summary(&suite_run)["cells"][0];
     assert_eq!(cell["shown"][0]["times"], 2);
     assert_eq!(cell["shown"][0]["runs"], 2);
     assert!(cell["duration_ms"].as_u64() < Some(40_000), "{cell}");
@@ -413,7 +413,7 @@ fn a_new_violation_is_rerun_and_shrunk_only_once() {
     let out = suite_run();
     assert_contains(&out.stdout, &["new violation in a:"]);
     let first = results(&dir, "t");
-    let shown = &summary(&first)["cells"][0]["shown"][0];
+    let shown = &read_summary(&first)["cells"][0]["shown"][0];
     assert!(shown["runs"].as_u64() > Some(1), "{shown}");
     let smallest = first.join("a/smallest.toml");
     exits(0, &dir, &["plan", smallest.to_str().unwrap()]);
@@ -429,7 +429,7 @@ fn a_suite_run_stops_at_its_deadline_and_lists_the_missing_cells() {
     let out = exits(4, &dir, &["run", "s.toml", "--deadline", "8s"]);
     assert_contains(&out.stdout, &["never ran: b"]);
     let suite_run = results(&dir, "t");
-    let summary = summary(&suite_run);
+    let summary = read_summary(&suite_run);
     assert_eq!(summary["cells"][0]["outcome"], "interrupted");
     assert_eq!(summary["absent"], serde_json::json!(["b"]));
     let page = read(suite_run.join("summary.md"));

@@ -270,7 +270,7 @@ fn the_go_and_java_modules_match_the_python_module() {
 
 #[test]
 #[ignore = "needs Redis, ZooKeeper, their Python clients and openssl: ./test all"]
-fn shipped_clients_agree_with_their_servers() {
+fn shipped_clients_work_against_real_servers() {
     run_python_tests("test_clients");
 }
 

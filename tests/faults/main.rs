@@ -157,7 +157,7 @@ fn systems_suite_has_its_expected_outcomes() {
 
 #[test]
 #[ignore = "needs python3"]
-fn applications_are_judged_by_their_observed_events() {
+fn unmodified_applications_are_checked_from_their_event_logs() {
     let suite = run_suite("applications");
     let read = |path: &str| std::fs::read_to_string(suite.results.join(path)).unwrap();
     assert!(read("passed/fenced/history.jsonl").contains(r#""f":"expected-exit""#));

@@ -24,7 +24,7 @@ pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
             if own != json!({}) {
                 suite["cell"] = json!([named(own)]);
             }
-            if dice.percent(50) {
+            if dice.chance_percent(50) {
                 suite["matrix"][1]["large"] = json!({"nodes": 9});
                 suite["without"] = json!({"generated/large": "too slow"});
             }
@@ -33,7 +33,7 @@ pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
         _ => json!({"cell": [named(cell.clone())]}),
     };
     let mut files = Vec::new();
-    if dice.percent(10) {
+    if dice.chance_percent(10) {
         suite["name"] = "included".into();
         files.push(("included.toml", suite));
         suite = json!({"include": ["included.toml"]});
@@ -41,7 +41,7 @@ pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
     suite["name"] = "truth".into();
     let optional = json!({"about": "a generated suite", "jobs": 2, "deadline": "1h"});
     for (key, value) in entries(&optional) {
-        if dice.percent(10) {
+        if dice.chance_percent(10) {
             suite[key] = value;
         }
     }
@@ -69,7 +69,7 @@ fn split_into_layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N
             *slot = value;
         };
         if let Some(other) = overridden.get(path[path.len() - 1])
-            && dice.percent(30)
+            && dice.chance_percent(30)
         {
             set(0, other.clone());
         }

@@ -64,48 +64,50 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
         .collect();
     let may_damage = cluster.is_conclave && cluster.roster.servers.len() >= 3;
     let damage = dice.pick(&damaging).copied();
-    if let Some(fault) = only.or(damage.filter(|_| may_damage && dice.percent(8))) {
+    if let Some(fault) = only.or(damage.filter(|_| may_damage && dice.chance_percent(8))) {
         (cluster.faults, cluster.is_single) = (vec![fault], true);
-        if fault.requirements().contains(&Requirement::Spare) && dice.percent(30) {
+        if fault.requirements().contains(&Requirement::Spare) && dice.chance_percent(30) {
             case.cell["spares"] = 2.into();
         }
     }
-    let default_limit = dice.percent(12);
+    let default_limit = dice.chance_percent(12);
     let mut schedule = Schedule::default();
-    let limit_ms = if !cluster.is_single && cluster.roster.servers.len() >= 3 && dice.percent(18) {
-        case.cell["random-faults"] = draw_random_faults(dice, &cluster);
-        // The first random fault lasts up to three times the system's longest timeout.
-        let drawn = list(&case.cell["random-faults"]["faults"])
-            .iter()
-            .filter_map(|name| nemeses::find(text(name)));
-        let slow_ms = drawn.filter(|fault| fault.is_gradual()).count() as u64 * SHORT_RUN_MS;
-        let needed_ms = slow_ms + 2000 + 3 * cluster.longest_timeout_ms() + cluster.recovery_ms();
-        Some(needed_ms.max(dice.between(9, 12) * 1000)).filter(|&ms| ms <= SHORT_RUN_MS)
-    } else if !cluster.is_single && dice.percent(6) {
-        Some(dice.between(6, 8) * 1000)
-    } else {
-        let room_ms = if default_limit {
-            LONG_RUN_MS
+    let limit_ms =
+        if !cluster.is_single && cluster.roster.servers.len() >= 3 && dice.chance_percent(18) {
+            case.cell["random-faults"] = draw_random_faults(dice, &cluster);
+            // The first random fault lasts up to three times the system's longest timeout.
+            let drawn = list(&case.cell["random-faults"]["faults"])
+                .iter()
+                .filter_map(|name| nemeses::find(text(name)));
+            let slow_ms = drawn.filter(|fault| fault.is_gradual()).count() as u64 * SHORT_RUN_MS;
+            let needed_ms =
+                slow_ms + 2000 + 3 * cluster.longest_timeout_ms() + cluster.recovery_ms();
+            Some(needed_ms.max(dice.between(9, 12) * 1000)).filter(|&ms| ms <= SHORT_RUN_MS)
+        } else if !cluster.is_single && dice.chance_percent(6) {
+            Some(dice.between(6, 8) * 1000)
         } else {
-            SHORT_RUN_MS
+            let room_ms = if default_limit {
+                LONG_RUN_MS
+            } else {
+                SHORT_RUN_MS
+            };
+            schedule = cluster.draw_schedule(dice, room_ms);
+            case.cell["faults"] = schedule.written.clone().into();
+            if let Some(first) = case.cell["faults"][0].as_object_mut() {
+                // The first fault begins at 2 s by default.
+                first.retain(|key, value| key != "at" || value != "2s");
+            }
+            let last_ms = schedule
+                .written
+                .last()
+                .and_then(|fault| millis(&fault["at"]));
+            // A run whose limit cuts a fault short must not pass. That is inconclusive by design, so it
+            // is not generated for correct systems, whose inconclusive rate is measured.
+            match last_ms.filter(|_| !case.is_correct_system() && dice.chance_percent(8)) {
+                Some(at_ms) => Some((at_ms + schedule.end_ms).div_ceil(2)),
+                None => Some((schedule.end_ms + cluster.recovery_ms()).max(6000)),
+            }
         };
-        schedule = cluster.draw_schedule(dice, room_ms);
-        case.cell["faults"] = schedule.written.clone().into();
-        if let Some(first) = case.cell["faults"][0].as_object_mut() {
-            // The first fault begins at 2 s by default.
-            first.retain(|key, value| key != "at" || value != "2s");
-        }
-        let last_ms = schedule
-            .written
-            .last()
-            .and_then(|fault| millis(&fault["at"]));
-        // A run whose limit cuts a fault short must not pass. That is inconclusive by design, so it
-        // is not generated for correct systems, whose inconclusive rate is measured.
-        match last_ms.filter(|_| !case.is_correct_system() && dice.percent(8)) {
-            Some(at_ms) => Some((at_ms + schedule.end_ms).div_ceil(2)),
-            None => Some((schedule.end_ms + cluster.recovery_ms()).max(6000)),
-        }
-    };
     let Some(limit_ms) = limit_ms.filter(|_| !default_limit) else {
         return;
     };
@@ -129,10 +131,10 @@ fn draw_random_faults(dice: &mut Dice, cluster: &Cluster) -> Value {
         .map(|fault| fault.name())
         .collect();
     let mut table = json!({ "faults": names });
-    if dice.percent(25) {
+    if dice.chance_percent(25) {
         let is_old = names.iter().all(|name| FAULTS_BEFORE_V3.contains(name));
         table["version"] = dice.between(if is_old { 1 } else { 3 }, 3).into();
-    } else if dice.percent(25) {
+    } else if dice.chance_percent(25) {
         table["rate"] = dice.one_of(&[10, 20]).into();
     }
     table
@@ -142,7 +144,7 @@ impl Cluster {
     fn from_case(case: &Case) -> Cluster {
         let (workload, params) = case.workload();
         let names = |prefix, count| (1..=count).map(|n| format!("{prefix}{n}")).collect();
-        let (testbed, has_leases) = (case.testbed(), case.has_resource());
+        let (testbed, has_leases) = (case.testbed(), case.has_protected_resource());
         let system = testbed.system();
         let system_params = system.params(entries(&case.cell["system-params"]));
         let timing = system.timing(&system_params.expect("generated parameters are valid"));
@@ -152,12 +154,12 @@ impl Cluster {
                 && testbed.tolerates_fault(fault, has_leases)
         });
         // A correct system assumes that synced data survives.
-        faults.retain(|fault| !fault.damages_data() || !case.bugs().is_empty());
+        faults.retain(|fault| !fault.damages_data() || !case.seeded_bugs().is_empty());
         Cluster {
             roster: Roster {
                 servers: names("n", case.cell["nodes"].as_u64().unwrap_or(3)),
                 clients: names("c", workload.placement(&params).client_nodes as u64),
-                others: Vec::from_iter(case.has_resource().then(|| "vault".to_owned())),
+                others: Vec::from_iter(case.has_protected_resource().then(|| "vault".to_owned())),
             },
             timing: Timing {
                 ttl_ns: workload
@@ -210,7 +212,7 @@ impl Cluster {
                 Some((at_ms, effect))
                     if schedule.written.len() == 1
                         && self.can_overlap_active_fault(effect, &planned)
-                        && dice.percent(70) =>
+                        && dice.chance_percent(70) =>
                 {
                     at_ms.midpoint(schedule.end_ms)
                 }
@@ -221,14 +223,15 @@ impl Cluster {
                 continue;
             }
             written["at"] = duration(at_ms);
-            if written["fault"] == "rolling-restart" && self.is_conclave && dice.percent(50) {
+            if written["fault"] == "rolling-restart" && self.is_conclave && dice.chance_percent(50)
+            {
                 written["system-params"] = json!({"snapshot-every": 50});
             }
             if let Some(last) = schedule
                 .written
                 .last_mut()
                 .filter(|_| at_ms > schedule.end_ms)
-                && dice.percent(30)
+                && dice.chance_percent(30)
             {
                 last["name"] = format!("until {}", schedule.end_ms).into();
                 written["on"] = json!({"end": last["name"]});
@@ -275,11 +278,11 @@ impl Cluster {
                 }),
             );
         }
-        if self.has_lock_holders() && dice.percent(self.pause_holder_percent) {
+        if self.has_lock_holders() && dice.chance_percent(self.pause_holder_percent) {
             return (nemeses::find("freeze").expect("built in"), Some("holder"));
         }
         // Partitions have by far the most targets.
-        let fault = match dice.percent(15) {
+        let fault = match dice.chance_percent(15) {
             true => nemeses::find("cut").expect("built in"),
             false => dice.one_of(&self.faults),
         };
@@ -303,14 +306,14 @@ impl Cluster {
         let mut written = json!({"at": "0s", "fault": fault.name()});
         if let Some(target) = target {
             written["target"] = target.into();
-            if dice.percent(3) {
+            if dice.chance_percent(3) {
                 written["hit"] = "n1".into();
             }
         }
         let mut declared = nemeses::declared(fault);
         declared.retain(|param| self.is_conclave || !matches!(param.kind, ParamKind::Text(_)));
         let mut params = values::draw_params(dice, &declared, 15);
-        if declared.iter().any(|param| param.name == "restart") && dice.percent(20) {
+        if declared.iter().any(|param| param.name == "restart") && dice.chance_percent(20) {
             params["restart"] = false.into();
         }
         for (name, value) in entries(&params) {
@@ -337,11 +340,11 @@ impl Cluster {
             }
             _ => written["for"] = duration(dice.between(2, 10) * 500),
         }
-        let planned = self.resolve(&written)?;
+        let planned = self.resolve_fault(&written)?;
         Some((written, planned))
     }
 
-    fn resolve(&self, written: &Value) -> Option<PlannedFault> {
+    fn resolve_fault(&self, written: &Value) -> Option<PlannedFault> {
         let raw = entries(written).filter(|(key, _)| key != "hit").collect();
         let raw = serde_json::from_value(raw).expect("only keys of a fault are generated");
         let planned = PlannedFault::resolve(raw, &self.roster, &self.timing).ok()?;

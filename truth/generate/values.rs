@@ -9,14 +9,14 @@ use crate::case::{list, millis};
 
 /// Shorthands for random choices.
 pub trait Draw {
-    fn percent(&mut self, percent: u64) -> bool;
+    fn chance_percent(&mut self, percent: u64) -> bool;
     fn one_of<T: Clone>(&mut self, choices: &[T]) -> T;
     /// Repeats a draw until it returns `Some`.
     fn draw_until_valid<T>(&mut self, draw: impl FnMut(&mut Self) -> Option<T>) -> T;
 }
 
 impl Draw for Dice {
-    fn percent(&mut self, percent: u64) -> bool {
+    fn chance_percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
@@ -46,7 +46,7 @@ pub fn draw_params(dice: &mut Dice, declared: &[Param], percent: u64) -> Value {
             ParamKind::Choice(words) => dice.one_of(words).into(),
             _ => draw_near_default(dice, param.name, &param.default()),
         };
-        if dice.percent(percent) && value != "" && param.check(&value).is_ok() {
+        if dice.chance_percent(percent) && value != "" && param.check(&value).is_ok() {
             table[param.name] = value;
         }
     }

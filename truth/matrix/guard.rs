@@ -69,7 +69,7 @@ fn registry_omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
         .filter(|pair| Testbed::of(pair).is_ok())
         .map(|pair| row_of(&pair.id))
         .collect();
-    let properties = matrix.pairs.iter().flat_map(Pair::matching_properties);
+    let properties = matrix.pairs.iter().flat_map(Pair::expected_violations);
     let properties: BTreeSet<&str> = properties.collect();
     let mut omissions = Vec::new();
     let mut require = |kind: &str, name: &str, requirements: &[(&str, bool)]| {

@@ -141,7 +141,7 @@ fn shuffled_cases(pairs: &[Pair]) -> Result<Vec<Case>> {
     let mut cases = Vec::new();
     for pair in pairs {
         let case = Case::of(pair)?;
-        let twin = case.twin();
+        let twin = case.control_case();
         twins.insert(twin.id.clone(), twin);
         cases.push(case);
     }

@@ -161,7 +161,7 @@ impl Pair {
     }
 
     /// The properties of which the defect must violate at least one.
-    pub fn matching_properties(&self) -> Vec<&'static str> {
+    pub fn expected_violations(&self) -> Vec<&'static str> {
         let is_own = |name: &&str| {
             let declaration = checkers::find(name).and_then(|checker| checker.declaration());
             declaration.is_some_and(|declared| declared.scope == Scope::Workload)
@@ -215,7 +215,10 @@ impl Matrix {
         let mut matrix = Matrix::default();
         let usual_fault = nemeses::find(USUAL_FAULT).expect("it is registered");
         for profile in workloads::WORKLOADS.iter().copied().map(Profile::of) {
-            let traffic = profile.functions().next().map(|_| profile.traffic());
+            let traffic = profile
+                .functions()
+                .next()
+                .map(|_| profile.simulate_traffic());
             for defect in Defect::all_for(&profile) {
                 let reason = match &traffic {
                     Some(traffic) => defect.unobservable_reason(&profile, traffic),
@@ -307,7 +310,7 @@ impl fmt::Display for Matrix {
                 DefectStart::DuringFault => "during",
                 DefectStart::AfterFault => "after",
             };
-            let (fault, properties) = (pair.fault.name(), pair.matching_properties().join(" or "));
+            let (fault, properties) = (pair.fault.name(), pair.expected_violations().join(" or "));
             writeln!(
                 f,
                 "  {}: {defect_start} {fault}, violates {properties}",
@@ -350,7 +353,7 @@ mod tests {
             assert!(all.any(|one| one.id == id && one.reason == reason), "{id}");
         }
         for pair in &matrix.pairs {
-            assert!(!pair.matching_properties().is_empty(), "{}", pair.id);
+            assert!(!pair.expected_violations().is_empty(), "{}", pair.id);
         }
     }
 

@@ -139,9 +139,12 @@ impl Profile {
         }
     }
 
-    pub fn traffic(&self) -> Traffic {
-        let trace = self.simulate(self.workload.generator(&self.params, &self.setup()));
-        let requests = self.requests(&trace);
+    pub fn simulate_traffic(&self) -> Traffic {
+        let trace = self.simulate(
+            self.workload
+                .generator(&self.params, &self.generator_setup()),
+        );
+        let requests = self.client_requests(&trace);
         let groups: BTreeSet<_> = requests.iter().filter_map(|one| self.group(one)).collect();
         Traffic {
             has_keys: requests.iter().any(|request| self.key(request).is_some()),
@@ -152,11 +155,14 @@ impl Profile {
 
     /// The distinct reads at the end of a run, which cover the state of a server.
     pub fn final_reads(&self) -> Vec<Request> {
-        let Some(generator) = self.workload.final_generator(&self.params, &self.setup()) else {
+        let Some(generator) = self
+            .workload
+            .final_generator(&self.params, &self.generator_setup())
+        else {
             return Vec::new();
         };
         let mut reads = Vec::new();
-        for request in self.requests(&self.simulate(generator)) {
+        for request in self.client_requests(&self.simulate(generator)) {
             if self.reads_state(&request) && !reads.contains(&request) {
                 reads.push(request);
             }
@@ -170,7 +176,7 @@ impl Profile {
         !self.is_write(request) && self.functions().any(is_data)
     }
 
-    fn setup(&self) -> Setup {
+    fn generator_setup(&self) -> Setup {
         Setup {
             servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
             threads: self.workload.placement(&self.params).threads(),
@@ -180,11 +186,16 @@ impl Profile {
 
     fn simulate(&self, generator: Box<dyn Generator>) -> Trace {
         let model = simulate::perfect(SIMULATED_LATENCY_NS);
-        simulate::simulate(generator, self.setup().threads, SIMULATED_NS, model)
+        simulate::simulate(
+            generator,
+            self.generator_setup().threads,
+            SIMULATED_NS,
+            model,
+        )
     }
 
     /// The invocations of a simulation that would reach the system's client.
-    fn requests(&self, trace: &Trace) -> Vec<Request> {
+    fn client_requests(&self, trace: &Trace) -> Vec<Request> {
         let invocations = trace.invocations();
         let requests = invocations
             .filter(|event| self.functions().any(|(f, _)| f == event.f))

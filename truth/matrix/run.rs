@@ -50,7 +50,7 @@ impl Case {
     }
 
     /// The control run without the defect. Its id names all its inputs, so that pairs can share it.
-    pub fn twin(&self) -> Case {
+    pub fn control_case(&self) -> Case {
         let (workload, fault) = (self.pair.profile.name(), self.pair.fault.name());
         let sharded = if self.is_sharded() { "sharded-" } else { "" };
         Case {
@@ -79,7 +79,7 @@ impl Runner {
             id: case.id.clone(),
             system: case.testbed.name,
             dir: self.out.join(&case.id),
-            expected: (!case.is_twin).then(|| case.pair.matching_properties()),
+            expected: (!case.is_twin).then(|| case.pair.expected_violations()),
             ..Report::default()
         };
         let clock = Clock::start();

@@ -50,14 +50,14 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
     loop {
         let outputs = tokio::select! {
             line = requests.next_line(), if to_client.is_some() => match line? {
-                Some(line) => proxy.request(serde_json::from_str(&line)?),
+                Some(line) => proxy.handle_request(serde_json::from_str(&line)?),
                 None => {
                     to_client = None;
                     continue;
                 }
             },
             line = replies.next_line() => match line? {
-                Some(line) => proxy.reply(serde_json::from_str(&line)?),
+                Some(line) => proxy.handle_reply(serde_json::from_str(&line)?),
                 None => break,
             },
             _ = poll.tick() => match order::read(&dir.join(ORDER))? {

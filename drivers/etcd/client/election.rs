@@ -54,7 +54,7 @@ impl Elections {
     }
 
     fn prefix(&self, op: &Op) -> String {
-        self.keys.members.key(self.keys.prefix, op) + "/"
+        self.keys.members.prefixed_key(self.keys.prefix, op) + "/"
     }
 
     async fn renew_or_enqueue(

@@ -55,7 +55,7 @@ impl WatchClient {
     }
 
     async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = to_base64(self.members.key(KIND, op));
+        let key = to_base64(self.members.prefixed_key(KIND, op));
         if !op.value.is_null() {
             return Ok(json!({ "revision": self.members.put(op, key, &op.value, timeout).await? }));
         }

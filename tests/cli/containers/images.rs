@@ -39,7 +39,7 @@ fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
 /// Asserts that the run passed with this many verified faults, and returns its result.
 fn assert_passed(dir: &Path, out: &Finished, faults: usize) -> Value {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let result = crate::lifecycle::result(&results(dir, "t").join("a"));
+    let result = crate::lifecycle::read_result(&results(dir, "t").join("a"));
     let all = result["faults"].as_array().unwrap().iter();
     assert_eq!(all.filter(|fault| fault["landed"] == true).count(), faults);
     result

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 
 use super::{SshHosts, signal, spawn_until_verified};
 use crate::assertions::{assert_contains, wait_until};
-use crate::lifecycle::result;
+use crate::lifecycle::read_result;
 use crate::support::{results, run_to_exit};
 
 const CUTS: &str = r#"
@@ -118,7 +118,7 @@ fn a_partition_on_three_hosts_works_unless_a_firewall_blocks_the_tunnel() {
     let out = run(dir.path());
     lab.exec(2, "nft delete table inet firewall");
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    let error = result(&results(&dir, "t").join("a"))["harness"].to_string();
+    let error = read_result(&results(&dir, "t").join("a"))["harness"].to_string();
     assert_contains(&error, &["on 10.77.0.2: no packet", "allow UDP port 7789"]);
     lab.wait_until_clean();
 }

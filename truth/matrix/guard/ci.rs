@@ -36,11 +36,11 @@ impl Coverage {
             coverage.add_suite(&suite, &[]);
         }
         coverage.add_suite(&root.join("tests/cli/vm.toml"), &[]);
-        coverage.add_sample();
+        coverage.add_matrix_sample();
         coverage
     }
 
-    fn add_sample(&mut self) {
+    fn add_matrix_sample(&mut self) {
         for pair in Matrix::generate().sample().pairs {
             self.workloads.insert(pair.profile.name());
             self.checkers.extend(pair.profile.checkers());

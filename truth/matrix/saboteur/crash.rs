@@ -17,14 +17,14 @@ pub fn abort(node: &str, services: &[String]) -> Option<String> {
     }
     services.iter().find_map(|service| {
         let log = dir.join(format!("{service}.log")).canonicalize().ok()?;
-        let pid = main_process(&log)?;
+        let pid = find_process_by_stderr(&log)?;
         kill(Pid::from_raw(pid), Signal::SIGABRT).ok()?;
         Some(format!("sent SIGABRT to {service} on {node}"))
     })
 }
 
 /// The topmost process whose standard error is this log, which only the service has open.
-pub(super) fn main_process(log: &Path) -> Option<i32> {
+pub(super) fn find_process_by_stderr(log: &Path) -> Option<i32> {
     let parents: BTreeMap<i32, i32> = fs::read_dir("/proc")
         .ok()?
         .filter_map(|entry| {

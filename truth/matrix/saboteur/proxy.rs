@@ -95,7 +95,7 @@ impl Proxy {
     }
 
     /// Handles a message from the harness.
-    pub fn request(&mut self, message: Value) -> Vec<Output> {
+    pub fn handle_request(&mut self, message: Value) -> Vec<Output> {
         let mut outputs = Vec::new();
         if is_operation(&message) {
             let request = request_of(&message);
@@ -116,7 +116,7 @@ impl Proxy {
     }
 
     /// Handles a message from the client.
-    pub fn reply(&mut self, mut reply: Value) -> Vec<Output> {
+    pub fn handle_reply(&mut self, mut reply: Value) -> Vec<Output> {
         let pending = reply["id"].as_u64().and_then(|id| self.pending.remove(&id));
         let Some((purpose, invoke)) = pending else {
             return vec![Output::ToHarness(reply, NOW)];

@@ -23,11 +23,13 @@ fn exchange(proxy: &mut Proxy, mut invoke: Value, result: &Value) -> Exchange {
     let fields = invoke.as_object_mut().unwrap();
     fields.extend(fixed.as_object().unwrap().clone());
     let mut exchange = Exchange::default();
-    let mut outputs = proxy.request(invoke);
+    let mut outputs = proxy.handle_request(invoke);
     while !outputs.is_empty() {
         match outputs.remove(0) {
             Output::ToClient(sent, _) => {
-                outputs.extend(proxy.reply(json!({"x": "ok", "id": sent["id"], "value": result})));
+                outputs.extend(
+                    proxy.handle_reply(json!({"x": "ok", "id": sent["id"], "value": result})),
+                );
                 exchange.sent.push(sent);
             }
             Output::ToHarness(reply, _) => {
@@ -147,7 +149,7 @@ fn an_outage_times_out_operations_until_it_ends() {
     let invoke = json!({"x": "invoke", "id": 1, "process": 0, "f": "generate", "timeout_ms": 900});
     let timeout = json!({"x": "info", "id": 1, "error": "timeout"});
     let expected = Output::ToHarness(timeout, Duration::from_millis(900));
-    assert_eq!(proxy.request(invoke).last(), Some(&expected));
+    assert_eq!(proxy.handle_request(invoke).last(), Some(&expected));
     proxy.set_instruction(None);
     assert!(!exchange(&mut proxy, json!({"f": "generate"}), &json!(1)).fired);
 }
@@ -156,7 +158,7 @@ fn an_outage_times_out_operations_until_it_ends() {
 async fn only_the_process_that_writes_a_service_log_is_found() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let path = log.path().canonicalize().unwrap();
-    assert_eq!(super::crash::main_process(&path), None);
+    assert_eq!(super::crash::find_process_by_stderr(&path), None);
     #[expect(clippy::disallowed_methods, reason = "stands in for a service")]
     let service = tokio::process::Command::new("sleep")
         .arg("60")
@@ -164,6 +166,6 @@ async fn only_the_process_that_writes_a_service_log_is_found() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let found = super::crash::main_process(&path);
+    let found = super::crash::find_process_by_stderr(&path);
     assert_eq!(found.map(i32::cast_unsigned), service.id());
 }
