@@ -55,7 +55,7 @@ pub trait ClusterAccess: Send + Sync {
         Ok(None)
     }
 
-    /// Sends numbered datagrams from one node to the agent of another.
+    /// Sends `count` probe datagrams with this nonce from one node to the agent of another.
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error>;
 
     /// The number of datagrams with this nonce that have arrived at a node.
@@ -139,23 +139,22 @@ pub trait Targets: Send + Sync {
     /// The client node whose process holds the lock now.
     async fn holder(&self) -> Option<String>;
 
-    /// Waits briefly for a holder to start a write under its lock, and returns its node, so that a
-    /// fault with this effect interrupts the write. After `None`, the caller uses
-    /// [`Targets::holder`].
+    /// Waits briefly for a lock holder to start a write, and returns its node, so that the fault
+    /// interrupts that write. After `None`, the caller falls back to [`Targets::holder`].
     async fn holder_at_write(&self, _effect: Effect) -> Option<String> {
         None
     }
 
-    /// How long a node that was just paused must run before it is paused again, so that it stops at
-    /// the write that [`Targets::holder_at_write`] selected. `None` if it can stay paused.
+    /// How long to resume a paused lock holder before pausing it again, so that it stops at the
+    /// write that [`Targets::holder_at_write`] selected. `None` if it can stay paused.
     async fn advance_pause(&self, _node: &str) -> Option<std::time::Duration> {
         None
     }
 
-    /// Reports the processes, as (node, name), that a fault is about to affect.
+    /// Notifies the implementor of the processes, as (node, name), that a fault is about to affect.
     fn chosen(&self, _fault: u64, _processes: &[(String, String)]) {}
 
-    /// Sets a field of a fault's next history events.
+    /// Adds a field to the history events that this fault records from now on.
     fn annotate(&self, _fault: u64, _field: &str, _value: serde_json::Value) {}
 
     /// The names of the services or client programs on a node that a fault may target.
@@ -167,6 +166,6 @@ pub trait Targets: Send + Sync {
 pub struct ConsensusGroup {
     /// The leader according to most replicas.
     pub leader: Option<String>,
-    /// The servers that report the group.
+    /// The servers that report being replicas of the group.
     pub replicas: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! The injection of a fault by an agent action on each target node.
+//! Injects faults by having the agent of each target node run an action, such as failing disk
+//! calls.
 
 use std::time::Duration;
 
@@ -17,12 +18,12 @@ use crate::strike::Strike;
 /// How long a service may take to exit after the last injected error.
 pub(crate) const EXIT_GRACE: Duration = Duration::from_secs(1);
 
-/// How long a server may take to become ready on damaged data, or to exit.
+/// How long a server that was restarted on damaged data may take to become ready or to exit.
 const START_GRACE: Duration = Duration::from_secs(15);
 
 /// The state of the target services while an action is in effect.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Services {
+pub(crate) enum ServiceState {
     /// The services keep running, with this effect.
     Running(Effect),
     /// The services are paused with their whole node, including its agent.
@@ -30,9 +31,9 @@ pub(crate) enum Services {
     /// The services may exit and log fatal errors, but not crash. Any that exited are restarted
     /// after healing.
     MayStop,
-    /// Like [`Services::MayStop`], but they get I/O errors and so may also crash.
+    /// Like `MayStop`, but the services get I/O errors and so may also crash.
     MayExit,
-    /// Like [`Services::MayStop`], and other faults may pause or kill them meanwhile.
+    /// Like `MayStop`, and other faults may pause or kill the services meanwhile.
     Stalled,
     /// The services are killed before the installation and restarted after healing.
     Down,
@@ -41,27 +42,29 @@ pub(crate) enum Services {
     OnDamagedData,
 }
 
-impl Services {
+impl ServiceState {
     pub(crate) fn may_exit(self) -> bool {
         matches!(
             self,
-            Services::MayStop | Services::MayExit | Services::Stalled
+            ServiceState::MayStop | ServiceState::MayExit | ServiceState::Stalled
         )
     }
 
     pub(crate) fn effect(self) -> Effect {
         match self {
-            Services::Running(effect) => effect,
-            Services::Suspended => Effect::Frozen,
-            Services::MayStop | Services::Stalled => Effect::Degraded { exits: &[ANY_EXIT] },
-            Services::MayExit => Effect::Degraded {
+            ServiceState::Running(effect) => effect,
+            ServiceState::Suspended => Effect::Frozen,
+            ServiceState::MayStop | ServiceState::Stalled => {
+                Effect::Degraded { exits: &[ANY_EXIT] }
+            }
+            ServiceState::MayExit => Effect::Degraded {
                 exits: &[ANY_EXIT, CRASH],
             },
-            // The damage, not the fault, excuses their other exits.
-            Services::OnDamagedData => Effect::Degraded {
+            // Other exits are excused by the damaged data, not by the fault.
+            ServiceState::OnDamagedData => Effect::Degraded {
                 exits: &["signal 9"],
             },
-            Services::Down => Effect::Ended {
+            ServiceState::Down => Effect::Ended {
                 exits: &["signal 9"],
                 restarted: true,
             },
@@ -69,10 +72,10 @@ impl Services {
     }
 }
 
-/// One injection of an action.
+/// The injection of a fault that node agents carry out as an [`Action`].
 pub(crate) struct ActionInjection {
     processes: Termination,
-    services: Services,
+    services: ServiceState,
     lead: Duration,
     /// Each node's action, or the error in building it.
     actions: Vec<(String, Result<Action, String>)>,
@@ -81,7 +84,7 @@ pub(crate) struct ActionInjection {
 impl ActionInjection {
     pub(crate) fn new(
         strike: Strike,
-        services: Services,
+        services: ServiceState,
         lead: Duration,
         action: impl Fn(&str) -> Result<Action, String>,
     ) -> ActionInjection {
@@ -99,16 +102,16 @@ impl ActionInjection {
     }
 
     /// The injection of a user-defined fault with this declared effect.
-    pub(crate) fn script(strike: &Strike, effect: Effect) -> ActionInjection {
+    pub(crate) fn for_script(strike: &Strike, effect: Effect) -> ActionInjection {
         let services = match effect {
-            Effect::Degraded { exits: [_, ..] } => Services::MayStop,
-            effect => Services::Running(effect),
+            Effect::Degraded { exits: [_, ..] } => ServiceState::MayStop,
+            effect => ServiceState::Running(effect),
         };
         let script = |node: &str| strike.deployment()?.script(strike.id(), node);
         ActionInjection::new(strike.clone(), services, Duration::ZERO, script)
     }
 
-    /// Runs a stage on all nodes at once.
+    /// Runs one stage of the action on all target nodes concurrently.
     async fn run_stage(&self, stage: Stage) -> Proof {
         let strike = self.strike();
         let reports = self.actions.iter().map(async |(node, action)| {
@@ -125,7 +128,7 @@ impl ActionInjection {
             };
             let report = strike
                 .installed()
-                .act(node, call)
+                .run_action_stage(node, call)
                 .await
                 .map_err(|error| error.to_string())?;
             Ok(json!({ "node": node, "summary": report.summary, "facts": report.facts }))
@@ -141,7 +144,7 @@ impl ActionInjection {
         })
     }
 
-    async fn expect_errors(&self, expected: bool) -> Result<(), String> {
+    async fn set_errors_expected(&self, expected: bool) -> Result<(), String> {
         let strike = self.strike();
         let system = strike.deployment()?;
         let nodes = self
@@ -151,7 +154,8 @@ impl ActionInjection {
         try_join_all(nodes).await.map(drop)
     }
 
-    /// Records whether healing restored the damaged data. Restored data excuses no further errors.
+    /// Records on which nodes healing restored the damaged data; errors are no longer expected
+    /// there.
     async fn record_restored_data(&self, healed: &Evidence) -> Result<(), String> {
         let strike = self.strike();
         let mut restored = serde_json::Map::new();
@@ -200,14 +204,17 @@ impl Injection for ActionInjection {
             }
         }
         if self.services.may_exit() {
-            self.expect_errors(true).await?;
+            self.set_errors_expected(true).await?;
         }
-        if matches!(self.services, Services::Down | Services::OnDamagedData) {
+        if matches!(
+            self.services,
+            ServiceState::Down | ServiceState::OnDamagedData
+        ) {
             self.processes.terminate(SIGKILL, Duration::ZERO).await?;
         }
-        if self.services == Services::OnDamagedData {
-            self.expect_errors(true).await?;
-            self.strike().mark_damaged();
+        if self.services == ServiceState::OnDamagedData {
+            self.set_errors_expected(true).await?;
+            self.strike().mark_data_damaged();
             self.strike().annotate("damaged_ns", self.strike().now());
         }
         self.run_stage(Stage::Install).await
@@ -215,46 +222,50 @@ impl Injection for ActionInjection {
 
     async fn verify(&mut self) -> Proof {
         let evidence = self.run_stage(Stage::Verify).await?;
-        if self.services == Services::Stalled {
-            self.strike().share();
+        if self.services == ServiceState::Stalled {
+            self.strike().share_processes();
         }
-        if self.services == Services::OnDamagedData {
+        if self.services == ServiceState::OnDamagedData {
             self.processes.start().await?;
         }
         Ok(evidence)
     }
 
     async fn recheck(&mut self) -> Proof {
-        if self.services == Services::Down {
+        if self.services == ServiceState::Down {
             self.processes.verify_exited().await?;
         }
         self.run_stage(Stage::Recheck).await
     }
 
     async fn heal(&mut self) -> Proof {
-        if self.services == Services::OnDamagedData {
-            // Healing restores the data only of servers that refuse it, so they must decide first.
+        if self.services == ServiceState::OnDamagedData {
+            // Healing restores the data only of servers that exited on it, so wait until each is
+            // ready or has exited.
             let system = self.strike().deployment()?;
             let started = join_all(self.actions.iter().map(|(node, _)| system.wait_ready(node)));
             let _ = tokio::time::timeout(START_GRACE, started).await;
         }
         let mut evidence = self.run_stage(Stage::Heal).await?;
-        if self.services == Services::OnDamagedData {
+        if self.services == ServiceState::OnDamagedData {
             self.record_restored_data(&evidence).await?;
         }
         if self.services.may_exit() {
             tokio::time::sleep(EXIT_GRACE).await;
             if matches!(self.actions.first(), Some((_, Ok(Action::Disk(_)))))
-                && self.services == Services::MayExit
+                && self.services == ServiceState::MayExit
             {
                 crate::disk::stop_unready(self.strike()).await?;
             }
-            self.expect_errors(false).await?;
+            self.set_errors_expected(false).await?;
         }
-        if self.services == Services::Stalled {
-            self.processes.strike.unshare();
+        if self.services == ServiceState::Stalled {
+            self.processes.strike.unshare_processes();
         }
-        if !matches!(self.services, Services::Running(_) | Services::Suspended) {
+        if !matches!(
+            self.services,
+            ServiceState::Running(_) | ServiceState::Suspended
+        ) {
             evidence.says += &format!("; {}", self.processes.start().await?.says);
         }
         Ok(evidence)
@@ -265,7 +276,7 @@ impl Injection for ActionInjection {
     async fn verify_healed(&mut self) -> Proof {
         let mut actions = self.actions.iter();
         if actions.any(|(_, action)| matches!(action, Ok(Action::Script(_)))) {
-            self.strike().blame_system();
+            self.strike().attribute_heal_failure_to_system();
         }
         self.run_stage(Stage::VerifyHealed).await
     }

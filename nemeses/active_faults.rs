@@ -1,9 +1,9 @@
 //! Tracks active faults and their targets, from just before injection until healing is verified.
 //! Does no I/O.
 //!
-//! It determines whether another fault may be injected (a process has one fault at a time, and a
-//! quorum budget may limit the number of affected servers), whether clients can reach a healthy
-//! majority, and whether they could throughout a fault. The changes to undo are tracked in
+//! The tracker decides whether another fault may be injected (a process has one fault at a time,
+//! and a quorum budget may limit the number of affected servers), and whether clients can reach a
+//! healthy majority, both now and throughout a fault. The changes to undo are tracked in
 //! `installed.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,16 +21,16 @@ pub(crate) struct Impact {
     pub(crate) effect: Effect,
     /// The affected services or client programs, as (node, name).
     pub(crate) processes: Vec<(String, String)>,
-    /// Directed links, from one node to another.
+    /// The affected directed links, as (from, to).
     pub(crate) links: BTreeSet<(String, String)>,
     /// The period of flapping links, in nanoseconds.
     pub(crate) flaps_every_ns: Option<u64>,
 }
 
 impl Impact {
-    /// Whether it affects this process. Two programs of one service count as the same, because
-    /// killing one may terminate the other.
-    fn includes(&self, (node, process): &(String, String)) -> bool {
+    /// Whether the fault affects this process. Two programs of one service count as the same,
+    /// because killing one may terminate the other.
+    fn affects_process(&self, (node, process): &(String, String)) -> bool {
         let service = |name| service_and_program(name).0;
         self.processes
             .iter()
@@ -56,15 +56,15 @@ pub(crate) enum Conflict {
 /// The active faults, by id.
 #[derive(Debug)]
 pub(crate) struct ActiveFaults {
-    /// The current members.
+    /// The servers that are currently cluster members.
     pub(crate) servers: Vec<String>,
     /// Servers that lost synced data, and may never recover.
     pub(crate) damaged: BTreeSet<String>,
-    /// Faults whose processes others may pause or kill.
+    /// The ids of faults whose target processes may also be paused or killed by other faults.
     pub(crate) shared: BTreeSet<u64>,
-    /// Planned faults that stop a node's agent.
+    /// The ids of planned faults that suspend a node's agent.
     pub(crate) stop_agents: BTreeSet<u64>,
-    /// Planned faults that may need the agent of any node.
+    /// The ids of planned faults that may send requests to the agent of any node.
     pub(crate) need_agents: BTreeSet<u64>,
     /// The nodes of each non-server role, and that role's quorum size.
     pub(crate) roles: Vec<(Vec<String>, usize)>,
@@ -73,11 +73,11 @@ pub(crate) struct ActiveFaults {
     clients: Vec<String>,
     max_harmed: Option<usize>,
     limits: Limits,
-    faults: BTreeMap<u64, Active>,
+    faults: BTreeMap<u64, ActiveFault>,
 }
 
 #[derive(Debug)]
-struct Active {
+struct ActiveFault {
     impact: Impact,
     majority_throughout: bool,
 }
@@ -100,7 +100,7 @@ impl ActiveFaults {
     }
 
     /// Registers a fault or changes the targets of an active one, unless that causes a conflict.
-    pub(crate) fn begin(&mut self, id: u64, impact: Impact) -> Result<(), Conflict> {
+    pub(crate) fn register(&mut self, id: u64, impact: Impact) -> Result<(), Conflict> {
         for (&by, active) in self.faults.iter().filter(|(other, _)| **other != id) {
             let blocks = |a, b| self.stop_agents.contains(&a) && self.need_agents.contains(&b);
             if blocks(id, by) || blocks(by, id) {
@@ -109,13 +109,13 @@ impl ActiveFaults {
             if self.shared.contains(&by) && impact.effect.stops() {
                 continue;
             }
-            let is_taken = |process: &&(String, String)| active.impact.includes(process);
+            let is_taken = |process: &&(String, String)| active.impact.affects_process(process);
             if let Some((node, process)) = impact.processes.iter().find(is_taken) {
                 let (node, process) = (node.clone(), process.clone());
                 return Err(Conflict::Occupied { node, process, by });
             }
         }
-        let harmed = self.count_harmed(Some(&impact));
+        let harmed = self.count_affected_servers(Some(&impact));
         if let Some(max) = self.max_harmed
             && harmed > max
         {
@@ -130,7 +130,7 @@ impl ActiveFaults {
             .is_none_or(|active| active.majority_throughout);
         self.faults.insert(
             id,
-            Active {
+            ActiveFault {
                 impact,
                 majority_throughout,
             },
@@ -143,45 +143,45 @@ impl ActiveFaults {
     }
 
     /// Whether a fault other than `except` affects a process.
-    pub(crate) fn is_taken(&self, process: &(String, String), except: u64) -> bool {
+    pub(crate) fn is_claimed_by_other(&self, process: &(String, String), except: u64) -> bool {
         self.faults
             .iter()
-            .any(|(&id, active)| id != except && active.impact.includes(process))
+            .any(|(&id, active)| id != except && active.impact.affects_process(process))
     }
 
-    /// The links on which a fault other than `except` has a policy that satisfies `counts`.
-    pub(crate) fn links_of_others(
+    /// The links affected by faults other than `except` whose link policy satisfies `predicate`.
+    pub(crate) fn links_of_other_faults(
         &self,
         except: u64,
-        counts: impl Fn(LinkPolicy) -> bool,
+        predicate: impl Fn(LinkPolicy) -> bool,
     ) -> BTreeSet<(String, String)> {
         let others = self.faults.iter().filter(|(id, _)| **id != except);
         let impacts = others.map(|(_, active)| &active.impact);
-        let impacts = impacts.filter(|impact| counts(impact.effect.on_links()));
+        let impacts = impacts.filter(|impact| predicate(impact.effect.link_policy()));
         impacts
             .flat_map(|impact| impact.links.iter().cloned())
             .collect()
     }
 
-    /// Whether a fault that may terminate this process controls its restart.
-    pub(crate) fn keeps_down(&self, process: &(String, String)) -> bool {
+    /// Whether a fault that may terminate this process is responsible for restarting it.
+    pub(crate) fn controls_restart(&self, process: &(String, String)) -> bool {
         self.impacts().chain(&self.permanent).any(|impact| {
             matches!(
                 impact.effect,
                 Effect::Ended { .. } | Effect::Degraded { exits: [_, ..] }
-            ) && impact.includes(process)
+            ) && impact.affects_process(process)
         })
     }
 
-    /// Frees the processes of an active fault for other faults.
-    pub(crate) fn release(&mut self, id: u64) {
+    /// Releases an active fault's claim on its processes, so that other faults can target them.
+    pub(crate) fn release_processes(&mut self, id: u64) {
         if let Some(active) = self.faults.get_mut(&id) {
             active.impact.processes.clear();
         }
     }
 
     /// Unregisters a fault, and returns whether a majority existed throughout it.
-    pub(crate) fn end(&mut self, id: u64) -> bool {
+    pub(crate) fn unregister(&mut self, id: u64) -> bool {
         let active = self.faults.remove(&id);
         active.is_none_or(|active| active.majority_throughout)
     }
@@ -213,7 +213,7 @@ impl ActiveFaults {
             (link(a, b), link(b, a))
         };
         let is_up = |node: &String| {
-            !self.affects_node(node, Effect::impairs_programs) && !self.damaged.contains(node)
+            !self.affects_node(node, Effect::excludes_from_majority) && !self.damaged.contains(node)
         };
         let reaches = |from: &String, to: &String| {
             let (there, back) = between(from, to);
@@ -260,15 +260,15 @@ impl ActiveFaults {
         for impact in self.impacts() {
             for (from, to) in &impact.links {
                 let link = links.entry((from.as_str(), to.as_str())).or_default();
-                *link = link.combined(&impact.effect.on_links());
+                *link = link.combined(&impact.effect.link_policy());
             }
         }
         links
     }
 
-    /// Whether a fault whose effect satisfies `counts` affects a process on this node.
-    fn affects_node(&self, node: &str, counts: impl Fn(Effect) -> bool) -> bool {
-        let mut counting = self.impacts().filter(|impact| counts(impact.effect));
+    /// Whether a fault whose effect satisfies `predicate` affects a process on this node.
+    fn affects_node(&self, node: &str, predicate: impl Fn(Effect) -> bool) -> bool {
+        let mut counting = self.impacts().filter(|impact| predicate(impact.effect));
         counting.any(|impact| impact.processes.iter().any(|(other, _)| other == node))
     }
 
@@ -278,7 +278,7 @@ impl ActiveFaults {
 
     /// The number of servers affected by the active faults and `candidate`. Every affected link
     /// counts as cut.
-    fn count_harmed(&self, candidate: Option<&Impact>) -> usize {
+    fn count_affected_servers(&self, candidate: Option<&Impact>) -> usize {
         let mut graph = Connectivity::fully_connected(self.servers.len());
         let at = |name: &str| self.servers.iter().position(|server| server == name);
         for impact in self
@@ -295,12 +295,12 @@ impl ActiveFaults {
                 }
             }
         }
-        graph.count_harmed()
+        graph.count_affected_servers()
     }
 }
 
-/// The number of servers affected by these faults alone.
-pub(crate) fn count_harmed_by<'a>(
+/// The number of servers that these impacts would affect together, on an otherwise healthy cluster.
+pub(crate) fn count_affected_servers_of<'a>(
     roster: &Roster,
     impacts: impl IntoIterator<Item = &'a Impact>,
 ) -> usize {
@@ -309,13 +309,13 @@ pub(crate) fn count_harmed_by<'a>(
         let (impact, majority_throughout) = (impact.clone(), true);
         all.faults.insert(
             id,
-            Active {
+            ActiveFault {
                 impact,
                 majority_throughout,
             },
         );
     }
-    all.count_harmed(None)
+    all.count_affected_servers(None)
 }
 
 #[cfg(test)]
@@ -323,14 +323,14 @@ mod tests {
     use super::*;
     use crate::timing::Timing;
 
-    fn roster_of(n: usize) -> Roster {
+    fn roster_with_servers(n: usize) -> Roster {
         Roster {
             servers: (1..=n).map(|at| format!("n{at}")).collect(),
             ..Roster::default()
         }
     }
 
-    fn pause_of(node: &str) -> Impact {
+    fn pause_impact(node: &str) -> Impact {
         Impact {
             effect: Effect::Frozen,
             processes: vec![(node.to_owned(), "db".to_owned())],
@@ -350,7 +350,7 @@ mod tests {
         ActiveFaults::new(roster, max_harmed, Limits::new(timing))
     }
 
-    fn partition_of(pairs: &[(&str, &str)]) -> Impact {
+    fn partition_impact(pairs: &[(&str, &str)]) -> Impact {
         let link = |(a, b): &(&str, &str)| ((*a).to_owned(), (*b).to_owned());
         Impact {
             effect: Effect::Cut,
@@ -362,15 +362,17 @@ mod tests {
 
     #[test]
     fn majority_loss_is_tracked_per_fault() {
-        let mut active = active_faults(&roster_of(3), None);
-        active.begin(1, pause_of("n1")).unwrap();
+        let mut active = active_faults(&roster_with_servers(3), None);
+        active.register(1, pause_impact("n1")).unwrap();
         assert!(active.has_majority());
-        active.begin(2, partition_of(&[("n2", "n3")])).unwrap();
+        active
+            .register(2, partition_impact(&[("n2", "n3")]))
+            .unwrap();
         assert!(!active.has_majority());
-        assert!(!active.end(2));
-        active.begin(3, pause_of("c1")).unwrap();
-        assert!(active.end(3));
-        assert!(!active.end(1), "the majority was lost for a while");
+        assert!(!active.unregister(2));
+        active.register(3, pause_impact("c1")).unwrap();
+        assert!(active.unregister(3));
+        assert!(!active.unregister(1), "the majority was lost for a while");
     }
 
     #[test]
@@ -378,71 +380,78 @@ mod tests {
         let clients = vec!["c1".to_owned(), "c2".to_owned()];
         let roster = Roster {
             clients,
-            ..roster_of(3)
+            ..roster_with_servers(3)
         };
         let mut active = active_faults(&roster, None);
         // The clients reach only n1, which is partitioned from the other servers.
         active
-            .begin(1, partition_of(&[("n1", "n2"), ("n1", "n3")]))
+            .register(1, partition_impact(&[("n1", "n2"), ("n1", "n3")]))
             .unwrap();
         assert!(active.has_majority());
         active
-            .begin(2, partition_of(&[("c1", "n2"), ("n3", "c1"), ("c1", "n3")]))
+            .register(
+                2,
+                partition_impact(&[("c1", "n2"), ("n3", "c1"), ("c1", "n3")]),
+            )
             .unwrap();
         assert!(active.has_majority(), "c2 reaches them");
-        active.begin(3, pause_of("c2")).unwrap();
+        active.register(3, pause_impact("c2")).unwrap();
         assert!(!active.has_majority());
-        assert!(!active.end(3));
-        active.begin(4, partition_of(&[("n2", "c2")])).unwrap();
+        assert!(!active.unregister(3));
+        active
+            .register(4, partition_impact(&[("n2", "c2")]))
+            .unwrap();
         assert!(!active.has_majority(), "responses from n2 are dropped");
-        active.end(4);
+        active.unregister(4);
         assert!(active.has_majority());
     }
 
     #[test]
     fn a_process_has_one_fault_at_a_time() {
-        let mut active = active_faults(&roster_of(3), None);
-        active.begin(1, pause_of("n1")).unwrap();
-        let conflict = active.begin(2, pause_of("n1")).unwrap_err();
+        let mut active = active_faults(&roster_with_servers(3), None);
+        active.register(1, pause_impact("n1")).unwrap();
+        let conflict = active.register(2, pause_impact("n1")).unwrap_err();
         assert!(
             matches!(conflict, Conflict::Occupied { by: 1, .. }),
             "{conflict}"
         );
-        active.end(1);
-        active.begin(2, pause_of("n1")).unwrap();
+        active.unregister(1);
+        active.register(2, pause_impact("n1")).unwrap();
     }
 
     #[test]
-    fn the_budget_counts_process_and_link_faults() {
-        let mut active = active_faults(&roster_of(5), Some(2));
-        active.begin(1, pause_of("n1")).unwrap();
+    fn max_harmed_counts_process_and_link_faults() {
+        let mut active = active_faults(&roster_with_servers(5), Some(2));
+        active.register(1, pause_impact("n1")).unwrap();
         active
-            .begin(2, partition_of(&[("n2", "n3"), ("n3", "n2")]))
+            .register(2, partition_impact(&[("n2", "n3"), ("n3", "n2")]))
             .unwrap();
-        let conflict = active.begin(3, pause_of("n4")).unwrap_err();
+        let conflict = active.register(3, pause_impact("n4")).unwrap_err();
         assert_eq!(conflict, Conflict::Budget { harmed: 3, max: 2 });
         // A partition of a server that is already down affects no further server.
-        active.begin(3, partition_of(&[("n1", "n4")])).unwrap();
+        active
+            .register(3, partition_impact(&[("n1", "n4")]))
+            .unwrap();
         // Clients are not counted.
-        active.begin(4, pause_of("c1")).unwrap();
-        active.end(2);
-        active.begin(5, pause_of("n4")).unwrap();
+        active.register(4, pause_impact("c1")).unwrap();
+        active.unregister(2);
+        active.register(5, pause_impact("n4")).unwrap();
     }
 
     #[test]
-    fn skewed_clocks_count_against_majority_and_budget() {
+    fn servers_with_skewed_clocks_count_as_faulty() {
         let skewed = |node| Impact {
             effect: Effect::ClockMoved { ahead_ns: 1 },
-            ..pause_of(node)
+            ..pause_impact(node)
         };
-        let mut active = active_faults(&roster_of(3), Some(2));
-        active.begin(1, skewed("n1")).unwrap();
+        let mut active = active_faults(&roster_with_servers(3), Some(2));
+        active.register(1, skewed("n1")).unwrap();
         assert!(active.has_majority());
-        active.begin(2, skewed("n2")).unwrap();
+        active.register(2, skewed("n2")).unwrap();
         assert!(!active.has_majority());
-        let conflict = active.begin(4, pause_of("n3")).unwrap_err();
+        let conflict = active.register(4, pause_impact("n3")).unwrap_err();
         assert_eq!(conflict, Conflict::Budget { harmed: 3, max: 2 });
-        let conflict = active.begin(4, pause_of("n1")).unwrap_err();
+        let conflict = active.register(4, pause_impact("n1")).unwrap_err();
         assert!(
             matches!(conflict, Conflict::Occupied { by: 1, .. }),
             "{conflict}"
@@ -458,37 +467,37 @@ mod tests {
         ("n3", "n2"),
     ];
 
-    fn latency_on(delay_ms: u64, pairs: &[(&str, &str)]) -> Impact {
+    fn latency_impact(delay_ms: u64, pairs: &[(&str, &str)]) -> Impact {
         let delay = std::time::Duration::from_millis(delay_ms);
         Impact {
             effect: Effect::Impaired(LinkPolicy {
                 delay,
                 ..LinkPolicy::CLEAR
             }),
-            ..partition_of(pairs)
+            ..partition_impact(pairs)
         }
     }
 
     #[test]
-    fn slow_links_count_for_the_budget() {
-        let mut active = active_faults(&roster_of(3), Some(1));
-        let conflict = active.begin(1, latency_on(1, ALL)).unwrap_err();
+    fn servers_with_slow_links_count_toward_max_harmed() {
+        let mut active = active_faults(&roster_with_servers(3), Some(1));
+        let conflict = active.register(1, latency_impact(1, ALL)).unwrap_err();
         assert_eq!(conflict, Conflict::Budget { harmed: 2, max: 1 });
     }
 
     #[test]
     fn links_too_slow_for_an_election_leave_no_majority() {
-        let mut active = active_faults(&roster_of(3), None);
-        active.begin(1, latency_on(100, ALL)).unwrap();
+        let mut active = active_faults(&roster_with_servers(3), None);
+        active.register(1, latency_impact(100, ALL)).unwrap();
         assert!(active.has_majority());
         // Either delay alone would be tolerable.
-        active.begin(2, latency_on(100, ALL)).unwrap();
+        active.register(2, latency_impact(100, ALL)).unwrap();
         assert!(!active.has_majority());
-        assert!(!active.end(2));
+        assert!(!active.unregister(2));
         assert!(active.has_majority());
         // A delay in one direction is enough, since the response must come back.
         let back = [("n2", "n1"), ("n3", "n1"), ("n3", "n2")];
-        active.begin(3, latency_on(400, &back)).unwrap();
+        active.register(3, latency_impact(400, &back)).unwrap();
         assert!(!active.has_majority());
     }
 
@@ -497,13 +506,13 @@ mod tests {
         let clients = vec!["c1".to_owned()];
         let roster = Roster {
             clients,
-            ..roster_of(3)
+            ..roster_with_servers(3)
         };
         let mut active = active_faults(&roster, None);
         let links = [("c1", "n1"), ("c1", "n2"), ("n3", "c1")];
-        active.begin(1, latency_on(400, &links)).unwrap();
+        active.register(1, latency_impact(400, &links)).unwrap();
         assert!(active.has_majority());
-        active.begin(2, latency_on(400, &links)).unwrap();
+        active.register(2, latency_impact(400, &links)).unwrap();
         assert!(!active.has_majority());
     }
 
@@ -511,12 +520,12 @@ mod tests {
     fn links_that_flap_faster_than_leaders_are_elected_leave_no_majority() {
         let flapping = |ms: u64| Impact {
             flaps_every_ns: Some(ms * 1_000_000),
-            ..partition_of(&[("n1", "n2")])
+            ..partition_impact(&[("n1", "n2")])
         };
-        let mut active = active_faults(&roster_of(3), None);
-        active.begin(1, flapping(3_000)).unwrap();
+        let mut active = active_faults(&roster_with_servers(3), None);
+        active.register(1, flapping(3_000)).unwrap();
         assert!(active.has_majority());
-        active.begin(2, flapping(1_500)).unwrap();
+        active.register(2, flapping(1_500)).unwrap();
         assert!(!active.has_majority());
     }
 }

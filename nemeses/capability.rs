@@ -105,7 +105,7 @@ impl Capabilities {
         Capabilities::default()
     }
 
-    /// Removes a capability, with the reason and a remedy.
+    /// Marks a capability as missing, with the reason and an optional remedy.
     #[must_use]
     pub fn without(
         mut self,

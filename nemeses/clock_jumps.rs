@@ -1,4 +1,5 @@
-//! Shared by clock faults: jump direction, strobe interval, and their descriptions.
+//! Parameters and helpers shared by the clock faults: offset, direction, strobe interval and
+//! message formatting.
 
 use std::time::Duration;
 
@@ -6,8 +7,8 @@ use params::{Param, ParamKind, Params};
 
 use crate::strike::Strike;
 
-/// The minimum is distinguishable from the latency of reading the clock; the maximum is about
-/// thirty years.
+/// The size of a clock jump. The minimum exceeds the latency of reading the clock; the maximum is
+/// about thirty years.
 pub(crate) const OFFSET: Param = Param {
     name: "offset",
     kind: ParamKind::Duration {
@@ -36,13 +37,12 @@ pub(crate) const EVERY: Param = Param {
     about: "strobe interval: alternate between skewed and true time; 0s disables it",
 };
 
-/// The minimum interval between two jumps of one fault.
+/// The shortest allowed strobe interval.
 const EVERY_MIN: Duration = Duration::from_millis(50);
 /// The tolerated error of a clock reading, beyond the latency of reading it.
 const TOLERANCE_NS: u64 = 1_000_000;
 
-/// Rejects a strobe interval that is too short.
-pub(crate) fn check(params: &Params) -> Result<(), String> {
+pub(crate) fn check_strobe_interval(params: &Params) -> Result<(), String> {
     let every = Duration::from_nanos(params.duration_ns(EVERY.name));
     if every.is_zero() || every >= EVERY_MIN {
         return Ok(());
@@ -50,7 +50,7 @@ pub(crate) fn check(params: &Params) -> Result<(), String> {
     Err(format!("`every` must be at least {EVERY_MIN:?}, or 0s"))
 }
 
-/// Gives a magnitude the sign of the parameter `direction`.
+/// Negates `number` if the parameter `direction` is `back`.
 pub(crate) fn with_direction(params: &Params, number: u64) -> i64 {
     match params.text(DIRECTION.name) {
         BACK => -number.cast_signed(),
@@ -63,8 +63,8 @@ pub(crate) fn ahead_ns(params: &Params) -> i64 {
     with_direction(params, params.duration_ns(OFFSET.name))
 }
 
-/// Waits for the next strobe jump; `false` if the fault ends first. `last_ns` is when the previous
-/// jump was due.
+/// Waits for the next jump between skewed and true time; `false` if the fault ends first. `last_ns`
+/// is when the previous jump was due.
 pub(crate) async fn wait_for_jump(
     strike: &Strike,
     last_ns: &mut u64,
@@ -87,7 +87,7 @@ pub(crate) fn is_within_tolerance(off_ns: i64, within_ns: u64) -> bool {
     off_ns.unsigned_abs() <= within_ns.saturating_add(TOLERANCE_NS)
 }
 
-/// Formats `60.000 s ahead of the true time`, `0.500 s behind the true time` or `at the true time`.
+/// Formats a clock offset, such as `60.000 s ahead of the true time` or `at the true time`.
 pub(crate) fn describe_offset(ahead_ns: i64) -> String {
     let word = match ahead_ns {
         0 => return "at the true time".to_owned(),

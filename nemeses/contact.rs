@@ -27,16 +27,16 @@ pub enum Contact {
     Packets,
     /// The reads of the changed wall clock.
     ClockReads,
-    /// A number that the action of each node reports when it is rechecked.
+    /// A count that each node's agent reports when the fault is rechecked before healing.
     Reported {
-        /// The field of the report's facts.
+        /// The name of the count in the `facts` of the agent's report.
         fact: &'static str,
         /// What is counted, in the plural.
         unit: &'static str,
         /// What to change in the suite if the count is zero.
         remedy: &'static str,
     },
-    /// There is nothing to count, for this reason.
+    /// The fault needs no count; the text explains why.
     Direct(&'static str),
 }
 
@@ -74,7 +74,7 @@ impl Contact {
         }
     }
 
-    /// A sentence for the reference page.
+    /// Describes the counting method in one sentence, for `docs/faults.md`.
     pub(crate) fn describe(self) -> String {
         match self {
             Contact::Packets => "Counts the system's packets.".to_owned(),
@@ -85,23 +85,23 @@ impl Contact {
     }
 }
 
-/// The value of the event field `touched`.
+/// How much of the system's activity a fault affected; serialized as the event field `touched`.
 #[derive(Debug, PartialEq, Serialize)]
-struct Touched {
+struct ContactCount {
     /// `None` if no count is available.
     count: Option<u64>,
     unit: String,
     /// Why the fault affected the system only partly or not at all.
     #[serde(skip_serializing_if = "Option::is_none")]
     gap: Option<String>,
-    /// What to change in the suite. A gap without one is not caused by the suite.
+    /// What to change in the suite to close the gap; `None` if the suite did not cause it.
     #[serde(skip_serializing_if = "Option::is_none")]
     remedy: Option<&'static str>,
 }
 
-impl Touched {
-    fn counted(count: u64, unit: &str, remedy: &'static str) -> Touched {
-        Touched {
+impl ContactCount {
+    fn counted(count: u64, unit: &str, remedy: &'static str) -> ContactCount {
+        ContactCount {
             count: Some(count),
             unit: unit.to_owned(),
             gap: (count == 0).then(|| format!("it affected none of the system's {unit}")),
@@ -109,8 +109,8 @@ impl Touched {
         }
     }
 
-    fn uncounted(unit: &str, why: &str) -> Touched {
-        Touched {
+    fn uncounted(unit: &str, why: &str) -> ContactCount {
+        ContactCount {
             count: None,
             unit: unit.to_owned(),
             gap: Some(format!("the affected {unit} were not counted: {why}")),
@@ -118,8 +118,8 @@ impl Touched {
         }
     }
 
-    fn with_excuse(self, gap: &str) -> Touched {
-        Touched {
+    fn with_unavoidable_gap(self, gap: &str) -> ContactCount {
+        ContactCount {
             gap: Some(gap.to_owned()),
             remedy: None,
             ..self
@@ -127,32 +127,32 @@ impl Touched {
     }
 }
 
-/// Adds counting to an injection.
+/// Wraps an injection so that it counts the packets, calls or clock reads that it affects.
 pub(crate) fn with_contact_count(
     contact: Contact,
     injection: Box<dyn Injection>,
 ) -> Box<dyn Injection> {
-    let meter = Meter {
+    let meter = ContactCounter {
         contact,
         strike: injection.strike().clone(),
         before: None,
     };
-    Box::new(Counted { meter, injection })
+    Box::new(CountingInjection { meter, injection })
 }
 
-struct Counted {
-    meter: Meter,
+struct CountingInjection {
+    meter: ContactCounter,
     injection: Box<dyn Injection>,
 }
 
 #[async_trait]
-impl Injection for Counted {
+impl Injection for CountingInjection {
     fn strike(&self) -> &Strike {
         self.injection.strike()
     }
 
     async fn install(&mut self) -> Proof {
-        self.meter.start().await;
+        self.meter.start_counting().await;
         self.injection.install().await
     }
 
@@ -162,7 +162,7 @@ impl Injection for Counted {
 
     async fn recheck(&mut self) -> Proof {
         let evidence = self.injection.recheck().await?;
-        self.meter.finish(&evidence).await;
+        self.meter.record_count(&evidence).await;
         Ok(evidence)
     }
 
@@ -184,31 +184,32 @@ impl Injection for Counted {
 }
 
 /// Counts the system's packets, calls or clock reads that one injection affects.
-struct Meter {
+struct ContactCounter {
     contact: Contact,
     strike: Strike,
     before: Option<Traffic>,
 }
 
-impl Meter {
+impl ContactCounter {
     /// Starts counting, before the fault is installed.
-    async fn start(&mut self) {
+    async fn start_counting(&mut self) {
         if self.contact == Contact::Packets {
             let access = &self.strike.installed().access;
             self.before = access.traffic().await.ok().flatten();
         }
     }
 
-    /// Records the count, after a successful recheck with this evidence.
-    async fn finish(&self, recheck: &Evidence) {
+    /// Stops counting, and records the count in the fault's outcome and events. `recheck` is the
+    /// evidence of the last verification.
+    async fn record_count(&self, recheck: &Evidence) {
         let touched = match self.contact {
             Contact::Direct(_) => return,
             Contact::Packets => self.count_packets().await,
-            Contact::ClockReads => self.clock_reads().await,
+            Contact::ClockReads => self.count_clock_reads().await,
             Contact::Reported { fact, unit, remedy } => {
                 let reports = recheck.facts.as_array().into_iter().flatten();
                 let counts = reports.filter_map(|report| report["facts"][fact].as_u64());
-                Touched::counted(counts.sum(), unit, remedy)
+                ContactCount::counted(counts.sum(), unit, remedy)
             }
         };
         if let Some(count) = touched.count {
@@ -219,10 +220,10 @@ impl Meter {
         self.strike.annotate("touched", serde_json::json!(touched));
     }
 
-    async fn count_packets(&self) -> Touched {
+    async fn count_packets(&self) -> ContactCount {
         let access = &self.strike.installed().access;
         let (Some(before), Ok(Some(after))) = (&self.before, access.traffic().await) else {
-            return Touched::uncounted("packets", "only the emulated network counts them");
+            return ContactCount::uncounted("packets", "only the emulated network counts them");
         };
         let nodes = access.nodes();
         let index = |name: &String| nodes.iter().position(|node| node == name);
@@ -232,34 +233,34 @@ impl Meter {
             let each = |&(a, b): &(usize, usize)| count(after.at(a, b)) - count(before.at(a, b));
             links.iter().map(each).sum()
         };
-        let servers = self.strike.run.active().servers.clone();
+        let servers = self.strike.run.active_faults().servers.clone();
         let servers: Vec<usize> = servers.iter().filter_map(index).collect();
         let has_peers = |node: usize| {
             servers.contains(&node) && servers.iter().any(|&peer| after.at(peer, node).sent() > 0)
         };
-        let policy = self.strike.impact.effect.on_links();
-        let usage = LinkUse {
+        let policy = self.strike.impact.effect.link_policy();
+        let usage = LinkPacketCounts {
             sent: during(&LinkTraffic::sent),
             exposed: during(&|link| link.exposed(&policy)),
             affected: during(&|link| link.affected(&policy)),
             joins_peers: links.iter().all(|&(a, b)| has_peers(a) && has_peers(b)),
         };
-        usage.to_touched(&policy)
+        usage.to_contact_count(&policy)
     }
 
-    async fn clock_reads(&self) -> Touched {
+    async fn count_clock_reads(&self) -> ContactCount {
         let access = &self.strike.installed().access;
         let processes = self.strike.processes().iter();
         let usage = processes.map(|(node, process)| access.clock_usage(node, process));
         match try_join_all(usage).await {
-            Ok(usage) => clock_reads(&usage),
-            Err(error) => Touched::uncounted(CLOCK_READS, &error.to_string()),
+            Ok(usage) => sum_clock_reads(&usage),
+            Err(error) => ContactCount::uncounted(CLOCK_READS, &error.to_string()),
         }
     }
 }
 
 /// Counts of the system's packets on a fault's links while it was active.
-struct LinkUse {
+struct LinkPacketCounts {
     sent: u64,
     exposed: u64,
     affected: u64,
@@ -267,8 +268,8 @@ struct LinkUse {
     joins_peers: bool,
 }
 
-impl LinkUse {
-    fn to_touched(&self, policy: &LinkPolicy) -> Touched {
+impl LinkPacketCounts {
+    fn to_contact_count(&self, policy: &LinkPolicy) -> ContactCount {
         let (unit, remedy) = match policy.ports {
             Ports::ALL if self.sent > 0 => (
                 "packets".to_owned(),
@@ -283,14 +284,16 @@ impl LinkUse {
                 "set `port` to one that the system uses on these links",
             ),
         };
-        let touched = Touched::counted(self.affected, &unit, remedy);
+        let touched = ContactCount::counted(self.affected, &unit, remedy);
         if self.affected > 0 {
             touched
         } else if self.exposed > 0 {
-            touched.with_excuse("by chance it affected none of the few packets on its links")
+            touched
+                .with_unavoidable_gap("by chance it affected none of the few packets on its links")
         } else if self.sent == 0 && self.joins_peers && policy.ports == Ports::ALL {
             // Which links are idle depends on who was elected, not on the suite.
-            touched.with_excuse("its links were idle, although the servers use other links")
+            touched
+                .with_unavoidable_gap("its links were idle, although the servers use other links")
         } else {
             touched
         }
@@ -299,8 +302,8 @@ impl LinkUse {
 
 const CLOCK_READS: &str = "wall-clock reads";
 
-fn clock_reads(usage: &[ClockUsage]) -> Touched {
-    let touched = Touched::counted(
+fn sum_clock_reads(usage: &[ClockUsage]) -> ContactCount {
+    let touched = ContactCount::counted(
         usage.iter().map(|usage| usage.wall_reads).sum(),
         CLOCK_READS,
         "no clock was read through the vDSO, so change `target` or `process`, or use `machine-clock`",
@@ -309,7 +312,7 @@ fn clock_reads(usage: &[ClockUsage]) -> Touched {
     let parents: BTreeSet<&str> = parents.map(String::as_str).collect();
     if !parents.is_empty() {
         let parents = Vec::from_iter(parents).join(", ");
-        return Touched {
+        return ContactCount {
             gap: Some(format!(
                 "short-lived programs started by {parents} exited before their clocks could be changed"
             )),
@@ -318,7 +321,7 @@ fn clock_reads(usage: &[ClockUsage]) -> Touched {
         };
     }
     if touched.count == Some(0) && usage.iter().any(|usage| usage.all_reads > 0) {
-        return touched.with_excuse("its targets read only monotonic clocks");
+        return touched.with_unavoidable_gap("its targets read only monotonic clocks");
     }
     touched
 }
@@ -327,13 +330,12 @@ fn clock_reads(usage: &[ClockUsage]) -> Touched {
 mod tests {
     use super::*;
 
-    /// Whether the count has a gap, and whether the suite can close it.
-    fn gap_and_remedy(touched: &Touched) -> (bool, bool) {
+    fn has_gap_and_remedy(touched: &ContactCount) -> (bool, bool) {
         (touched.gap.is_some(), touched.remedy.is_some())
     }
 
     #[test]
-    fn only_a_mistargeted_link_fault_gets_a_remedy() {
+    fn a_remedy_is_suggested_only_if_the_link_fault_is_misconfigured() {
         for (ports, [sent, exposed, affected], joins_peers, expected) in [
             ("", [9, 9, 2], false, (false, false)),
             ("", [9, 9, 0], false, (true, false)),
@@ -347,24 +349,24 @@ mod tests {
                 ports: ports.parse().unwrap(),
                 ..LinkPolicy::CLEAR
             };
-            let usage = LinkUse {
+            let usage = LinkPacketCounts {
                 sent,
                 exposed,
                 affected,
                 joins_peers,
             };
-            let touched = usage.to_touched(&policy);
-            assert_eq!(gap_and_remedy(&touched), expected, "{touched:?}");
+            let touched = usage.to_contact_count(&policy);
+            assert_eq!(has_gap_and_remedy(&touched), expected, "{touched:?}");
         }
     }
 
     #[test]
-    fn monotonic_only_reads_are_excused_but_unpatched_programs_are_not() {
+    fn unpatched_programs_need_a_remedy_but_monotonic_only_reads_do_not() {
         let gaps = |wall_reads, all_reads, parent: Option<&str>| {
             let mut usage = ClockUsage::default();
             (usage.wall_reads, usage.all_reads) = (wall_reads, all_reads);
             usage.parents_of_missed.extend(parent.map(str::to_owned));
-            gap_and_remedy(&clock_reads(&[usage]))
+            has_gap_and_remedy(&sum_clock_reads(&[usage]))
         };
         assert_eq!(gaps(5, 9, None), (false, false));
         assert_eq!(gaps(0, 9, None), (true, false));

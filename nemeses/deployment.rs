@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use cluster::actions::Action;
 
-/// A deployed system.
+/// The operations on a deployed system under test that faults need, such as membership changes.
 #[async_trait]
 pub trait Deployment: Send + Sync {
     /// The data directory of a node, relative to the node's directory.
@@ -16,7 +16,7 @@ pub trait Deployment: Send + Sync {
     /// If a template cannot be rendered.
     fn script(&self, fault: u64, node: &str) -> Result<Action, String>;
 
-    /// Starts or ends a period in which a fault explains fatal errors in a node's logs.
+    /// Starts or ends a period in which fatal errors in a node's logs are attributed to this fault.
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String>;
 
     /// The nodes of each non-server role, and that role's quorum size.
@@ -35,8 +35,8 @@ pub trait Deployment: Send + Sync {
     /// Adds a node to the cluster, starts it without data, and waits until it is ready.
     async fn add_member(&self, node: &str) -> Result<(), String>;
 
-    /// Waits for a member that is about to be removed to catch up, and reads its data.
-    /// `is_disturbed` returns whether another fault may keep it from catching up.
+    /// Waits for a member that is about to be removed to catch up, then reads its data.
+    /// `is_disturbed` returns whether another fault may prevent the catch-up.
     async fn read_member(&self, _node: &str, _is_disturbed: &(dyn Fn() -> bool + Sync)) {}
 
     /// Removes a node from the cluster, and stops it.
@@ -56,12 +56,12 @@ pub trait Deployment: Send + Sync {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Requirement {
-    /// A declared data directory.
+    /// The system must declare a data directory.
     DataDir,
-    /// Membership hooks.
+    /// The system must define hooks for membership changes.
     Membership,
-    /// A spare node.
+    /// The cluster must have a spare node.
     Spare,
-    /// Targets that are servers.
+    /// The fault's targets must be servers.
     Servers,
 }

@@ -11,7 +11,7 @@ use crate::installed::SIGTERM;
 use crate::processes::Termination;
 use crate::strike::Strike;
 
-/// How long a server may take to become ready again by itself, and then to shut down.
+/// The timeout for a server to recover from I/O errors, and then for its shutdown.
 const GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) const REQUIREMENTS: &[Requirement] = &[Requirement::DataDir, Requirement::Servers];

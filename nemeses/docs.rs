@@ -17,15 +17,18 @@ pub fn markdown() -> String {
     let mut page = String::from(INTRODUCTION);
     page.push_str("## Aliases\n\n| alias | canonical name, used in results |\n|---|---|\n");
     for (alias, canonical) in ALIASES {
-        push_row(&mut page, &[&as_code(alias), &as_code(canonical)]);
+        push_row(
+            &mut page,
+            &[&as_inline_code(alias), &as_inline_code(canonical)],
+        );
     }
     page.push_str("\n## Targets\n\n| nodes | |\n|---|---|\n");
     for (word, meaning) in &ROLE_DOCS {
-        push_row(&mut page, &[&as_code(word), meaning]);
+        push_row(&mut page, &[&as_inline_code(word), meaning]);
     }
     page.push_str(LINKS);
     for (name, _, meaning) in &SHAPES {
-        push_row(&mut page, &[&as_code(name), meaning]);
+        push_row(&mut page, &[&as_inline_code(name), meaning]);
     }
     page.push_str(WAITING);
     page.push_str(CONTACT);
@@ -62,7 +65,10 @@ fn push_fault_params(page: &mut String, fault: &dyn Fault) {
     });
     push_param_table(page, &own);
     if !shared.is_empty() {
-        let names: Vec<String> = shared.iter().map(|param| as_code(param.name)).collect();
+        let names: Vec<String> = shared
+            .iter()
+            .map(|param| as_inline_code(param.name))
+            .collect();
         let _ = writeln!(
             page,
             "\n[Link parameters](#link-parameters): {}.",
@@ -188,12 +194,12 @@ fn push_param_table(page: &mut String, params: &[Param]) {
         let default = if default.is_empty() {
             String::new()
         } else {
-            as_code(&default)
+            as_inline_code(&default)
         };
         push_row(
             page,
             &[
-                &as_code(param.name),
+                &as_inline_code(param.name),
                 &param.expects(),
                 &default,
                 param.about,
@@ -206,7 +212,7 @@ fn push_row(page: &mut String, cells: &[&str]) {
     let _ = writeln!(page, "| {} |", cells.join(" | "));
 }
 
-fn as_code(text: &str) -> String {
+fn as_inline_code(text: &str) -> String {
     if text.contains('`') {
         text.to_owned()
     } else {

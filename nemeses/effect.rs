@@ -1,17 +1,16 @@
-//! A fault's effect on its target: the one declaration from which other modules derive the fault's
-//! consequences.
+//! The declared effect of a fault on its target, such as pausing processes or cutting links.
 //!
-//! The effect tells the engine whether a majority remains, capability checks what the cluster must
+//! The engine derives from it whether a majority remains, capability checks what the cluster must
 //! support, random plans whether the target becomes unresponsive, and suites whether the target is
 //! restarted. Checkers and reports read it from history events.
 
 use cluster::LinkPolicy;
 
-/// Any exit except a crash, in [`Effect::Ended`].
+/// A wildcard for the `exits` of [`Effect::Ended`] that matches any exit except a crash.
 pub const ANY_EXIT: &str = "any";
 
-/// A panic or a crash signal, in [`Effect::Degraded`]. Only faults that make a disk return errors
-/// may declare it.
+/// An entry for the `exits` of [`Effect::Degraded`] that matches a panic or a crash signal. Only
+/// faults that make a disk return errors may declare it.
 pub(crate) const CRASH: &str = "crash";
 
 /// The effect of a fault on its target processes or links.
@@ -50,7 +49,7 @@ pub enum Effect {
     },
     /// The whole cluster may be unavailable.
     Outage,
-    /// Processes must keep serving.
+    /// The target processes are expected to keep serving requests during the fault.
     Transparent,
 }
 
@@ -60,13 +59,14 @@ impl Effect {
         matches!(self, Effect::Frozen | Effect::Ended { .. } | Effect::Cut)
     }
 
-    /// Whether the fault excuses a panic or a crash signal of its targets while it is active.
+    /// Whether the target processes may panic or die of a crash signal during the fault without
+    /// that being a violation.
     pub fn excuses_crashes(self) -> bool {
         matches!(self, Effect::Degraded { exits } if exits.contains(&CRASH))
     }
 
     /// Whether the target servers do not count toward a majority.
-    pub(crate) fn impairs_programs(self) -> bool {
+    pub(crate) fn excludes_from_majority(self) -> bool {
         self.hits_programs() && self != Effect::Transparent
     }
 
@@ -75,8 +75,9 @@ impl Effect {
         !matches!(self, Effect::Cut | Effect::Impaired(_))
     }
 
-    /// The policy on the affected links; clear for an effect on processes.
-    pub(crate) fn on_links(self) -> LinkPolicy {
+    /// The policy that the effect applies to its links; [`LinkPolicy::CLEAR`] for an effect on
+    /// processes.
+    pub(crate) fn link_policy(self) -> LinkPolicy {
         match self {
             Effect::Cut => LinkPolicy::CUT,
             Effect::Impaired(policy) => policy,

@@ -22,7 +22,7 @@ use crate::installed::Unhealed;
 use crate::ledger::{FaultOutcome, Ledger, Step};
 use crate::limits::Limits;
 use crate::plan::{Plan, PlannedFault};
-use crate::run::{Clock, OnEvent, Record, Records, Run};
+use crate::run::{Clock, FaultRecord, FaultRecords, OnEvent, Run};
 use crate::timing::Timing;
 use crate::trigger::{Occurrences, TriggerEvent};
 
@@ -48,7 +48,7 @@ pub struct Nemesis {
     deployment: Option<Arc<dyn Deployment>>,
     occurrences: Occurrences,
     run: Arc<Run>,
-    /// How long after a fault the system may still lack a leader or a holder.
+    /// How long after a fault the system may still lack a leader or a lock holder.
     recovery_ns: u64,
     stop: watch::Sender<bool>,
 }
@@ -66,14 +66,14 @@ impl Nemesis {
         on_event: OnEvent,
     ) -> Nemesis {
         let (stop, stopped) = watch::channel(false);
-        let faults = plan.numbered().map(|(id, planned)| {
+        let faults = plan.faults_with_ids().map(|(id, planned)| {
             let (name, effect) = (planned.fault.name(), planned.effect());
-            Record::new(id, name, effect, planned.target())
+            FaultRecord::new(id, name, effect, planned.target())
         });
         let faults = faults.collect();
-        let records = Records { ledger, faults };
+        let records = FaultRecords { ledger, faults };
         let mut active = ActiveFaults::new(&plan.roster, plan.max_harmed, Limits::new(timing));
-        for (id, planned) in plan.numbered() {
+        for (id, planned) in plan.faults_with_ids() {
             if planned.fault.stops_agent() {
                 active.stop_agents.insert(id);
             } else if planned.fault.is_gradual() || !planned.effect().hits_programs() {
@@ -99,19 +99,19 @@ impl Nemesis {
         deployment: Arc<dyn Deployment>,
         occurrences: Occurrences,
     ) -> Nemesis {
-        self.run.active().roles = deployment.roles();
+        self.run.active_faults().roles = deployment.roles();
         self.deployment = Some(deployment);
         self.occurrences = occurrences;
         self
     }
 
-    /// Returns a function of (node, service) that reports whether a fault controls that service's
-    /// restart.
+    /// Returns a predicate on (node, service): whether a fault is responsible for restarting that
+    /// service.
     pub fn keeps_down(&self) -> impl Fn(&str, &str) -> bool + Send + Sync + use<> {
         let run = Arc::clone(&self.run);
         move |node, service| {
-            run.active()
-                .keeps_down(&(node.to_owned(), service.to_owned()))
+            run.active_faults()
+                .controls_restart(&(node.to_owned(), service.to_owned()))
         }
     }
 
@@ -136,11 +136,11 @@ impl Nemesis {
         .await
     }
 
-    /// Runs the plan and heals. Faults without a duration last until `stop` is ready. After `stop`
-    /// no fault is injected, and active ones are healed at once.
+    /// Runs the plan, then heals all faults. Faults without a duration last until `stop` resolves;
+    /// from then on no fault is injected, and active ones are healed at once.
     pub async fn run_until(&self, stop: impl Future<Output = ()>) -> NemesisOutcome {
         let mut tasks = FuturesUnordered::new();
-        for (id, planned) in self.plan.numbered() {
+        for (id, planned) in self.plan.faults_with_ids() {
             tasks.push(async move {
                 self.run_lifecycle(id, planned).await;
                 self.run.records().get_mut(id).over = true;
@@ -181,11 +181,11 @@ impl Nemesis {
         };
         let mut unhealed = self.run.installed.heal_all(on_refusal).await;
         if unhealed.is_empty() {
-            for id in self.run.close_records() {
-                self.run.end(id);
+            for id in self.run.finalize_outcomes() {
+                self.run.end_fault(id);
             }
         }
-        unhealed.extend(self.run.unverified_heals());
+        unhealed.extend(self.run.faults_not_verified_healed());
         let refused = self.refused_heals().into_iter();
         let left: Vec<String> = unhealed
             .iter()
@@ -196,7 +196,7 @@ impl Nemesis {
             true => Ok(Evidence::says("no faults remain".to_owned())),
             false => Err(Evidence::says(left.join("; "))),
         };
-        self.run.write(None, Step::HealedAll, &proof);
+        self.run.write_ledger(None, Step::HealedAll, &proof);
         unhealed
     }
 
@@ -220,7 +220,7 @@ impl Nemesis {
             .collect()
     }
 
-    /// Waits until every fault is over, or is active and has no duration.
+    /// Waits until every fault has finished, except active faults that have no duration.
     async fn wait_for_timed_faults(&self) {
         let is_done = |(id, planned): (u64, &PlannedFault)| {
             let mut records = self.run.records();
@@ -229,7 +229,7 @@ impl Nemesis {
         };
         loop {
             let changed = self.run.ended.notified();
-            if self.plan.numbered().all(is_done) {
+            if self.plan.faults_with_ids().all(is_done) {
                 return;
             }
             changed.await;
@@ -239,30 +239,30 @@ impl Nemesis {
     /// Runs one fault from its trigger to the verification of its healing.
     async fn run_lifecycle(&self, id: u64, planned: &PlannedFault) {
         let run = &self.run;
-        let Some(trigger) = self.wait_due(id, planned).await else {
+        let Some(trigger) = self.wait_until_due(id, planned).await else {
             return;
         };
-        run.write(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
+        run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
         let strike = match self.claim_target(id, planned, &trigger).await {
             Ok(strike) => strike,
             Err(reason) => {
                 run.update_outcome(id, |outcome| outcome.evidence.clone_from(&reason));
-                run.write(Some(id), Step::NotLanded, &Err(Evidence::says(reason)));
-                run.begin(id);
-                run.end(id);
+                run.write_ledger(Some(id), Step::NotLanded, &Err(Evidence::says(reason)));
+                run.begin_fault(id);
+                run.end_fault(id);
                 return;
             }
         };
         let contact = planned.fault.contact(&planned.params);
         let mut injection = with_contact_count(contact, planned.fault.arm(strike));
-        self.inject(id, planned, &mut *injection).await;
+        self.inject_and_hold(id, planned, &mut *injection).await;
         let end_ns = run.now();
         run.update_outcome(id, |outcome| outcome.end_ns = Some(end_ns));
         let undone = run
-            .step(id, Step::Healed, injection.step_timeout(), injection.heal())
+            .run_step(id, Step::Healed, injection.step_timeout(), injection.heal())
             .await;
         let verified = run
-            .step(
+            .run_step(
                 id,
                 Step::VerifiedHealed,
                 injection.step_timeout(),
@@ -271,7 +271,7 @@ impl Nemesis {
             .await;
         run.update_outcome(id, |outcome| outcome.healed = undone && verified);
         if undone && verified {
-            run.end(id);
+            run.end_fault(id);
             self.fire_triggers(id, planned, TriggerEvent::End);
         } else if undone || planned.fault.is_gradual() {
             let mut records = run.records();
@@ -280,7 +280,8 @@ impl Nemesis {
         }
     }
 
-    /// Fires the triggers that wait for a named fault, if it was verified.
+    /// Records the start or end of a named, verified fault, which fires the triggers that wait for
+    /// it.
     fn fire_triggers(&self, id: u64, planned: &PlannedFault, event: fn(String) -> TriggerEvent) {
         let outcome = self.run.records().get_mut(id).outcome.clone();
         if let Some(name) = planned.name.clone().filter(|_| outcome.landed) {
@@ -289,13 +290,18 @@ impl Nemesis {
         }
     }
 
-    /// Installs a fault, and holds it if it was installed.
-    async fn inject(&self, id: u64, planned: &PlannedFault, injection: &mut dyn Injection) {
+    /// Installs and verifies a fault, keeps it in place for its duration, and rechecks it.
+    async fn inject_and_hold(
+        &self,
+        id: u64,
+        planned: &PlannedFault,
+        injection: &mut dyn Injection,
+    ) {
         let run = &self.run;
         run.update_outcome(id, |outcome| outcome.healed = false);
         run.records().get_mut(id).since_ns = Some(run.now());
         let installed = run
-            .step(
+            .run_step(
                 id,
                 Step::Installed,
                 injection.step_timeout(),
@@ -305,7 +311,7 @@ impl Nemesis {
         let begin_ns = run.now();
         let verified = installed
             && run
-                .step(
+                .run_step(
                     id,
                     Step::Verified,
                     injection.step_timeout(),
@@ -316,7 +322,7 @@ impl Nemesis {
             outcome.begin_ns = Some(begin_ns);
             outcome.landed = verified;
         });
-        run.begin(id);
+        run.begin_fault(id);
         run.ended.notify_waiters();
         self.fire_triggers(id, planned, TriggerEvent::Start);
         if !installed {
@@ -329,7 +335,7 @@ impl Nemesis {
             run.update_outcome(id, |outcome| outcome.evidence.clone_from(&failure.says));
         }
         let still = run
-            .step(
+            .run_step(
                 id,
                 Step::Held,
                 injection.step_timeout(),

@@ -21,7 +21,7 @@ pub enum Error {
     MatchesNothing {
         /// The target as written.
         target: String,
-        /// The nodes that the cluster lacks.
+        /// A description of the nodes that the cluster lacks.
         why: String,
     },
     /// An invalid combination of parameters.
@@ -39,7 +39,7 @@ pub enum Error {
         faults: String,
         /// The number of servers that they would affect.
         harmed: usize,
-        /// The budget.
+        /// The maximum number of servers that may be affected at once.
         max: usize,
     },
     /// A random plan has no applicable fault, or no time for one.

@@ -20,7 +20,7 @@ pub enum Phase {
 pub struct NemesisEvent {
     /// The fault's number in the plan.
     pub id: u64,
-    /// The fault's name: the event's function.
+    /// The fault's name, which is recorded as the event's `f`.
     pub fault: &'static str,
     /// The fault's effect on its target.
     pub effect: Effect,

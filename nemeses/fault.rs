@@ -52,7 +52,7 @@ pub trait Fault: Send + Sync {
         Ok(())
     }
 
-    /// The agent action that it installs, if nodes must be prepared for it.
+    /// The agent action that the fault installs, if nodes must be prepared for it.
     fn action(&self, _params: &Params) -> Option<Action> {
         None
     }
@@ -78,23 +78,24 @@ pub trait Fault: Send + Sync {
         Duration::ZERO
     }
 
-    /// Whether it claims the nodes that it changes one by one, instead of all targets throughout.
+    /// Whether the fault affects its target nodes one at a time, like a rolling restart, instead of
+    /// all at once.
     fn is_gradual(&self) -> bool {
         false
     }
 
-    /// Whether it acts once, at its start, however long it lasts. It then excuses only the time that
-    /// the system needs to react.
+    /// Whether the fault acts only once, at its start. Unavailability is then tolerated only for
+    /// the system's reaction time, not for the fault's duration.
     fn is_instant(&self, _params: &Params) -> bool {
         false
     }
 
-    /// Whether the agents of its target nodes do not respond while it lasts.
+    /// Whether the agents of the target nodes are unresponsive during the fault.
     fn stops_agent(&self) -> bool {
         false
     }
 
-    /// Whether it destroys data that a server has synced.
+    /// Whether the fault destroys data that a server has synced to disk.
     fn damages_data(&self) -> bool {
         false
     }

@@ -37,7 +37,7 @@ type Link = (String, String);
 /// The changes to the cluster that may currently be in effect.
 pub(crate) struct Installed {
     pub(crate) access: Arc<dyn ClusterAccess>,
-    links: tokio::sync::Mutex<Links>,
+    links: tokio::sync::Mutex<AppliedLinks>,
     processes: Mutex<BTreeMap<(String, String), Undo>>,
     /// The nodes whose host clocks may be skewed.
     skewed_hosts: Mutex<BTreeSet<String>>,
@@ -47,22 +47,22 @@ pub(crate) struct Installed {
 }
 
 #[derive(Default)]
-struct Links {
+struct AppliedLinks {
     by_fault: BTreeMap<u64, BTreeMap<Link, LinkPolicy>>,
-    /// How many matrices were applied.
+    /// The number of link matrices applied so far.
     generation: u64,
     /// Whether any link of the cluster may be impaired.
     touched: bool,
 }
 
-/// The step that restores a process.
+/// The operation that undoes a fault's change to a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Undo {
     Thaw,
     Unskew,
-    /// The process has exited.
+    /// Restart a process that has exited.
     Restart,
-    /// The process was signalled, but its exit was not observed.
+    /// Kill and restart a process that was signalled, but whose exit was not observed.
     EndAndRestart,
 }
 
@@ -70,7 +70,7 @@ enum Undo {
 #[derive(Debug, Clone)]
 pub(crate) struct LinkSnapshot {
     pub(crate) matrix: LinkMatrix,
-    /// `None` stands for the ports that no fault lists.
+    /// The port that the matrix applies to; `None` for all ports that no fault names.
     pub(crate) port: Option<u16>,
     pub(crate) generation: u64,
 }
@@ -88,7 +88,7 @@ impl Installed {
     }
 
     /// A probe nonce that is unique within this run.
-    pub(crate) fn nonce(&self) -> u64 {
+    pub(crate) fn next_nonce(&self) -> u64 {
         self.nonces.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -100,7 +100,7 @@ impl Installed {
     ) -> Result<Applied, Error> {
         let mut links = self.links.lock().await;
         links.by_fault.insert(fault, policies);
-        self.apply(&mut links).await
+        self.apply_links(&mut links).await
     }
 
     /// Removes a fault's link policies; `None` if it had none.
@@ -109,15 +109,15 @@ impl Installed {
         let Some(policies) = links.by_fault.remove(&fault) else {
             return Ok(None);
         };
-        let applied = self.apply(&mut links).await;
+        let applied = self.apply_links(&mut links).await;
         if applied.is_err() {
             links.by_fault.insert(fault, policies);
         }
         applied.map(Some)
     }
 
-    async fn apply(&self, links: &mut Links) -> Result<Applied, Error> {
-        let matrix = merge(&self.access.nodes(), links.by_fault.values())?;
+    async fn apply_links(&self, links: &mut AppliedLinks) -> Result<Applied, Error> {
+        let matrix = merge_link_policies(&self.access.nodes(), links.by_fault.values())?;
         links.generation += 1;
         links.touched = true;
         let applied = self.access.apply(&matrix).await?;
@@ -128,7 +128,7 @@ impl Installed {
     /// The current policy of every link for one port.
     pub(crate) async fn link_snapshot(&self, port: Option<u16>) -> Result<LinkSnapshot, Error> {
         let links = self.links.lock().await;
-        let matrix = merge(&self.access.nodes(), links.by_fault.values())?;
+        let matrix = merge_link_policies(&self.access.nodes(), links.by_fault.values())?;
         Ok(LinkSnapshot {
             matrix: matrix.on_port(port),
             port,
@@ -136,8 +136,12 @@ impl Installed {
         })
     }
 
-    /// Runs one stage of an action.
-    pub(crate) async fn act(&self, node: &str, call: ActionCall) -> Result<ActionReport, Error> {
+    /// Runs one stage of an action on a node, and tracks whether the action remains to be healed.
+    pub(crate) async fn run_action_stage(
+        &self,
+        node: &str,
+        call: ActionCall,
+    ) -> Result<ActionReport, Error> {
         let key = (call.fault, node.to_owned());
         if matches!(call.stage, Stage::Arm | Stage::Install) {
             let heal = ActionCall {
@@ -176,7 +180,6 @@ impl Installed {
         Ok(thawed)
     }
 
-    /// Skews the wall clock of a process.
     pub(crate) async fn skew(
         &self,
         node: &str,
@@ -217,7 +220,6 @@ impl Installed {
         access.set_machine_clock(node, ahead_ns, fast_ppm).await
     }
 
-    /// Restores a node's host clock.
     pub(crate) async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
         let healed = self.access.heal_machine_clock(node).await?;
         lock(&self.skewed_hosts).remove(node);
@@ -332,7 +334,7 @@ impl Installed {
         let mut links = self.links.lock().await;
         let faults = std::mem::take(&mut links.by_fault);
         if links.touched
-            && let Err(error) = self.apply(&mut links).await
+            && let Err(error) = self.apply_links(&mut links).await
         {
             links.by_fault = faults;
             unhealed.push(Unhealed {
@@ -353,7 +355,7 @@ impl Installed {
         let actions = lock(&self.actions).clone();
         for ((fault, node), heal) in actions {
             let is_script = matches!(heal.action, cluster::actions::Action::Script(_));
-            match self.act(&node, heal).await {
+            match self.run_action_stage(&node, heal).await {
                 Ok(_) => {}
                 Err(error) if is_script && error.refusal().is_some() => {
                     on_refusal(fault, error.to_string());
@@ -414,7 +416,6 @@ pub(crate) fn any_still_alive(before: &[ProcessState], live_processes: &[Process
         .any(|new| before.iter().any(|old| is(old, new)))
 }
 
-/// Whether an error means that the target process is not running.
 fn is_not_running(error: &Error) -> bool {
     let kind = error.refusal().map(|refusal| refusal.kind);
     matches!(
@@ -424,7 +425,7 @@ fn is_not_running(error: &Error) -> bool {
 }
 
 /// Combines the policies of all faults into one link matrix.
-pub(crate) fn merge<'a>(
+pub(crate) fn merge_link_policies<'a>(
     nodes: &[String],
     faults: impl IntoIterator<Item = &'a BTreeMap<Link, LinkPolicy>>,
 ) -> Result<LinkMatrix, Error> {
@@ -447,7 +448,7 @@ mod tests {
         (1..=4).map(|at| format!("n{at}")).collect()
     }
 
-    fn fault(policy: LinkPolicy, pairs: &[(usize, usize)]) -> BTreeMap<Link, LinkPolicy> {
+    fn link_policies(policy: LinkPolicy, pairs: &[(usize, usize)]) -> BTreeMap<Link, LinkPolicy> {
         let names = nodes();
         let link = |&(a, b): &(usize, usize)| ((names[a].clone(), names[b].clone()), policy);
         pairs.iter().map(link).collect()
@@ -465,12 +466,12 @@ mod tests {
             ..LinkPolicy::CLEAR
         };
         let faults = [
-            fault(slow, &[(0, 1)]),
-            fault(lossy, &[(0, 1), (1, 0)]),
-            fault(lossy, &[(0, 1)]),
-            fault(slow, &[(0, 1)]),
+            link_policies(slow, &[(0, 1)]),
+            link_policies(lossy, &[(0, 1), (1, 0)]),
+            link_policies(lossy, &[(0, 1)]),
+            link_policies(slow, &[(0, 1)]),
         ];
-        let merged = merge(&nodes(), &faults).unwrap();
+        let merged = merge_link_policies(&nodes(), &faults).unwrap();
         let link = merged.get("n1", "n2").unwrap();
         assert_eq!((link.delay, link.jitter), (slow.delay * 2, slow.jitter * 2));
         assert!((link.loss - 0.75).abs() < 1e-9);
@@ -484,9 +485,9 @@ mod tests {
             cuts in proptest::collection::vec(
                 proptest::collection::vec((0_usize..4, 0_usize..4), 0..6), 0..5),
         ) {
-            let faults: Vec<_> = cuts.iter().map(|cut| fault(LinkPolicy::CUT, cut)).collect();
+            let faults: Vec<_> = cuts.iter().map(|cut| link_policies(LinkPolicy::CUT, cut)).collect();
             for from in 0..=faults.len() {
-                let merged = merge(&nodes(), &faults[from..]).unwrap();
+                let merged = merge_link_policies(&nodes(), &faults[from..]).unwrap();
                 for link in (0..4).flat_map(|a| (0..4).map(move |b| (a, b))) {
                     let expected = cuts[from..].iter().any(|cut| cut.contains(&link));
                     prop_assert_eq!(merged.at(link.0, link.1).drop, expected);

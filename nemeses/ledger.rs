@@ -118,7 +118,6 @@ impl Ledger {
         }
     }
 
-    /// Takes the first write error, if any.
     pub(crate) fn take_error(&mut self) -> Option<io::Error> {
         self.error.take()
     }
@@ -136,7 +135,7 @@ pub fn read_ledger(text: &str) -> Result<Vec<Entry>, (usize, serde_json::Error)>
         .collect()
 }
 
-/// Splits a proof into its success flag and its evidence.
+/// Splits a step's result into a success flag and its evidence.
 pub(crate) fn split_proof(proof: &Proof) -> (bool, &Evidence) {
     match proof {
         Ok(evidence) => (true, evidence),

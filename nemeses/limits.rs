@@ -29,7 +29,7 @@ impl Limits {
     /// Whether two servers can elect a leader over these links. That takes two round trips,
     /// pre-vote and vote, which must finish before another server's election timeout.
     pub(crate) fn can_elect(&self, there: &LinkPolicy, back: &LinkPolicy) -> bool {
-        two_round_trips_fit(there, back, self.timing.election_timeout_ns_min)
+        two_round_trips_fit_within(there, back, self.timing.election_timeout_ns_min)
     }
 
     /// Whether a client can connect to a server and get a response in time. A response that takes
@@ -41,7 +41,7 @@ impl Limits {
             ..
         } = self.timing;
         let within = election.zip(operation).map(|(a, b)| a.min(b));
-        two_round_trips_fit(there, back, within)
+        two_round_trips_fit_within(there, back, within)
     }
 
     /// Whether a leader can be elected and serve requests within one period of flapping links: a
@@ -52,7 +52,11 @@ impl Limits {
     }
 }
 
-fn two_round_trips_fit(there: &LinkPolicy, back: &LinkPolicy, within_ns: Option<u64>) -> bool {
+fn two_round_trips_fit_within(
+    there: &LinkPolicy,
+    back: &LinkPolicy,
+    within_ns: Option<u64>,
+) -> bool {
     if (there, back) == (&LinkPolicy::CLEAR, &LinkPolicy::CLEAR) {
         return true;
     }
@@ -89,7 +93,7 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn limits() -> Limits {
+    fn example_limits() -> Limits {
         Limits::new(Timing {
             ttl_ns: None,
             election_timeout_ns: Some(SECOND),
@@ -127,7 +131,7 @@ mod tests {
             (lossy_policy(0.5), LinkPolicy::CLEAR, false, false),
             (LinkPolicy::CUT, LinkPolicy::CLEAR, false, false),
         ] {
-            let limits = limits();
+            let limits = example_limits();
             let found = (
                 limits.can_elect(&there, &back),
                 limits.can_serve_client(&there, &back),
@@ -147,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_flap_period_must_exceed_two_election_timeouts() {
-        assert!(limits().can_elect_between_flaps(3 * SECOND));
-        assert!(!limits().can_elect_between_flaps(2 * SECOND));
+        assert!(example_limits().can_elect_between_flaps(3 * SECOND));
+        assert!(!example_limits().can_elect_between_flaps(2 * SECOND));
     }
 }

@@ -44,7 +44,7 @@ pub(crate) const PORT: Param = Param {
             port must be unaffected",
 };
 
-/// The minimum leaves time to verify each change.
+/// How long flapping links stay cut. The minimum leaves time to verify each change.
 pub(crate) const DOWN: Param = Param {
     name: "down",
     kind: ParamKind::Duration {
@@ -83,10 +83,10 @@ pub(crate) fn check_probability(value: f64, verifiable: RangeInclusive<f64>) -> 
     ))
 }
 
-/// The effect of a policy on the fault's ports. A cut of some ports is not a partition: it only
-/// impairs the link.
-pub(crate) fn effect(params: &Params, policy: LinkPolicy) -> Effect {
-    // `check` rejects invalid ports.
+/// The effect of a link policy, restricted to the ports in `params`. A cut of only some ports
+/// counts as an impaired link, not as a partition.
+pub(crate) fn effect_of_policy(params: &Params, policy: LinkPolicy) -> Effect {
+    // `check_params` rejects invalid ports.
     let ports = ports(params).unwrap_or_default();
     if policy.drop && ports == Ports::ALL {
         return Effect::Cut;
@@ -102,7 +102,7 @@ pub(crate) enum Side {
     Majority,
 }
 
-pub(crate) fn clients_side(params: &Params) -> Side {
+pub(crate) fn side_reachable_by_clients(params: &Params) -> Side {
     match params.text(CLIENTS.name) {
         "with-minority" => Side::Minority,
         "with-majority" => Side::Majority,
@@ -114,8 +114,8 @@ pub(crate) fn direction_is_from(params: &Params) -> bool {
     params.text(DIRECTION.name) == "from"
 }
 
-/// The central server of a shape, if the parameter `node` is set.
-pub(crate) fn shape_node(params: &Params, roster: &Roster) -> Option<NodeTarget> {
+/// The server on which a partition shape is centered, if the parameter `node` is set.
+pub(crate) fn central_node_param(params: &Params, roster: &Roster) -> Option<NodeTarget> {
     match params.text(NODE.name) {
         "" => None,
         text => NodeTarget::parse(text, roster).ok(),
@@ -123,7 +123,7 @@ pub(crate) fn shape_node(params: &Params, roster: &Roster) -> Option<NodeTarget>
 }
 
 /// Checks that the parameters of a link fault apply to its target.
-pub(crate) fn check(
+pub(crate) fn check_params(
     fault: &'static str,
     target: &Target,
     params: &Params,
@@ -140,7 +140,7 @@ pub(crate) fn check(
             shape.is_one_way(),
             shape.has_sides(),
         ),
-        LinkTarget::Apart(nodes) => (false, false, nodes.are_servers(roster)),
+        LinkTarget::Apart(nodes) => (false, false, nodes.selects_only_servers(roster)),
         LinkTarget::Between(_) => (false, false, false),
     };
     let given = params.text(NODE.name);
@@ -149,7 +149,7 @@ pub(crate) fn check(
         if !has_center {
             return contradiction(format!("`node` does not apply to the target `{target}`"));
         }
-        if !node.is_single() || !node.are_servers(roster) {
+        if !node.selects_one_node() || !node.selects_only_servers(roster) {
             return contradiction(format!("`node` must be a single server, found `{given}`"));
         }
     }
@@ -158,7 +158,7 @@ pub(crate) fn check(
             "`direction` does not apply to the target `{target}`"
         ));
     }
-    if clients_side(params) != Side::Both && !sides {
+    if side_reachable_by_clients(params) != Side::Both && !sides {
         let side = params.text(CLIENTS.name);
         return contradiction(format!(
             "clients = \"{side}\" requires a two-sided partition, found `{target}`"
@@ -167,15 +167,15 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// Describes how long a change took from the first link to the last.
-fn describe_spread(applied: &Applied) -> String {
+/// Describes the time between the first and the last link being updated.
+fn describe_apply_duration(applied: &Applied) -> String {
     match applied.at_ns.saturating_sub(applied.first_ns) {
         0 => "simultaneously".to_owned(),
         ns => format!("within {:.1} ms, separately on each host", ns as f64 / 1e6),
     }
 }
 
-fn applied_facts(applied: &Applied) -> Value {
+fn applied_to_json(applied: &Applied) -> Value {
     let Applied {
         first_ns,
         at_ns,
@@ -192,7 +192,7 @@ pub(crate) struct LinkFault {
 
 impl LinkFault {
     pub(crate) fn new(strike: Strike) -> LinkFault {
-        let policy = strike.impact.effect.on_links();
+        let policy = strike.impact.effect.link_policy();
         if policy.ports != Ports::ALL {
             strike.annotate("ports", policy.ports.listed().collect::<Vec<_>>());
         }
@@ -210,9 +210,9 @@ impl LinkFault {
                 let says = format!(
                     "{} directed links changed {}",
                     links.len(),
-                    describe_spread(&applied)
+                    describe_apply_duration(&applied)
                 );
-                Ok(Evidence::new(says, applied_facts(&applied)))
+                Ok(Evidence::new(says, applied_to_json(&applied)))
             }
             Err(error) => Err(Evidence::says(format!(
                 "cannot apply the link fault: {error}"
@@ -224,8 +224,8 @@ impl LinkFault {
     pub(crate) async fn heal(&self) -> Proof {
         match self.strike.installed().clear_links(self.strike.id()).await {
             Ok(Some(applied)) => {
-                let says = format!("links cleared {}", describe_spread(&applied));
-                Ok(Evidence::new(says, applied_facts(&applied)))
+                let says = format!("links cleared {}", describe_apply_duration(&applied));
+                Ok(Evidence::new(says, applied_to_json(&applied)))
             }
             Ok(None) => Ok(Evidence::says("nothing was injected".to_owned())),
             Err(error) => Err(Evidence::says(format!("cannot restore the links: {error}"))),
@@ -247,31 +247,36 @@ impl LinkFault {
 /// The injection of a link fault that stays the same until it is healed.
 pub(crate) fn steady_injection(strike: Strike, expected: ExpectedState) -> Box<dyn Injection> {
     let hold = LinkFault::new(strike);
-    Box::new(SteadyLinks {
+    Box::new(SteadyLinkInjection {
         hold,
         expected,
         was_verified: false,
     })
 }
 
-struct SteadyLinks {
+struct SteadyLinkInjection {
     hold: LinkFault,
     expected: ExpectedState,
-    /// Whether probes have shown the fault. They cannot while other faults cut all its links.
+    /// Whether probes have verified the fault, which is impossible while other faults cut all its
+    /// links.
     was_verified: bool,
 }
 
-impl SteadyLinks {
-    /// The target links on which no other fault has a policy that satisfies `counts`.
-    fn links_without(&self, counts: fn(LinkPolicy) -> bool) -> BTreeSet<(String, String)> {
+impl SteadyLinkInjection {
+    /// The target links, except those on which another fault has a policy that satisfies `masks`.
+    fn unmasked_links(&self, masks: fn(LinkPolicy) -> bool) -> BTreeSet<(String, String)> {
         let strike = &self.hold.strike;
-        strike.links() - &strike.run.active().links_of_others(strike.id(), counts)
+        strike.links()
+            - &strike
+                .run
+                .active_faults()
+                .links_of_other_faults(strike.id(), masks)
     }
 
-    /// Probes all links. Where other faults cut them all, the count of affected packets decides
-    /// instead whether the fault took effect, if the network has one.
-    async fn probe_all(&mut self) -> Proof {
-        let is_masked = |links: &Self| links.links_without(|other| other.drop).is_empty();
+    /// Probes all target links. If other faults cut them all and the network counts packets, a
+    /// failed probe is accepted: the packet count then decides whether the fault took effect.
+    async fn probe_all_links(&mut self) -> Proof {
+        let is_masked = |links: &Self| links.unmasked_links(|other| other.drop).is_empty();
         let was_masked = is_masked(self);
         let proof = self.hold.verify_state(self.expected).await;
         self.was_verified = proof.is_ok();
@@ -289,7 +294,7 @@ impl SteadyLinks {
 }
 
 #[async_trait]
-impl Injection for SteadyLinks {
+impl Injection for SteadyLinkInjection {
     fn strike(&self) -> &Strike {
         &self.hold.strike
     }
@@ -299,21 +304,21 @@ impl Injection for SteadyLinks {
     }
 
     async fn verify(&mut self) -> Proof {
-        self.probe_all().await
+        self.probe_all_links().await
     }
 
-    /// A fault that was verified has taken effect, even if another one masks it later. So only
-    /// the links that it has to itself are probed again.
+    /// Probes only the links that no other fault affects: a verified fault has taken effect even if
+    /// another one masks it later.
     async fn recheck(&mut self) -> Proof {
         if !self.was_verified {
-            return self.probe_all().await;
+            return self.probe_all_links().await;
         }
         let hold = &self.hold;
-        let mut own = self.links_without(|_| true);
+        let mut own = self.unmasked_links(|_| true);
         while !own.is_empty() {
             let installed = hold.strike.installed();
             let proof = probe::verify_state(installed, &own, &hold.policy, self.expected).await;
-            let still_own = &own & &self.links_without(|_| true);
+            let still_own = &own & &self.unmasked_links(|_| true);
             if proof.is_ok() || still_own == own {
                 return proof;
             }

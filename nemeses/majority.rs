@@ -7,14 +7,13 @@
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Connectivity {
     up: Vec<bool>,
-    /// Row `a` holds, for each `b`, whether packets from `a` reach `b`.
+    /// `reaches[a][b]` is whether packets from `a` reach `b`.
     reaches: Vec<Vec<bool>>,
-    /// Row `a` holds, for each `b`, whether the links between them are too slow for an election.
+    /// `slow[a][b]` is whether the links between `a` and `b` are too slow for an election.
     slow: Vec<Vec<bool>>,
 }
 
 impl Connectivity {
-    /// A graph in which all servers are up and connected.
     pub(crate) fn fully_connected(servers: usize) -> Connectivity {
         Connectivity {
             up: vec![true; servers],
@@ -28,7 +27,6 @@ impl Connectivity {
         self.up[server] = false;
     }
 
-    /// Marks a directed link as cut.
     pub(crate) fn set_cut(&mut self, from: usize, to: usize) {
         self.reaches[from][to] = false;
     }
@@ -67,13 +65,13 @@ impl Connectivity {
 
     /// The fewest servers to exclude so that the rest are up and fully connected. A quorum budget
     /// limits this number.
-    pub(crate) fn count_harmed(&self) -> usize {
+    pub(crate) fn count_affected_servers(&self) -> usize {
         self.up.len() - self.largest_clique(&self.servers_up(), 0)
     }
 
-    /// The size of the largest set of `candidates` that are all linked to each other, if it is
-    /// larger than `known`. Branches on one candidate at a time; clusters have few servers, and
-    /// those without cuts take no branch at all.
+    /// The size of the largest fully connected subset of `candidates`, or `known` if that is
+    /// larger. Uses branch and bound, which is fast because clusters are small and uncut servers
+    /// need no branch.
     fn largest_clique(&self, candidates: &[usize], known: usize) -> usize {
         if candidates.len() <= known {
             return known;
@@ -110,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    /// Computes the majority flag and the affected count by trying every subset of servers.
+    /// Computes `has_majority` and `count_affected_servers` by trying every subset of servers.
     fn evaluate_by_brute_force(graph: &Connectivity) -> (bool, usize) {
         let n = graph.up.len();
         let in_time = |a: usize, b: usize| graph.are_connected(a, b) && !graph.slow[a][b];
@@ -152,22 +150,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn majority_and_harmed_count_agree_with_brute_force(graph in connectivity_graphs()) {
-            let counted = (graph.has_majority(), graph.count_harmed());
+        fn majority_and_affected_count_agree_with_brute_force(graph in connectivity_graphs()) {
+            let counted = (graph.has_majority(), graph.count_affected_servers());
             prop_assert_eq!(counted, evaluate_by_brute_force(&graph));
         }
     }
 
     #[test]
-    fn a_hub_is_enough_for_a_majority_but_not_for_the_budget() {
+    fn a_partial_partition_keeps_a_majority_but_affects_one_server() {
         // n1 and n3 cannot reach each other, both reach n2: n2 may lead all three.
         let mut graph = Connectivity::fully_connected(3);
         graph.set_cut(0, 2);
         assert!(graph.has_majority());
-        assert_eq!(graph.count_harmed(), 1);
+        assert_eq!(graph.count_affected_servers(), 1);
         graph.set_down(1);
         assert!(!graph.has_majority());
-        assert_eq!(graph.count_harmed(), 2);
+        assert_eq!(graph.count_affected_servers(), 2);
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! Shared by membership faults: removes the target nodes, adds a spare, and reverses both when the
-//! fault is healed. Majorities and targets follow each change.
+//! The injection shared by membership faults: removes the target nodes or adds spares, and reverses
+//! the changes on healing. The majority calculation and target resolution use the updated
+//! membership.
 
 use std::time::Duration;
 
@@ -16,11 +17,11 @@ pub(crate) const EVIDENCE: &str = "\
     without data, and is read before it is removed. \
     The event field `members` lists the new membership.";
 
-/// How long one change and its reversal usually take.
+/// The usual duration of one membership change and its reversal.
 pub(crate) const CHANGE_OVERHEAD: Duration = Duration::from_secs(8);
 
-/// The injection that makes these changes for each target node.
-pub(crate) fn arm(strike: Strike, changes: &'static [Change]) -> Box<dyn Injection> {
+/// Creates an injection that makes these membership changes for each target node.
+pub(crate) fn injection(strike: Strike, changes: &'static [Change]) -> Box<dyn Injection> {
     Box::new(MembershipInjection {
         strike,
         changes,
@@ -48,27 +49,33 @@ struct MembershipInjection {
 
 impl MembershipInjection {
     fn members(&self) -> Vec<String> {
-        self.strike.run.active().servers.clone()
+        self.strike.run.active_faults().servers.clone()
     }
 
-    async fn apply(&self, change: Change, node: &str) -> Result<(), String> {
+    async fn apply_change(&self, change: Change, node: &str) -> Result<(), String> {
         let (strike, system) = (&self.strike, self.strike.deployment()?);
         if change == Change::Remove && !self.has_failed {
-            system.read_member(node, &|| strike.is_disturbed()).await;
+            system
+                .read_member(node, &|| strike.may_delay_catch_up())
+                .await;
         }
         // A joining node enlarges the quorum before it can vote.
         if change == Change::Add && !self.members().iter().any(|member| member == node) {
-            strike.run.active().servers.push(node.to_owned());
+            strike.run.active_faults().servers.push(node.to_owned());
         }
-        strike.claim(node).await;
+        strike.claim_node(node).await;
         let done = match change {
             Change::Add => system.add_member(node).await,
             Change::Remove => system.remove_member(node).await,
         };
         if change == Change::Remove && done.is_ok() {
-            strike.run.active().servers.retain(|member| member != node);
+            strike
+                .run
+                .active_faults()
+                .servers
+                .retain(|member| member != node);
         }
-        strike.release();
+        strike.release_claim();
         strike.annotate("members", self.members());
         done
     }
@@ -114,7 +121,7 @@ impl Injection for MembershipInjection {
         for (change, node) in changes {
             in_use.insert(node.clone());
             self.attempted.push((change, node.clone()));
-            let done = self.apply(change, &node).await;
+            let done = self.apply_change(change, &node).await;
             self.has_failed = done.is_err();
             done?;
         }
@@ -137,14 +144,14 @@ impl Injection for MembershipInjection {
     }
 
     async fn heal(&mut self) -> Proof {
-        self.strike.blame_system();
+        self.strike.attribute_heal_failure_to_system();
         let mut in_use = self.strike.run.membership.lock().await;
         for (change, node) in self.attempted.iter().rev() {
             let reverse = match change {
                 Change::Add => Change::Remove,
                 Change::Remove => Change::Add,
             };
-            self.apply(reverse, node).await?;
+            self.apply_change(reverse, node).await?;
             in_use.remove(node);
         }
         Ok("the membership was restored".to_owned().into())

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::access::ConsensusGroup;
-use crate::active_faults::{Impact, count_harmed_by};
+use crate::active_faults::{Impact, count_affected_servers_of};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::fault::Fault;
@@ -54,11 +54,11 @@ pub struct PlannedFault {
     pub for_ns: Option<u64>,
     /// Every parameter with its value.
     pub params: Params,
-    /// The name by which triggers refer to it.
+    /// The name by which triggers refer to this fault.
     pub name: Option<String>,
-    /// The event that starts it, once `at_ns` has passed.
+    /// The event that starts the fault, once `at_ns` has passed.
     pub trigger: Option<Trigger>,
-    /// The parameters of the system that it changes.
+    /// The system parameters that the fault changes, as in an upgrade.
     pub system_params: Params,
     pub(crate) target: Target,
 }
@@ -95,7 +95,7 @@ impl PlannedFault {
             .unwrap_or_else(|| fault.default_target().to_owned());
         let target = Target::parse(&text, fault.target_kind(), name, roster)?;
         if fault.target_kind() != TargetKind::Nodes {
-            links::check(name, &target, &params, roster)?;
+            links::check_params(name, &target, &params, roster)?;
         }
         fault.check(&params)?;
         let stays = fault.effect(&params).stays();
@@ -126,12 +126,12 @@ impl PlannedFault {
         })
     }
 
-    /// The target as it is written.
+    /// The target in the syntax of plan files.
     pub fn target(&self) -> String {
         self.target.to_string()
     }
 
-    /// The fault as it is written in a file, with everything explicit.
+    /// Converts the fault to its plan file form, with all defaults filled in.
     pub fn to_raw(&self) -> RawFault {
         let lasts = self.for_ns.map_or_else(|| "end".to_owned(), exact_ns);
         RawFault {
@@ -167,11 +167,13 @@ impl PlannedFault {
         }
     }
 
-    /// Whether the target names this node of a non-server role, or that role.
+    /// Whether the target can resolve to this non-server node, by its name or by its role.
     pub fn may_target(&self, node: &str, roster: &Roster) -> bool {
         match &self.target {
             Target::Nodes(NodeTarget::Named(names)) => names.iter().any(|name| name == node),
-            Target::Nodes(NodeTarget::OfRole(_, role)) => roster.of_role(role).is_server(node),
+            Target::Nodes(NodeTarget::OfRole(_, role)) => {
+                roster.restricted_to_role(role).is_server(node)
+            }
             _ => false,
         }
     }
@@ -217,7 +219,8 @@ impl PlannedFault {
             )
     }
 
-    /// Whether it isolates a server, by default the leader, while clients can still reach it.
+    /// Whether the fault partitions one server, by default the leader, from the majority while
+    /// clients can still reach it.
     pub fn isolates_server(&self) -> bool {
         let Target::Links {
             links,
@@ -233,11 +236,11 @@ impl PlannedFault {
         );
         isolates
             && self.effect() == Effect::Cut
-            && links::clients_side(&self.params) != links::Side::Majority
+            && links::side_reachable_by_clients(&self.params) != links::Side::Majority
     }
 
     /// How long the target is continuously unresponsive, in nanoseconds.
-    pub(crate) fn silent_ns(&self) -> u64 {
+    pub(crate) fn unresponsive_ns(&self) -> u64 {
         let mut for_ns = self.for_ns.unwrap_or(u64::MAX);
         if self.is_flapping() {
             for_ns = for_ns.min(self.params.duration_ns(links::DOWN.name));
@@ -245,13 +248,13 @@ impl PlannedFault {
         self.effect().silent_ns(for_ns)
     }
 
-    /// Whether its links go down and up repeatedly.
+    /// Whether the target links are cut and restored repeatedly.
     pub fn is_flapping(&self) -> bool {
         matches!(self.target, Target::Links { flapping: true, .. })
     }
 
     /// The fault's impact, given its resolved target and the processes on those nodes.
-    pub(crate) fn impact(
+    pub(crate) fn impact_on(
         &self,
         resolved: &ResolvedTarget,
         processes: Vec<(String, String)>,
@@ -288,8 +291,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Builds a plan. `seed` makes the random choices in resolving targets. With `max_harmed`, at
-    /// most that many servers are affected at once: faults that would exceed it at run time are
+    /// Builds a plan. `seed` determines the random choices in target resolution. With `max_harmed`,
+    /// at most that many servers are affected at once: faults that would exceed it at run time are
     /// postponed.
     ///
     /// # Errors
@@ -319,7 +322,7 @@ impl Plan {
     }
 
     /// The faults with their ids, which start at 1.
-    pub(crate) fn numbered(&self) -> impl Iterator<Item = (u64, &PlannedFault)> {
+    pub(crate) fn faults_with_ids(&self) -> impl Iterator<Item = (u64, &PlannedFault)> {
         (1..).zip(&self.faults)
     }
 
@@ -331,7 +334,7 @@ impl Plan {
         let longest = self
             .faults
             .iter()
-            .map(PlannedFault::silent_ns)
+            .map(PlannedFault::unresponsive_ns)
             .max()
             .unwrap_or_default();
         let missed = timing.described_timeouts().filter(|&(_, ns)| longest <= ns);
@@ -354,18 +357,19 @@ impl Plan {
                 Ok(())
             }
         };
-        for (id, planned) in self.numbered() {
+        for (id, planned) in self.faults_with_ids() {
             let faults = format!("fault {id} ({} {})", planned.fault.name(), planned.target());
-            refuse(faults, self.min_harmed(planned))?;
+            refuse(faults, self.min_affected_servers(planned))?;
         }
-        for (_, starting) in self.numbered() {
+        for (_, starting) in self.faults_with_ids() {
             let known = self
-                .numbered()
+                .faults_with_ids()
                 .filter(|(_, other)| other.is_active_at(starting.at_ns));
             let known: Vec<(u64, Impact)> = known
                 .filter_map(|(id, other)| Some((id, self.static_impact(other)?)))
                 .collect();
-            let harmed = count_harmed_by(&self.roster, known.iter().map(|(_, impact)| impact));
+            let harmed =
+                count_affected_servers_of(&self.roster, known.iter().map(|(_, impact)| impact));
             let ids: Vec<String> = known.iter().map(|(id, _)| id.to_string()).collect();
             refuse(format!("faults {} together", ids.join(", ")), harmed)?;
         }
@@ -373,10 +377,10 @@ impl Plan {
     }
 
     /// The minimum number of servers that a fault affects, over all possible leaders.
-    fn min_harmed(&self, planned: &PlannedFault) -> usize {
+    fn min_affected_servers(&self, planned: &PlannedFault) -> usize {
         let leaders = self.roster.servers.iter();
         let impacts = leaders.filter_map(|leader| self.impact_with_leader(planned, leader));
-        let harmed = impacts.map(|impact| count_harmed_by(&self.roster, [&impact]));
+        let harmed = impacts.map(|impact| count_affected_servers_of(&self.roster, [&impact]));
         harmed.min().unwrap_or_default()
     }
 
@@ -430,7 +434,7 @@ impl Plan {
                 .collect(),
             ResolvedTarget::Links(_) => Vec::new(),
         };
-        Some(planned.impact(&resolved, processes))
+        Some(planned.impact_on(&resolved, processes))
     }
 }
 
@@ -464,7 +468,7 @@ mod tests {
         PlannedFault::resolve(raw, &roster(3), &Timing::default())
     }
 
-    fn plan(raws: Vec<RawFault>, servers: usize, max: Option<usize>) -> Result<Plan, Error> {
+    fn build_plan(raws: Vec<RawFault>, servers: usize, max: Option<usize>) -> Result<Plan, Error> {
         let roster = roster(servers);
         let timing = Timing::default();
         let faults = raws
@@ -600,7 +604,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_that_must_exceed_the_budget_is_refused() {
+    fn a_plan_that_always_exceeds_max_harmed_is_rejected() {
         let freeze = |target: &str, at: &str, lasts: &str| RawFault {
             at: at.to_owned(),
             ..raw_fault("freeze", target, lasts, json!({}))
@@ -626,7 +630,7 @@ mod tests {
                 3,
             ),
         ] {
-            let error = plan(raws, 5, Some(max)).unwrap_err();
+            let error = build_plan(raws, 5, Some(max)).unwrap_err();
             let Error::Budget {
                 harmed: counted, ..
             } = &error
@@ -649,7 +653,7 @@ mod tests {
                 freeze("holder", "1s", "5s"),
             ],
         ] {
-            plan(raws, 5, Some(1)).unwrap();
+            build_plan(raws, 5, Some(1)).unwrap();
         }
     }
 
@@ -661,7 +665,7 @@ mod tests {
             ..Timing::default()
         };
         let notes = |fault, target, lasts| {
-            plan(vec![raw_fault(fault, target, lasts, json!({}))], 3, None)
+            build_plan(vec![raw_fault(fault, target, lasts, json!({}))], 3, None)
                 .unwrap()
                 .notes(&timing)
         };

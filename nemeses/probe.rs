@@ -43,7 +43,7 @@ struct ProbeCounts {
 }
 
 impl ProbeCounts {
-    fn facts(&self) -> Value {
+    fn to_json(&self) -> Value {
         let (link, sent) = (link_name(&self.link), self.sent);
         json!({ "link": link, "sent": sent, "received": self.received, "dropped": self.dropped })
     }
@@ -67,9 +67,9 @@ pub(crate) enum ExpectedState {
     Lossy(f64),
     /// Frames are delayed by at least about this long.
     Slow(Duration),
-    /// Bursts of frames show this symptom.
+    /// Bursts of probes are duplicated, reordered or rate-limited.
     Shows(Symptom),
-    /// Bursts show no trace of the fault. Links that another fault affects are left out.
+    /// Bursts of probes arrive unimpaired. Links that another fault affects are skipped.
     Unaffected,
     /// Frames pass again. Links that another fault still affects are skipped.
     Healed,
@@ -171,15 +171,15 @@ async fn probe_cut(
             .all(|observed| observed.dropped >= u64::from(PROBES))
             && control.iter().all(|observed| observed.received > 0)
     };
-    let observed = send_and_count(installed, merged.port, &watched, PROBES, enough).await?;
+    let observed = send_and_count_probes(installed, merged.port, &watched, PROBES, enough).await?;
     let (cut, control) = observed.split_at(links.len());
     Ok(check_cut(cut, control.first()))
 }
 
 fn check_cut(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
     let facts = json!({
-        "links": cut.iter().map(ProbeCounts::facts).collect::<Vec<_>>(),
-        "control": control.map(ProbeCounts::facts),
+        "links": cut.iter().map(ProbeCounts::to_json).collect::<Vec<_>>(),
+        "control": control.map(ProbeCounts::to_json),
     });
     if let Some(observed) = cut.iter().find(|observed| observed.received > 0) {
         let (link, received, sent) = (link_name(&observed.link), observed.received, observed.sent);
@@ -226,14 +226,14 @@ async fn probe_lossy(
 ) -> Result<Proof, Error> {
     // With so many probes the chance that none is lost is below 1 in 10^8.
     let count = (20.0 / loss.max(0.01)).ceil() as u32;
-    let open = open_links(merged, links);
+    let open = uncut_links(merged, links);
     let enough = |observed: &[ProbeCounts]| {
         observed
             .iter()
             .all(|observed| observed.received + observed.dropped >= u64::from(count))
     };
-    let observed = send_and_count(installed, merged.port, &open, count, enough).await?;
-    let facts = json!({ "links": observed.iter().map(ProbeCounts::facts).collect::<Vec<_>>() });
+    let observed = send_and_count_probes(installed, merged.port, &open, count, enough).await?;
+    let facts = json!({ "links": observed.iter().map(ProbeCounts::to_json).collect::<Vec<_>>() });
     // The drop counter alone is not enough: it includes what other faults drop on other ports.
     let is_lossless = |observed: &&ProbeCounts| {
         let policy = merged.matrix.get(&observed.link.0, &observed.link.1);
@@ -260,7 +260,7 @@ async fn probe_slow(
     merged: &LinkSnapshot,
     least: Duration,
 ) -> Result<Proof, Error> {
-    let open = open_links(merged, links);
+    let open = uncut_links(merged, links);
     let longest = open
         .iter()
         .filter_map(|(from, to)| merged.matrix.get(from, to).ok());
@@ -311,12 +311,12 @@ async fn probe_healed(
 ) -> Result<Proof, Error> {
     let clear: Vec<Link> = links
         .iter()
-        .filter(|link| is_clear(merged, link))
+        .filter(|link| is_link_unimpaired(merged, link))
         .cloned()
         .collect();
     let enough = |observed: &[ProbeCounts]| observed.iter().all(|observed| observed.received > 0);
-    let observed = send_and_count(installed, merged.port, &clear, PROBES, enough).await?;
-    let facts = json!({ "links": observed.iter().map(ProbeCounts::facts).collect::<Vec<_>>() });
+    let observed = send_and_count_probes(installed, merged.port, &clear, PROBES, enough).await?;
+    let facts = json!({ "links": observed.iter().map(ProbeCounts::to_json).collect::<Vec<_>>() });
     if let Some(observed) = observed.iter().find(|observed| observed.received == 0) {
         let says = format!(
             "0 of {} probes passed {}",
@@ -336,13 +336,13 @@ async fn probe_healed(
 }
 
 /// The links that no other fault cuts, on which probes can therefore arrive.
-fn open_links(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
+fn uncut_links(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
     let open = |(from, to): &&Link| merged.matrix.get(from, to).is_ok_and(|policy| !policy.drop);
     links.iter().filter(open).cloned().collect()
 }
 
-/// Appends to a summary how many links could not be probed because another fault cuts them. Fails
-/// if that is all of them.
+/// Appends to a summary the number of links that could not be probed because another fault cuts
+/// them. Fails if no link could be probed.
 fn note_masked_links(open: usize, links: usize, says: &str) -> Result<String, Evidence> {
     match (open, links - open) {
         (0, _) => Err(Evidence::says(
@@ -353,7 +353,7 @@ fn note_masked_links(open: usize, links: usize, says: &str) -> Result<String, Ev
     }
 }
 
-fn is_clear(merged: &LinkSnapshot, (from, to): &Link) -> bool {
+fn is_link_unimpaired(merged: &LinkSnapshot, (from, to): &Link) -> bool {
     merged
         .matrix
         .get(from, to)
@@ -368,7 +368,7 @@ fn control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
     let all = names
         .iter()
         .flat_map(|a| names.iter().map(move |b| (a.clone(), b.clone())));
-    let clear = all.filter(|link| link.0 != link.1 && is_clear(merged, link));
+    let clear = all.filter(|link| link.0 != link.1 && is_link_unimpaired(merged, link));
     clear.max_by_key(|link| {
         let back = link.0 == *to && link.1 == *from;
         // Break ties by name, so that the evidence is deterministic.
@@ -381,7 +381,7 @@ fn control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
     })
 }
 
-async fn send(
+async fn send_probes_from_port(
     installed: &Installed,
     source_port: Option<u16>,
     (from, to): &Link,
@@ -402,7 +402,7 @@ async fn send(
 
 /// Sends probes on all links at once, and counts them until `enough` is satisfied or the timeout
 /// expires.
-async fn send_and_count(
+async fn send_and_count_probes(
     installed: &Installed,
     port: Option<u16>,
     links: &[Link],
@@ -422,13 +422,13 @@ async fn send_and_count(
         .iter()
         .map(|(from, to)| Ok((at(from)?, at(to)?)))
         .collect::<Result<_, Error>>()?;
-    let nonces: Vec<u64> = links.iter().map(|_| installed.nonce()).collect();
+    let nonces: Vec<u64> = links.iter().map(|_| installed.next_nonce()).collect();
     let before = access.drops().await?;
     let probed = links.iter().zip(&nonces);
     let sent = join_all(
         probed
             .clone()
-            .map(|(link, &nonce)| send(installed, port, link, nonce, count)),
+            .map(|(link, &nonce)| send_probes_from_port(installed, port, link, nonce, count)),
     );
     sent.await.into_iter().collect::<Result<Vec<()>, Error>>()?;
     let deadline = Instant::now() + ARRIVAL_TIMEOUT;
@@ -456,10 +456,10 @@ async fn send_and_count(
     }
 }
 
-/// The attempts to observe a datagram in flight. On a busy host, polls are so far apart that one
-/// attempt gives a poor lower bound on the delay.
+/// The maximum number of attempts to measure a link's delay. On a busy host, polls are so far apart
+/// that one attempt gives a poor lower bound.
 const DELAY_TRIES: usize = 6;
-/// Datagrams in each try: another fault may cause packet loss on the same link.
+/// The number of datagrams per delay measurement; several, because another fault may drop some.
 const DELAY_PROBES: u32 = 16;
 
 /// A lower bound on a link's delay: the time of the last poll before a probe arrived. Retries until
@@ -487,8 +487,8 @@ async fn measure_delay_once(
     link: &Link,
     timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
-    let nonce = installed.nonce();
-    send(installed, port, link, nonce, DELAY_PROBES).await?;
+    let nonce = installed.next_nonce();
+    send_probes_from_port(installed, port, link, nonce, DELAY_PROBES).await?;
     let sent = Instant::now();
     let mut missing = Duration::ZERO;
     while sent.elapsed() < timeout {

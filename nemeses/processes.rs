@@ -25,12 +25,12 @@ pub(crate) const COMMAND: Param = Param {
     about: "target only this program of a service, named as in `ps -o comm`; empty for all",
 };
 
-/// The process states of one service, as evidence data.
-pub(crate) fn facts<T: Serialize>(node: &str, process: &str, states: &[T]) -> Value {
+/// The process states of one service, as JSON for the ledger.
+pub(crate) fn process_states_json<T: Serialize>(node: &str, process: &str, states: &[T]) -> Value {
     json!({ "node": node, "process": process, "states": states })
 }
 
-/// Combines the results for each service into one proof, which fails if any of them failed.
+/// Combines per-service results into the result of one step, which fails if any of them failed.
 pub(crate) fn combine_results(
     parts: impl IntoIterator<Item = Result<Value, String>>,
     says: impl FnOnce(&[Value]) -> String,
@@ -102,7 +102,7 @@ impl Termination {
             parts.push(ended.and_then(|ended| {
                 let in_context = |what: String| Err(format!("{process} on {node}: {what}"));
                 let (gone, by) = (ended.gone, ended.signal);
-                let seen = facts(node, process, &ended.processes);
+                let seen = process_states_json(node, process, &ended.processes);
                 *before = ended.processes;
                 match gone {
                     true if by == signal => Ok(seen),
@@ -181,13 +181,13 @@ impl Termination {
             parts.push(match installed.live_processes(node, service).await {
                 Err(error) => Err(in_context(&error.to_string())),
                 Ok(now) if now.is_empty() && !may_exit => {
-                    self.strike.blame_system();
+                    self.strike.attribute_heal_failure_to_system();
                     Err(in_context("exited immediately after starting"))
                 }
                 Ok(now) if any_still_alive(before, &now) => {
                     Err(in_context("an old process is still running"))
                 }
-                Ok(now) => Ok(facts(node, process, &now)),
+                Ok(now) => Ok(process_states_json(node, process, &now)),
             });
         }
         combine_results(parts, |done| {

@@ -36,7 +36,7 @@ pub struct Choices {
     /// The faults, each with its targets. An empty list means [`Fault::random_targets`]. Targets
     /// that this cluster can never match are skipped.
     pub faults: Vec<(&'static dyn Fault, Vec<String>)>,
-    /// Whether clients hold locks, so that `holder` is one of the usual targets.
+    /// Whether clients hold locks, so that `holder` is among the default targets.
     pub holders: bool,
     /// The earliest start of a fault, in nanoseconds since the run began.
     pub from_ns: u64,
@@ -60,7 +60,7 @@ pub fn random(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<RawFault>, Error> {
-    let options = valid_choices(seed, choices, roster, timing)?;
+    let options = valid_candidates(seed, choices, roster, timing)?;
     let mut dice = Seed::new(seed).dice("plan");
     let quiet_ns = choices.quiet_ns.unwrap_or_else(|| timing.longest_ns());
     let mut faults: Vec<RawFault> = Vec::new();
@@ -69,7 +69,7 @@ pub fn random(
     let mut busy_ns = at_ns;
     // The latest ends of partitions and of link impairments.
     let (mut cut_ns, mut impaired_ns) = (0, 0);
-    let silencing: Vec<Choice> = options
+    let silencing: Vec<FaultCandidate> = options
         .iter()
         .filter(|choice| choice.silences)
         .cloned()
@@ -131,7 +131,7 @@ pub fn random_v2(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<RawFault>, Error> {
-    let options = valid_choices(seed, choices, roster, timing)?;
+    let options = valid_candidates(seed, choices, roster, timing)?;
     let mut silencing = options.clone();
     silencing.retain(|choice| choice.silences);
     let mut dice = Seed::new(seed).dice("plan/2");
@@ -148,7 +148,7 @@ pub fn random_v2(
     let mut faults = Vec::new();
     let mut busy_ns = choices.from_ns;
     // The previous fault and its midpoint, if it is the only active one.
-    let mut alone: Option<(&Choice, u64)> = None;
+    let mut alone: Option<(&FaultCandidate, u64)> = None;
     loop {
         let is_first = faults.is_empty();
         let from = if is_first && !silencing.is_empty() {
@@ -199,8 +199,8 @@ pub fn random_v3(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<PlannedFault>, Error> {
-    let options = valid_choices(seed, choices, roster, timing)?;
-    let kinds: Vec<&[Choice]> = options
+    let options = valid_candidates(seed, choices, roster, timing)?;
+    let kinds: Vec<&[FaultCandidate]> = options
         .chunk_by(|a, b| a.fault.name() == b.fault.name())
         .collect();
     let mut dice = Seed::new(seed).dice("plan/3");
@@ -217,9 +217,9 @@ pub fn random_v3(
     let until_ns = choices.until_ns - longest_ns.min(time_ns - 2 * longest_ns);
     let mut faults: Vec<PlannedFault> = Vec::new();
     let mut busy_ns = choices.from_ns;
-    let mut alone: Option<(&Choice, u64)> = None;
+    let mut alone: Option<(&FaultCandidate, u64)> = None;
     // Every kind is drawn once before any is drawn again.
-    let mut round: Vec<&[Choice]> = Vec::new();
+    let mut round: Vec<&[FaultCandidate]> = Vec::new();
     loop {
         let is_first = faults.is_empty();
         if round.is_empty() {
@@ -229,7 +229,7 @@ pub fn random_v3(
             .iter()
             .position(|kind| is_first && kind.iter().any(|choice| choice.silences));
         let kind = round.remove(silencing.unwrap_or(0));
-        let targets: Vec<&Choice> = kind
+        let targets: Vec<&FaultCandidate> = kind
             .iter()
             .filter(|choice| choice.silences || silencing.is_none())
             .collect();
@@ -247,7 +247,7 @@ pub fn random_v3(
             for_ns = for_ns.max(2 * ttl_ns);
         }
         let overlaps = dice.below(2) == 0 && choices.max_harmed.is_none();
-        let is_quick = |choice: &Choice| {
+        let is_quick = |choice: &FaultCandidate| {
             !choice.fault.is_gradual()
                 && !choice.fault.stops_agent()
                 && !choice.fault.requirements().contains(&Requirement::Servers)
@@ -311,17 +311,17 @@ pub fn random_v3(
 
 /// A fault and target that a random plan can draw.
 #[derive(Clone)]
-struct Choice {
+struct FaultCandidate {
     fault: &'static dyn Fault,
     target: String,
     effect: Effect,
-    /// Whether it can make its target unresponsive for longer than the system's timeouts.
+    /// Whether the fault can make its target unresponsive for longer than the system's timeouts.
     silences: bool,
     needs_leader: bool,
     needs_holder: bool,
 }
 
-impl Choice {
+impl FaultCandidate {
     fn to_raw(&self, at_ns: u64, for_ns: u64) -> RawFault {
         RawFault {
             at: format_ms(at_ns),
@@ -332,20 +332,21 @@ impl Choice {
         }
     }
 
-    /// Whether it can begin while `active` lasts, with both taking effect.
-    fn can_overlap(&self, active: &Choice) -> bool {
+    /// Whether this fault can begin while `active` is in effect, with neither blocking or masking
+    /// the other.
+    fn can_overlap(&self, active: &FaultCandidate) -> bool {
         let needs_servers = self.needs_leader || self.needs_holder || active.needs_holder;
         !needs_servers && self.effect.hits_programs() != active.effect.hits_programs()
     }
 }
 
 /// Every combination of fault and target that is valid for this cluster and its budget.
-fn valid_choices(
+fn valid_candidates(
     seed: u64,
     choices: &Choices,
     roster: &Roster,
     timing: &Timing,
-) -> Result<Vec<Choice>, Error> {
+) -> Result<Vec<FaultCandidate>, Error> {
     let mut options = Vec::new();
     for (fault, targets) in &choices.faults {
         let usual = fault
@@ -369,14 +370,15 @@ fn valid_choices(
                 Ok(one)
             });
             match planned {
-                Ok(planned) => options.push(Choice {
+                Ok(planned) => options.push(FaultCandidate {
                     fault: *fault,
                     target,
                     effect: planned.effect(),
                     needs_leader: planned.needs_leader(roster),
                     needs_holder: planned.needs_holder(roster),
                     // Clock skew only makes its target appear unresponsive.
-                    silences: planned.effect().stops() && planned.silent_ns() > timing.longest_ns(),
+                    silences: planned.effect().stops()
+                        && planned.unresponsive_ns() > timing.longest_ns(),
                 }),
                 Err(Error::MatchesNothing { .. } | Error::Budget { .. }) => {}
                 Err(error) => return Err(error),
@@ -428,7 +430,7 @@ mod tests {
         op_timeout_ns: None,
     };
 
-    fn choices(seconds: u64, max_harmed: Option<usize>) -> Choices {
+    fn all_fault_choices(seconds: u64, max_harmed: Option<usize>) -> Choices {
         Choices {
             faults: FAULTS.iter().map(|fault| (*fault, Vec::new())).collect(),
             holders: true,
@@ -454,11 +456,11 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_gives_a_pinned_plan() {
+    fn a_seed_reproduces_the_golden_plan() {
         let names = ["freeze", "kill", "cut", "slow", "lossy"];
         let choices = Choices {
             faults: names.map(|name| (find(name).unwrap(), Vec::new())).into(),
-            ..choices(60, None)
+            ..all_fault_choices(60, None)
         };
         let faults = random(7, &choices, &roster(3), &TIMING).unwrap();
         assert_eq!(
@@ -480,7 +482,7 @@ mod tests {
     fn every_plan_is_valid_ends_in_time_and_outlasts_the_timeouts() {
         for seed in 0..50 {
             for (servers, max_harmed) in [(1, None), (3, Some(1)), (5, Some(2)), (5, None)] {
-                let (choices, roster) = (choices(90, max_harmed), roster(servers));
+                let (choices, roster) = (all_fault_choices(90, max_harmed), roster(servers));
                 let faults = random(seed, &choices, &roster, &TIMING).unwrap();
                 let resolve = |raw| PlannedFault::resolve(raw, &roster, &TIMING).unwrap();
                 let faults: Vec<_> = faults.into_iter().map(resolve).collect();
@@ -490,7 +492,7 @@ mod tests {
                 assert!(ends.max().unwrap() <= choices.until_ns);
                 let plan = Plan::new(roster, seed, faults, max_harmed).unwrap();
                 let first = &plan.faults()[0];
-                assert!(first.silent_ns() > TIMING.longest_ns());
+                assert!(first.unresponsive_ns() > TIMING.longest_ns());
                 assert_eq!(plan.notes(&TIMING), Vec::<String>::new());
                 let links = plan.faults().iter();
                 let links = links.filter(|planned| !planned.effect().hits_programs());
@@ -508,9 +510,9 @@ mod tests {
 
     #[test]
     fn an_impossible_plan_fails_with_a_reason() {
-        let error = random(7, &choices(6, None), &roster(3), &TIMING).unwrap_err();
+        let error = random(7, &all_fault_choices(6, None), &roster(3), &TIMING).unwrap_err();
         assert!(error.to_string().contains("1s is too short"), "{error}");
-        let error = random(7, &choices(60, Some(0)), &roster(1), &TIMING);
+        let error = random(7, &all_fault_choices(60, Some(0)), &roster(1), &TIMING);
         // With a budget of 0, only the client can be paused or partitioned.
         assert!(
             format_faults(&error.unwrap())
@@ -519,7 +521,7 @@ mod tests {
         );
         let none = Choices {
             faults: Vec::new(),
-            ..choices(60, None)
+            ..all_fault_choices(60, None)
         };
         let error = random(7, &none, &roster(3), &TIMING).unwrap_err();
         assert!(matches!(error, Error::NothingToDraw(_)), "{error}");

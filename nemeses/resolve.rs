@@ -8,7 +8,7 @@ use params::Params;
 use random::Dice;
 
 use crate::access::ConsensusGroup;
-use crate::links::{Side, clients_side, direction_is_from, shape_node};
+use crate::links::{Side, central_node_param, direction_is_from, side_reachable_by_clients};
 use crate::shapes::{self, Cut};
 use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
 
@@ -32,7 +32,7 @@ pub(crate) enum ResolvedTarget {
 /// Why a target matches nothing at this moment.
 pub(crate) type ResolveError = String;
 
-/// The roles to look up before a target can be resolved.
+/// The dynamic roles, such as leader or lock holder, that must be looked up to resolve a target.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct RequiredRoles {
     pub(crate) leader: bool,
@@ -41,8 +41,8 @@ pub(crate) struct RequiredRoles {
     pub(crate) groups: Vec<String>,
 }
 
-/// The roles to look up before [`resolve`]. Lookups are slow while servers are unhealthy, so a
-/// fault that names its nodes must not wait for them.
+/// The roles that must be looked up before [`resolve`]. Lookups are slow while servers are
+/// unhealthy, so a fault that names its nodes must not wait for them.
 pub(crate) fn required_roles(target: &Target, params: &Params, roster: &Roster) -> RequiredRoles {
     let nodes: Vec<NodeTarget> = match target {
         Target::Nodes(nodes) => vec![nodes.clone()],
@@ -71,9 +71,9 @@ pub(crate) fn required_roles(target: &Target, params: &Params, roster: &Roster) 
     }
 }
 
-/// The central server of a shape, if it has one.
+/// The server on which a partition shape is centered, if it has one.
 fn central_node(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTarget> {
-    let given = shape_node(params, roster);
+    let given = central_node_param(params, roster);
     match shape {
         Shape::Halves | Shape::MajorityRing => None,
         Shape::LeaderMinority => Some(NodeTarget::Leader),
@@ -84,7 +84,6 @@ fn central_node(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTa
     }
 }
 
-/// Resolves a target to nodes or links.
 pub(crate) fn resolve(
     target: &Target,
     params: &Params,
@@ -94,7 +93,9 @@ pub(crate) fn resolve(
 ) -> Result<ResolvedTarget, ResolveError> {
     let mut resolver = Resolver { roster, now, dice };
     match target {
-        Target::Nodes(nodes) => resolver.nodes(nodes, &[]).map(ResolvedTarget::Nodes),
+        Target::Nodes(nodes) => resolver
+            .resolve_nodes(nodes, &[])
+            .map(ResolvedTarget::Nodes),
         Target::Links { links, .. } => {
             let links = match links {
                 LinkTarget::Between(list) => resolver.links_between(list)?,
@@ -126,7 +127,7 @@ impl Resolver<'_> {
     }
 
     /// The leader and the replicas of a consensus group.
-    fn group(&self, name: &str) -> Result<(String, &[String]), ResolveError> {
+    fn leader_and_replicas(&self, name: &str) -> Result<(String, &[String]), ResolveError> {
         let groups = &self.now.groups;
         if groups.is_empty() {
             return Err(
@@ -144,8 +145,8 @@ impl Resolver<'_> {
         Ok((leader, &group.replicas))
     }
 
-    /// The nodes of a target, excluding `taken`.
-    fn nodes(
+    /// Resolves a node selector, excluding the nodes in `taken`.
+    fn resolve_nodes(
         &mut self,
         target: &NodeTarget,
         taken: &[String],
@@ -161,9 +162,9 @@ impl Resolver<'_> {
         let (from, count) = match target {
             NodeTarget::Leader => (vec![self.leader()?], 1),
             NodeTarget::Follower => (free(Some(&self.leader()?)), 1),
-            NodeTarget::LeaderOf(group) => (vec![self.group(group)?.0], 1),
+            NodeTarget::LeaderOf(group) => (vec![self.leader_and_replicas(group)?.0], 1),
             NodeTarget::FollowerOf(group) => {
-                let (leader, replicas) = self.group(group)?;
+                let (leader, replicas) = self.leader_and_replicas(group)?;
                 let mut followers = free(Some(&leader));
                 followers.retain(|node| replicas.contains(node));
                 (followers, 1)
@@ -186,13 +187,13 @@ impl Resolver<'_> {
             NodeTarget::Trigger => (self.now.trigger.clone(), usize::MAX),
             NodeTarget::Clients => return Ok(self.roster.clients.clone()),
             NodeTarget::OfRole(part, role) => {
-                let roster = &self.roster.of_role(role);
+                let roster = &self.roster.restricted_to_role(role);
                 return Resolver {
                     roster,
                     now: self.now,
                     dice: self.dice,
                 }
-                .nodes(part, taken);
+                .resolve_nodes(part, taken);
             }
             NodeTarget::Named(names) => return Ok(names.clone()),
         };
@@ -231,13 +232,13 @@ impl Resolver<'_> {
                     | NodeTarget::Trigger,
                     _,
                 ) => {
-                    let a = self.nodes(from, &[])?;
-                    let b = self.nodes(to, &a)?;
+                    let a = self.resolve_nodes(from, &[])?;
+                    let b = self.resolve_nodes(to, &a)?;
                     (a, b)
                 }
                 _ => {
-                    let b = self.nodes(to, &[])?;
-                    (self.nodes(from, &b)?, b)
+                    let b = self.resolve_nodes(to, &[])?;
+                    (self.resolve_nodes(from, &b)?, b)
                 }
             };
             for (x, y) in a
@@ -259,7 +260,7 @@ impl Resolver<'_> {
         nodes: &NodeTarget,
         params: &Params,
     ) -> Result<BTreeSet<(String, String)>, ResolveError> {
-        let group = self.nodes(nodes, &[])?;
+        let group = self.resolve_nodes(nodes, &[])?;
         let rest = self
             .roster
             .servers
@@ -315,10 +316,10 @@ impl Resolver<'_> {
         Ok(links)
     }
 
-    /// The servers in a random order, by index, with a given one at the front.
+    /// The server indices in random order, except that `first` comes first.
     fn shuffled_servers(&mut self, first: Option<&NodeTarget>) -> Result<Vec<usize>, ResolveError> {
         let first = first
-            .map(|target| self.nodes(target, &[]))
+            .map(|target| self.resolve_nodes(target, &[]))
             .transpose()?
             .unwrap_or_default();
         let all: Vec<usize> = (0..self.roster.servers.len()).collect();
@@ -333,7 +334,7 @@ impl Resolver<'_> {
         [small, large]: &[Vec<String>; 2],
         params: &Params,
     ) {
-        match clients_side(params) {
+        match side_reachable_by_clients(params) {
             Side::Both => {}
             Side::Minority => insert_both_directions(links, &self.roster.clients, large),
             Side::Majority => insert_both_directions(links, &self.roster.clients, small),

@@ -21,7 +21,7 @@ use crate::ledger::{Entry, FaultOutcome, Ledger, Step, split_proof};
 /// Returns the nanoseconds since the run began.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// Receives the events for the history, as they happen.
+/// A callback that receives each nemesis event, to record it in the history.
 pub type OnEvent = Box<dyn Fn(&NemesisEvent) + Send + Sync>;
 
 /// The state shared by all injections of a run.
@@ -32,39 +32,39 @@ pub(crate) struct Run {
     active: Mutex<ActiveFaults>,
     /// Notified whenever a fault begins, ends or releases its targets.
     pub(crate) ended: Notify,
-    /// The nodes that membership faults are using. It is locked during each change, because
-    /// systems allow only one at a time.
+    /// The nodes that membership faults are adding or removing. The mutex is held during each
+    /// change, because systems allow only one at a time.
     pub(crate) membership: tokio::sync::Mutex<BTreeSet<String>>,
-    records: Mutex<Records>,
+    records: Mutex<FaultRecords>,
     on_event: OnEvent,
 }
 
 /// The ledger, and the state of each planned fault.
-pub(crate) struct Records {
+pub(crate) struct FaultRecords {
     pub(crate) ledger: Ledger,
-    pub(crate) faults: Vec<Record>,
+    pub(crate) faults: Vec<FaultRecord>,
 }
 
 /// The current state of one planned fault.
-pub(crate) struct Record {
+pub(crate) struct FaultRecord {
     name: &'static str,
     effect: Effect,
     pub(crate) outcome: FaultOutcome,
-    /// Whether its `begin` was reported and its `end` was not.
+    /// Whether the fault's `begin` event was reported and its `end` event was not.
     pub(crate) open: bool,
     /// When the fault's installation began.
     pub(crate) since_ns: Option<u64>,
     /// Why healing could not be verified.
     pub(crate) remains: Option<String>,
-    /// Whether the system under test is at fault if it `remains`.
+    /// Whether a healing failure is attributed to the system under test rather than the harness.
     pub(crate) blames_system: bool,
     /// Whether the fault's task has finished.
     pub(crate) over: bool,
 }
 
-impl Record {
-    /// The record of a fault that is not due yet.
-    pub(crate) fn new(id: u64, name: &'static str, effect: Effect, target: String) -> Record {
+impl FaultRecord {
+    /// Creates the record of a fault that is not due yet.
+    pub(crate) fn new(id: u64, name: &'static str, effect: Effect, target: String) -> FaultRecord {
         let outcome = FaultOutcome {
             id,
             fault: name.to_owned(),
@@ -76,7 +76,7 @@ impl Record {
             healed: true,
             evidence: "the run ended before the fault was due".to_owned(),
         };
-        Record {
+        FaultRecord {
             name,
             effect,
             outcome,
@@ -88,7 +88,7 @@ impl Record {
         }
     }
 
-    fn event(&self, phase: Phase, majority: bool) -> NemesisEvent {
+    fn to_event(&self, phase: Phase, majority: bool) -> NemesisEvent {
         let outcome = &self.outcome;
         let target = match outcome.resolved.is_empty() {
             true => &outcome.target,
@@ -107,9 +107,9 @@ impl Record {
     }
 }
 
-impl Records {
-    /// Whether another fault that may disturb the servers is in progress.
-    pub(crate) fn has_other_than(&self, id: u64) -> bool {
+impl FaultRecords {
+    /// Whether a fault other than `id` that may disrupt the servers is in progress.
+    pub(crate) fn has_other_disruptive_fault(&self, id: u64) -> bool {
         let mut others = self.faults.iter().filter(|record| record.outcome.id != id);
         others.any(|record| {
             record.since_ns.is_some() && !record.over && record.effect != Effect::Transparent
@@ -117,14 +117,14 @@ impl Records {
     }
 
     /// The record of a fault; ids start at 1.
-    pub(crate) fn get_mut(&mut self, id: u64) -> &mut Record {
+    pub(crate) fn get_mut(&mut self, id: u64) -> &mut FaultRecord {
         &mut self.faults[id as usize - 1]
     }
 }
 
 impl Run {
     pub(crate) fn new(
-        records: Records,
+        records: FaultRecords,
         active: ActiveFaults,
         access: Arc<dyn ClusterAccess>,
         clock: Clock,
@@ -149,7 +149,8 @@ impl Run {
         (self.clock)()
     }
 
-    /// Waits until `at_ns`, or for `None` until the run is stopped. Returns whether it was stopped.
+    /// Waits until `at_ns` (indefinitely for `None`) or until the run is stopped. Returns whether
+    /// it was stopped.
     pub(crate) async fn wait_until(&self, at_ns: Option<u64>) -> bool {
         let mut stop = self.stop.clone();
         let until = async {
@@ -173,7 +174,7 @@ impl Run {
     }
 
     /// Runs one step with a timeout, and records it. Returns whether it succeeded.
-    pub(crate) async fn step(
+    pub(crate) async fn run_step(
         &self,
         id: u64,
         step: Step,
@@ -183,7 +184,7 @@ impl Run {
         let proof = timeout(limit, future)
             .await
             .unwrap_or_else(|_| Err(Evidence::says(format!("timed out after {limit:?}"))));
-        self.write(Some(id), step, &proof);
+        self.write_ledger(Some(id), step, &proof);
         let (ok, evidence) = split_proof(&proof);
         // The outcome keeps the verification evidence, or the first failure.
         self.update_outcome(id, |outcome| match step {
@@ -199,7 +200,7 @@ impl Run {
     }
 
     /// Writes a step to the ledger; `id` is `None` for the final cleanup.
-    pub(crate) fn write(&self, id: Option<u64>, step: Step, proof: &Proof) {
+    pub(crate) fn write_ledger(&self, id: Option<u64>, step: Step, proof: &Proof) {
         let t = self.now();
         let (ok, evidence) = split_proof(proof);
         let mut records = self.records();
@@ -220,23 +221,23 @@ impl Run {
         records.ledger.write(&entry);
     }
 
-    pub(crate) fn begin(&self, id: u64) {
-        let majority = self.active().has_majority();
-        self.report(id, Phase::Begin, majority);
+    pub(crate) fn begin_fault(&self, id: u64) {
+        let majority = self.active_faults().has_majority();
+        self.emit_event(id, Phase::Begin, majority);
     }
 
-    pub(crate) fn end(&self, id: u64) {
-        let majority = self.active().end(id);
-        self.report(id, Phase::End, majority);
+    pub(crate) fn end_fault(&self, id: u64) {
+        let majority = self.active_faults().unregister(id);
+        self.emit_event(id, Phase::End, majority);
         self.ended.notify_waiters();
     }
 
-    fn report(&self, id: u64, phase: Phase, majority: bool) {
+    fn emit_event(&self, id: u64, phase: Phase, majority: bool) {
         let event = {
             let mut records = self.records();
             let record = records.get_mut(id);
             record.open = phase == Phase::Begin;
-            record.event(phase, majority)
+            record.to_event(phase, majority)
         };
         (self.on_event)(&event);
     }
@@ -247,7 +248,7 @@ impl Run {
 
     /// Marks faults without a healing failure as healed, and returns those whose `end` event was
     /// not reported yet.
-    pub(crate) fn close_records(&self) -> Vec<u64> {
+    pub(crate) fn finalize_outcomes(&self) -> Vec<u64> {
         let now = self.now();
         let mut open = Vec::new();
         for record in &mut self.records().faults {
@@ -261,7 +262,7 @@ impl Run {
     }
 
     /// The faults that the harness undid but could not verify as healed.
-    pub(crate) fn unverified_heals(&self) -> Vec<Unhealed> {
+    pub(crate) fn faults_not_verified_healed(&self) -> Vec<Unhealed> {
         let records = self.records();
         let ours = records.faults.iter().filter(|record| !record.blames_system);
         let remains = ours.filter_map(|record| {
@@ -280,11 +281,11 @@ impl Run {
         remains.collect()
     }
 
-    pub(crate) fn records(&self) -> MutexGuard<'_, Records> {
+    pub(crate) fn records(&self) -> MutexGuard<'_, FaultRecords> {
         self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn active(&self) -> MutexGuard<'_, ActiveFaults> {
+    pub(crate) fn active_faults(&self) -> MutexGuard<'_, ActiveFaults> {
         self.active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

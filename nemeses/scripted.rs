@@ -1,5 +1,5 @@
-//! User-defined faults: `[faults.NAME]` in a system definition. The controller renders their
-//! commands, and they take the same path as built-in actions.
+//! User-defined faults, declared as `[faults.NAME]` in a system definition. The controller renders
+//! their shell commands, and agents run them like built-in actions.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -25,8 +25,8 @@ pub struct ScriptedFault {
 }
 
 impl ScriptedFault {
-    /// The fault for a plan. Plans refer to faults for the life of the process, so each distinct
-    /// declaration is allocated once and kept.
+    /// Converts the declaration to a `'static` fault, as plans require. Each distinct declaration
+    /// is allocated once and never freed.
     pub fn intern(self) -> &'static dyn Fault {
         static ALL: Mutex<Vec<(&ScriptedFault, &FaultSpec)>> = Mutex::new(Vec::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
@@ -50,7 +50,7 @@ impl ScriptedFault {
     }
 }
 
-/// A parameter has the type of its default.
+/// Declares a parameter whose type is inferred from its default value.
 fn infer_param((name, default): (&'static str, &'static Value)) -> Param {
     let text = default.as_str().unwrap_or_default();
     let kind = match (default.as_bool(), default.as_u64()) {

@@ -12,7 +12,7 @@ pub(crate) type Links = BTreeSet<(usize, usize)>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cut {
     pub(crate) links: Links,
-    /// The smaller side first.
+    /// The servers on each side of the partition, the smaller side first.
     pub(crate) sides: Option<[Vec<usize>; 2]>,
 }
 
@@ -36,7 +36,6 @@ fn partition_at(order: &[usize], at: usize) -> Cut {
     partition(first, rest)
 }
 
-/// Partitions two groups from each other.
 pub(crate) fn partition(a: &[usize], b: &[usize]) -> Cut {
     let mut links = Links::new();
     for &x in a {
@@ -91,7 +90,8 @@ pub(crate) fn one_way_from(order: &[usize]) -> Cut {
     Cut { links, sides: None }
 }
 
-/// Every server reaches a majority, itself included, and no two reach the same one.
+/// Cuts links so that every server reaches a majority, itself included, and no two reach the same
+/// majority.
 ///
 /// In a ring each server keeps its nearest neighbours on both sides, as many as make a majority.
 /// Three servers in a ring would all reach each other, so they form a line:
@@ -136,12 +136,11 @@ mod tests {
         cut.links.iter().all(|&(a, b)| cut.links.contains(&(b, a)))
     }
 
-    /// Random permutations of 3 to 9 servers.
     fn server_permutations() -> impl Strategy<Value = Vec<usize>> {
         (3_usize..=9).prop_flat_map(|n| Just((0..n).collect::<Vec<_>>()).prop_shuffle())
     }
 
-    fn count_distinct_views(cut: &Cut, n: usize) -> usize {
+    fn count_distinct_reachable_sets(cut: &Cut, n: usize) -> usize {
         (0..n)
             .map(|from| reachable_from(cut, n, from))
             .collect::<BTreeSet<_>>()
@@ -168,7 +167,7 @@ mod tests {
             prop_assert!(large.len() - small.len() <= 1);
             prop_assert_eq!(small.len() + large.len(), n);
             prop_assert!(is_symmetric(&cut));
-            prop_assert_eq!(count_distinct_views(&cut, n), 2);
+            prop_assert_eq!(count_distinct_reachable_sets(&cut, n), 2);
             prop_assert_eq!(cut.links.len(), 2 * small.len() * large.len());
         }
 
@@ -205,7 +204,7 @@ mod tests {
         fn majority_ring_gives_each_server_a_distinct_majority(order in server_permutations()) {
             let (n, cut) = (order.len(), majority_ring(&order));
             prop_assert!(is_symmetric(&cut));
-            prop_assert_eq!(count_distinct_views(&cut, n), n);
+            prop_assert_eq!(count_distinct_reachable_sets(&cut, n), n);
             for at in 0..n {
                 prop_assert!(reachable_from(&cut, n, at).len() > n / 2);
             }
@@ -223,7 +222,7 @@ mod tests {
         }
 
         #[test]
-        fn partial_is_one_link_and_both_ends_reach_the_others(order in server_permutations()) {
+        fn a_partial_partition_cuts_exactly_one_server_pair(order in server_permutations()) {
             let (n, cut) = (order.len(), partial(&order));
             prop_assert_eq!(cut.links.len(), 2);
             prop_assert!(is_symmetric(&cut));

@@ -6,7 +6,7 @@ use cluster::LinkPolicy;
 use cluster::actions::Action;
 use params::{Param, Params};
 
-use crate::actions::{ActionInjection, EXIT_GRACE, Services};
+use crate::actions::{ActionInjection, EXIT_GRACE, ServiceState};
 use crate::deployment::Requirement;
 use crate::effect::Effect;
 use crate::error::Error;
@@ -30,15 +30,16 @@ pub(crate) struct FaultSpec {
 
 /// How a fault is injected. `check`, `effect`, `overhead` and `arm` are as in [`Fault`].
 pub(crate) enum Mechanism {
-    /// An agent action on each target node.
+    /// An action that the agent of each target node runs.
     Action {
-        services: Services,
-        /// The duration parameter that says how long before the installation the action is armed.
+        services: ServiceState,
+        /// The name of the parameter that holds the delay between arming the action and installing
+        /// it.
         lead: Option<&'static str>,
-        /// The action for these parameters, or why they are invalid.
+        /// Builds the action from the parameters, or explains why they are invalid.
         action: fn(&Params) -> Result<Action, String>,
     },
-    /// A policy on the target links.
+    /// A link policy, such as delay or packet loss, applied to the target links.
     Links {
         /// Whether the fault accepts a flapping target.
         flaps: bool,
@@ -58,12 +59,12 @@ pub(crate) enum Mechanism {
         overhead: fn(&Params) -> Duration,
         arm: fn(Strike) -> Box<dyn Injection>,
     },
-    /// Shell commands from the system's definition, which declares this effect.
+    /// Shell commands from the system's definition, with their declared effect.
     Script(Effect),
 }
 
 impl FaultSpec {
-    fn services(&self) -> Option<Services> {
+    fn service_state(&self) -> Option<ServiceState> {
         match self.mechanism {
             Mechanism::Action { services, .. } => Some(services),
             _ => None,
@@ -119,7 +120,7 @@ impl Fault for FaultSpec {
     fn effect(&self, params: &Params) -> Effect {
         match self.mechanism {
             Mechanism::Action { services, .. } => services.effect(),
-            Mechanism::Links { policy, .. } => links::effect(params, policy(params)),
+            Mechanism::Links { policy, .. } => links::effect_of_policy(params, policy(params)),
             Mechanism::Nodes { effect, .. } => effect(params),
             Mechanism::Gradual { effect, .. } | Mechanism::Script(effect) => effect,
         }
@@ -161,11 +162,11 @@ impl Fault for FaultSpec {
     }
 
     fn stops_agent(&self) -> bool {
-        self.services() == Some(Services::Suspended)
+        self.service_state() == Some(ServiceState::Suspended)
     }
 
     fn damages_data(&self) -> bool {
-        self.services() == Some(Services::OnDamagedData)
+        self.service_state() == Some(ServiceState::OnDamagedData)
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
@@ -183,7 +184,7 @@ impl Fault for FaultSpec {
             Mechanism::Links { arm, .. }
             | Mechanism::Nodes { arm, .. }
             | Mechanism::Gradual { arm, .. } => arm(strike),
-            Mechanism::Script(effect) => Box::new(ActionInjection::script(&strike, effect)),
+            Mechanism::Script(effect) => Box::new(ActionInjection::for_script(&strike, effect)),
         }
     }
 }

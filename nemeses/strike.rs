@@ -51,8 +51,7 @@ impl Strike {
         &self.impact.links
     }
 
-    /// Whether the target links flap.
-    pub(crate) fn flapping(&self) -> bool {
+    pub(crate) fn is_flapping(&self) -> bool {
         self.flapping
     }
 
@@ -66,34 +65,34 @@ impl Strike {
             .ok_or_else(|| "the nemesis was given no system definition".to_owned())
     }
 
-    /// Sets a field of the fault's next history events.
+    /// Adds a field to the history events that this fault records from now on.
     pub(crate) fn annotate(&self, field: &str, value: impl Into<serde_json::Value>) {
         self.targets.annotate(self.id, field, value.into());
     }
 
     /// Whether another fault may keep a server from catching up.
-    pub(crate) fn is_disturbed(&self) -> bool {
-        let has_majority = self.run.active().has_majority();
-        !has_majority || self.run.records().has_other_than(self.id)
+    pub(crate) fn may_delay_catch_up(&self) -> bool {
+        let has_majority = self.run.active_faults().has_majority();
+        !has_majority || self.run.records().has_other_disruptive_fault(self.id)
     }
 
-    /// Records that the system under test, not the harness, is at fault if healing fails.
-    pub(crate) fn blame_system(&self) {
+    /// Attributes any failure to heal this fault to the system under test rather than the harness.
+    pub(crate) fn attribute_heal_failure_to_system(&self) {
         self.run.records().get_mut(self.id).blames_system = true;
     }
 
     /// Records that the target nodes lose synced data.
-    pub(crate) fn mark_damaged(&self) {
+    pub(crate) fn mark_data_damaged(&self) {
         self.annotate("data", "damaged");
         self.run
-            .active()
+            .active_faults()
             .damaged
             .extend(self.nodes().into_iter().map(str::to_owned));
     }
 
-    /// For a gradual fault: waits until no other fault affects a node, and returns the injection
-    /// context for that node alone. The claim lasts until [`Strike::release`].
-    pub(crate) async fn claim(&self, node: &str) -> Strike {
+    /// Waits until no other fault affects `node`, claims it until [`Strike::release_claim`], and returns
+    /// an injection context for that node alone. Used by faults that change one node at a time.
+    pub(crate) async fn claim_node(&self, node: &str) -> Strike {
         let mut narrowed = self.clone();
         let services = self.targets.processes(node).into_iter();
         narrowed.impact.processes = services.map(|service| (node.to_owned(), service)).collect();
@@ -101,8 +100,8 @@ impl Strike {
             let changed = self.run.ended.notified();
             if self
                 .run
-                .active()
-                .begin(self.id, narrowed.impact.clone())
+                .active_faults()
+                .register(self.id, narrowed.impact.clone())
                 .is_ok()
             {
                 return narrowed;
@@ -111,23 +110,23 @@ impl Strike {
         }
     }
 
-    /// Lets other faults pause or kill its processes.
-    pub(crate) fn share(&self) {
-        self.run.active().shared.insert(self.id);
+    /// Allows other faults to pause or kill this fault's target processes.
+    pub(crate) fn share_processes(&self) {
+        self.run.active_faults().shared.insert(self.id);
     }
 
-    /// Reverses [`Strike::share`], and gives up the processes that other faults have claimed
-    /// meanwhile.
-    pub(crate) fn unshare(&mut self) {
-        let mut active = self.run.active();
+    /// Reverses [`Strike::share_processes`], and drops the target processes that other faults have
+    /// claimed meanwhile.
+    pub(crate) fn unshare_processes(&mut self) {
+        let mut active = self.run.active_faults();
         active.shared.remove(&self.id);
         self.impact
             .processes
-            .retain(|process| !active.is_taken(process, self.id));
+            .retain(|process| !active.is_claimed_by_other(process, self.id));
     }
 
-    pub(crate) fn release(&self) {
-        self.run.active().release(self.id);
+    pub(crate) fn release_claim(&self) {
+        self.run.active_faults().release_processes(self.id);
         self.run.ended.notify_waiters();
     }
 
@@ -135,13 +134,14 @@ impl Strike {
         self.run.now()
     }
 
-    /// Waits until `at_ns`, or for `None` until the run is stopped. Returns whether it was stopped.
+    /// Waits until `at_ns` (indefinitely for `None`) or until the run is stopped. Returns whether
+    /// it was stopped.
     pub(crate) async fn wait_until(&self, at_ns: Option<u64>) -> bool {
         self.run.wait_until(at_ns).await
     }
 
     /// Writes a step of this injection to the ledger.
-    pub(crate) fn record(&self, step: Step, proof: &Proof) {
-        self.run.write(Some(self.id), step, proof);
+    pub(crate) fn record_step(&self, step: Step, proof: &Proof) {
+        self.run.write_ledger(Some(self.id), step, proof);
     }
 }

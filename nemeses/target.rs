@@ -30,11 +30,11 @@ pub(crate) enum NodeTarget {
     /// The nodes on which the trigger event occurred.
     Trigger,
     Named(Vec<String>),
-    /// `one`, `minority`, `majority` or `all` of the nodes of a role.
+    /// One, a minority, a majority or all of the nodes that have the named role.
     OfRole(Box<NodeTarget>, String),
-    /// The leader of a consensus group.
+    /// The leader of the named consensus group.
     LeaderOf(String),
-    /// Another replica of a consensus group.
+    /// A follower in the named consensus group.
     FollowerOf(String),
 }
 
@@ -79,7 +79,7 @@ pub(crate) enum Target {
 /// The kind of target that a fault accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TargetKind {
-    /// Nodes.
+    /// The fault targets nodes.
     Nodes,
     /// Links between nodes, without flapping.
     Links,
@@ -94,7 +94,7 @@ pub struct Roster {
     pub servers: Vec<String>,
     /// The client nodes.
     pub clients: Vec<String>,
-    /// The protected resource (`vault`), and the nodes of other roles: `db`, or `db1`, `db2`, ...
+    /// The remaining nodes: the protected resource, and nodes of other roles such as `db1`.
     pub others: Vec<String>,
 }
 
@@ -111,8 +111,8 @@ impl Roster {
         nodes.map(|node| (node, node.trim_end_matches(|c: char| c.is_ascii_digit())))
     }
 
-    /// A roster that has the nodes of a role as its servers.
-    pub(crate) fn of_role(&self, role: &str) -> Roster {
+    /// A roster whose `servers` are the nodes of this role.
+    pub(crate) fn restricted_to_role(&self, role: &str) -> Roster {
         let nodes = self.role_nodes().filter(|(_, other)| *other == role);
         Roster {
             servers: nodes.map(|(node, _)| node.clone()).collect(),
@@ -233,7 +233,7 @@ impl Target {
             target: text.to_owned(),
             why: why.to_owned(),
         };
-        let target = Parser { text, roster }.target()?;
+        let target = Parser { text, roster }.parse_target()?;
         match (&target, kind) {
             (Target::Links { .. }, TargetKind::Nodes) => {
                 return Err(no_target("expected nodes, found links"));
@@ -280,7 +280,7 @@ impl Target {
                 if *nodes == NodeTarget::All {
                     return Err("there is no other server to partition these nodes from".to_owned());
                 }
-                match nodes.are_servers(roster) {
+                match nodes.selects_only_servers(roster) {
                     true => require_servers(roster, 2),
                     false => Ok(()),
                 }
@@ -293,7 +293,7 @@ impl Target {
                 between.to.check_can_match(roster)?;
                 match between.from {
                     NodeTarget::One | NodeTarget::Follower | NodeTarget::FollowerOf(_) => Ok(()),
-                    NodeTarget::OfRole(..) if between.from.is_single() => Ok(()),
+                    NodeTarget::OfRole(..) if between.from.selects_one_node() => Ok(()),
                     _ if between.from != between.to => Ok(()),
                     _ => Err("both ends are the same".to_owned()),
                 }
@@ -306,12 +306,12 @@ impl NodeTarget {
     /// Parses a node selector: a role or node names.
     pub(crate) fn parse(text: &str, roster: &Roster) -> Result<NodeTarget, Error> {
         Parser { text, roster }
-            .nodes(text)
+            .parse_nodes(text)
             .ok_or_else(|| Parser { text, roster }.unknown_target_error(text))
     }
 
     /// Whether the selector always resolves to a single node.
-    pub(crate) fn is_single(&self) -> bool {
+    pub(crate) fn selects_one_node(&self) -> bool {
         match self {
             NodeTarget::Leader
             | NodeTarget::Follower
@@ -321,7 +321,7 @@ impl NodeTarget {
             | NodeTarget::Holder
             | NodeTarget::Trigger => true,
             NodeTarget::Named(names) => names.len() == 1,
-            NodeTarget::OfRole(part, _) => part.is_single(),
+            NodeTarget::OfRole(part, _) => part.selects_one_node(),
             NodeTarget::Minority | NodeTarget::Majority | NodeTarget::All | NodeTarget::Clients => {
                 false
             }
@@ -329,7 +329,7 @@ impl NodeTarget {
     }
 
     /// Whether the selector resolves only to servers.
-    pub(crate) fn are_servers(&self, roster: &Roster) -> bool {
+    pub(crate) fn selects_only_servers(&self, roster: &Roster) -> bool {
         match self {
             NodeTarget::Holder | NodeTarget::Clients | NodeTarget::OfRole(..) => false,
             NodeTarget::Named(names) => names.iter().all(|name| roster.is_server(name)),
@@ -346,7 +346,9 @@ impl NodeTarget {
             | NodeTarget::All => require_servers(roster, 1),
             NodeTarget::Follower | NodeTarget::FollowerOf(_) => require_servers(roster, 2),
             NodeTarget::Minority => require_servers(roster, 3),
-            NodeTarget::OfRole(part, role) => part.check_can_match(&roster.of_role(role)),
+            NodeTarget::OfRole(part, role) => {
+                part.check_can_match(&roster.restricted_to_role(role))
+            }
             // Without clients, the holders are the replicas of an observed application.
             NodeTarget::Holder if roster.clients.is_empty() && roster.others.is_empty() => {
                 require_servers(roster, 2)
@@ -413,7 +415,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn target(&self) -> Result<Target, Error> {
+    fn parse_target(&self) -> Result<Target, Error> {
         let text = self.text.trim();
         if let Some(rest) = text.strip_prefix(FLAPPING)
             && (rest.is_empty() || rest.starts_with(' '))
@@ -421,7 +423,7 @@ impl Parser<'_> {
             let links = match rest.trim() {
                 "" => LinkTarget::Shape(Shape::Partial),
                 rest => self
-                    .links(rest)
+                    .parse_links(rest)
                     .ok_or_else(|| self.unknown_target_error(rest))?,
             };
             return Ok(Target::Links {
@@ -429,11 +431,11 @@ impl Parser<'_> {
                 flapping: true,
             });
         }
-        if let Some(nodes) = self.nodes(text) {
+        if let Some(nodes) = self.parse_nodes(text) {
             return Ok(Target::Nodes(nodes));
         }
         let links = self
-            .links(text)
+            .parse_links(text)
             .ok_or_else(|| self.unknown_target_error(text))?;
         Ok(Target::Links {
             links,
@@ -441,7 +443,7 @@ impl Parser<'_> {
         })
     }
 
-    fn nodes(&self, text: &str) -> Option<NodeTarget> {
+    fn parse_nodes(&self, text: &str) -> Option<NodeTarget> {
         if let Some((_, role)) = ROLES.iter().find(|(word, _)| *word == text) {
             return Some(role.clone());
         }
@@ -450,27 +452,27 @@ impl Parser<'_> {
         let known = names.iter().all(|name| self.roster.has_node(name));
         (known && distinct)
             .then_some(NodeTarget::Named(names))
-            .or_else(|| self.role_target(text))
-            .or_else(|| self.group_target(text))
+            .or_else(|| self.parse_role_target(text))
+            .or_else(|| self.parse_group_target(text))
     }
 
     /// Parses `leader of GROUP` or `follower of GROUP`. Groups are unknown before the run, so any
-    /// word is accepted unless it is a role or ends a link.
-    fn group_target(&self, text: &str) -> Option<NodeTarget> {
+    /// word is accepted unless it is a role or ends in `-NODE`, which denotes a link.
+    fn parse_group_target(&self, text: &str) -> Option<NodeTarget> {
         let (word, group) = text.split_once(" of ")?;
         let is_word = !group.is_empty() && !group.contains([' ', ',', '>']);
         let is_link = group
             .match_indices('-')
-            .any(|(at, _)| self.nodes(&group[at + 1..]).is_some());
+            .any(|(at, _)| self.parse_nodes(&group[at + 1..]).is_some());
         match word {
-            _ if !is_word || is_link || self.role_target(group).is_some() => None,
+            _ if !is_word || is_link || self.parse_role_target(group).is_some() => None,
             "leader" => Some(NodeTarget::LeaderOf(group.to_owned())),
             "follower" => Some(NodeTarget::FollowerOf(group.to_owned())),
             _ => None,
         }
     }
 
-    fn role_target(&self, text: &str) -> Option<NodeTarget> {
+    fn parse_role_target(&self, text: &str) -> Option<NodeTarget> {
         use NodeTarget::{All, Majority, Minority, One};
         let (word, role) = text.split_once(" of ").unwrap_or(("all", text));
         let part = [One, Minority, Majority, All]
@@ -480,25 +482,25 @@ impl Parser<'_> {
         exists.then(|| NodeTarget::OfRole(Box::new(part), role.to_owned()))
     }
 
-    fn links(&self, text: &str) -> Option<LinkTarget> {
+    fn parse_links(&self, text: &str) -> Option<LinkTarget> {
         if let Some((_, shape, _)) = SHAPES.iter().find(|(name, ..)| *name == text) {
             return Some(LinkTarget::Shape(*shape));
         }
-        if let Some(nodes) = self.nodes(text) {
+        if let Some(nodes) = self.parse_nodes(text) {
             return Some(LinkTarget::Apart(nodes));
         }
         let list: Option<Vec<Between>> = text
             .split(',')
-            .map(|part| self.link_pair(part.trim()))
+            .map(|part| self.parse_link_pair(part.trim()))
             .collect();
         list.map(LinkTarget::Between)
     }
 
     /// Parses `a>b` or `a-b`. Names may contain `-`, so every possible split is tried.
-    fn link_pair(&self, text: &str) -> Option<Between> {
+    fn parse_link_pair(&self, text: &str) -> Option<Between> {
         text.match_indices(['>', '-']).find_map(|(at, sign)| {
-            let from = self.nodes(text[..at].trim())?;
-            let to = self.nodes(text[at + 1..].trim())?;
+            let from = self.parse_nodes(text[..at].trim())?;
+            let to = self.parse_nodes(text[at + 1..].trim())?;
             Some(Between {
                 from,
                 to,

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-/// An event that can start a fault, as a suite writes it.
+/// An event that can start a fault, as written in the `on` key of a suite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -44,29 +44,30 @@ impl fmt::Display for TriggerEvent {
     }
 }
 
-/// The event that starts a planned fault, once its `at` has passed.
+/// The event that starts a planned fault, once the fault's earliest start time has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trigger {
-    /// The event.
+    /// The event to wait for.
     pub on: TriggerEvent,
     /// The time from the event to the injection.
     pub delay_ns: u64,
-    /// Shared by the repetitions of one fault. Each waits for an event after the previous one began.
+    /// An id shared by the repetitions of one fault. Each repetition waits for an event that occurs
+    /// after the previous one began.
     pub series: usize,
 }
 
 /// One occurrence of an event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Occurrence {
-    /// The event.
+    /// The event that occurred.
     pub event: TriggerEvent,
-    /// When it was recorded, in nanoseconds since the run began.
+    /// When the event was recorded, in nanoseconds since the run began.
     pub at_ns: u64,
-    /// The nodes on which it occurred.
+    /// The nodes on which the event occurred.
     pub nodes: Vec<String>,
 }
 
-/// The occurrences of a run so far. Clones share them.
+/// The log of a run's trigger events. Clones share the same log.
 #[derive(Debug, Clone, Default)]
 pub struct Occurrences(watch::Sender<Vec<Occurrence>>);
 

@@ -89,7 +89,10 @@ fn client_checks() -> ClientChecks {
 fn header_params(params: &Params) -> Map<String, Value> {
     let count = params.int("accounts");
     let mut header = transactions::header_params(params, &[TRANSFER, READ]);
-    header.insert("accounts".to_owned(), (0..count).map(account).collect());
+    header.insert(
+        "accounts".to_owned(),
+        (0..count).map(account_name).collect(),
+    );
     header.insert("opening_balance".to_owned(), json!(OPENING_BALANCE));
     header.insert("total_amount".to_owned(), json!(count * OPENING_BALANCE));
     header
@@ -106,14 +109,15 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         let from = random.below(count);
         let to = (from + 1 + random.below(count - 1)) % count;
         let amount = 1 + random.below(AMOUNT_MAX);
-        let transfer = json!({"from": account(from), "to": account(to), "amount": amount});
+        let transfer =
+            json!({"from": account_name(from), "to": account_name(to), "amount": amount});
         Some(op(TRANSFER).value(transfer))
     });
     ops.rate(params.int("rate"), seed)
-        .map(Route::new(params, setup).mapper())
+        .map(Route::new(params, setup).routing_fn())
         .boxed()
 }
 
-fn account(index: u64) -> String {
+fn account_name(index: u64) -> String {
     format!("a{index}")
 }

@@ -12,22 +12,21 @@ use serde_json::Value;
 pub struct ClientChecks {
     /// The steps, executed in order.
     pub steps: Vec<Step>,
-    /// A request that changes the system, distinct for each number. It is sent to a server that
-    /// cannot reply, where it must not succeed, and after recovery, where it must.
+    /// Builds a write request that is distinct for each number. It must not succeed against an
+    /// unresponsive server, and must succeed after the server has recovered.
     pub update: fn(u64) -> Request,
-    /// Whether an update begins with a request that changes nothing, such as opening a session, so
-    /// that it may `fail` although the server received something.
+    /// Whether the client precedes an update with a request that has no effect, such as opening a
+    /// session. The update may then report `fail` although the server received data.
     pub update_prepares: bool,
-    /// A function that returns the number of the latest update to its key.
+    /// The client function that reads back the number written by the latest update.
     pub read_back: Option<&'static str>,
-    /// Another workload whose client may have all functions of this one, with different semantics.
-    /// For a client that supports both, failed steps show only that it was not written for this
-    /// one.
+    /// Another workload that may use the same function names with different semantics. If a client
+    /// supports both, failed steps show only that it was not written for this workload.
     pub resembles: Option<&'static str>,
 }
 
 impl ClientChecks {
-    /// Checks whose update is a single request that cannot be read back.
+    /// Creates checks in which an update is a single request and is not read back.
     pub fn new(steps: Vec<Step>, update: fn(u64) -> Request) -> ClientChecks {
         ClientChecks {
             steps,
@@ -53,21 +52,21 @@ impl ClientChecks {
     }
 }
 
-/// An invocation.
+/// A request that `client-test` sends to the client.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Request {
-    /// The client thread.
+    /// The client thread that sends the request.
     pub thread: u64,
-    /// The function.
+    /// The name of the client function to call.
     pub f: &'static str,
-    /// The key, which is sent as [`Results::key`].
+    /// The key, before [`Results::key`] prefixes it with the workload's name.
     pub key: String,
-    /// The argument.
+    /// The function's argument.
     pub value: Value,
 }
 
-/// A request of thread 1, for the key that all requests share by default.
+/// Creates a request on thread 1, with the default key `x`.
 pub fn call(f: &'static str, value: impl Into<Value>) -> Request {
     Request {
         thread: 1,
@@ -114,7 +113,7 @@ impl Request {
 
     /// A step that expects `ok` with one of these results.
     pub fn returns<const N: usize>(self, what: &'static str, results: [Value; N]) -> Step {
-        self.check(what, move |result, _| one_of(result, &results))
+        self.check(what, move |result, _| expect_one_of(result, &results))
     }
 
     /// A step that expects `fail`.
@@ -126,7 +125,7 @@ impl Request {
     }
 }
 
-/// Accepts a result, or describes the expected one.
+/// Validates a result; the error describes the expected result.
 pub type Judge = Box<dyn Fn(&Value, &Results) -> Result<(), String>>;
 
 /// A request and its expected reply: one row of the table that `client-test` prints.
@@ -138,7 +137,7 @@ pub struct Step {
     pub request: Request,
     /// Derives the request's argument from earlier results.
     pub argument: Option<fn(&Results) -> Value>,
-    /// Judges the result of an `ok`; `None` if the reply must be `fail`.
+    /// Validates the result of an `ok` reply; `None` if the reply must be `fail`.
     pub judge: Option<Judge>,
     /// The step is skipped if the client lacks this function.
     pub requires: &'static str,
@@ -167,20 +166,21 @@ impl Step {
     }
 }
 
-/// When a request is sent again.
+/// Whether and for how long a step's request is repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Repeat {
-    /// The first reply counts.
+    /// The request is sent once.
     Never,
-    /// For a few seconds. The returned lists are concatenated and checked as one.
+    /// The request is repeated for a few seconds, and the returned lists are concatenated and
+    /// checked as one.
     Collecting,
-    /// Until a lease must have expired. The step is skipped for a client that renews in the
-    /// background.
+    /// The request is repeated until a lease must have expired. The step is skipped for a client
+    /// that renews in the background.
     UntilExpiry {
-        /// The step that was granted the lease.
+        /// The label of the step that acquired the lease.
         grant: &'static str,
-        /// The TTL that it requested.
+        /// The requested TTL of the lease, in milliseconds.
         ttl_ms: u64,
     },
 }
@@ -211,18 +211,19 @@ impl Results {
         self.by_step.get(what).unwrap_or(&Value::Null)
     }
 
-    /// A key as it is sent. Workloads are tested on one server, and must not share keys.
+    /// Prefixes a key with the workload's name, so that workloads tested on the same server do not
+    /// share keys.
     pub fn key(&self, key: &str) -> String {
         format!("{}-{key}", self.workload)
     }
 }
 
-/// Accepts any of the `expected` results, and describes the first.
-pub(crate) fn one_of(result: &Value, expected: &[Value]) -> Result<(), String> {
+/// Checks that the result is one of `expected`; the error shows the first of them.
+pub(crate) fn expect_one_of(result: &Value, expected: &[Value]) -> Result<(), String> {
     require(expected.contains(result), expected[0].to_string())
 }
 
-/// Describes the `expected` result unless the condition holds.
+/// Returns `expected` as an error if the condition is false.
 pub(crate) fn require(holds: bool, expected: impl Into<String>) -> Result<(), String> {
     holds.then_some(()).ok_or_else(|| expected.into())
 }

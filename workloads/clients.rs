@@ -26,7 +26,7 @@ pub(crate) const PROCESSES: Param = Param {
     about: "logical processes on each client node; a suite raises the default so that every server has enough",
 };
 
-/// `route`, defaulting to one fixed server per thread.
+/// The `route` parameter, defaulting to one fixed server per thread.
 pub(crate) const ROUTE_FIXED: Param = Param {
     name: "route",
     kind: ParamKind::Choice(&["fixed", "any"]),
@@ -35,7 +35,7 @@ pub(crate) const ROUTE_FIXED: Param = Param {
             requests); `any`: the client chooses and may follow the leader",
 };
 
-/// `route`, defaulting to any server of the client's choice.
+/// The `route` parameter, defaulting to any server of the client's choice.
 pub(crate) const ROUTE_ANY: Param = Param {
     name: "route",
     kind: ParamKind::Choice(&["any", "fixed"]),
@@ -47,15 +47,15 @@ pub(crate) const ROUTE_ANY: Param = Param {
 /// The client placement given by the parameters [`CLIENTS`] and [`PROCESSES`].
 pub(crate) fn placement(params: &Params) -> Placement {
     Placement {
-        client_nodes: count(params, CLIENTS.name),
-        processes_per_node: count(params, PROCESSES.name),
+        client_nodes: usize_param(params, CLIENTS.name),
+        processes_per_node: usize_param(params, PROCESSES.name),
     }
 }
 
-/// How many threads one driver can serve.
+/// The maximum number of client threads.
 const THREADS_MAX: usize = 10_000;
 
-/// Checks [`CLIENTS`] and [`PROCESSES`] together.
+/// Checks that [`CLIENTS`] times [`PROCESSES`] does not exceed the maximum number of threads.
 pub(crate) fn validate(params: &Params) -> Result<(), Error> {
     let threads = placement(params).threads();
     if threads <= THREADS_MAX {
@@ -68,7 +68,7 @@ pub(crate) fn validate(params: &Params) -> Result<(), Error> {
 }
 
 /// An integer parameter as a `usize`.
-pub(crate) fn count(params: &Params, name: &'static str) -> usize {
+pub(crate) fn usize_param(params: &Params, name: &'static str) -> usize {
     usize::try_from(params.int(name)).unwrap_or(usize::MAX)
 }
 
@@ -92,7 +92,7 @@ impl Route {
     }
 
     /// A function that routes each invocation to the server of its thread.
-    pub(crate) fn mapper(self) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
+    pub(crate) fn routing_fn(self) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
         move |op| Invocation {
             server: self.server(op.thread),
             ..op

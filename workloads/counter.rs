@@ -16,7 +16,6 @@ use crate::workload::Setup;
 const ADD: &str = "add";
 const READ: &str = "read";
 
-/// The largest increment.
 const INCREMENT_MAX: u64 = 9;
 
 const PARAMS: &[Param] = &[
@@ -95,7 +94,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
             false => op(ADD).value(1 + random.below(INCREMENT_MAX)),
         })
     });
-    let ops = ops.map(Route::new(params, setup).mapper());
+    let ops = ops.map(Route::new(params, setup).routing_fn());
     keep_reading(ops, (read_ratio > 0.0).then_some(READ), setup)
         .rate(params.int("rate"), seed)
         .boxed()

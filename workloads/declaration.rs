@@ -8,41 +8,44 @@ use crate::generator::Generator;
 
 type MemberReads = fn(&Params, &History) -> Box<dyn Generator>;
 
-/// A workload's functions, its units of progress, and what a suite may derive or vary.
+/// A workload's metadata: its functions, how their progress is tracked, and the settings that a
+/// suite may derive or vary.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Declaration {
-    /// The functions and units of progress. A run records them in its history.
+    /// The workload's functions, and whether progress is tracked per key. A run records this in its
+    /// history.
     pub operations: Operations,
-    /// Whether it reads from the servers while faults are active. A suite then gives each server
-    /// a thread that stays free for reads.
+    /// Whether the workload reads from the servers while faults are active. A suite then reserves
+    /// one thread per server for reads.
     pub reads_servers: bool,
     /// The shortest `op-timeout` that a suite may derive, in nanoseconds.
     pub op_timeout_min_ns: u64,
-    /// The default of `coverage.min-ok`, if it is not the usual one.
+    /// Overrides the default of `coverage.min-ok`, the minimum number of successful operations.
     pub min_ok: Option<u64>,
     /// The parameters that change the load but not what the system must guarantee.
     pub tunable: Vec<&'static str>,
-    /// Builds the reads of a server that is about to be removed, from the workload's parameters and
-    /// the history so far. They run on one thread concurrently with the workload, and all go to
-    /// that server. They end when it returns every acknowledged write, or rejects them.
+    /// Builds a generator that reads from a server that is about to be removed, given the
+    /// workload's parameters and the history so far. It runs on one thread, concurrently with the
+    /// workload, until the server returns every acknowledged write or rejects the reads.
     pub member_reads: Option<MemberReads>,
 }
 
 impl Declaration {
-    /// Adds functions that succeed throughout a run of a healthy system.
+    /// Declares functions that succeed continually on a healthy system.
     #[must_use]
     pub fn steady(self, access: Access, functions: &[&str]) -> Declaration {
         self.with_functions(Operation::steady(access), functions)
     }
 
-    /// Adds functions that may be absent for long periods of a healthy run.
+    /// Declares functions that may have no successful call for long periods, even on a healthy
+    /// system.
     #[must_use]
     pub fn occasional(self, access: Access, functions: &[&str]) -> Declaration {
         self.with_functions(Operation::occasional(access), functions)
     }
 
-    /// Makes each key a unit of progress.
+    /// Tracks progress separately for each key.
     #[must_use]
     pub fn keys(mut self, keys: Keys) -> Declaration {
         self.operations.keys = keys;
@@ -85,7 +88,7 @@ impl Declaration {
     }
 }
 
-/// The declaration shared by all lease workloads, which each of them extends.
+/// The base declaration that all lease workloads extend.
 pub(crate) fn for_leases() -> Declaration {
     Declaration::default()
         .occasional(Access::Write, &["acquire", "renew", "release"])

@@ -52,7 +52,7 @@ impl Driver {
         }
         match self.generator.next(&self.context) {
             Next::Op { at, op } if at <= self.context.time => {
-                self.begin(&op);
+                self.start_invocation(&op);
                 Step::Invoke(op)
             }
             Next::Op { at: until, .. } | Next::Pending { until } => Step::Wait(until),
@@ -81,7 +81,7 @@ impl Driver {
         self.open
     }
 
-    fn begin(&mut self, op: &Invocation) {
+    fn start_invocation(&mut self, op: &Invocation) {
         assert!(
             self.context.free.contains(op.thread),
             "the generator assigned `{}` to thread {}, which is not free: {:#?}",

@@ -4,7 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Value, json};
 
-use crate::client_checks::{ClientChecks, call, leases, one_of};
+use crate::client_checks::{ClientChecks, call, expect_one_of, leases};
 use crate::clients::{self, ROUTE_ANY};
 use crate::declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
@@ -57,7 +57,7 @@ const PARAMS: &[Param] = &[
 ];
 
 fn holder_params(params: &Params) -> Params {
-    settings::derive(params, &json!({"holder": "fenced", "get-ratio": 0.0}))
+    settings::with_holder_defaults(params, &json!({"holder": "fenced", "get-ratio": 0.0}))
 }
 
 const DETAILS: &str = "\
@@ -97,7 +97,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     },
     header_params: |params| holder::header_params(&holder_params(params)),
     placement: clients::placement,
-    vault: Some(|params| holder::vault(&holder_params(params))),
+    vault: Some(|params| holder::resource_config(&holder_params(params))),
     generator: |params, setup| Candidates::new(params, setup).boxed(),
     final_generator: Some(|params, _| {
         holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
@@ -116,7 +116,7 @@ fn client_checks() -> ClientChecks {
         )
     };
     let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));
-    leases::checks(vec![
+    leases::checks_from_steps(vec![
         enter().check("acquire", check_grant),
         enter().by(2).fails("enter the queue"),
         enter().by(3).fails("enter behind another candidate"),
@@ -128,7 +128,7 @@ fn client_checks() -> ClientChecks {
         wait(2000)
             .by(2)
             .check("the successor wakes up", |woken, results| {
-                one_of(woken, &[json!({"token": results.of("acquire")["token"]})])
+                expect_one_of(woken, &[json!({"token": results.of("acquire")["token"]})])
             }),
         wait(100)
             .by(3)
@@ -139,7 +139,7 @@ fn client_checks() -> ClientChecks {
     ])
 }
 
-/// Holders that wait for a watch instead of repeating `acquire`.
+/// Leader candidates that wait for a watch to fire instead of retrying `acquire`.
 #[derive(Debug, Clone)]
 struct Candidates {
     holders: Holders,
@@ -189,7 +189,7 @@ impl Generator for Candidates {
         };
         self.holders.update(&Update { outcome, ..*update });
         if outcome.is_completion() {
-            let queued = update.f == "acquire" && holder::is_held(update);
+            let queued = update.f == "acquire" && holder::is_refused_as_held(update);
             self.watching[update.thread] = queued || waited && update.value.is_null();
             if queued || waited {
                 self.holders.reschedule(update.thread, update.time);

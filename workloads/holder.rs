@@ -1,4 +1,5 @@
-//! The lease holder of `lock` and `leader`, on which `job`, `tablets` and `herd` build.
+//! The generator of lease holders for `lock` and `leader`, which `job`, `tablets` and `herd`
+//! extend.
 //!
 //! Each thread is a state machine: it waits, acquires, then writes to the protected resource and
 //! renews its lease until it has written enough or learns that the lease is gone. The rules that
@@ -10,19 +11,20 @@ use history::Meaning;
 use params::Params;
 use serde_json::{Map, Value, json};
 
-use crate::clients::{Route, count};
+use crate::clients::{Route, usize_param};
 use crate::generator::Generator;
 use crate::generator::{Context, EachOk, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
 use crate::workload::{Setup, Vault};
 pub(crate) use settings::{PARAMS, validate};
 
-/// The function name of the unsolicited update that notifies a holder of an imminent fault. The
-/// holder then keeps its lock for two leases, so that the fault tests something.
+/// The function name of the unsolicited update that notifies a lock holder of an imminent fault.
+/// The holder then keeps its lock for two lease durations, so that it is still held when the fault
+/// begins.
 pub const TARGETED: &str = "targeted";
 
 /// The function name of the unsolicited update that reports the exit of a thread's client process.
-/// A holder then forgets its lock.
+/// The thread then no longer assumes that it holds a lock.
 pub const CLIENT_EXITED: &str = "client-exited";
 
 /// The operations and rules of a holder, for the reference page.
@@ -111,7 +113,7 @@ pub(crate) fn checkers(params: &Params) -> Vec<&'static str> {
 }
 
 /// The configuration of the protected resource.
-pub(crate) fn vault(params: &Params) -> Vault {
+pub(crate) fn resource_config(params: &Params) -> Vault {
     Vault {
         fencing: params.text("holder") == "fenced",
     }
@@ -119,13 +121,13 @@ pub(crate) fn vault(params: &Params) -> Vault {
 
 /// Reads every key of the protected resource at the end of the run.
 pub(crate) fn final_reads(params: &Params, prefix: &str) -> EachOk {
-    let gets = (0..count(params, "keys")).map(|key| op("get").key(format!("{prefix}{key}")));
+    let gets = (0..usize_param(params, "keys")).map(|key| op("get").key(format!("{prefix}{key}")));
     each_ok(gets, 10, 500_000_000)
 }
 
-/// An `acquire` of a lock that the workload has not used.
+/// Acquires a lock that the workload has not used, to test whether the system has recovered.
 pub(crate) fn recovery_probe(params: &Params, prefix: &str) -> EachOk {
-    let acquire = op("acquire").key(format!("{prefix}{}", count(params, "keys")));
+    let acquire = op("acquire").key(format!("{prefix}{}", usize_param(params, "keys")));
     each_ok(
         [acquire.value(json!({ "ttl_ms": params.duration_ms("ttl") }))],
         4,
@@ -133,14 +135,14 @@ pub(crate) fn recovery_probe(params: &Params, prefix: &str) -> EachOk {
     )
 }
 
-/// All holders of a run.
+/// A generator that runs one lock holder state machine per thread.
 #[derive(Debug, Clone)]
 pub(crate) struct Holders {
     config: Settings,
     holders: Vec<Holder>,
     /// When each key was last released.
     released: Vec<u64>,
-    /// How many writes were open for longer than their lease.
+    /// The number of writes that took longer than the lease duration.
     stalled_writes: u64,
     /// The value of the next write.
     next_value: u64,
@@ -171,11 +173,11 @@ struct Holder {
 
 #[derive(Debug, Clone)]
 enum State {
-    /// Acquires the lock at time `at`, after a `get` if `reads_next`.
+    /// The thread tries to acquire the lock at time `at`, after a `get` if `reads_next`.
     Idle { at: u64, reads_next: bool },
-    /// Believes that it holds the lock.
+    /// The thread believes that it holds the lock.
     Holding(Hold),
-    /// Stopped writing at time `at`, and has yet to release the lock with this token.
+    /// The thread stopped writing at time `at`, and has yet to release the lock with this token.
     Unlocking { at: u64, token: Value },
 }
 
@@ -231,7 +233,7 @@ pub fn is_grant(result: &Value) -> bool {
 }
 
 /// Whether an `acquire` was refused because another client has the lock.
-pub(crate) fn is_held(update: &Update<'_>) -> bool {
+pub(crate) fn is_refused_as_held(update: &Update<'_>) -> bool {
     let code = update.error.and_then(|error| error.split(':').next());
     code == Some("held") || !is_grant(update.value)
 }
@@ -251,10 +253,10 @@ impl Holders {
             renew_every,
             get_ratio: params.ratio("get-ratio"),
             backoff: params.duration_ns("backoff"),
-            handovers: settings::handovers(params).unwrap_or_default(),
+            handovers: settings::handover_times(params).unwrap_or_default(),
         };
         let seed = Seed::new(setup.seed).named("holder");
-        let keys = count(params, "keys");
+        let keys = usize_param(params, "keys");
         let holders = (0..setup.threads).map(|thread| {
             let mut random = seed.at(thread).stream();
             Holder {
@@ -277,7 +279,8 @@ impl Holders {
         }
     }
 
-    /// Moves a thread's next write or `acquire` to this time. Renewals and releases keep theirs.
+    /// Moves a thread's next write or `acquire` to this time. Renewals and releases are not
+    /// rescheduled.
     pub(crate) fn reschedule(&mut self, thread: usize, time: u64) {
         match &mut self.holders[thread].state {
             State::Idle { at, .. } => *at = time,
@@ -286,8 +289,9 @@ impl Holders {
         }
     }
 
-    /// Shortens or extends a hold after an operation, for stalls, faults and handovers.
-    fn adjust_hold(&mut self, action: Action, since: u64, update: &Update<'_>) {
+    /// Decides after an operation whether the lock is released early (after a stalled write, or for
+    /// a handover) or kept longer (for an imminent fault).
+    fn adjust_release_time(&mut self, action: Action, since: u64, update: &Update<'_>) {
         let key = update.thread % self.released.len();
         let released = &mut self.released[key];
         let holder = &mut self.holders[update.thread];
@@ -300,7 +304,7 @@ impl Holders {
                 let has_stalled = update.time - since > hold.ttl;
                 self.stalled_writes += u64::from(has_stalled);
                 if has_stalled && self.stalled_writes.is_multiple_of(2) {
-                    holder.unlock(update.time);
+                    holder.schedule_release(update.time);
                 } else if update.time < hold.keep_until {
                     hold.writes_left = hold.writes_left.max(1);
                 } else if self.config.handovers.iter().any(is_due) {
@@ -372,7 +376,7 @@ impl Generator for Holders {
             Outcome::Unasked if update.f == "lost" => {
                 for (thread, holder) in self.holders.iter_mut().enumerate() {
                     if holder.matches_lost_event(thread, update) {
-                        holder.unlock(update.time);
+                        holder.schedule_release(update.time);
                     }
                 }
             }
@@ -384,7 +388,7 @@ impl Generator for Holders {
             }
             Outcome::Unasked if update.f == CLIENT_EXITED => {
                 if let Some(holder) = self.holders.get_mut(update.thread) {
-                    holder.yield_to_others(update.time, &self.config);
+                    holder.delay_next_acquire(update.time, &self.config);
                 }
             }
             Outcome::Unasked => {}
@@ -393,7 +397,7 @@ impl Generator for Holders {
                     && let Some((action, since)) = holder.open.take()
                 {
                     holder.on_completion(action, since, update, &self.config);
-                    self.adjust_hold(action, since, update);
+                    self.adjust_release_time(action, since, update);
                 }
             }
         }
@@ -425,8 +429,8 @@ impl Holder {
         }
     }
 
-    /// Whether an unsolicited `lost` refers to this holder's lease. One client program can have
-    /// several holders; an event without a token refers to the thread on which it arrived.
+    /// Whether an unsolicited `lost` event refers to this holder's lease. One client program can
+    /// have several holders; an event without a token refers to the thread on which it arrived.
     fn matches_lost_event(&self, thread: usize, update: &Update<'_>) -> bool {
         let State::Holding(hold) = &self.state else {
             return false;
@@ -449,16 +453,16 @@ impl Holder {
         let now = update.time;
         match (action, update.outcome) {
             (Action::Acquire, Outcome::Ok) if is_grant(update.value) => {
-                self.start_hold(update, config)
+                self.start_holding(update, config)
             }
             (Action::Acquire, _) => self.back_off(now, config),
             // Any outcome of a release ends the hold.
-            (Action::Release, _) => self.yield_to_others(now, config),
-            _ => self.on_hold_completion(action, since, update, config),
+            (Action::Release, _) => self.delay_next_acquire(now, config),
+            _ => self.on_completion_while_holding(action, since, update, config),
         }
     }
 
-    fn start_hold(&mut self, update: &Update<'_>, config: &Settings) {
+    fn start_holding(&mut self, update: &Update<'_>, config: &Settings) {
         let token = update.value.get("token").cloned().unwrap_or(Value::Null);
         let granted_ms = update.value.get("ttl_ms").and_then(Value::as_u64);
         let mean = config.writes_per_hold;
@@ -483,7 +487,7 @@ impl Holder {
     }
 
     /// Handles the completion of a `renew`, `put` or `get`.
-    fn on_hold_completion(
+    fn on_completion_while_holding(
         &mut self,
         action: Action,
         since: u64,
@@ -503,7 +507,7 @@ impl Holder {
             return;
         };
         if lost {
-            self.unlock(now);
+            self.schedule_release(now);
             return;
         }
         match action {
@@ -528,7 +532,7 @@ impl Holder {
     }
 
     /// Stops writing, and schedules the release.
-    fn unlock(&mut self, now: u64) {
+    fn schedule_release(&mut self, now: u64) {
         if let State::Holding(hold) = &mut self.state {
             let token = hold.token.take();
             self.state = State::Unlocking { at: now, token };
@@ -544,7 +548,7 @@ impl Holder {
     }
 
     /// Schedules the next `acquire` late enough for other clients to get the lock.
-    fn yield_to_others(&mut self, now: u64, config: &Settings) {
+    fn delay_next_acquire(&mut self, now: u64, config: &Settings) {
         self.state = State::Idle {
             at: now + 2 * config.backoff + self.random.below(config.backoff),
             reads_next: false,

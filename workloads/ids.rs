@@ -76,7 +76,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     op(GENERATE)
         .repeat()
         .rate(params.int("rate"), Seed::new(setup.seed).named("ids"))
-        .map(Route::new(params, setup).mapper())
+        .map(Route::new(params, setup).routing_fn())
         .boxed()
 }
 

@@ -45,11 +45,11 @@ const PARAMS: &[Param] = &[
 
 fn holder_params(params: &Params) -> Params {
     let fixed = json!({"writes-per-hold": UNTIL_HANDOVER, "write-every": "1ms", "get-ratio": 0.0});
-    settings::derive(params, &fixed)
+    settings::with_holder_defaults(params, &fixed)
 }
 
-/// The key under which the resource records a firing.
-fn firing_key(firing: u64) -> Value {
+/// The key under which the protected resource records one scheduled run of the job.
+fn job_run_key(firing: u64) -> Value {
     format!("{KEY_PREFIX}0/{firing}").into()
 }
 
@@ -99,26 +99,27 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         header
     },
     placement: |params| clients::placement(&holder_params(params)),
-    vault: Some(|params| holder::vault(&holder_params(params))),
+    vault: Some(|params| holder::resource_config(&holder_params(params))),
     generator: |params, setup| Schedulers::new(params, setup).boxed(),
-    final_generator: Some(|_, _| each_ok([op("get").key(firing_key(0))], 10, 500_000_000).boxed()),
+    final_generator: Some(|_, _| each_ok([op("get").key(job_run_key(0))], 10, 500_000_000).boxed()),
     recovery_probe: Some(|params| {
         holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed()
     }),
 };
 
-/// Holders whose writes are replaced by lookups and runs. Times are in nanoseconds.
+/// Lock holders that look up and run scheduled jobs instead of writing. A firing is one scheduled
+/// run of the job. Times are in nanoseconds.
 #[derive(Debug, Clone)]
 struct Schedulers {
     holders: Holders,
     every: u64,
     backoff: u64,
     catches_up: bool,
-    /// When firing 0 was due.
+    /// When the job's first scheduled run was due.
     origin: Option<u64>,
-    /// The firing after the latest one that is known to be recorded.
+    /// The number of the scheduled run after the latest one that is known to be recorded.
     pending: u64,
-    /// The firing that each thread is looking up, or has found absent.
+    /// For each thread, the scheduled run that it is looking up, or has found to be unrecorded.
     firings: Vec<Option<u64>>,
 }
 
@@ -135,7 +136,7 @@ impl Schedulers {
         }
     }
 
-    fn firing_at(&self, time: u64) -> u64 {
+    fn job_run_due_at(&self, time: u64) -> u64 {
         match self.origin {
             // Firing 0 is never skipped, because the final read expects it.
             Some(origin) if !self.catches_up && self.pending > 0 => {
@@ -145,7 +146,7 @@ impl Schedulers {
         }
     }
 
-    fn await_firing(&mut self, update: &Update<'_>) {
+    fn schedule_next_job_run(&mut self, update: &Update<'_>) {
         let due = *self.origin.get_or_insert(update.time) + self.pending * self.every;
         self.holders.reschedule(update.thread, due.max(update.time));
     }
@@ -160,7 +161,8 @@ impl Generator for Schedulers {
             match self.firings[op.thread] {
                 Some(firing) => (op.f, op.value) = ("run", firing.into()),
                 None => {
-                    (op.f, op.key, op.value) = ("get", firing_key(self.firing_at(*at)), Value::Null)
+                    (op.f, op.key, op.value) =
+                        ("get", job_run_key(self.job_run_due_at(*at)), Value::Null)
                 }
             }
         }
@@ -177,15 +179,17 @@ impl Generator for Schedulers {
         match (update.f, update.outcome) {
             ("acquire", Outcome::Ok) if holder::is_grant(update.value) => {
                 self.firings[thread] = None;
-                self.await_firing(update);
+                self.schedule_next_job_run(update);
             }
-            ("get", Outcome::Invoked) => self.firings[thread] = Some(self.firing_at(update.time)),
+            ("get", Outcome::Invoked) => {
+                self.firings[thread] = Some(self.job_run_due_at(update.time))
+            }
             ("get", Outcome::Ok) if update.value["v"].is_null() => {}
             ("get" | "run", Outcome::Ok) => {
                 if let Some(firing) = self.firings[thread].take() {
                     self.pending = self.pending.max(firing + 1);
                 }
-                self.await_firing(update);
+                self.schedule_next_job_run(update);
             }
             ("get" | "run", Outcome::Fail | Outcome::Info) => {
                 self.firings[thread] = None;
@@ -203,7 +207,7 @@ mod tests {
     use crate::workload::Workload;
 
     #[test]
-    fn overdue_firings_run_only_with_catch_up() {
+    fn overdue_jobs_run_only_with_catch_up() {
         for (catch_up, expected) in [(true, vec![0, 1, 2, 3, 4, 5]), (false, vec![0, 1, 4, 5])] {
             let params =
                 Params::resolve(PARAMS, [("catch-up".to_owned(), json!(catch_up))]).unwrap();

@@ -154,7 +154,7 @@ mod tests {
 
     /// A seed must keep producing the same operations, or old plans could not be replayed.
     #[test]
-    fn the_traces_are_pinned() {
+    fn traces_match_the_golden_files() {
         for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
             let setup = Setup {

@@ -11,7 +11,7 @@ use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
-use crate::client_checks::{ClientChecks, Request, Results, call, one_of};
+use crate::client_checks::{ClientChecks, Request, Results, call, expect_one_of};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_ok, op, phases};
@@ -24,7 +24,8 @@ const SEND: &str = "send";
 const POLL: &str = "poll";
 const ASSIGN: &str = "assign";
 
-/// The last message of each log. Only a later message proves that an earlier one was lost.
+/// The message that is sent last to each log: the loss of a message can be proved only by a later
+/// one.
 const END_MARKER: u64 = 0;
 const ATTEMPTS: u64 = 20;
 const PAUSE_NS: u64 = 500_000_000;
@@ -120,7 +121,7 @@ fn client_checks() -> ClientChecks {
         move |polled: &Value, results: &Results| {
             let sent = sent_messages(results);
             let batches = [&sent[first..], &sent[first..=first]];
-            one_of(
+            expect_one_of(
                 polled,
                 &batches.map(|batch| json!([[POLL, {"log0": batch}]])),
             )
@@ -141,7 +142,7 @@ fn client_checks() -> ClientChecks {
 
 fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let seed = Seed::new(setup.seed).named("message-log");
-    let traffic = Traffic {
+    let traffic = SendsAndPolls {
         random: seed.stream(),
         logs: params.int("logs"),
         positions: vec![Positions::default(); setup.threads],
@@ -151,12 +152,12 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     };
     traffic
         .rate(params.int("rate"), seed)
-        .map(Route::new(params, setup).mapper())
+        .map(Route::new(params, setup).routing_fn())
         .boxed()
 }
 
 fn final_generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
-    let markers = (0..params.int("logs")).map(|log| send(log, END_MARKER));
+    let markers = (0..params.int("logs")).map(|log| send_op(log, END_MARKER));
     let start = [
         each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
         Replay::on_any_server(params).boxed(),
@@ -174,7 +175,7 @@ fn log_name(log: u64) -> String {
     format!("log{log}")
 }
 
-fn send(log: u64, message: u64) -> Op {
+fn send_op(log: u64, message: u64) -> Op {
     op(SEND).value(json!([[SEND, log_name(log), message]]))
 }
 
@@ -183,14 +184,14 @@ fn send(log: u64, message: u64) -> Op {
 struct Positions(BTreeMap<String, u64>);
 
 impl Positions {
-    fn poll(&self, log: u64) -> Op {
+    fn poll_op(&self, log: u64) -> Op {
         let name = log_name(log);
         let offset = self.0.get(&name).copied().unwrap_or(0);
         op(POLL).value(json!([[POLL, name, offset]]))
     }
 
     /// Advances past the messages of a successful poll, and returns them if the position increased.
-    fn advance<'a>(&mut self, update: &Update<'a>) -> Option<&'a [Value]> {
+    fn advance_past_poll<'a>(&mut self, update: &Update<'a>) -> Option<&'a [Value]> {
         let (name, messages) = update.value[0][1].as_object()?.iter().next()?;
         let messages = messages.as_array()?;
         let next = messages.last()?[0].as_u64()?.saturating_add(1);
@@ -200,25 +201,25 @@ impl Positions {
 
 /// Generates sends and polls in equal proportions.
 #[derive(Debug, Clone)]
-struct Traffic {
+struct SendsAndPolls {
     random: Random,
     logs: u64,
     /// The consumer positions of each thread.
     positions: Vec<Positions>,
-    /// This and the following fields describe the next operation.
+    /// The log of the next operation, which `message` and `is_send` also describe.
     log: u64,
     message: u64,
     is_send: bool,
 }
 
-impl Generator for Traffic {
+impl Generator for SendsAndPolls {
     fn next(&mut self, context: &Context) -> Next {
         let Some(thread) = context.some_free() else {
             return Next::PENDING;
         };
         let op = match self.is_send {
-            true => send(self.log, self.message),
-            false => self.positions[thread].poll(self.log),
+            true => send_op(self.log, self.message),
+            false => self.positions[thread].poll_op(self.log),
         };
         op.on_thread(thread).next(context)
     }
@@ -231,7 +232,7 @@ impl Generator for Traffic {
 
     fn update(&mut self, update: &Update<'_>) {
         if update.outcome == Outcome::Ok && update.f == POLL {
-            self.positions[update.thread].advance(update);
+            self.positions[update.thread].advance_past_poll(update);
         }
     }
 }

@@ -16,7 +16,8 @@ const ENQUEUE: &str = "enqueue";
 const DEQUEUE: &str = "dequeue";
 const DRAIN: &str = "drain";
 
-/// The fraction of dequeues. It is below half, so that a fault has a backlog to lose.
+/// The fraction of dequeues. It is below half, so that the queue has a backlog that a fault could
+/// lose.
 const DEQUEUES: f64 = 0.4;
 
 const PARAMS: &[Param] = &[
@@ -128,6 +129,6 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(op(ENQUEUE).value(last))
     });
     ops.rate(params.int("rate"), seed)
-        .map(Route::new(params, setup).mapper())
+        .map(Route::new(params, setup).routing_fn())
         .boxed()
 }

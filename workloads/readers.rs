@@ -12,10 +12,10 @@ use serde_json::Value;
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 use crate::workload::Setup;
 
-/// A write that has been open this long may be stuck.
+/// The duration after which an open write is considered blocked.
 const STUCK_NS: u64 = 20_000_000;
 
-/// Replaces a write by a read when all other threads of its server wait for writes.
+/// Replaces a write with a read when all other threads of the same server are blocked in writes.
 #[derive(Clone)]
 pub(crate) struct KeepReading<G, R> {
     inner: G,
@@ -28,8 +28,9 @@ pub(crate) struct KeepReading<G, R> {
     writing_since: Vec<Option<u64>>,
 }
 
-/// Wraps a routed generator in which only writes have an argument. `read` is the read function, or
-/// `None` if the workload must not read.
+/// Wraps a generator so that one thread per server stays free for reads. Operations must be routed
+/// already, and only writes may have an argument. `read` is the read function, or `None` if the
+/// workload must not read.
 pub(crate) fn keep_reading<G>(
     inner: G,
     read: Option<&'static str>,
@@ -66,7 +67,7 @@ impl<G, R> KeepReading<G, R> {
         }
     }
 
-    fn is_last_reader(&self, op: &Invocation, now: u64) -> bool {
+    fn are_other_threads_blocked(&self, op: &Invocation, now: u64) -> bool {
         let Some(server) = op.server else {
             return false;
         };
@@ -88,7 +89,7 @@ where
         let mut next = self.inner.next(context);
         if let Next::Op { op, .. } = &mut next
             && (self.writes)(&op.value)
-            && self.is_last_reader(op, context.time)
+            && self.are_other_threads_blocked(op, context.time)
         {
             (self.to_read)(op);
         }

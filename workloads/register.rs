@@ -5,7 +5,7 @@ use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
-use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route, count};
+use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route, usize_param};
 use crate::declaration::Declaration;
 use crate::error::Error;
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
@@ -17,7 +17,7 @@ use crate::workload::Setup;
 const READ: &str = "read";
 const READ_SERIALIZABLE: &str = "read-serializable";
 
-/// How many values there are with `values = "small"`.
+/// The number of distinct values with `values = "small"`.
 const SMALL: u64 = 5;
 
 const PARAMS: &[Param] = &[
@@ -195,8 +195,8 @@ fn header_params(params: &Params) -> Map<String, Value> {
 
 fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let seed = Seed::new(setup.seed).named("register");
-    let keys = count(params, "keys");
-    let ops = Ops {
+    let keys = usize_param(params, "keys");
+    let ops = RegisterOps {
         random: seed.stream(),
         route: Route::new(params, setup),
         read_ratio: params.ratio("read-ratio"),
@@ -233,7 +233,7 @@ fn final_generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
 
 /// Generates the register operations, without pacing.
 #[derive(Debug, Clone)]
-struct Ops {
+struct RegisterOps {
     random: Random,
     route: Route,
     read_ratio: f64,
@@ -243,7 +243,7 @@ struct Ops {
     next_value: u64,
     /// The value last seen on each key.
     seen: Vec<Option<u64>>,
-    /// The next operation, once drawn, for whichever thread is free.
+    /// The next operation, if it has been drawn already; any free thread may run it.
     drawn: Option<PlannedOp>,
 }
 
@@ -269,8 +269,8 @@ enum OpKind {
     Cas(u64),
 }
 
-impl Ops {
-    fn draw(&mut self) -> PlannedOp {
+impl RegisterOps {
+    fn draw_op(&mut self) -> PlannedOp {
         let key = self.random.below(self.seen.len() as u64) as usize;
         let kind = if self.random.chance(self.read_ratio) {
             let serializable = match self.read_kind {
@@ -301,14 +301,14 @@ impl Ops {
     }
 }
 
-impl Generator for Ops {
+impl Generator for RegisterOps {
     fn next(&mut self, context: &Context) -> Next {
         let Some(thread) = context.some_free() else {
             return Next::PENDING;
         };
         let drawn = match self.drawn {
             Some(drawn) => drawn,
-            None => self.draw(),
+            None => self.draw_op(),
         };
         self.drawn = Some(drawn);
         let (f, value) = match drawn.kind {
@@ -381,7 +381,7 @@ mod tests {
         simulate(generator, 6, 100 * S, perfect(1_000_000))
     }
 
-    fn count(trace: &Trace, f: &str) -> usize {
+    fn count_calls(trace: &Trace, f: &str) -> usize {
         trace.invocations().filter(|event| event.f == f).count()
     }
 
@@ -390,8 +390,8 @@ mod tests {
         let trace = simulate_register(json!({}));
         let total = trace.invocations().count();
         assert!(total.abs_diff(10_000) < 300, "{total}");
-        assert!(count(&trace, "read").abs_diff(total / 2) < 200);
-        assert!(count(&trace, "cas").abs_diff(total / 5) < 200);
+        assert!(count_calls(&trace, "read").abs_diff(total / 2) < 200);
+        assert!(count_calls(&trace, "cas").abs_diff(total / 5) < 200);
         assert!(
             trace
                 .invocations()
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn unique_values_are_written_once_and_cas_expects_what_was_seen() {
+    fn unique_values_are_written_once_and_cas_expects_the_last_seen_value() {
         let trace = simulate_register(json!({"read-ratio": 0.2, "cas-ratio": 0.4}));
         let mut written = BTreeSet::new();
         let mut seen: BTreeMap<u64, Value> = BTreeMap::new();
@@ -460,7 +460,11 @@ mod tests {
             let given = json!({"read-kind": kind, "check-reads": check});
             let trace = simulate_register(given.clone());
             for f in ["read", "read-serializable"] {
-                assert_eq!(count(&trace, f) > 0, functions.contains(&f), "{kind} {f}");
+                assert_eq!(
+                    count_calls(&trace, f) > 0,
+                    functions.contains(&f),
+                    "{kind} {f}"
+                );
             }
             assert_eq!(
                 WORKLOAD.header_params(&params(given))["reads"],
@@ -470,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_end_every_key_is_read_through_every_server() {
+    fn final_reads_cover_every_key_on_every_server() {
         let mut attempted = BTreeSet::new();
         // Every first attempt is indeterminate.
         let model = move |_, op: &Invocation| {
@@ -490,7 +494,7 @@ mod tests {
             .map(|event| (event.key.as_u64().unwrap(), event.server))
             .collect();
         assert_eq!(succeeded.len(), 5 + 15);
-        assert_eq!(count(&trace, "read"), trace.invocations().count());
+        assert_eq!(count_calls(&trace, "read"), trace.invocations().count());
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         Declaration::default()
             .steady(Access::Write, &[ADD])
             .occasional(Access::Read, &[FINAL_READ])
-            .reading_members(CatchUp::from_history)
+            .reading_members(CatchUpReads::from_history)
             .tunable(&["clients", "processes", "rate"])
     },
     client_checks: Some(client_checks),
@@ -94,23 +94,24 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(op(ADD).value(next))
     });
     adds.rate(params.int("rate"), Seed::new(setup.seed).named("set"))
-        .map(Route::new(params, setup).mapper())
+        .map(Route::new(params, setup).routing_fn())
         .boxed()
 }
 
-/// Reads a departing member until it has every element acknowledged before these reads began.
+/// Reads from a member that is about to be removed, until it returns every element acknowledged
+/// before these reads began.
 #[derive(Debug, Clone)]
-struct CatchUp {
+struct CatchUpReads {
     acknowledged: BTreeSet<u64>,
     is_done: bool,
     failures: u64,
     due_ns: u64,
 }
 
-impl CatchUp {
+impl CatchUpReads {
     fn from_history(_: &Params, history: &History) -> Box<dyn Generator> {
         let adds = history.ops_of(&[ADD]).filter(|add| add.is_ok());
-        CatchUp {
+        CatchUpReads {
             acknowledged: adds.filter_map(|add| add.input().as_u64()).collect(),
             is_done: false,
             failures: 0,
@@ -120,7 +121,7 @@ impl CatchUp {
     }
 }
 
-impl Generator for CatchUp {
+impl Generator for CatchUpReads {
     fn next(&mut self, context: &Context) -> Next {
         if self.is_done {
             Next::Done
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_end_every_server_is_read() {
+    fn final_reads_cover_every_server() {
         let params = Params::resolve(PARAMS, []).unwrap();
         let generator = WORKLOAD.final_generator(&params, &setup()).unwrap();
         let trace = simulate(generator, 6, 60 * S, imperfect(1_000_000));

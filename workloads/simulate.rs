@@ -19,7 +19,7 @@ pub struct Completion {
     pub after: u64,
     /// [`Outcome::Ok`], [`Outcome::Fail`] or [`Outcome::Info`].
     pub outcome: Outcome,
-    /// The result; `None` repeats the argument.
+    /// The result; `None` returns the invocation's argument.
     pub value: Option<Value>,
     /// The error of a failed operation.
     pub error: Option<&'static str>,
@@ -61,17 +61,17 @@ pub struct Event {
     /// The logical process: initially the thread's number, increased by the thread count after each
     /// [`Outcome::Info`] on that thread.
     pub process: usize,
-    /// The function.
+    /// The name of the client function.
     pub f: &'static str,
     /// The key, `null` for none.
     pub key: Value,
-    /// Argument or result.
+    /// The argument of an invocation, or the result of a completion.
     pub value: Value,
     /// The server that the operation was routed to.
     pub server: Option<usize>,
     /// The error of a failed operation.
     pub error: Option<&'static str>,
-    /// Invocation or completion.
+    /// Whether the event is an invocation, or how the operation completed.
     pub outcome: Outcome,
 }
 
@@ -119,7 +119,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// The invocations only.
+    /// The invocation events, in order.
     pub fn invocations(&self) -> impl Iterator<Item = &Event> {
         self.events
             .iter()
@@ -127,22 +127,23 @@ impl Trace {
     }
 }
 
-/// Every operation is ok after the same latency.
+/// A model in which every operation succeeds after `latency`.
 pub fn perfect(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + Clone {
     move |_, _| Completion::after(latency, Outcome::Ok)
 }
 
-/// Every operation fails after the same latency.
+/// A model in which every operation fails after `latency`.
 pub fn failing(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + Clone {
     move |_, _| Completion::after(latency, Outcome::Fail).error("refused")
 }
 
-/// Every operation is indeterminate after the same latency.
+/// A model in which every operation is indeterminate after `latency`.
 pub fn crashing(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + Clone {
     move |_, _| Completion::after(latency, Outcome::Info).error("timeout")
 }
 
-/// Each thread's operations cycle through fail, info and ok, with the same latency.
+/// A model in which each thread's operations cycle through `fail`, `info` and `ok`, each after
+/// `latency`.
 pub fn imperfect(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + Clone {
     let mut turns: Vec<usize> = Vec::new();
     move |_, op| {
@@ -156,7 +157,7 @@ pub fn imperfect(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + C
 }
 
 /// Runs a generator with `threads` client threads until it is exhausted or `end` nanoseconds have
-/// passed, then completes the open operations. At equal times, completions precede invocations.
+/// passed, then completes the open operations. At equal invocation_times, completions precede invocations.
 ///
 /// # Panics
 /// If the generator uses a busy thread, or requests a poll at a time that has passed.
@@ -292,7 +293,7 @@ pub(crate) mod tests {
         trace_with(threads, perfect(latency), generator)
     }
 
-    /// The invocations as `time thread function`, under a model.
+    /// The invocations as `time thread function`, with completions decided by `model`.
     pub(crate) fn trace_with(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,
@@ -305,7 +306,8 @@ pub(crate) mod tests {
             .collect()
     }
 
-    /// As [`trace`], with the values.
+    /// The invocations as `time thread function value`, if every operation succeeds after
+    /// `latency`.
     pub(crate) fn trace_values(
         threads: usize,
         latency: u64,
@@ -318,17 +320,17 @@ pub(crate) mod tests {
             .collect()
     }
 
-    /// The invocation times, if every operation succeeds after `latency`.
-    pub(crate) fn times(
+    /// The invocation invocation_times, if every operation succeeds after `latency`.
+    pub(crate) fn invocation_times(
         threads: usize,
         latency: u64,
         generator: impl Generator + 'static,
     ) -> Vec<u64> {
-        times_with(threads, perfect(latency), generator)
+        invocation_times_with(threads, perfect(latency), generator)
     }
 
-    /// The invocation times under a model.
-    pub(crate) fn times_with(
+    /// The invocation invocation_times, with completions decided by `model`.
+    pub(crate) fn invocation_times_with(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,
         generator: impl Generator + 'static,
@@ -338,7 +340,7 @@ pub(crate) mod tests {
     }
 
     /// A model that cycles through these outcomes.
-    pub(crate) fn outcomes(
+    pub(crate) fn cycling_outcomes(
         latency: u64,
         outcomes: &'static [Outcome],
     ) -> impl FnMut(u64, &Invocation) -> Completion + Clone {

@@ -7,7 +7,7 @@ use params::{Param, ParamKind, Params};
 use serde_json::json;
 
 use crate::client_checks::{ClientChecks, leases};
-use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, count};
+use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, usize_param};
 use crate::declaration;
 use crate::error::Error;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
@@ -21,7 +21,7 @@ use crate::workload::{HOLDER_KEY, Setup};
 use server::TabletServer;
 
 const KEY_PREFIX: &str = "M";
-/// The most tablets in one assignment.
+/// The maximum number of tablets in one assignment.
 const BATCH_MAX: usize = 100;
 
 const PARAMS: &[Param] = &[
@@ -73,7 +73,7 @@ const PARAMS: &[Param] = &[
 ];
 
 fn holder_params(params: &Params) -> Params {
-    settings::derive(params, &json!({ "writes-per-hold": UNTIL_HANDOVER }))
+    settings::with_holder_defaults(params, &json!({ "writes-per-hold": UNTIL_HANDOVER }))
 }
 
 fn tablet_ttl_ms(params: &Params) -> u64 {
@@ -127,7 +127,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         placement.processes_per_node += usize::from(placement.client_nodes == 1);
         placement
     },
-    vault: Some(|params| holder::vault(&holder_params(params))),
+    vault: Some(|params| holder::resource_config(&holder_params(params))),
     generator: |params, setup| TabletCluster::new(params, setup).boxed(),
     final_generator: Some(|params, _| {
         holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
@@ -150,7 +150,7 @@ fn validate(params: &Params) -> Result<(), Error> {
 
 fn client_checks() -> ClientChecks {
     use leases::{acquire, check_grant, check_later_grant, release, renew};
-    leases::checks(vec![
+    leases::checks_from_steps(vec![
         acquire().check("acquire", check_grant),
         acquire()
             .key("y")
@@ -167,7 +167,8 @@ fn client_checks() -> ClientChecks {
     ])
 }
 
-/// The candidates for master on the first threads, and tablet servers on the others.
+/// The generator of the `tablets` workload: the first threads are candidates for master, and the
+/// others are tablet servers.
 #[derive(Debug, Clone)]
 struct TabletCluster {
     masters: Holders,
@@ -178,7 +179,7 @@ struct TabletCluster {
     /// The server of each tablet that has been assigned.
     assignees: Vec<usize>,
     random: Random,
-    /// The tablet to move if no other needs a server.
+    /// The tablet to reassign next if every tablet already has a responsive server.
     next_move: usize,
     /// The index of the first server to consider for the next assignment.
     next_server: usize,
@@ -193,7 +194,7 @@ struct Assignment {
 
 impl TabletCluster {
     fn new(params: &Params, setup: &Setup) -> TabletCluster {
-        let masters = setup.threads.div_ceil(count(params, "processes"));
+        let masters = setup.threads.div_ceil(usize_param(params, "processes"));
         let server = |thread| {
             let node = Route::new(params, setup).server(thread);
             TabletServer::new(
@@ -211,7 +212,7 @@ impl TabletCluster {
             masters: Holders::new(&holder_params(params), &candidates, KEY_PREFIX),
             assignments: vec![Assignment::default(); masters],
             servers: (masters..setup.threads).map(server).collect(),
-            tablets: count(params, "tablets"),
+            tablets: usize_param(params, "tablets"),
             assignees: Vec::new(),
             random: Seed::new(setup.seed).named("tablets").stream(),
             next_move: 0,
@@ -304,7 +305,7 @@ impl Generator for TabletCluster {
         };
         if let Some(refused) = self.servers[server].update(update) {
             for server in &mut self.servers {
-                server.evict(refused, update.time);
+                server.release_if_reassigned(refused, update.time);
             }
         }
     }
@@ -320,8 +321,8 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    /// The grants of tablet leases by a correct lock service, as time, thread and key. The server
-    /// on thread 3 hangs after two seconds.
+    /// Simulates a correct lock service, and returns its grants of tablet leases as (time, thread,
+    /// key). The server on thread 3 hangs after two seconds.
     fn simulate_grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
         let params = Params::resolve(PARAMS, []).unwrap();
         let setup = Setup {
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn all_tablets_are_leased_and_leave_a_server_that_hangs() {
+    fn all_tablets_are_leased_and_reassigned_from_a_hung_server() {
         let grants = simulate_grants(Outcome::Ok);
         assert!(grants.iter().any(|grant| grant.1 == 3));
         assert!(grants.iter().any(|grant| grant.0 > 7 * SECOND));

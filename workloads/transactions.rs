@@ -1,7 +1,7 @@
 //! The transaction generator of `append` and `wr`, and the parameters that `bank` shares.
 //!
-//! Transactions contend for a small group of keys. Once a group's writes are used up, it is read
-//! until a read succeeds, so that an outage cannot hide the loss of the writes just before it.
+//! Transactions contend for a small group of keys. Once a group has reached its write limit, it is
+//! read until a read succeeds, so that an outage cannot hide the loss of the writes just before it.
 
 use std::ops::Range;
 
@@ -20,10 +20,11 @@ use crate::workload::Setup;
 pub(crate) const TXN: &str = "txn";
 const READ: &str = "r";
 
-/// The lowest key of an end marker. The workload's own keys never reach it.
+/// The lowest key for the marker that is written at the end of a run. The workload's own keys stay
+/// below it.
 const MARKER_KEYS: u64 = 1_000_000_000;
 
-/// The share of transactions that read the whole group.
+/// The fraction of transactions that read all keys currently in use.
 const GROUP_READS: f64 = 0.3;
 
 pub(crate) const ISOLATION: Param = Param {
@@ -95,8 +96,8 @@ pub(crate) fn header_params(params: &Params, required: &[&str]) -> Map<String, V
     ])
 }
 
-/// The client checks of transactions whose writing step is named `write`. `key` reads as null or
-/// `empty` at first, and as `last` after writes of 1 and 2.
+/// The `client-test` steps for transactions whose write micro-operation is named `write`. `key`
+/// must read as null or `empty` at first, and as `last` after writes of 1 and 2.
 pub(crate) fn client_steps(
     write: &str,
     key: u64,
@@ -123,17 +124,17 @@ pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> 
         max_length: params.int("max-length"),
         writes_per_key: params.int("writes-per-key"),
         first_key: 0,
-        writes: vec![0; clients::count(params, "keys")],
+        writes: vec![0; clients::usize_param(params, "keys")],
         has_committed: false,
         upcoming: op(TXN),
     };
-    transactions.draw();
+    transactions.draw_transaction();
     let size = params.int("keys");
     let read_group = move |op: &mut Invocation| {
         let first = op.value[0][1].as_u64().unwrap_or(0) / size * size;
-        op.value = read_steps(first..first + size).into();
+        op.value = read_micro_ops(first..first + size).into();
     };
-    let routed = transactions.map(Route::new(params, setup).mapper());
+    let routed = transactions.map(Route::new(params, setup).routing_fn());
     KeepReading::new(routed, has_write, read_group, setup)
         .rate(params.int(RATE.name), seed)
         .boxed()
@@ -144,14 +145,14 @@ fn has_write(steps: &Value) -> bool {
     steps.any(|step| step[0] != READ)
 }
 
-/// Writes a marker to a new key. Then reads it, and the oldest keys, whose values must have survived
-/// every fault.
+/// Writes a marker to a new key, then reads that key and the oldest keys, whose values must have
+/// survived every fault.
 pub(crate) fn final_reads(
     write: &'static str,
     params: &Params,
     setup: &Setup,
 ) -> Box<dyn Generator> {
-    MarkedReads {
+    FinalReads {
         write,
         size: params.int("keys"),
         setup: setup.clone(),
@@ -171,19 +172,19 @@ fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
 /// A transaction that reads the group of `size` keys that contains `key`.
 fn read_group(key: u64, size: u64) -> Op {
     let first = key / size * size;
-    op(TXN).value(read_steps(first..first + size))
+    op(TXN).value(read_micro_ops(first..first + size))
 }
 
 #[derive(Debug, Clone)]
-struct MarkedReads {
+struct FinalReads {
     write: &'static str,
     size: u64,
     setup: Setup,
-    /// `None` until the marker was written.
+    /// The final reads; `None` until the write of the marker has completed.
     reads: Option<Box<dyn Generator>>,
 }
 
-impl Generator for MarkedReads {
+impl Generator for FinalReads {
     fn next(&mut self, context: &Context) -> Next {
         if let Some(reads) = &mut self.reads {
             return reads.next(context);
@@ -211,7 +212,7 @@ impl Generator for MarkedReads {
     }
 }
 
-fn read_steps(keys: Range<u64>) -> Vec<Value> {
+fn read_micro_ops(keys: Range<u64>) -> Vec<Value> {
     keys.map(|key| json!([READ, key, null])).collect()
 }
 
@@ -224,8 +225,8 @@ struct Transactions {
     first_key: u64,
     /// The number of writes of each key of the group, which is also its latest value.
     writes: Vec<u64>,
-    /// Until a transaction commits, every transaction writes, so that a system cannot pass by
-    /// rejecting all writes.
+    /// Whether any transaction has committed. Until then every transaction writes, so that a system
+    /// cannot pass by rejecting all writes.
     has_committed: bool,
     upcoming: Op,
 }
@@ -235,7 +236,7 @@ impl Transactions {
         self.first_key..self.first_key + self.writes.len() as u64
     }
 
-    fn is_exhausted(&self) -> bool {
+    fn is_write_limit_reached(&self) -> bool {
         self.writes
             .iter()
             .all(|&count| count == self.writes_per_key)
@@ -246,23 +247,25 @@ impl Transactions {
         self.writes.fill(0);
     }
 
-    fn draw(&mut self) {
-        if !self.has_committed && self.is_exhausted() {
+    fn draw_transaction(&mut self) {
+        if !self.has_committed && self.is_write_limit_reached() {
             self.replace_keys();
         }
         let is_read = self.has_committed && self.random.chance(GROUP_READS);
-        let mut steps = if is_read || self.is_exhausted() {
-            read_steps(self.keys())
+        let mut steps = if is_read || self.is_write_limit_reached() {
+            read_micro_ops(self.keys())
         } else {
             let length = 1 + self.random.below(self.max_length);
-            (0..length).map(|index| self.step(index == 0)).collect()
+            (0..length)
+                .map(|index| self.draw_micro_op(index == 0))
+                .collect()
         };
         let first = self.random.below(steps.len() as u64);
         steps.rotate_left(first as usize);
         self.upcoming = op(TXN).value(steps);
     }
 
-    fn step(&mut self, must_write: bool) -> Value {
+    fn draw_micro_op(&mut self, must_write: bool) -> Value {
         let count = self.writes.len();
         let start = self.random.below(count as u64) as usize;
         let writable = (start..count)
@@ -296,13 +299,13 @@ impl Generator for Transactions {
     }
 
     fn accept(&mut self) {
-        self.draw();
+        self.draw_transaction();
     }
 
     fn update(&mut self, update: &Update<'_>) {
         if update.outcome == Outcome::Ok {
             self.has_committed = true;
-            if self.is_exhausted() && self.is_group_read(update.value) {
+            if self.is_write_limit_reached() && self.is_group_read(update.value) {
                 self.replace_keys();
             }
         }

@@ -9,7 +9,7 @@ use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
-use crate::client_checks::{ClientChecks, Repeat, Results, call, one_of, require};
+use crate::client_checks::{ClientChecks, Repeat, Results, call, expect_one_of, require};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::error::Error;
@@ -202,7 +202,7 @@ fn client_checks() -> ClientChecks {
             [revision("write"), key, "put", 7],
             [revision("delete"), key, "delete", null]
         ]);
-        one_of(&events.flatten().map(fields).collect(), &[expected]).map_err(|expected| {
+        expect_one_of(&events.flatten().map(fields).collect(), &[expected]).map_err(|expected| {
             format!("events whose revision, key, type and value are {expected}")
         })
     }
@@ -236,7 +236,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(write.value((!random.chance(delete_ratio)).then_some(value)))
     })
     .rate(params.int("rate"), seed.named("rate"))
-    .map(Route::new(params, setup).mapper())
+    .map(Route::new(params, setup).routing_fn())
     .on_threads((watchers..setup.threads).collect());
     let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
     any([writes.boxed(), watchers.boxed()]).boxed()
@@ -265,8 +265,8 @@ mod tests {
         };
         let model = |_: u64, op: &Invocation| match op.f {
             POLL => poll.clone(),
-            WRITE => ok(json!({"revision": 10})),
-            _ => ok(Value::Null),
+            WRITE => ok_completion(json!({"revision": 10})),
+            _ => ok_completion(Value::Null),
         };
         simulate(WORKLOAD.generator(&params, &setup), 6, 5_000_000_000, model)
             .invocations()
@@ -276,7 +276,7 @@ mod tests {
             .collect()
     }
 
-    fn ok(value: Value) -> Completion {
+    fn ok_completion(value: Value) -> Completion {
         Completion::after(1_000_000, Outcome::Ok).value(value)
     }
 
@@ -292,7 +292,7 @@ mod tests {
             ("0s", json!({"oldest": 30}), 30),
         ] {
             assert_eq!(
-                simulate_watches(reconnect_every, &ok(json!([message]))),
+                simulate_watches(reconnect_every, &ok_completion(json!([message]))),
                 [(10, 0), (from, 1)]
             );
         }
@@ -303,7 +303,7 @@ mod tests {
         let empty = Completion::after(1_000_000, Outcome::Fail).error("empty");
         assert_eq!(simulate_watches("1s", &empty), [(10, 0)]);
         assert_eq!(
-            simulate_watches("1s", &ok(json!([{"progress": 9}]))),
+            simulate_watches("1s", &ok_completion(json!([{"progress": 9}]))),
             [(10, 0)]
         );
     }

@@ -9,10 +9,10 @@ use crate::declaration::Declaration;
 use crate::error::Error;
 use crate::generator::Generator;
 
-/// The workload that has no clients, for systems that report their own operations.
+/// The name of the workload without clients, for systems that report their own operations.
 pub const OBSERVED: &str = "observed";
 
-/// The default workload of a cell: it only records the leaders that servers report.
+/// The name of the default workload, which only records the leaders that servers report.
 pub const STATUS: &str = "status";
 
 /// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
@@ -23,18 +23,18 @@ pub trait Workload: Sync {
     /// The name used in suites.
     fn name(&self) -> &'static str;
 
-    /// A description of its operations and purpose, in one or two sentences.
+    /// A description of the workload's operations and purpose, in one or two sentences.
     fn about(&self) -> &'static str;
 
-    /// Its operations and how to interpret them in a history, as Markdown.
+    /// The workload's operations and how to interpret them in a history, as Markdown.
     fn details(&self) -> &'static str;
 
-    /// The functions that its operations call, each with its meaning, which is all that reports,
-    /// charts and the nemesis use. A client must implement them all.
+    /// The client functions that the workload calls; a client must implement them all. Reports,
+    /// charts and the nemesis identify each function only by its [`Meaning`].
     fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)>;
 
-    /// Which of its functions read and write, its units of progress, and what a suite may derive
-    /// or vary. Every registered workload has one.
+    /// Which functions read and write, how their progress is tracked, and the settings that a suite
+    /// may derive or vary. Every registered workload returns `Some`.
     fn declaration(&self, _params: &Params) -> Option<Declaration> {
         None
     }
@@ -54,7 +54,7 @@ pub trait Workload: Sync {
     /// [`Error::Param`] that names the parameter to change.
     fn validate(&self, params: &Params) -> Result<(), Error>;
 
-    /// The properties that its histories are checked for.
+    /// The names of the checkers that run on the workload's histories.
     fn checkers(&self, params: &Params) -> Vec<&'static str>;
 
     /// The derived parameters for checkers and clients (`ttl_ms`, `holder`, ...), which are stored
@@ -65,8 +65,8 @@ pub trait Workload: Sync {
     /// and process, so that it can be paused alone.
     fn placement(&self, params: &Params) -> Placement;
 
-    /// The configuration of the protected resource (conclave's vault, on its own node), if the
-    /// workload needs one.
+    /// The configuration of the protected resource, which runs on its own node, if the workload
+    /// needs one.
     fn vault(&self, params: &Params) -> Option<Vault> {
         let _ = params;
         None
@@ -81,8 +81,8 @@ pub trait Workload: Sync {
         None
     }
 
-    /// A request that shows whether the system works again after healing, for workloads whose
-    /// final reads do not reach the system.
+    /// A request that shows whether the system has recovered after healing, for workloads whose
+    /// final reads go only to the protected resource.
     fn recovery_probe(&self, _params: &Params) -> Option<Box<dyn Generator>> {
         None
     }
@@ -118,6 +118,6 @@ pub struct Setup {
     pub servers: Vec<String>,
     /// How many client threads there are; a thread runs one process at a time.
     pub threads: usize,
-    /// The seed of the stream `workload`.
+    /// The seed for the workload's random choices.
     pub seed: u64,
 }

@@ -27,7 +27,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Nemesis {
     /// Waits until a fault is due, and returns the nodes of its trigger event; `None` if the run
     /// stops first.
-    pub(super) async fn wait_due(&self, id: u64, planned: &PlannedFault) -> Option<Vec<String>> {
+    pub(super) async fn wait_until_due(
+        &self,
+        id: u64,
+        planned: &PlannedFault,
+    ) -> Option<Vec<String>> {
         let run = &self.run;
         if run.wait_until(Some(planned.at_ns)).await {
             return None;
@@ -42,7 +46,7 @@ impl Nemesis {
                 run.update_outcome(id, |outcome| outcome.evidence = why);
                 return None;
             }
-            occurrence = self.wait_event(id, trigger, planned.at_ns) => occurrence,
+            occurrence = self.wait_for_trigger(id, trigger, planned.at_ns) => occurrence,
         };
         self.targets
             .annotate(id, "trigger", serde_json::json!(occurrence));
@@ -52,7 +56,7 @@ impl Nemesis {
         (!stopped).then_some(occurrence.nodes)
     }
 
-    async fn wait_event(&self, id: u64, trigger: &Trigger, mut from_ns: u64) -> Occurrence {
+    async fn wait_for_trigger(&self, id: u64, trigger: &Trigger, mut from_ns: u64) -> Occurrence {
         let earlier = &self.plan.faults()[..id as usize - 1];
         if let Some(previous) = earlier
             .iter()
@@ -72,9 +76,9 @@ impl Nemesis {
         self.occurrences.wait_for_first(&trigger.on, from_ns).await
     }
 
-    /// Whether another fault may explain that there is no leader or holder: one is being injected, is active, or
-    /// ended too recently for an election to finish and a lease to expire.
-    fn is_disturbed(&self) -> bool {
+    /// Whether a fault may explain the absence of a leader or lock holder: it is being injected, is
+    /// active, or ended too recently for an election to finish and a lease to expire.
+    fn has_active_or_recent_fault(&self) -> bool {
         let now = self.run.now();
         let is_recent = |end_ns: u64| now < end_ns.saturating_add(self.recovery_ns);
         let records = self.run.records();
@@ -101,7 +105,7 @@ impl Nemesis {
         let roster = &self.plan.roster;
         let needs_role = planned.needs_leader(roster) || planned.needs_holder(roster);
         loop {
-            if needs_role && self.is_disturbed() {
+            if needs_role && self.has_active_or_recent_fault() {
                 give_up_ns = run.now().saturating_add(wait_ns);
             }
             let mut ended = std::pin::pin!(run.ended.notified());
@@ -127,7 +131,7 @@ impl Nemesis {
                     if planned.fault.is_gradual() {
                         claimed.processes.clear();
                     }
-                    let Err(wait) = run.active().begin(id, claimed) else {
+                    let Err(wait) = run.active_faults().register(id, claimed) else {
                         run.update_outcome(id, |outcome| outcome.resolved = resolved.to_string());
                         self.targets.chosen(id, &impact.processes);
                         return Ok(Strike {
@@ -143,7 +147,7 @@ impl Nemesis {
                     if !postponed {
                         postponed = true;
                         let why = Evidence::says(wait.to_string());
-                        run.write(Some(id), Step::Postponed, &Ok(why));
+                        run.write_ledger(Some(id), Step::Postponed, &Ok(why));
                     }
                     tokio::select! {
                         () = ended => {}
@@ -196,7 +200,7 @@ impl Nemesis {
             .await
             .unwrap_or_default();
         let mut dice = Seed::new(self.plan.seed).dice(&format!("strike/{id}"));
-        let servers = self.run.active().servers.clone();
+        let servers = self.run.active_faults().servers.clone();
         let roster = Roster {
             servers,
             ..self.plan.roster.clone()
@@ -204,7 +208,7 @@ impl Nemesis {
         let resolved = resolve(target, params, &roster, &now, &mut dice)?;
         let mut processes = Vec::new();
         if let (ResolvedTarget::Nodes(nodes), Target::Nodes(_)) = (&resolved, target) {
-            let selector = optional_text(params, &PROCESS);
+            let selector = text_param_or_empty(params, &PROCESS);
             for node in nodes {
                 if !roster.has_node(node) {
                     return Err(format!("{node} is not a member of the cluster"));
@@ -220,14 +224,14 @@ impl Nemesis {
                         ),
                     });
                 }
-                let program = optional_text(params, &COMMAND);
+                let program = text_param_or_empty(params, &COMMAND);
                 if !program.is_empty() {
                     here = self.program_selectors(node, here, program).await?;
                 }
                 processes.extend(here.into_iter().map(|process| (node.clone(), process)));
             }
         }
-        let impact = planned.impact(&resolved, processes);
+        let impact = planned.impact_on(&resolved, processes);
         Ok((resolved, impact))
     }
 
@@ -260,7 +264,7 @@ impl Nemesis {
 }
 
 /// The value of a text parameter; empty if the fault does not declare it.
-fn optional_text<'a>(params: &'a Params, param: &Param) -> &'a str {
+fn text_param_or_empty<'a>(params: &'a Params, param: &Param) -> &'a str {
     let mut declared = params.iter();
     let given = declared.find(|(name, _)| *name == param.name);
     given

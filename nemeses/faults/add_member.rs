@@ -1,4 +1,4 @@
-//! Grows the cluster by a spare node.
+//! `add-member`: adds a spare node to the cluster, and removes it later.
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
@@ -21,6 +21,6 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Gradual {
         effect: Effect::Degraded { exits: &[] },
         overhead: |_| membership::CHANGE_OVERHEAD,
-        arm: |strike| membership::arm(strike, &[Change::Add]),
+        arm: |strike| membership::injection(strike, &[Change::Add]),
     },
 };

@@ -9,7 +9,7 @@ use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::probe::{ExpectedState, Symptom};
 use crate::spec::{FaultSpec, Mechanism};
 
-/// Above the maximum, a bandwidth limit cannot be distinguished from a busy agent.
+/// The bandwidth limit. Above the maximum, probes cannot distinguish it from a busy agent.
 const KBPS: Param = Param {
     name: "kbps",
     kind: ParamKind::Int {

@@ -12,7 +12,7 @@ use crate::clock_jumps::{
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
-use crate::processes::{PROCESS, combine_results, describe_processes, facts};
+use crate::processes::{PROCESS, combine_results, describe_processes, process_states_json};
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
@@ -39,7 +39,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     ],
     requirements: &[],
     mechanism: Mechanism::Nodes {
-        check: clock_jumps::check,
+        check: clock_jumps::check_strobe_interval,
         effect: |params| Effect::ClockMoved {
             ahead_ns: ahead_ns(params),
         },
@@ -58,7 +58,7 @@ struct ClockInjection {
     strike: Strike,
     /// The configured offset from the true time.
     jump_ns: i64,
-    /// The current offset: `jump_ns`, or 0 while strobing.
+    /// The current offset, which alternates between `jump_ns` and 0 if the clock strobes.
     offset_ns: i64,
 }
 
@@ -79,7 +79,7 @@ impl Injection for ClockInjection {
             self.check_service_skewed(node, process, read)
         });
         let read = join_all(read).await;
-        combine_results(read, |done| self.summary(done))
+        combine_results(read, |done| self.describe_skew(done))
     }
 
     /// Alternates between skewed and true time, if `every` is set.
@@ -126,7 +126,7 @@ impl ClockInjection {
             self.check_service_skewed(node, process, moved.map(Some))
         });
         let moved = join_all(moved).await;
-        combine_results(moved, |done| self.summary(done))
+        combine_results(moved, |done| self.describe_skew(done))
     }
 
     fn check_service_skewed(
@@ -153,7 +153,7 @@ impl ClockInjection {
         }
     }
 
-    fn summary(&self, done: &[Value]) -> String {
+    fn describe_skew(&self, done: &[Value]) -> String {
         let late: u64 = done.iter().filter_map(|facts| facts["late"].as_u64()).sum();
         let late = match late {
             0 => String::new(),
@@ -188,7 +188,7 @@ fn check_reading(
     let in_context = |what: String| format!("{process} on {node}: {what}");
     let evidence = evidence.map_err(|error| in_context(error.to_string()))?;
     let Some(evidence) = evidence else {
-        return Ok(facts::<ProcessClock>(node, process, &[]));
+        return Ok(process_states_json::<ProcessClock>(node, process, &[]));
     };
     for clock in &evidence.processes {
         check(clock).map_err(|what| {
@@ -196,7 +196,7 @@ fn check_reading(
             in_context(format!("{} ({}) {what}", process.command, process.pid))
         })?;
     }
-    let mut facts = facts(node, process, &evidence.processes);
+    let mut facts = process_states_json(node, process, &evidence.processes);
     facts["late"] = evidence.late.into();
     Ok(facts)
 }

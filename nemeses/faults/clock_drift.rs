@@ -5,7 +5,7 @@ use cluster::actions::Action;
 use cluster::actions::clock_drift::ClockDrift;
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::effect::Effect;
 use crate::processes::PROCESS;
 use crate::spec::{FaultSpec, Mechanism};
@@ -44,7 +44,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     ],
     requirements: &[],
     mechanism: Mechanism::Action {
-        services: Services::Running(Effect::ClockMoved { ahead_ns: 0 }),
+        services: ServiceState::Running(Effect::ClockMoved { ahead_ns: 0 }),
         lead: None,
         action: |params| match params.int(PERCENT.name) as u32 {
             100 => Err("`percent` is 100, the true rate, so the fault has no effect".to_owned()),

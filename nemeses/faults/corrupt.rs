@@ -4,7 +4,7 @@ use cluster::actions::Action;
 use cluster::actions::damage::{Corruption, Damage};
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -41,7 +41,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[r#"{"amount":1}"#, r#"{"mode":"truncate","amount":100}"#],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::OnDamagedData,
+        services: ServiceState::OnDamagedData,
         lead: None,
         action: |params| {
             let change = match params.text("mode") {

@@ -45,19 +45,19 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         check: |_| Ok(()),
         policy: |_| LinkPolicy::CUT,
         arm: |strike| {
-            Box::new(CutLinks {
+            Box::new(PartitionInjection {
                 hold: LinkFault::new(strike),
             })
         },
     },
 };
 
-struct CutLinks {
+struct PartitionInjection {
     hold: LinkFault,
 }
 
 #[async_trait]
-impl Injection for CutLinks {
+impl Injection for PartitionInjection {
     fn strike(&self) -> &Strike {
         &self.hold.strike
     }
@@ -72,7 +72,7 @@ impl Injection for CutLinks {
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
         let strike = self.strike();
-        if !strike.flapping() {
+        if !strike.is_flapping() {
             strike.wait_until(until_ns).await;
             return Ok(Evidence::says(String::new()));
         }
@@ -84,10 +84,10 @@ impl Injection for CutLinks {
         let ends_before = |next: u64| until_ns.is_some_and(|until| until <= next);
         // End with the links cut, so that the recheck before healing finds the partition.
         while !ends_before(next.saturating_add(up_ns)) && !strike.wait_until(Some(next)).await {
-            let up = self.flap(Step::FlapUp).await;
+            let up = self.toggle_links(Step::FlapUp).await;
             next = next.saturating_add(up_ns);
             strike.wait_until(Some(next)).await;
-            let down = self.flap(Step::FlapDown).await;
+            let down = self.toggle_links(Step::FlapDown).await;
             next = next.saturating_add(down_ns);
             changes += 2;
             first_failure = first_failure.or(up.err()).or(down.err());
@@ -108,9 +108,9 @@ impl Injection for CutLinks {
     }
 }
 
-impl CutLinks {
-    /// Makes and verifies one change of a flapping target, and records it.
-    async fn flap(&self, step: Step) -> Proof {
+impl PartitionInjection {
+    /// Restores or cuts the flapping links once, verifies the change, and writes it to the ledger.
+    async fn toggle_links(&self, step: Step) -> Proof {
         let up = step == Step::FlapUp;
         let change = if up {
             self.hold.heal().await
@@ -122,7 +122,7 @@ impl CutLinks {
             Ok(_) if up => self.hold.verify_state(ExpectedState::Healed).await,
             Ok(_) => self.hold.verify_state(ExpectedState::Cut).await,
         };
-        self.strike().record(step, &proof);
+        self.strike().record_step(step, &proof);
         proof
     }
 }

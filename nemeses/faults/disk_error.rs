@@ -4,7 +4,7 @@ use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment, Operations};
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -40,7 +40,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     ],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::MayExit,
+        services: ServiceState::MayExit,
         lead: None,
         action: |params| {
             let probability = params.ratio("probability");

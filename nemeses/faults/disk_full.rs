@@ -4,7 +4,7 @@ use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment};
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -30,7 +30,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[r#"{"overwrites":true}"#],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::MayExit,
+        services: ServiceState::MayExit,
         lead: None,
         action: |params| {
             let overwrites = params.bool("overwrites");

@@ -6,7 +6,7 @@ use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment};
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -40,7 +40,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     ],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::Stalled,
+        services: ServiceState::Stalled,
         lead: None,
         action: |params| {
             Ok(Action::Disk(Disk::Impair(Impairment::Slow {

@@ -15,7 +15,7 @@ const PROBABILITY: Param = Param {
     about: "probability of delivering a frame twice, from 0.05 to 1",
 };
 
-/// The probabilities that a few bursts of probes reveal reliably.
+/// The range of probabilities that a few bursts of probes can reliably verify.
 const VERIFIABLE: RangeInclusive<f64> = 0.05..=1.0;
 
 pub(super) static FAULT: FaultSpec = FaultSpec {

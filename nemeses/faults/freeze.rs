@@ -11,7 +11,9 @@ use serde_json::json;
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
-use crate::processes::{COMMAND, PROCESS, combine_results, describe_processes, facts};
+use crate::processes::{
+    COMMAND, PROCESS, combine_results, describe_processes, process_states_json,
+};
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
@@ -52,7 +54,7 @@ impl Injection for FreezeInjection {
     async fn install(&mut self) -> Proof {
         loop {
             let paused = self.pause().await?;
-            let Some(step) = self.next_run_interval().await else {
+            let Some(step) = self.resume_duration_until_write().await else {
                 return Ok(paused);
             };
             self.heal().await?;
@@ -68,7 +70,7 @@ impl Injection for FreezeInjection {
         let stopped = |process: &ProcessState| match method {
             FreezeMethod::Sigstop => matches!(process.state, 'T' | 't' | 'Z' | 'X'),
         };
-        self.check_states(
+        self.check_process_states(
             |states| match states.iter().find(|process| !stopped(process)) {
                 Some(running) => Err(format!(
                     "{} ({}) is in state {}",
@@ -87,7 +89,7 @@ impl Injection for FreezeInjection {
             let thawed = installed.thaw(node, process).await;
             let thawed = thawed.map_err(|error| format!("{process} on {node}: {error}"))?;
             Ok(match thawed {
-                Some(thawed) => facts(node, process, &thawed.processes),
+                Some(thawed) => process_states_json(node, process, &thawed.processes),
                 None => json!({ "node": node, "process": process, "gone": true }),
             })
         });
@@ -98,7 +100,7 @@ impl Injection for FreezeInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.check_states(|states| {
+        self.check_process_states(|states| {
             match states
                 .iter()
                 .find(|process| matches!(process.state, 'T' | 't'))
@@ -120,7 +122,10 @@ impl FreezeInjection {
         let frozen = self.strike.processes().iter().map(async |(node, process)| {
             let frozen = installed.freeze(node, process).await;
             let frozen = frozen.map_err(|error| format!("{process} on {node}: {error}"))?;
-            Ok((frozen.method, facts(node, process, &frozen.processes)))
+            Ok((
+                frozen.method,
+                process_states_json(node, process, &frozen.processes),
+            ))
         });
         let frozen: Vec<Result<_, String>> = join_all(frozen).await;
         if let Some((method, _)) = frozen.iter().flatten().next() {
@@ -133,15 +138,15 @@ impl FreezeInjection {
         )
     }
 
-    /// How long a single paused node must run to get closer to the write at which it should stop.
-    async fn next_run_interval(&self) -> Option<Duration> {
+    /// How long to resume a paused lock holder so that it reaches its next write; `None` if it can
+    /// stay paused or there are several targets.
+    async fn resume_duration_until_write(&self) -> Option<Duration> {
         let nodes = self.strike.nodes();
         let node = nodes.first().filter(|_| nodes.len() == 1)?;
         self.strike.targets.advance_pause(node).await
     }
 
-    /// Checks the states of all processes.
-    async fn check_states(
+    async fn check_process_states(
         &self,
         check: impl Fn(&[ProcessState]) -> Result<&'static str, String>,
     ) -> Proof {
@@ -152,7 +157,7 @@ impl FreezeInjection {
             let in_context = |what: String| format!("{process} on {node}: {what}");
             let states = installed.live_processes(node, process).await;
             let states = states.map_err(|error| Evidence::says(in_context(error.to_string())))?;
-            let facts = facts(node, process, &states);
+            let facts = process_states_json(node, process, &states);
             word = check(&states).map_err(|what| Evidence::new(in_context(what), facts.clone()))?;
             seen.push(Ok(facts));
         }

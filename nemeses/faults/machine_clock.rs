@@ -28,8 +28,8 @@ const OFFSET: Param = Param {
     ..clock_jumps::OFFSET
 };
 
-/// By default, checkers tolerate 500 ms of clock error over a lease. Two hosts with the maximum
-/// drift in opposite directions reach that after 50 s.
+/// The clock drift in ppm. By default, checkers tolerate 500 ms of clock error over a lease; two
+/// hosts with the maximum drift in opposite directions reach that after 50 s.
 const DRIFT: Param = Param {
     name: "drift",
     kind: ParamKind::Int {
@@ -73,7 +73,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
                 (false, true) if params.duration_ns(EVERY.name) > 0 => {
                     "`every` requires a nonzero `offset`"
                 }
-                _ => return clock_jumps::check(params),
+                _ => return clock_jumps::check_strobe_interval(params),
             };
             Err(why.to_owned())
         },
@@ -97,7 +97,7 @@ struct MachineClockInjection {
     strike: Strike,
     /// The configured offset from the true time.
     jump_ns: i64,
-    /// The offset that was set last: `jump_ns`, or 0 while strobing.
+    /// The current offset, which alternates between `jump_ns` and 0 if the clock strobes.
     offset_ns: i64,
     fast_ppm: i64,
     /// When each node's clock was last set.
@@ -122,7 +122,7 @@ impl Injection for MachineClockInjection {
             check_reading(node, read, |reading| self.check_skewed(node, reading))
         });
         let read = join_all(read).await;
-        combine_results(read, |done| self.summary(done))
+        combine_results(read, |done| self.describe_skew(done))
     }
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
@@ -180,7 +180,7 @@ impl MachineClockInjection {
         let set = set.map(|(node, reading)| {
             check_reading(node, reading, |reading| self.check_skewed(node, reading))
         });
-        combine_results(set, |done| self.summary(done))
+        combine_results(set, |done| self.describe_skew(done))
     }
 
     /// Checks that a clock has the expected offset and drift.
@@ -201,7 +201,7 @@ impl MachineClockInjection {
         }
     }
 
-    fn summary(&self, done: &[Value]) -> String {
+    fn describe_skew(&self, done: &[Value]) -> String {
         let drift = match self.fast_ppm {
             0 => String::new(),
             ppm => format!(" and drifting by {ppm} ppm"),
@@ -221,7 +221,7 @@ fn check_restored(reading: &ClockReading) -> Result<(), String> {
     }
 }
 
-/// Formats `the host of n1` or `the hosts of n1, n2`.
+/// Names the hosts of these readings, such as `the hosts of n1, n2`.
 fn describe_hosts(done: &[Value]) -> String {
     let names: Vec<&str> = done.iter().filter_map(|one| one["node"].as_str()).collect();
     let plural = if names.len() == 1 { "" } else { "s" };

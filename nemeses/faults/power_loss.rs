@@ -4,7 +4,7 @@ use cluster::actions::Action;
 use cluster::actions::disk::Disk;
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -31,7 +31,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[r#"{"torn":true}"#],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::Down,
+        services: ServiceState::Down,
         lead: None,
         action: |params| {
             let torn = params.bool("torn");

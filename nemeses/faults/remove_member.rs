@@ -1,4 +1,4 @@
-//! Shrinks the cluster.
+//! `remove-member`: removes servers from the cluster, and adds them back later.
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
@@ -17,6 +17,6 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Gradual {
         effect: Effect::Degraded { exits: &[] },
         overhead: |_| membership::CHANGE_OVERHEAD,
-        arm: |strike| membership::arm(strike, &[Change::Remove]),
+        arm: |strike| membership::injection(strike, &[Change::Remove]),
     },
 };

@@ -16,7 +16,7 @@ const PROBABILITY: Param = Param {
     about: "probability of holding back a frame, from 0.05 to 0.95",
 };
 
-/// The probabilities that a few bursts of probes reveal reliably.
+/// The range of probabilities that a few bursts of probes can reliably verify.
 const VERIFIABLE: RangeInclusive<f64> = 0.05..=0.95;
 
 const DELAY: Param = Param {

@@ -6,7 +6,7 @@ use cluster::actions::Action;
 use cluster::actions::reset::Reset;
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::effect::Effect;
 use crate::links;
 use crate::spec::{FaultSpec, Mechanism};
@@ -43,7 +43,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[r#"{"every":"100ms"}"#, r#"{"every":"1s"}"#],
     requirements: &[],
     mechanism: Mechanism::Action {
-        services: Services::Running(Effect::Degraded { exits: &[] }),
+        services: ServiceState::Running(Effect::Degraded { exits: &[] }),
         lead: None,
         action: |params| {
             let every = match Duration::from_nanos(params.duration_ns(EVERY.name)) {

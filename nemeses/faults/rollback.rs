@@ -4,7 +4,7 @@ use cluster::actions::Action;
 use cluster::actions::damage::Damage;
 use params::{Param, ParamKind};
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -29,7 +29,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[r#"{"age":"1s"}"#, r#"{"age":"4s"}"#],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::OnDamagedData,
+        services: ServiceState::OnDamagedData,
         lead: Some("age"),
         action: |_| Ok(Action::Damage(Damage::Rollback)),
     },

@@ -72,7 +72,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
 
 struct RollingInjection {
     strike: Strike,
-    /// The server that may be down.
+    /// The server that is being restarted, and so may be down.
     current: Option<Termination>,
     /// The servers that were verified as restarted, with their versions.
     restarted: Vec<String>,
@@ -99,17 +99,17 @@ impl Injection for RollingInjection {
             if strike.wait_until(Some(due_ns)).await {
                 break;
             }
-            let claimed = strike.claim(node).await;
+            let claimed = strike.claim_node(node).await;
             if !strike
                 .run
-                .active()
+                .active_faults()
                 .servers
                 .iter()
                 .any(|member| member == node)
             {
                 system.reconfigure(strike.id(), node).await?;
                 self.removed += 1;
-                strike.release();
+                strike.release_claim();
                 continue;
             }
             let server = self.current.insert(Termination::new(claimed, true));
@@ -120,7 +120,7 @@ impl Injection for RollingInjection {
             server.verify_restarted().await?;
             self.restarted.push(format!("{node} ({version})"));
             self.current = None;
-            strike.release();
+            strike.release_claim();
             due_ns = strike.now() + strike.params().duration_ns(INTERVAL.name);
         }
         Ok(format!("{} servers restarted", self.restarted.len()).into())

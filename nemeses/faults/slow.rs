@@ -9,7 +9,7 @@ use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::probe::ExpectedState;
 use crate::spec::{FaultSpec, Mechanism};
 
-/// With the maximum delay, probes still arrive within the step timeout.
+/// The added latency. Even at the maximum, probes arrive within the step timeout.
 const DELAY: Param = Param {
     name: "delay",
     kind: ParamKind::Duration {

@@ -3,7 +3,7 @@
 
 use cluster::actions::Action;
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::spec::{FaultSpec, Mechanism};
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
@@ -24,7 +24,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[],
     requirements: &[],
     mechanism: Mechanism::Action {
-        services: Services::Suspended,
+        services: ServiceState::Suspended,
         lead: None,
         action: |_| Ok(Action::Suspend),
     },

@@ -3,7 +3,7 @@
 use cluster::actions::Action;
 use cluster::actions::damage::Damage;
 
-use crate::actions::Services;
+use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -19,7 +19,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     random_params: &[],
     requirements: disk::REQUIREMENTS,
     mechanism: Mechanism::Action {
-        services: Services::OnDamagedData,
+        services: ServiceState::OnDamagedData,
         lead: None,
         action: |_| Ok(Action::Damage(Damage::Wipe)),
     },

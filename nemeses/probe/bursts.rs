@@ -1,5 +1,5 @@
-//! Evidence from bursts of numbered probes: duplicates, their order and their rate. Bursts also
-//! show that a fault spares other ports, and that such symptoms are gone after healing.
+//! Verifies duplication, reordering and bandwidth limits with bursts of numbered probes. Bursts
+//! also verify that other ports are unaffected, and that the links are healed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,17 +9,20 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{ARRIVAL_TIMEOUT, Link, is_clear, link_name, note_masked_links, open_links, pluralize};
+use super::{
+    ARRIVAL_TIMEOUT, Link, is_link_unimpaired, link_name, note_masked_links, pluralize, uncut_links,
+};
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{Installed, LinkSnapshot};
 
-/// With [`TRIES`], an event of probability 0.05 is missed less than once in 10^8 verifications.
+/// The number of probes per burst. Over [`TRIES`] bursts, an event of probability 0.05 is missed
+/// less than once in 10^8 verifications.
 const PROBES: u32 = 64;
 const TRIES: usize = 6;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The Ethernet, IPv4 and UDP headers of a probe.
+/// The total size of a probe's Ethernet, IPv4 and UDP headers.
 const HEADER_BYTES: u64 = 42;
-/// How far above a bandwidth limit the measured rate may be.
+/// The factor by which the measured rate may exceed a bandwidth limit.
 const RATE_TOLERANCE: f64 = 1.5;
 
 /// The observable effect of a fault on a burst.
@@ -31,17 +34,19 @@ pub(crate) enum Symptom {
     Paced(u64),
 }
 
-/// Verifies a symptom on all links that are not cut.
+/// Verifies that probes are duplicated, reordered or rate-limited on all links that are not cut.
 pub(super) async fn probe_symptom(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     symptom: Symptom,
 ) -> Result<Proof, Error> {
-    let open = open_links(merged, links);
-    let probed = open
-        .iter()
-        .map(async |link| Prober::new(installed, merged, link)?.measure(symptom).await);
+    let open = uncut_links(merged, links);
+    let probed = open.iter().map(async |link| {
+        Prober::new(installed, merged, link)?
+            .measure_symptom(symptom)
+            .await
+    });
     let probed = try_join_all(probed).await?;
     let (what, unit) = match symptom {
         Symptom::Duplicated => ("twice", "duplicates"),
@@ -68,10 +73,13 @@ pub(super) async fn probe_unaffected(
     merged: &LinkSnapshot,
     absent: &LinkPolicy,
 ) -> Result<Proof, Error> {
-    let clear: Vec<&Link> = links.iter().filter(|link| is_clear(merged, link)).collect();
+    let clear: Vec<&Link> = links
+        .iter()
+        .filter(|link| is_link_unimpaired(merged, link))
+        .collect();
     let mut probed = Vec::new();
     for link in &clear {
-        probed.push(Prober::new(installed, merged, link)?.verify_absent(absent));
+        probed.push(Prober::new(installed, merged, link)?.verify_policy_absent(absent));
     }
     let probed = try_join_all(probed).await?;
     if let Some(at) = probed.iter().position(|is_free| !is_free) {
@@ -95,7 +103,7 @@ pub(super) async fn probe_unaffected(
     Ok(Ok(Evidence::new(says, json!({ "unimpaired": names }))))
 }
 
-/// Sends bursts on one link and port.
+/// Sends probe bursts on one link and port.
 struct Prober<'a> {
     installed: &'a Installed,
     link: &'a Link,
@@ -115,8 +123,9 @@ impl<'a> Prober<'a> {
         })
     }
 
-    /// The extent of a symptom; `None` if no burst shows it.
-    async fn measure(&self, symptom: Symptom) -> Result<Option<u64>, Error> {
+    /// Measures a symptom as duplicates, inversions or bits per second; `None` if no burst shows
+    /// it.
+    async fn measure_symptom(&self, symptom: Symptom) -> Result<Option<u64>, Error> {
         let limit = match symptom {
             Symptom::Paced(limit) => Some(limit),
             _ => None,
@@ -126,33 +135,35 @@ impl<'a> Prober<'a> {
             let extent = |arrivals: &[ProbeArrival]| match symptom {
                 Symptom::Duplicated => Some(count_duplicates(arrivals)).filter(|&n| n > 0),
                 Symptom::Reordered => Some(count_inversions(arrivals)).filter(|&n| n > 0),
-                Symptom::Paced(limit) => self.rate_within(limit, &burst, arrivals),
+                Symptom::Paced(limit) => self.rate_if_within_limit(limit, &burst, arrivals),
             };
             // A rate is measured over the whole burst.
             let enough = |arrivals: &[ProbeArrival]| limit.is_none() && extent(arrivals).is_some();
-            if let Some(extent) = extent(&self.send(burst, enough).await?) {
+            if let Some(extent) = extent(&self.send_and_collect(burst, enough).await?) {
                 return Ok(Some(extent));
             }
         }
         Ok(None)
     }
 
-    async fn verify_absent(self, absent: &LinkPolicy) -> Result<bool, Error> {
+    async fn verify_policy_absent(self, absent: &LinkPolicy) -> Result<bool, Error> {
         let limit = absent.bits_per_second.map(u64::from);
         for _ in 0..TRIES {
             let burst = self.new_burst(limit);
             let is_free = if let Some(limit) = limit {
-                let arrivals = self.send(burst, |_| false).await?;
+                let arrivals = self.send_and_collect(burst, |_| false).await?;
                 arrivals.len() >= burst.count.min(PROBES) as usize
-                    && self.rate_within(limit, &burst, &arrivals).is_none()
+                    && self
+                        .rate_if_within_limit(limit, &burst, &arrivals)
+                        .is_none()
             } else if absent.delay.is_zero() {
-                let arrivals = self.send(burst, |_| false).await?;
+                let arrivals = self.send_and_collect(burst, |_| false).await?;
                 arrivals
                     .iter()
                     .map(|probe| probe.sequence)
                     .eq(0..burst.count)
             } else {
-                self.overtakes_delayed_port(absent.ports.listed().next())
+                self.is_faster_than_delayed_port(absent.ports.listed().next())
                     .await?
             };
             if is_free {
@@ -162,8 +173,9 @@ impl<'a> Prober<'a> {
         Ok(false)
     }
 
-    /// Whether a probe arrives before one that was sent earlier from a delayed port.
-    async fn overtakes_delayed_port(&self, source_port: Option<u16>) -> Result<bool, Error> {
+    /// Checks that this port is not delayed: its probe must arrive before one sent earlier from the
+    /// delayed `source_port`.
+    async fn is_faster_than_delayed_port(&self, source_port: Option<u16>) -> Result<bool, Error> {
         let ((from, to), access) = (self.link, &self.installed.access);
         let single = || ProbeBurst {
             count: 1,
@@ -174,14 +186,14 @@ impl<'a> Prober<'a> {
             ..single()
         };
         access.send_burst(from, to, delayed).await?;
-        let direct = self.send(single(), |_| false).await?;
+        let direct = self.send_and_collect(single(), |_| false).await?;
         let delayed = access.probe_arrivals(to, delayed.nonce).await?;
         Ok(direct
             .first()
             .is_some_and(|direct| delayed.iter().all(|probe| probe.at_ns > direct.at_ns)))
     }
 
-    /// A new burst. With a bandwidth limit, it takes 200 ms to transmit.
+    /// Creates a probe burst. With a bandwidth limit, it is sized to take 200 ms to transmit.
     fn new_burst(&self, limit: Option<u64>) -> ProbeBurst {
         let (count, bytes) = limit.map_or((PROBES, 0), |limit| {
             let total_bytes = limit / 8 / 5;
@@ -192,16 +204,16 @@ impl<'a> Prober<'a> {
             )
         });
         ProbeBurst {
-            nonce: self.installed.nonce(),
+            nonce: self.installed.next_nonce(),
             count,
             bytes,
             source_port: self.port,
         }
     }
 
-    /// Sends a burst, and waits until it has arrived, `enough` is satisfied, or the rest must be
-    /// lost.
-    async fn send(
+    /// Sends a burst, and collects arrivals until all have arrived, `enough` is satisfied, or the
+    /// timeout expires.
+    async fn send_and_collect(
         &self,
         burst: ProbeBurst,
         enough: impl Fn(&[ProbeArrival]) -> bool,
@@ -220,9 +232,9 @@ impl<'a> Prober<'a> {
         }
     }
 
-    /// The rate of a burst in bits per second, if it is within the limit. Each half must be within
-    /// it, so that a single host stall does not look like a limit.
-    fn rate_within(
+    /// The measured rate of a burst in bits per second; `None` if it exceeds the limit. Each half
+    /// is measured separately, so that a single host stall does not look like a limit.
+    fn rate_if_within_limit(
         &self,
         limit: u64,
         burst: &ProbeBurst,

@@ -14,8 +14,9 @@ use workloads::{Driver, Setup, Step};
 
 const OPS: u64 = 2_000_000;
 
-/// Completes every operation as soon as it is invoked, at times that advance by `tick_ns`.
-fn drive(name: &str, generator: Box<dyn Generator>, threads: usize, tick_ns: u64) {
+/// Prints the throughput of a generator whose operations complete instantly, `tick_ns` of simulated
+/// time apart.
+fn measure_throughput(name: &str, generator: Box<dyn Generator>, threads: usize, tick_ns: u64) {
     let mut driver = Driver::new(generator, threads);
     let clock = Clock::start();
     let mut now = 0;
@@ -62,7 +63,7 @@ fn register_mix(seed: Seed) -> Box<dyn Generator> {
     mix(seed, parts).boxed()
 }
 
-fn workload(name: &str, given: Value, threads: usize) -> Box<dyn Generator> {
+fn workload_generator(name: &str, given: Value, threads: usize) -> Box<dyn Generator> {
     let workload = workloads::find(name).expect("the workload is registered");
     let given = given.as_object().cloned().unwrap_or_default();
     let params = Params::resolve(workload.params(), given).expect("the parameters are declared");
@@ -77,19 +78,24 @@ fn workload(name: &str, given: Value, threads: usize) -> Box<dyn Generator> {
 fn main() {
     let seed = Seed::new(7);
     let rated = register_mix(seed).rate(1_000_000, seed).boxed();
-    drive("mix of register operations at a rate", rated, 100, 0);
-    drive("mix of register operations", register_mix(seed), 100, 10);
+    measure_throughput("mix of register operations at a rate", rated, 100, 0);
+    measure_throughput("mix of register operations", register_mix(seed), 100, 10);
     let any = workloads::generator::any([
         op("read").repeat().rate(500_000, seed.at(0)).boxed(),
         op("write").repeat().rate(500_000, seed.at(1)).boxed(),
     ]);
-    drive("any of two rates", any.boxed(), 100, 0);
+    measure_throughput("any of two rates", any.boxed(), 100, 0);
     let given = serde_json::json!({"rate": 0});
-    drive(
+    measure_throughput(
         "workload register",
-        workload("register", given, 100),
+        workload_generator("register", given, 100),
         100,
         10,
     );
-    drive("workload lock", workload("lock", Value::Null, 3), 3, 10);
+    measure_throughput(
+        "workload lock",
+        workload_generator("lock", Value::Null, 3),
+        3,
+        10,
+    );
 }

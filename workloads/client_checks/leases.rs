@@ -9,7 +9,7 @@ pub(crate) const LONG_TTL_MS: u64 = 20_000;
 /// A TTL that expires during the checks.
 const SHORT_TTL_MS: u64 = 2_000;
 
-/// An `acquire` of a lease that outlasts the checks.
+/// An `acquire` request with a TTL that outlasts the checks.
 pub(crate) fn acquire() -> Request {
     call("acquire", json!({ "ttl_ms": LONG_TTL_MS }))
 }
@@ -22,12 +22,13 @@ pub(crate) fn release() -> Request {
     call("release", Value::Null)
 }
 
-/// Accepts every result that a run counts as a grant.
+/// Checks that the result grants the lease, which any value except `false` does.
 pub(crate) fn check_grant(result: &Value, _: &Results) -> Result<(), String> {
     require(*result != json!(false), "a grant, not false")
 }
 
-/// Accepts a grant whose fencing token, if it has one, exceeds that of the step `acquire`.
+/// Checks that the result is a grant whose fencing token, if it has one, exceeds that of the step
+/// `acquire`.
 pub(crate) fn check_later_grant(result: &Value, results: &Results) -> Result<(), String> {
     check_grant(result, results)?;
     match (
@@ -39,9 +40,9 @@ pub(crate) fn check_later_grant(result: &Value, results: &Results) -> Result<(),
     }
 }
 
-/// Client checks with these steps, and an `acquire` as the update.
-pub(crate) fn checks(steps: Vec<Step>) -> ClientChecks {
-    let update = |number| short_acquire().key(format!("update{number}"));
+/// Creates client checks from these steps, with `acquire` as the write request.
+pub(crate) fn checks_from_steps(steps: Vec<Step>) -> ClientChecks {
+    let update = |number| short_ttl_acquire().key(format!("update{number}"));
     ClientChecks::new(steps, update).preparing_updates()
 }
 
@@ -52,7 +53,7 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
         grant: SHORT,
         ttl_ms: SHORT_TTL_MS,
     };
-    checks(vec![
+    checks_from_steps(vec![
         acquire().check("acquire", check_grant),
         acquire().by(2).fails("acquire a held lock"),
         renew().check("renew", check_grant),
@@ -60,13 +61,13 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
         acquire()
             .by(2)
             .check("acquire a released lock", check_later_grant),
-        short_acquire().by(3).key("y").check(SHORT, check_grant),
+        short_ttl_acquire().by(3).key("y").check(SHORT, check_grant),
         (acquire().by(4).key("y"))
             .check("an unrenewed lease expires", check_grant)
             .repeated(expiry),
     ])
 }
 
-fn short_acquire() -> Request {
+fn short_ttl_acquire() -> Request {
     call("acquire", json!({ "ttl_ms": SHORT_TTL_MS }))
 }

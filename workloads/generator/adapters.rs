@@ -89,9 +89,9 @@ impl<G: Generator + Clone + 'static> Generator for TimeLimit<G> {
 /// Operations spaced in time; see [`Generator::delay`], [`Generator::stagger`] and
 /// [`Generator::rate`].
 ///
-/// The times are a fixed schedule: a slow operation does not shift later ones. Operations missed
-/// within the last [`CATCH_UP_NS`] are caught up, so that a caller with a coarse timer keeps the
-/// rate. Older ones are not, so an outage is not followed by a burst.
+/// The schedule is fixed: a slow operation does not shift later ones. Operations missed within the
+/// last [`CATCH_UP_NS`] are invoked late, so that a caller with a coarse timer keeps the rate.
+/// Older ones are skipped, so an outage is not followed by a burst.
 #[derive(Debug, Clone)]
 pub struct Paced<G> {
     inner: G,
@@ -102,7 +102,7 @@ pub struct Paced<G> {
     proposed: u64,
 }
 
-/// How far back missed operations are caught up, in nanoseconds.
+/// The maximum age of a missed operation that is still invoked late, in nanoseconds.
 pub const CATCH_UP_NS: u64 = 10_000_000;
 
 #[derive(Debug, Clone, Copy)]
@@ -320,7 +320,7 @@ impl<G: Generator + Clone + 'static> Generator for OnThreads<G> {
     }
 }
 
-/// One generator after another; see [`sequence`].
+/// Generators that run one after another; see [`sequence`].
 #[derive(Debug, Clone)]
 pub struct Sequence(VecDeque<Box<dyn Generator>>);
 
@@ -361,7 +361,7 @@ impl Generator for Sequence {
     }
 }
 
-/// A generator that waits for all its threads; see [`Generator::synchronize`].
+/// A generator that starts only once all its threads are free; see [`Generator::synchronize`].
 #[derive(Debug, Clone)]
 pub struct Synchronized<G> {
     inner: G,

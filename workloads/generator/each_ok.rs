@@ -8,7 +8,7 @@ use super::op::Op;
 /// Operations that are retried until they succeed; see [`each_ok`].
 #[derive(Debug, Clone)]
 pub struct EachOk {
-    /// Ordered by due time.
+    /// The operations that await an attempt, ordered by due time.
     waiting: VecDeque<Attempt>,
     open: Vec<Option<Attempt>>,
     pause_ns: u64,
@@ -23,8 +23,7 @@ struct Attempt {
 }
 
 /// Attempts each operation until it succeeds, at most `tries` times, waiting at least `pause_ns`
-/// before a retry. Operations run concurrently on all free threads, as final reads of every node
-/// need.
+/// before a retry. Operations run concurrently on all free threads.
 pub fn each_ok(ops: impl IntoIterator<Item = Op>, tries: u64, pause_ns: u64) -> EachOk {
     let ops = ops.into_iter().filter(|_| tries > 0);
     EachOk {
@@ -85,14 +84,14 @@ impl Generator for EachOk {
 mod tests {
     use super::*;
     use crate::generator::op;
-    use crate::simulate::tests::{outcomes, trace_with};
+    use crate::simulate::tests::{cycling_outcomes, trace_with};
 
     #[test]
     fn each_operation_is_retried_until_ok_or_out_of_attempts() {
         let ops = ["a", "b", "c"].map(op);
         let generator = each_ok(ops, 2, 100);
         // a: fail, then ok; b: ok; c: info twice.
-        let model = outcomes(
+        let model = cycling_outcomes(
             10,
             &[
                 Outcome::Fail,
@@ -110,6 +109,13 @@ mod tests {
 
     #[test]
     fn zero_tries_generate_no_operations() {
-        assert!(trace_with(1, outcomes(10, &[Outcome::Ok]), each_ok([op("a")], 0, 1)).is_empty());
+        assert!(
+            trace_with(
+                1,
+                cycling_outcomes(10, &[Outcome::Ok]),
+                each_ok([op("a")], 0, 1)
+            )
+            .is_empty()
+        );
     }
 }

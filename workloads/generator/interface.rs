@@ -18,11 +18,11 @@ pub struct Invocation {
     /// The client thread that executes it. After an indeterminate operation the thread continues as
     /// a new process; generators deal only with threads.
     pub thread: usize,
-    /// The function.
+    /// The name of the client function to call.
     pub f: &'static str,
     /// The key, `null` for none: a string or an integer.
     pub key: Value,
-    /// The argument.
+    /// The function's argument.
     pub value: Value,
     /// The index of the server to send it to; `None` lets the client choose.
     pub server: Option<usize>,
@@ -83,7 +83,7 @@ pub struct Update<'a> {
     pub time: u64,
     /// The client thread.
     pub thread: usize,
-    /// The function.
+    /// The name of the client function.
     pub f: &'a str,
     /// The key, `null` for none.
     pub key: &'a Value,

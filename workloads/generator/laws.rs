@@ -9,7 +9,7 @@ use crate::simulate::{Completion, Trace, simulate};
 const END: u64 = 20_000;
 
 /// Random trees of primitive generators and combinators.
-fn generators() -> impl Strategy<Value = Box<dyn Generator>> {
+fn arbitrary_generators() -> impl Strategy<Value = Box<dyn Generator>> {
     let names = prop::sample::select(vec!["a", "b", "c", "d"]);
     let leaf = prop_oneof![
         names.clone().prop_map(|f| op(f).boxed()),
@@ -72,51 +72,49 @@ fn simulate_randomly(generator: Box<dyn Generator>, threads: usize, seed: u64) -
 
 proptest! {
     #[test]
-    fn generators_are_deterministic(generator in generators(), threads in 1_usize..5, seed: u64) {
+    fn generators_are_deterministic(generator in arbitrary_generators(), threads in 1_usize..5, seed: u64) {
         let copy = generator.clone();
         prop_assert_eq!(simulate_randomly(generator, threads, seed), simulate_randomly(copy, threads, seed));
     }
 
-    /// A clone taken after some steps continues exactly like the original.
     #[test]
-    fn a_clone_continues_like_the_original(generator in generators(), threads in 1_usize..5, steps in 0_usize..40) {
+    fn a_clone_continues_like_the_original(generator in arbitrary_generators(), threads in 1_usize..5, steps in 0_usize..40) {
         let mut driver = crate::Driver::new(generator, threads);
         let mut busy = std::collections::VecDeque::new();
         let mut now = 0;
         for step in 0..steps {
-            advance(&mut driver, &mut busy, &mut now, step);
+            step_driver(&mut driver, &mut busy, &mut now, step);
         }
         let (mut copy, mut copy_busy, mut copy_now) = (driver.clone(), busy.clone(), now);
         for step in 0..40 {
-            let one = advance(&mut driver, &mut busy, &mut now, step);
-            let other = advance(&mut copy, &mut copy_busy, &mut copy_now, step);
+            let one = step_driver(&mut driver, &mut busy, &mut now, step);
+            let other = step_driver(&mut copy, &mut copy_busy, &mut copy_now, step);
             prop_assert_eq!(one, other);
         }
     }
 
-    /// Polling more often does not change the trace.
     #[test]
-    fn extra_polls_do_not_change_the_trace(generator in generators(), threads in 1_usize..5, seed: u64) {
+    fn extra_polls_do_not_change_the_trace(generator in arbitrary_generators(), threads in 1_usize..5, seed: u64) {
         let expected = simulate_randomly(generator.clone(), threads, seed);
         let polled_often = simulate_randomly(RepeatedPoller(generator).boxed(), threads, seed);
         prop_assert_eq!(expected, polled_often);
     }
 
     #[test]
-    fn a_limit_is_never_exceeded(generator in generators(), limit in 0_u64..20, seed: u64) {
+    fn a_limit_is_never_exceeded(generator in arbitrary_generators(), limit in 0_u64..20, seed: u64) {
         let trace = simulate_randomly(generator.limit(limit).boxed(), 3, seed);
         prop_assert!(trace.invocations().count() as u64 <= limit);
     }
 
     #[test]
-    fn nothing_begins_after_a_time_limit(generator in generators(), limit in 0_u64..3000, seed: u64) {
+    fn no_operation_is_invoked_after_a_time_limit(generator in arbitrary_generators(), limit in 0_u64..3000, seed: u64) {
         let trace = simulate_randomly(generator.time_limit(limit).boxed(), 3, seed);
         prop_assert!(trace.invocations().all(|event| event.time < limit));
         prop_assert_ne!(trace.ended, crate::simulate::StopReason::TimeUp);
     }
 
     #[test]
-    fn delay_bounds_the_mean_gap(generator in generators(), ns in 1_u64..100, seed: u64) {
+    fn delay_bounds_the_mean_gap(generator in arbitrary_generators(), ns in 1_u64..100, seed: u64) {
         let trace = simulate_randomly(generator.delay(ns).boxed(), 3, seed);
         let times: Vec<u64> = trace.invocations().map(|event| event.time).collect();
         // Missed operations are caught up, so only the average gap is bounded.
@@ -126,8 +124,8 @@ proptest! {
 
     #[test]
     fn reserved_threads_belong_to_one_generator(
-        one in generators(),
-        other in generators(),
+        one in arbitrary_generators(),
+        other in arbitrary_generators(),
         share in 1_usize..4,
         seed: u64,
     ) {
@@ -141,8 +139,8 @@ proptest! {
 
     #[test]
     fn phases_do_not_overlap(
-        one in generators(),
-        other in generators(),
+        one in arbitrary_generators(),
+        other in arbitrary_generators(),
         seed: u64,
     ) {
         let one = one.map(|op| Invocation { f: "one", ..op });
@@ -156,7 +154,7 @@ proptest! {
 }
 
 /// Advances a driver by one step, completing operations in invocation order.
-fn advance(
+fn step_driver(
     driver: &mut crate::Driver,
     busy: &mut std::collections::VecDeque<Invocation>,
     now: &mut u64,

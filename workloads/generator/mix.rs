@@ -26,7 +26,7 @@ pub fn mix(seed: Seed, generators: impl IntoIterator<Item = (u32, Box<dyn Genera
 }
 
 impl Mix {
-    fn draw(&mut self) -> usize {
+    fn draw_generator_index(&mut self) -> usize {
         let total = self
             .parts
             .iter()
@@ -43,7 +43,7 @@ impl Mix {
     }
 
     /// Polls the other generators while the chosen one is pending until `until`.
-    fn next_of_others(&mut self, chosen: usize, context: &Context, mut until: u64) -> Next {
+    fn poll_other_generators(&mut self, chosen: usize, context: &Context, mut until: u64) -> Next {
         let count = self.parts.len();
         for index in (chosen + 1..count).chain(0..chosen) {
             match self.parts[index].1.next(context) {
@@ -65,12 +65,14 @@ impl Generator for Mix {
         while !self.parts.is_empty() {
             let chosen = match self.chosen {
                 Some(chosen) => chosen,
-                None => self.draw(),
+                None => self.draw_generator_index(),
             };
             self.chosen = Some(chosen);
             self.proposed = chosen;
             match self.parts[chosen].1.next(context) {
-                Next::Pending { until } => return self.next_of_others(chosen, context, until),
+                Next::Pending { until } => {
+                    return self.poll_other_generators(chosen, context, until);
+                }
                 Next::Done => {
                     self.parts.remove(chosen);
                     self.chosen = None;
@@ -101,7 +103,7 @@ mod tests {
     use crate::generator::{op, sequence, sleep};
     use crate::simulate::tests::trace;
 
-    fn count(trace: &[String], f: &str) -> usize {
+    fn count_calls(trace: &[String], f: &str) -> usize {
         trace.iter().filter(|line| line.ends_with(f)).count()
     }
 
@@ -116,11 +118,11 @@ mod tests {
             ],
         );
         let trace = trace(2, 10, generator.limit(4000));
-        assert_eq!(count(&trace, "a") + count(&trace, "b"), 4000);
+        assert_eq!(count_calls(&trace, "a") + count_calls(&trace, "b"), 4000);
         assert!(
-            count(&trace, "a").abs_diff(3000) < 100,
+            count_calls(&trace, "a").abs_diff(3000) < 100,
             "{}",
-            count(&trace, "a")
+            count_calls(&trace, "a")
         );
     }
 
@@ -134,7 +136,7 @@ mod tests {
             ],
         );
         let trace = trace(1, 10, generator);
-        assert_eq!((count(&trace, "a"), count(&trace, "b")), (3, 5));
+        assert_eq!((count_calls(&trace, "a"), count_calls(&trace, "b")), (3, 5));
     }
 
     #[test]

@@ -64,7 +64,6 @@ impl Op {
         }
     }
 
-    /// The invocation of this operation on `thread`.
     pub(super) fn invocation(&self, thread: usize) -> Invocation {
         Invocation {
             thread,

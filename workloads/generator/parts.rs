@@ -7,7 +7,7 @@ use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
 #[derive(Debug, Clone)]
 pub(super) struct Parts {
     parts: Vec<Part>,
-    /// The index of the part to poll first, which breaks ties in round-robin order.
+    /// The index of the generator to poll first, which breaks ties in round-robin order.
     turn: usize,
     proposed: usize,
     scratch: Context,
@@ -21,14 +21,13 @@ struct Part {
 }
 
 impl Parts {
-    /// Generators that share all threads.
     pub(super) fn sharing_threads(
         generators: impl IntoIterator<Item = Box<dyn Generator>>,
     ) -> Parts {
         Parts::new(generators.into_iter().map(|generator| (None, generator)))
     }
 
-    /// Generators that each see only threads of their own.
+    /// Combines generators that are each restricted to their own set of threads.
     pub(super) fn partitioned(
         generators: impl IntoIterator<Item = (Threads, Box<dyn Generator>)>,
     ) -> Parts {

@@ -6,7 +6,7 @@ use super::parts::Parts;
 /// Threads partitioned among generators; see [`reserve`].
 #[derive(Debug, Clone)]
 pub struct Reserve {
-    /// The requested thread counts, kept until the first context supplies the threads.
+    /// Each generator with its thread count, kept until the first poll assigns the threads.
     shares: Vec<(usize, Box<dyn Generator>)>,
     rest: Option<Box<dyn Generator>>,
     parts: Option<Parts>,
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thread_inside_reserve_uses_only_its_share() {
+    fn each_thread_inside_reserve_uses_only_its_assigned_threads() {
         let generator = reserve([(1, op("a").limit(1).boxed())], op("b").each_thread());
         assert_eq!(trace(3, 10, generator), ["0 0 a", "0 1 b", "0 2 b"]);
     }

@@ -2,7 +2,7 @@
 
 use super::interface::{Context, Generator, Next, Update};
 
-/// A pause; see [`sleep`].
+/// A generator that waits without generating operations; see [`sleep`].
 #[derive(Debug, Clone)]
 pub struct Sleep {
     ns: u64,

@@ -3,7 +3,7 @@
 use params::{Param, ParamKind, Params};
 use serde_json::Value;
 
-use crate::clients::{self, CLIENTS, ROUTE_ANY, count};
+use crate::clients::{self, CLIENTS, ROUTE_ANY, usize_param};
 use crate::error::Error;
 
 pub(crate) const TTL: Param = Param {
@@ -132,12 +132,12 @@ pub(crate) const PARAMS: &[Param] = &[
     NOTICE_BOUND,
 ];
 
-/// The `writes-per-hold` of a holder that releases only at `handovers`.
+/// A `writes-per-hold` so large that the lock is released only at the times in `handovers`.
 pub(crate) const UNTIL_HANDOVER: u64 = 1_000_000_000;
 
-/// The holder parameters of a workload that builds on holders: those that it declares itself,
-/// overridden by the entries of the object `fixed`.
-pub(crate) fn derive(params: &Params, fixed: &Value) -> Params {
+/// Builds the full lock holder parameters for a workload that extends `lock`: the defaults,
+/// overridden by `params`, overridden by the JSON object `fixed`.
+pub(crate) fn with_holder_defaults(params: &Params, fixed: &Value) -> Params {
     let given = PARAMS.iter().filter_map(|param| {
         let own = params.iter().find(|(name, _)| *name == param.name);
         let value = fixed.get(param.name).or(own.map(|(_, value)| value))?;
@@ -151,7 +151,7 @@ pub(crate) fn validate(params: &Params) -> Result<(), Error> {
     clients::validate(params)?;
     let threads = clients::placement(params).threads();
     let refuse = |name, reason| Err(Error::Param { name, reason });
-    if count(params, "keys") > threads {
+    if usize_param(params, "keys") > threads {
         return refuse(
             "keys",
             format!("must not exceed the number of holders, which is {threads}"),
@@ -160,14 +160,14 @@ pub(crate) fn validate(params: &Params) -> Result<(), Error> {
     if params.duration_ns("renew-every") >= params.duration_ns("ttl") {
         return refuse("renew-every", "must be shorter than `ttl`".to_owned());
     }
-    match handovers(params) {
+    match handover_times(params) {
         Ok(_) => Ok(()),
         Err(error) => refuse("handovers", error.to_string()),
     }
 }
 
-/// The times in `handovers`, in nanoseconds.
-pub(super) fn handovers(params: &Params) -> Result<Vec<u64>, params::Error> {
+/// Parses the parameter `handovers`: the times at which every lock is released, in nanoseconds.
+pub(super) fn handover_times(params: &Params) -> Result<Vec<u64>, params::Error> {
     let times = params.text("handovers").split_terminator(',');
     times
         .map(|time| params::parse_duration(time.trim()))

@@ -116,7 +116,7 @@ impl LockService {
     }
 }
 
-fn token(event: &Event) -> Option<u64> {
+fn fencing_token(event: &Event) -> Option<u64> {
     event.value.get("token").and_then(Value::as_u64)
 }
 
@@ -133,7 +133,7 @@ fn count_stale_writes(trace: &Trace) -> (usize, usize) {
     let mut accepted = 0;
     let mut refused = 0;
     for event in trace.events.iter().filter(|event| event.f == "put") {
-        let token = token(event);
+        let token = fencing_token(event);
         match event.outcome {
             Outcome::Ok if token < Some(highest) => accepted += 1,
             Outcome::Ok => highest = token.unwrap_or(0),
@@ -190,21 +190,22 @@ fn a_resumed_naive_holder_writes_until_its_renewal_fails() {
         .unwrap();
     let (failure, after) = (&trace.events[failure], &trace.events[failure + 1..]);
     assert!(failure.time > thaw && failure.time < thaw + 2 * S);
-    let old = token(failure).unwrap();
+    let old = fencing_token(failure).unwrap();
     let late = after
         .iter()
-        .filter(|event| event.outcome == Outcome::Invoked && token(event) == Some(old));
+        .filter(|event| event.outcome == Outcome::Invoked && fencing_token(event) == Some(old));
     assert_eq!(late.map(|event| event.f).collect::<Vec<_>>(), ["release"]);
     // The thread continued as new processes with the same token.
     let processes: BTreeSet<usize> = trace
         .invocations()
-        .filter(|event| event.f == "put" && token(event) == Some(old))
+        .filter(|event| event.f == "put" && fencing_token(event) == Some(old))
         .map(|event| event.process)
         .collect();
     assert!(processes.len() > 1, "{processes:?}");
 }
 
-/// The exceptions are holders paused during a renewal, which learn of the loss at once.
+/// The exceptions to the stale write are holders paused during a renewal, which learn on resuming
+/// that their lease has expired.
 #[test]
 fn nearly_every_paused_naive_holder_makes_a_stale_write() {
     let (mut frozen, mut caught) = (0, 0);
@@ -226,7 +227,7 @@ fn nearly_every_paused_naive_holder_makes_a_stale_write() {
 }
 
 #[test]
-fn a_frozen_fenced_holder_is_refused_once_and_stops() {
+fn a_paused_fenced_holder_stops_after_one_rejected_write() {
     let given = json!({"holder": "fenced"});
     let trace = simulate_holders(given, LockService::new(true, (10 * S, 16 * S)), 60 * S);
     assert_eq!(count_stale_writes(&trace), (0, 1));
@@ -252,7 +253,7 @@ fn every_second_resumed_holder_releases_without_a_renewal() {
 }
 
 #[test]
-fn a_lost_event_ends_only_the_hold_with_its_token() {
+fn a_lease_lost_event_applies_only_to_the_matching_key_and_token() {
     let mut generator = holders(json!({}), 1, 1);
     let mut context = Context::new(1);
     context.time = S;
@@ -326,7 +327,7 @@ fn inconsistent_parameters_are_rejected() {
 }
 
 #[test]
-fn header_checkers_and_vault_follow_the_parameters() {
+fn header_checkers_and_fencing_follow_the_parameters() {
     let header = header_params(&params(json!({"ttl": "4s", "holder": "deadline"})));
     assert_eq!(header["ttl_ms"], 4000);
     assert_eq!(header["holder"], "deadline");
@@ -335,11 +336,11 @@ fn header_checkers_and_vault_follow_the_parameters() {
     let with = |holder| checkers(&params(json!({"holder": holder})));
     assert!(with("deadline").contains(&"loss-notice"));
     assert!(!with("naive").contains(&"loss-notice"));
-    assert!(vault(&params(json!({"holder": "fenced"}))).fencing);
-    assert!(!vault(&params(json!({"holder": "naive"}))).fencing);
+    assert!(resource_config(&params(json!({"holder": "fenced"}))).fencing);
+    assert!(!resource_config(&params(json!({"holder": "naive"}))).fencing);
 }
 
-/// A model with random replies, including each error that a client may return.
+/// A simulated service that replies randomly, including with each error that a client may return.
 fn random_replies(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
     let mut random = Seed::new(seed).stream();
     let mut tokens = 0;
@@ -381,11 +382,11 @@ proptest! {
                 Outcome::Invoked => {
                     if guarded {
                         prop_assert!(belief.is_some());
-                        prop_assert_eq!(token(event), *belief);
+                        prop_assert_eq!(fencing_token(event), *belief);
                     }
                     if event.f == "release" {
                         prop_assert!(unreleased.is_some());
-                        prop_assert_eq!(token(event), unreleased.take());
+                        prop_assert_eq!(fencing_token(event), unreleased.take());
                     }
                     if event.f == "acquire" {
                         prop_assert!(unreleased.is_none());
@@ -394,7 +395,7 @@ proptest! {
                         prop_assert!(values.insert(event.value["v"].as_u64()));
                     }
                 }
-                Outcome::Ok if event.f == "acquire" => (*belief, *unreleased) = (token(event), token(event)),
+                Outcome::Ok if event.f == "acquire" => (*belief, *unreleased) = (fencing_token(event), fencing_token(event)),
                 _ if event.f == "release" => *belief = None,
                 Outcome::Fail if guarded && event.error != Some("refused") => *belief = None,
                 _ => {}
@@ -404,7 +405,7 @@ proptest! {
 }
 
 #[test]
-fn a_holder_whose_client_exits_starts_over() {
+fn a_holder_reacquires_the_lock_after_its_client_exits() {
     for (event, expected) in [("event", "put"), (CLIENT_EXITED, "acquire")] {
         let mut driver = crate::Driver::new(holders(json!({}), 1, 7).boxed(), 1);
         assert!(matches!(driver.step(S), crate::Step::Invoke(_)));

@@ -9,21 +9,21 @@ use super::{ASSIGN, ATTEMPTS, END_MARKER, PAUSE_NS, POLL, Positions, SEND, log_n
 use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads;
 
-/// Where the replay of a log ends.
+/// The condition that ends the replay of a log.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum End {
-    /// At an empty poll after the end marker, so that late messages are read too.
+enum ReplayEnd {
+    /// The replay ends at an empty poll after the end marker, so that late messages are read too.
     AfterMarker,
     Marker,
     Offset(u64),
 }
 
-/// One consumer that reads logs, one after another.
+/// A consumer that reads each log from its start, one log after another.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Replay {
     thread: usize,
     server: Option<usize>,
-    logs: VecDeque<(u64, End)>,
+    logs: VecDeque<(u64, ReplayEnd)>,
     /// The limits on consecutive failed requests, and on consecutive polls without new messages.
     failures_max: u64,
     misses_max: u64,
@@ -40,7 +40,7 @@ impl Replay {
     pub(super) fn on_any_server(params: &Params) -> Replay {
         Replay {
             logs: (0..params.int("logs"))
-                .map(|log| (log, End::AfterMarker))
+                .map(|log| (log, ReplayEnd::AfterMarker))
                 .collect(),
             failures_max: ATTEMPTS,
             misses_max: ATTEMPTS,
@@ -54,7 +54,7 @@ impl Replay {
             thread,
             server: Some(server),
             logs: (0..params.int("logs"))
-                .map(|log| (log, End::Marker))
+                .map(|log| (log, ReplayEnd::Marker))
                 .collect(),
             failures_max: final_reads::ATTEMPTS,
             misses_max: ATTEMPTS,
@@ -76,7 +76,7 @@ impl Replay {
             let end = ends.entry(log).or_default();
             *end = offset.max(*end);
         }
-        let end = |log| Some((log, End::Offset(*ends.get(log_name(log).as_str())?)));
+        let end = |log| Some((log, ReplayEnd::Offset(*ends.get(log_name(log).as_str())?)));
         Replay {
             logs: (0..params.int("logs")).filter_map(end).collect(),
             failures_max: final_reads::ATTEMPTS,
@@ -96,7 +96,7 @@ impl Generator for Replay {
             return Next::Pending { until: self.due };
         }
         let op = match self.is_assigned {
-            true => self.positions.poll(log),
+            true => self.positions.poll_op(log),
             false => op(ASSIGN),
         };
         let op = self
@@ -121,13 +121,13 @@ impl Generator for Replay {
             self.is_assigned = true;
             return;
         }
-        let is_done = if let Some(messages) = self.positions.advance(update) {
+        let is_done = if let Some(messages) = self.positions.advance_past_poll(update) {
             self.saw_marker |= messages.iter().any(|message| message[1] == END_MARKER);
             self.misses = 0;
             match end {
-                End::AfterMarker => false,
-                End::Marker => self.saw_marker,
-                End::Offset(end) => messages
+                ReplayEnd::AfterMarker => false,
+                ReplayEnd::Marker => self.saw_marker,
+                ReplayEnd::Offset(end) => messages
                     .iter()
                     .any(|message| message[0].as_u64() >= Some(end)),
             }
@@ -158,7 +158,7 @@ mod tests {
         Params::resolve(super::super::PARAMS, [("logs".to_owned(), json!(1))]).unwrap()
     }
 
-    /// The offsets that a consumer requests when it receives these batches, then nothing.
+    /// The offsets that a consumer polls if it receives these batches, followed by empty ones.
     fn polled_offsets(replay: Replay, batches: Vec<Value>) -> Vec<u64> {
         let (server, mut batches) = (replay.server, batches.into_iter());
         let model = move |_: u64, op: &Invocation| {

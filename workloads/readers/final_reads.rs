@@ -16,7 +16,8 @@ pub(crate) fn on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
         .boxed()
 }
 
-/// The reads of a departing member, for workloads whose checker knows the expected results.
+/// Performs these reads, with retries, on a member that is about to be removed. The workload's
+/// checker validates the results.
 pub(crate) fn on_departing_member(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
     each_ok(ops, ATTEMPTS, PAUSE_NS).boxed()
 }

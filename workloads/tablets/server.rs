@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::generator::{Invocation, Outcome, Update};
-use crate::holder::{CLIENT_EXITED, is_held, is_loss};
+use crate::holder::{CLIENT_EXITED, is_loss, is_refused_as_held};
 
 /// The leases and schedule of one tablet server. Times are in nanoseconds.
 #[derive(Debug, Clone, Default)]
@@ -17,7 +17,7 @@ pub(super) struct TabletServer {
     ttl: u64,
     backoff: u64,
     assigned: BTreeSet<usize>,
-    /// The token of each tablet whose lease it believes it holds.
+    /// The fencing token of each tablet whose lease the server believes it holds.
     tokens: BTreeMap<usize, Value>,
     /// The tablets in `tokens` whose lease was lost and is not released yet.
     lost: BTreeSet<usize>,
@@ -53,7 +53,8 @@ impl TabletServer {
         self.assigned.iter().copied()
     }
 
-    /// Whether the server has had no response for a whole lease. An idle server is never down.
+    /// Whether the server has received no response for a whole lease duration. An idle server is
+    /// never down.
     pub(super) fn is_down(&self, now: u64) -> bool {
         let has_work = self.open.is_some() || !self.queue.is_empty();
         has_work
@@ -70,12 +71,12 @@ impl TabletServer {
     pub(super) fn unassign(&mut self, tablet: usize) {
         self.assigned.remove(&tablet);
         if !self.tokens.contains_key(&tablet) {
-            self.cancel(tablet);
+            self.unschedule(tablet);
         }
     }
 
     /// Releases a tablet now if it has been moved to another server.
-    pub(super) fn evict(&mut self, tablet: usize, now: u64) {
+    pub(super) fn release_if_reassigned(&mut self, tablet: usize, now: u64) {
         if !self.assigned.contains(&tablet) && self.due.get(&tablet).is_some_and(|&at| at > now) {
             self.schedule(tablet, now);
         }
@@ -132,16 +133,16 @@ impl TabletServer {
             Outcome::Unasked => {}
             Outcome::Ok | Outcome::Fail | Outcome::Info => {
                 let tablet = self.open.take()?;
-                self.complete(tablet, update);
-                return is_held(update).then_some(tablet);
+                self.on_completion(tablet, update);
+                return is_refused_as_held(update).then_some(tablet);
             }
         }
         None
     }
 
-    fn complete(&mut self, tablet: usize, update: &Update<'_>) {
+    fn on_completion(&mut self, tablet: usize, update: &Update<'_>) {
         let is_lost = update.error.is_some_and(is_loss);
-        if is_lost || is_held(update) || update.outcome == Outcome::Ok {
+        if is_lost || is_refused_as_held(update) || update.outcome == Outcome::Ok {
             self.unanswered_since = None;
         } else {
             self.resume_at = update.time + self.backoff;
@@ -153,7 +154,7 @@ impl TabletServer {
         } else if (is_lost && self.tokens.contains_key(&tablet)) || self.lost.contains(&tablet) {
             self.lost.insert(tablet);
             0
-        } else if is_held(update) {
+        } else if is_refused_as_held(update) {
             self.backoff.max(self.ttl / 30)
         } else if update.outcome == Outcome::Ok {
             if update.f == "acquire" {
@@ -170,14 +171,14 @@ impl TabletServer {
 
     /// Sets the time of a tablet's next operation, if it is still assigned or held.
     fn schedule(&mut self, tablet: usize, at: u64) {
-        self.cancel(tablet);
+        self.unschedule(tablet);
         if self.assigned.contains(&tablet) || self.tokens.contains_key(&tablet) {
             self.due.insert(tablet, at);
             self.queue.insert((at, tablet));
         }
     }
 
-    fn cancel(&mut self, tablet: usize) {
+    fn unschedule(&mut self, tablet: usize) {
         if let Some(at) = self.due.remove(&tablet) {
             self.queue.remove(&(at, tablet));
         }

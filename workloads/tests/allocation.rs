@@ -9,7 +9,6 @@ use workloads::generator::{Generator, Outcome, Update, any, each_ok, mix, op, re
 use workloads::random::Seed;
 use workloads::{Driver, Setup, Step};
 
-/// An allocator that counts allocations.
 struct CountingAllocator;
 
 thread_local! {
@@ -36,7 +35,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// The number of allocations in `ops` operations, after a warm-up.
-fn allocations(generator: Box<dyn Generator>, threads: usize, ops: u64) -> u64 {
+fn count_allocations(generator: Box<dyn Generator>, threads: usize, ops: u64) -> u64 {
     let mut driver = Driver::new(generator, threads);
     let mut now = 0;
     let mut drive = |ops| {
@@ -83,7 +82,7 @@ fn combinators_allocate_nothing() {
     ];
     for generator in generators {
         let described = format!("{generator:?}");
-        assert_eq!(allocations(generator, 100, 10_000), 0, "{described}");
+        assert_eq!(count_allocations(generator, 100, 10_000), 0, "{described}");
     }
 }
 
@@ -99,7 +98,7 @@ fn the_register_workload_allocates_for_compare_and_set_only() {
         let given = [("cas-ratio".to_owned(), Value::from(cas_ratio))];
         let params = Params::resolve(workload.params(), given).unwrap();
         let generator = workload.generator(&params, &setup);
-        let counted = allocations(generator, 10, 10_000);
+        let counted = count_allocations(generator, 10, 10_000);
         assert!(counted <= limit, "{counted}");
     }
 }

@@ -1,4 +1,4 @@
-//! Before a member is removed, a watch on it replays the whole run.
+//! Verifies a member that is about to be removed, with a watch that replays all writes of the run.
 
 use history::History;
 use params::Params;

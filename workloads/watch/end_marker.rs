@@ -1,5 +1,5 @@
-//! The end of a run: writes one more value, and polls until every watch has delivered it. The checker
-//! does not pass a run in which an open watch never did.
+//! The final phase of `watch`: writes a marker value, and polls until every watch has delivered it.
+//! A run cannot pass if an open watch never delivers the marker.
 
 use params::Params;
 use serde_json::Value;
@@ -15,7 +15,8 @@ const WRITE_PAUSE_NS: u64 = 500_000_000;
 /// A watch is abandoned after it has made no progress for this long.
 const SILENT_NS: u64 = 10_000_000_000;
 
-/// Each watcher finishes the watch that it has open, and then a new one on each of its servers.
+/// Writes the end marker. Each watcher then polls until it receives the marker: on its open watch,
+/// and on a new watch for each of its servers.
 #[derive(Debug, Clone)]
 pub(super) struct EndMarker {
     write: EachOk,
@@ -28,7 +29,7 @@ pub(super) struct EndMarker {
 
 #[derive(Debug, Clone, Default)]
 struct Watcher {
-    /// The server of its next watch.
+    /// The index of the server for the watcher's next watch.
     server: usize,
     is_polling: bool,
     due_ns: u64,
@@ -134,7 +135,7 @@ mod tests {
     use crate::simulate::{Completion, StopReason, simulate};
 
     /// The servers that are watched, and the number of polls, if every poll returns these messages.
-    fn simulate_end(messages: &Value) -> (Vec<usize>, usize) {
+    fn simulate_final_phase(messages: &Value) -> (Vec<usize>, usize) {
         let params = Params::resolve(super::super::PARAMS, []).unwrap();
         let setup = Setup {
             servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
@@ -156,16 +157,16 @@ mod tests {
     }
 
     #[test]
-    fn open_watches_and_one_on_each_server_are_polled_until_the_marker() {
+    fn existing_and_new_watches_are_polled_until_the_end_marker() {
         for message in [json!({"events": [{"revision": 10}]}), json!({"oldest": 9})] {
-            assert_eq!(simulate_end(&json!([message])), (vec![0, 1, 2], 5));
+            assert_eq!(simulate_final_phase(&json!([message])), (vec![0, 1, 2], 5));
         }
     }
 
     #[test]
     fn a_watch_that_makes_no_progress_is_abandoned() {
         assert_eq!(
-            simulate_end(&json!([{"progress": 9}])),
+            simulate_final_phase(&json!([{"progress": 9}])),
             (vec![0, 1, 2], 5 * 11)
         );
     }

@@ -1,5 +1,5 @@
 //! The watcher threads: each opens a watch, polls it, and resumes it on the next server. They also
-//! compact between polls.
+//! request compactions between polls.
 
 use params::Params;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use crate::holder::CLIENT_EXITED;
 use crate::random::{Random, Seed};
 use crate::workload::Setup;
 
-/// The time between two watches, in which changes accumulate for the second to catch up on.
+/// The delay before a watch is resumed, so that the new watch has a backlog of changes to deliver.
 const RESUME_AFTER_NS: u64 = 100_000_000;
 
 /// The watchers, which run on the first threads and must also receive the writers' events.
@@ -35,7 +35,7 @@ pub(super) struct Watchers {
 
 #[derive(Debug, Clone)]
 struct Watcher {
-    /// The next function; [`WATCH`] also represents [`MULTI_WATCH`].
+    /// The next function to call; [`WATCH`] also stands for [`MULTI_WATCH`].
     f: &'static str,
     due_ns: u64,
     reconnect_at_ns: u64,
@@ -46,9 +46,10 @@ struct Watcher {
     server: usize,
     /// The first revision that the watcher has not received.
     cursor: u64,
-    /// The first revision of its next watch.
+    /// The revision at which the next watch starts.
     from: u64,
-    /// True only after a poll, so that frequent compactions cannot starve the watch.
+    /// Whether the watcher may request a compaction. True only after a poll, so that frequent
+    /// compactions cannot starve the watch.
     may_compact: bool,
 }
 
@@ -81,7 +82,7 @@ impl Watchers {
 
     /// The revision to compact at, if a compaction is due. A delete is the harder case for the
     /// server: its key is gone, but its event must stay.
-    fn due_compaction(&self, now: u64) -> Option<u64> {
+    fn due_compaction_revision(&self, now: u64) -> Option<u64> {
         let every = self.params.duration_ns("compact-every");
         let is_due = every > 0 && now >= self.compacted_at_ns + every;
         [self.last_delete, self.last_write]
@@ -114,13 +115,13 @@ impl Watchers {
             .is_some_and(|marker| watcher.reached >= marker);
         // A new process needs a new watch: the checker follows one stream per process.
         if !polled.is_open || is_finished {
-            self.resume(update, polled.oldest);
+            self.schedule_new_watch(update, polled.oldest);
         } else {
-            self.poll(update.thread, update.time + POLL_AFTER_NS);
+            self.schedule_poll(update.thread, update.time + POLL_AFTER_NS);
         }
     }
 
-    fn poll(&mut self, thread: usize, due_ns: u64) {
+    fn schedule_poll(&mut self, thread: usize, due_ns: u64) {
         let watcher = &mut self.watchers[thread];
         watcher.due_ns = due_ns;
         watcher.f = if self.params.bool(REQUEST_PROGRESS) {
@@ -130,8 +131,9 @@ impl Watchers {
         };
     }
 
-    /// Schedules a new watch; after a compaction, from exactly the oldest revision that is left.
-    fn resume(&mut self, update: &Update<'_>, oldest: Option<u64>) {
+    /// Schedules a new watch on the next server. After a compaction, it starts at the oldest
+    /// remaining revision.
+    fn schedule_new_watch(&mut self, update: &Update<'_>, oldest: Option<u64>) {
         let (rewind, skip) = (self.params.int("rewind"), self.params.int("skip"));
         let offset = self.random.below(rewind + skip + 1);
         let watcher = &mut self.watchers[update.thread];
@@ -152,7 +154,7 @@ impl Generator for Watchers {
             return Next::PENDING;
         };
         let at = watcher.due_ns.max(context.time);
-        let (f, value) = match self.due_compaction(at) {
+        let (f, value) = match self.due_compaction_revision(at) {
             Some(revision) if watcher.may_compact => (COMPACT, json!(revision)),
             _ if watcher.f == WATCH => {
                 let extra = Some(self.params.int("extra-watches")).filter(|&extra| extra > 0);
@@ -196,11 +198,13 @@ impl Generator for Watchers {
                 if mean_ns > 0 {
                     watcher.reconnect_at_ns = update.time + self.random.uniform(mean_ns);
                 }
-                self.poll(update.thread, update.time);
+                self.schedule_poll(update.thread, update.time);
             }
             (REQUEST_PROGRESS, Outcome::Ok) => watcher.f = POLL,
             (POLL, outcome) if outcome.is_completion() => self.on_poll(update),
-            (CLIENT_EXITED, _) | (_, Outcome::Fail | Outcome::Info) => self.resume(update, None),
+            (CLIENT_EXITED, _) | (_, Outcome::Fail | Outcome::Info) => {
+                self.schedule_new_watch(update, None)
+            }
             _ => {}
         }
     }

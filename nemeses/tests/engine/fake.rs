@@ -14,10 +14,10 @@ use tokio::time::Instant;
 
 use nemeses::{ClusterAccess, DropCounts, Targets};
 
-/// The pid and state letter of a node's service; `None` if it is dead.
+/// The pid and `/proc` state letter of a node's service; `None` if it is dead.
 type Service = Option<(i32, char)>;
 
-/// How the cluster misbehaves.
+/// The defects that the fake cluster simulates.
 #[derive(Default, Clone)]
 pub struct Misbehavior {
     /// Links that deliver packets regardless of the matrix.
@@ -28,13 +28,13 @@ pub struct Misbehavior {
     pub apply_fails: bool,
     /// Frozen processes keep running.
     pub freeze_ignored: bool,
-    /// Links delay nothing.
+    /// Links ignore the configured latency.
     pub no_delay: bool,
     /// Links treat every probe as if it came from this port.
     pub sees_port: Option<u16>,
     /// The matrix is accepted and has no effect.
     pub ignores_matrix: bool,
-    /// The first matrix stays in effect.
+    /// The first link matrix stays in effect, and later ones are ignored.
     pub matrix_stays: bool,
     /// Thawing is refused.
     pub thaw_fails: bool,
@@ -76,7 +76,7 @@ pub struct FakeCluster {
 }
 
 impl FakeCluster {
-    /// Servers `n1..` and clients `c1..`, each with one process `db`; `n1` leads.
+    /// Creates servers `n1..` and clients `c1..`, each with one process `db`; `n1` is the leader.
     pub fn new(servers: usize, clients: usize) -> Arc<FakeCluster> {
         let mut names: Vec<String> = (1..=servers).map(|at| format!("n{at}")).collect();
         names.extend((1..=clients).map(|at| format!("c{at}")));
@@ -111,7 +111,7 @@ impl FakeCluster {
         *self.holder.lock().unwrap() = holder.map(str::to_owned);
     }
 
-    /// Every requested change, in order.
+    /// The changes requested from the cluster so far, in order.
     pub fn calls(&self) -> Vec<String> {
         self.state.lock().unwrap().calls.clone()
     }
@@ -127,8 +127,8 @@ impl FakeCluster {
             .collect()
     }
 
-    /// The state letter of a node's process; `None` if it is dead.
-    pub fn process(&self, node: &str) -> Option<char> {
+    /// The `/proc` state letter of a node's process; `None` if it is dead.
+    pub fn process_state(&self, node: &str) -> Option<char> {
         self.state.lock().unwrap().services[node].map(|(_, state)| state)
     }
 
@@ -161,7 +161,7 @@ impl FakeCluster {
     }
 }
 
-fn processes((pid, state): (i32, char)) -> Vec<ProcessState> {
+fn process_states((pid, state): (i32, char)) -> Vec<ProcessState> {
     vec![ProcessState {
         pid,
         state,
@@ -283,7 +283,7 @@ impl ClusterAccess for FakeCluster {
             method: FreezeMethod::Sigstop,
             asked_ns: 0,
             at_ns: 0,
-            processes: processes((*pid, 'T')),
+            processes: process_states((*pid, 'T')),
         })
     }
 
@@ -296,7 +296,7 @@ impl ClusterAccess for FakeCluster {
         let service = state.services.get_mut(node).unwrap();
         let (pid, letter) = service.as_mut().ok_or_else(|| not_running_error(node))?;
         *letter = 'S';
-        let processes = processes((*pid, 'S'));
+        let processes = process_states((*pid, 'S'));
         Ok(ThawEvidence {
             method: FreezeMethod::Sigstop,
             asked_ns: 0,
@@ -343,7 +343,7 @@ impl ClusterAccess for FakeCluster {
             threads: 1,
             held_ns: 0,
         };
-        let processes = state.services[node].map(processes).unwrap_or_default();
+        let processes = state.services[node].map(process_states).unwrap_or_default();
         Ok(ClockEvidence {
             asked_ns: 0,
             at_ns: 0,
@@ -414,7 +414,7 @@ impl ClusterAccess for FakeCluster {
         if !misbehavior {
             *service = None;
         }
-        let processes = processes(killed);
+        let processes = process_states(killed);
         Ok(KillEvidence {
             signal,
             asked_ns: 0,
@@ -435,7 +435,7 @@ impl ClusterAccess for FakeCluster {
 
     async fn processes(&self, node: &str, _process: &str) -> Result<Vec<ProcessState>, Error> {
         let state = self.state.lock().unwrap();
-        Ok(state.services[node].map(processes).unwrap_or_default())
+        Ok(state.services[node].map(process_states).unwrap_or_default())
     }
 }
 

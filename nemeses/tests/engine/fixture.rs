@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use crate::fake::FakeCluster;
 
-/// An in-memory buffer for a ledger.
 #[derive(Clone, Default)]
 pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
@@ -148,7 +147,7 @@ impl Fixture {
             Vec::<String>::new()
         );
         for node in self.cluster.nodes() {
-            assert_eq!(self.cluster.process(&node), Some('S'), "{node}");
+            assert_eq!(self.cluster.process_state(&node), Some('S'), "{node}");
             assert_eq!(self.cluster.clock_offset(&node), None, "{node}");
             assert_eq!(self.cluster.host_clock_offset(&node), None, "{node}");
         }
@@ -163,7 +162,6 @@ pub fn outcome(finished: &NemesisOutcome, id: u64) -> &FaultOutcome {
         .unwrap()
 }
 
-/// Asserts that every fault was verified and healed.
 pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
     for outcome in &finished.outcomes {
         assert!(outcome.landed && outcome.healed, "{outcome:?}");

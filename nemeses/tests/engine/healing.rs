@@ -10,7 +10,7 @@ use crate::fake::FakeCluster;
 use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw_fault, simple_fault};
 
 #[tokio::test(start_paused = true)]
-async fn clocks_are_restored_when_the_run_is_dropped() {
+async fn clocks_are_restored_when_the_run_is_cancelled() {
     let cluster = FakeCluster::new(3, 1);
     let faults = vec![
         simple_fault("1s", "clock", "all", "60s"),
@@ -28,7 +28,7 @@ async fn clocks_are_restored_when_the_run_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_still_shutting_down_is_restarted_when_the_run_is_dropped() {
+async fn a_service_still_shutting_down_is_restarted_when_the_run_is_cancelled() {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(|misbehavior| misbehavior.term_ignored = true);
     let fixture = Fixture::new(
@@ -46,7 +46,7 @@ async fn a_service_still_shutting_down_is_restarted_when_the_run_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn overlapping_cuts_are_one_matrix_and_heal_one_by_one() {
+async fn overlapping_partitions_are_merged_and_healed_independently() {
     let cluster = FakeCluster::new(3, 0);
     let faults = vec![
         simple_fault("1s", "cut", "n1-n2", "4s"),
@@ -104,7 +104,7 @@ async fn a_stopped_run_heals_active_faults_and_injects_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_untimed_fault_ends_with_the_last_timed_fault() {
+async fn a_fault_without_a_duration_ends_with_the_last_timed_fault() {
     let cluster = FakeCluster::new(3, 0);
     let stays = raw_fault("1s", "kill", "n3", "", json!({ "restart": false }));
     let fixture = Fixture::new(
@@ -114,7 +114,11 @@ async fn an_untimed_fault_ends_with_the_last_timed_fault() {
     );
     let finished = fixture.run().await;
     assert_verified_and_healed(&finished);
-    assert_eq!(cluster.process("n3"), None, "the service must stay down");
+    assert_eq!(
+        cluster.process_state("n3"),
+        None,
+        "the service must stay down"
+    );
     assert_eq!(
         fixture.events(),
         [
@@ -127,7 +131,7 @@ async fn an_untimed_fault_ends_with_the_last_timed_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dropped_run_is_healed_by_heal_all_which_touches_nothing_else() {
+async fn heal_all_undoes_a_cancelled_run_and_is_idempotent() {
     let cluster = FakeCluster::new(3, 0);
     let faults = vec![
         simple_fault("1s", "freeze", "n2", "60s"),
@@ -149,7 +153,7 @@ async fn a_dropped_run_is_healed_by_heal_all_which_touches_nothing_else() {
         _ = fixture.run() => panic!("the faults last a minute"),
         () = sleep(Duration::from_secs(5)) => {}
     }
-    assert_eq!(cluster.process("n2"), Some('T'));
+    assert_eq!(cluster.process_state("n2"), Some('T'));
     assert!(fixture.nemesis.heal_all().await.is_empty());
     fixture.assert_restored();
     assert_eq!(fixture.events().len(), 4, "{:?}", fixture.events());
@@ -199,7 +203,7 @@ async fn failed_heals_are_reported() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_a_workload_untimed_faults_last_until_it_stops() {
+async fn faults_without_a_duration_last_until_the_workload_stops() {
     let cluster = FakeCluster::new(3, 0);
     let stays = raw_fault("1s", "kill", "n3", "", json!({ "restart": false }));
     let fixture = Fixture::new(

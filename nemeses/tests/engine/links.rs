@@ -18,7 +18,7 @@ const FAULTS: [(&str, &str); 6] = [
     ("bandwidth", "no probes arrived at the limited rate"),
 ];
 
-async fn inject(fault: &str, port: &str, defect: fn(&mut Misbehavior)) -> FaultOutcome {
+async fn inject_link_fault(fault: &str, port: &str, defect: fn(&mut Misbehavior)) -> FaultOutcome {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(defect);
     let fault = raw_fault("1s", fault, "n1-n2", "4s", json!({ "port": port }));
@@ -40,9 +40,11 @@ fn assert_unverified(outcome: &FaultOutcome, reason: &str) {
 async fn a_link_fault_is_verified_only_if_it_has_an_effect() {
     for (fault, reason) in FAULTS {
         for port in ["", "80,81"] {
-            let working = inject(fault, port, |_| {}).await;
+            let working = inject_link_fault(fault, port, |_| {}).await;
             assert!(working.landed && working.healed, "{working:?}");
-            let broken = inject(fault, port, |misbehavior| misbehavior.ignores_matrix = true).await;
+            let broken =
+                inject_link_fault(fault, port, |misbehavior| misbehavior.ignores_matrix = true)
+                    .await;
             assert_unverified(&broken, reason);
         }
     }
@@ -51,21 +53,23 @@ async fn a_link_fault_is_verified_only_if_it_has_an_effect() {
 #[tokio::test(start_paused = true)]
 async fn a_fault_that_affects_other_ports_is_not_verified() {
     for (fault, _) in FAULTS {
-        let broken = inject(fault, "80", |misbehavior| misbehavior.sees_port = Some(80)).await;
+        let broken =
+            inject_link_fault(fault, "80", |misbehavior| misbehavior.sees_port = Some(80)).await;
         assert_unverified(&broken, "other ports: probes are impaired");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_fault_that_persists_is_not_healed() {
+async fn a_link_fault_that_persists_is_reported_as_unhealed() {
     for fault in ["cut", "duplicate", "reorder", "bandwidth"] {
-        let stuck = inject(fault, "80", |misbehavior| misbehavior.matrix_stays = true).await;
+        let stuck =
+            inject_link_fault(fault, "80", |misbehavior| misbehavior.matrix_stays = true).await;
         assert!(stuck.landed && !stuck.healed, "{stuck:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_of_one_port_does_not_hide_other_faults() {
+async fn a_cut_of_one_port_does_not_mask_other_faults() {
     for (fault, _) in FAULTS {
         let faults = vec![
             raw_fault("1s", "cut", "n1-n2", "6s", json!({ "port": "80" })),
@@ -81,7 +85,7 @@ async fn a_cut_of_one_port_does_not_hide_other_faults() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn port_cuts_and_bandwidth_limits_promise_no_majority() {
+async fn port_cuts_and_bandwidth_limits_are_reported_as_majority_loss() {
     for (fault, port) in [("cut", "80"), ("bandwidth", "")] {
         let fault = raw_fault("1s", fault, "isolate", "4s", json!({ "port": port }));
         let fixture = Fixture::new(&FakeCluster::new(3, 0), vec![fault], None);
@@ -106,7 +110,7 @@ fn a_cut_of_one_port_is_not_a_partition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_that_was_verified_before_another_masks_it_took_effect() {
+async fn a_verified_fault_stays_verified_when_another_masks_it() {
     for (fault, _) in FAULTS {
         for mask in ["cut", "lossy", "freeze", "kill"] {
             let params = match mask {

@@ -84,7 +84,7 @@ async fn faults_on_the_same_process_run_sequentially() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_quorum_budget_postpones_faults_that_exceed_it() {
+async fn faults_that_would_exceed_max_harmed_are_postponed() {
     let cluster = FakeCluster::new(5, 0);
     let faults = vec![
         simple_fault("1s", "freeze", "minority", "3s"),

@@ -178,7 +178,7 @@ async fn restart_is_unverified_if_sigterm_is_ignored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wrong_offset_is_unverified_and_a_remaining_one_is_unhealed() {
+async fn clock_verification_detects_a_wrong_or_unrestored_offset() {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(|misbehavior| misbehavior.clock_error_ns = 5_000_000);
     let back = json!({ "offset": "500ms", "direction": "back" });
@@ -256,7 +256,7 @@ async fn host_clock_drift_is_verified_only_at_the_requested_rate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_clock_strobes_and_a_remaining_offset_is_unhealed() {
+async fn a_host_clock_strobes_and_an_unrestored_offset_is_reported() {
     let cluster = FakeCluster::new(3, 0);
     let params = json!({ "offset": "2s", "every": "300ms" });
     let jumping = raw_fault("1s", "machine-clock", "n3", "1s", params);

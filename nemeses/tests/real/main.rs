@@ -45,14 +45,14 @@ fn tests() -> Vec<(&'static str, fn())> {
         a_killed_service_restarts_as_a_new_process,
         one_program_of_a_service_can_be_frozen_or_killed,
         a_restarted_service_exits_on_sigterm_and_starts_again,
-        a_clock_jumps_for_its_process_only,
+        clock_skew_affects_only_the_target_process,
         a_client_can_be_the_target,
-        every_shape_cuts_its_links_and_no_others,
+        every_partition_shape_cuts_exactly_its_links,
         latency_and_packet_loss_are_verified,
         links_with_seconds_of_latency_heal_immediately,
-        a_flapping_link_flaps,
+        a_flapping_link_is_cut_and_restored_repeatedly,
         a_stopped_run_heals_all_faults,
-        a_dropped_run_is_healed,
+        a_cancelled_run_is_healed,
     ]
 }
 
@@ -61,9 +61,9 @@ async fn a_frozen_process_stops_and_resumes() {
     let fixture = testbed.fixture(vec![simple_fault("0ms", "freeze", "leader", "60s")]);
     let (finished, ticks) = fixture
         .run_and_inspect(async |testbed: &Testbed| {
-            let before = testbed.ticks("n1").await;
+            let before = testbed.tick_count("n1").await;
             tokio::time::sleep(Duration::from_millis(300)).await;
-            (before, testbed.ticks("n1").await)
+            (before, testbed.tick_count("n1").await)
         })
         .await;
     testbed::assert_verified_and_healed(&finished);
@@ -93,7 +93,6 @@ async fn a_killed_service_restarts_as_a_new_process() {
     testbed.destroy().await;
 }
 
-/// In a service of two programs, one is paused or killed while the other keeps running.
 async fn one_program_of_a_service_can_be_frozen_or_killed() {
     let testbed = Testbed::new(1, 0).await;
     let node = testbed.node("n1");
@@ -162,7 +161,7 @@ async fn a_restarted_service_exits_on_sigterm_and_starts_again() {
     testbed.destroy().await;
 }
 
-async fn a_clock_jumps_for_its_process_only() {
+async fn clock_skew_affects_only_the_target_process() {
     let testbed = Testbed::new(3, 0).await;
     for (direction, sign) in [("forward", 1), ("back", -1)] {
         let params = json!({ "offset": "1h", "direction": direction });
@@ -171,16 +170,16 @@ async fn a_clock_jumps_for_its_process_only() {
             .run_and_inspect(async |testbed: &Testbed| {
                 testbed.wait_until_connected().await;
                 (
-                    testbed.minutes_ahead("n1").await,
-                    testbed.minutes_ahead("n2").await,
+                    testbed.clock_offset_minutes("n1").await,
+                    testbed.clock_offset_minutes("n2").await,
                 )
             })
             .await;
         testbed::assert_verified_and_healed(&finished);
-        fixture.print_times("clock");
+        fixture.print_step_durations("clock");
         assert_eq!(ahead, (sign * 60, 0));
         testbed.wait_until_connected().await;
-        assert_eq!(testbed.minutes_ahead("n1").await, 0);
+        assert_eq!(testbed.clock_offset_minutes("n1").await, 0);
     }
     let every = json!({ "offset": "1h", "every": "100ms" });
     let fixture = testbed.fixture(vec![raw_fault("0ms", "clock", "all", "1s", every)]);
@@ -199,7 +198,7 @@ async fn a_client_can_be_the_target() {
     testbed.destroy().await;
 }
 
-async fn every_shape_cuts_its_links_and_no_others() {
+async fn every_partition_shape_cuts_exactly_its_links() {
     let testbed = Testbed::new(5, 1).await;
     for target in [
         "halves",
@@ -223,7 +222,7 @@ async fn every_shape_cuts_its_links_and_no_others() {
             testbed::directed_links(&finished.outcomes[0].resolved),
             "{target}"
         );
-        fixture.print_times(target);
+        fixture.print_step_durations(target);
     }
     testbed.wait_until_connected().await;
     testbed.destroy().await;
@@ -242,7 +241,7 @@ async fn latency_and_packet_loss_are_verified() {
     let both = raw_fault("0ms", "lossy", "n1>n2", "500ms", json!({ "loss": 0.5 }));
     let fixture = testbed.fixture(vec![slow, lossy]);
     testbed::assert_verified_and_healed(&fixture.run().await);
-    fixture.print_times("slow and lossy");
+    fixture.print_step_durations("slow and lossy");
     testbed::assert_verified_and_healed(&testbed.fixture(vec![both]).run().await);
     testbed.wait_until_connected().await;
     testbed.destroy().await;
@@ -253,11 +252,11 @@ async fn links_with_seconds_of_latency_heal_immediately() {
     let delay = json!({ "delay": "3s" });
     let fixture = testbed.fixture(vec![raw_fault("0ms", "slow", "isolate", "1ms", delay)]);
     testbed::assert_verified_and_healed(&fixture.run().await);
-    fixture.print_times("seconds slow");
+    fixture.print_step_durations("seconds slow");
     testbed.destroy().await;
 }
 
-async fn a_flapping_link_flaps() {
+async fn a_flapping_link_is_cut_and_restored_repeatedly() {
     let testbed = Testbed::new(3, 0).await;
     let times = json!({ "down": "300ms", "up": "200ms" });
     let fixture = testbed.fixture(vec![raw_fault(
@@ -296,7 +295,7 @@ async fn a_stopped_run_heals_all_faults() {
     testbed.destroy().await;
 }
 
-async fn a_dropped_run_is_healed() {
+async fn a_cancelled_run_is_healed() {
     let testbed = Testbed::new(3, 0).await;
     let fixture = testbed.fixture(vec![
         simple_fault("0ms", "freeze", "n2", "60s"),

@@ -19,13 +19,14 @@ const TICK: Duration = Duration::from_millis(5);
 pub fn dispatch() -> bool {
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.split_first() {
-        Some((first, peers)) if first == SUBCOMMAND => serve(peers),
+        Some((first, peers)) if first == SUBCOMMAND => exchange_heartbeats(peers),
         _ => false,
     }
 }
 
-/// `peers` is this node's name, followed by every other node as `name=address`.
-fn serve(peers: &[String]) -> bool {
+/// Sends and counts heartbeats forever. `peers` is this node's name, followed by every other node
+/// as `name=address`.
+fn exchange_heartbeats(peers: &[String]) -> bool {
     let (me, peers) = peers.split_first().expect("a name");
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).expect("a socket");
     socket.set_read_timeout(Some(TICK)).expect("a timeout");
@@ -72,7 +73,7 @@ pub async fn reported_wall_clock_ms(node: &Node) -> u64 {
     text.parse().unwrap_or_default()
 }
 
-/// The service for one of these nodes.
+/// The specification of the heartbeat service for `node`, with the other `nodes` as its peers.
 pub fn service(node: &Node, nodes: &[Node]) -> ServiceSpec {
     let this = std::env::current_exe()
         .expect("this program")

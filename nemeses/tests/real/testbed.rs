@@ -73,7 +73,6 @@ impl Targets for Roles {
     }
 }
 
-/// Restarts the service on a node.
 struct Restarter(Vec<Node>);
 
 #[async_trait]
@@ -97,7 +96,6 @@ pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFaul
     raw_fault(at, fault, target, lasts, serde_json::json!({}))
 }
 
-/// Asserts that every fault was verified and healed.
 pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
     assert_eq!(finished.unhealed, []);
     for outcome in &finished.outcomes {
@@ -204,8 +202,8 @@ impl Testbed {
         }
     }
 
-    /// The tick count of a node's service.
-    pub async fn ticks(&self, node: &str) -> u64 {
+    /// The number of heartbeat rounds that a node's service has completed.
+    pub async fn tick_count(&self, node: &str) -> u64 {
         peer::read_heartbeats(self.node(node))
             .await
             .get(node)
@@ -213,9 +211,9 @@ impl Testbed {
             .unwrap_or_default()
     }
 
-    /// How many minutes the service's clock is ahead of the host's. Waits two ticks first, because
-    /// an earlier reading may predate the fault.
-    pub async fn minutes_ahead(&self, node: &str) -> i64 {
+    /// How many minutes the service's clock is ahead of the host's. Waits two heartbeat rounds
+    /// first, because an earlier reading may predate the fault.
+    pub async fn clock_offset_minutes(&self, node: &str) -> i64 {
         self.wait_for_ticks(2).await;
         let reported_ms = peer::reported_wall_clock_ms(self.node(node))
             .await
@@ -253,15 +251,15 @@ impl Testbed {
         links.filter(|link| !received.contains(link)).collect()
     }
 
-    /// Waits until every service has ticked `times` more times.
+    /// Waits until every service has completed `times` more heartbeat rounds.
     async fn wait_for_ticks(&self, times: u64) {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         let mut before = Vec::new();
         for node in self.cluster.nodes() {
-            before.push((node.name(), self.ticks(node.name()).await));
+            before.push((node.name(), self.tick_count(node.name()).await));
         }
         for (name, before) in before {
-            while self.ticks(name).await < before + times {
+            while self.tick_count(name).await < before + times {
                 assert!(
                     tokio::time::Instant::now() < deadline,
                     "{name} stopped ticking"
@@ -320,7 +318,7 @@ impl Fixture<'_> {
     }
 
     /// Prints how long the steps of each fault took.
-    pub fn print_times(&self, what: &str) {
+    pub fn print_step_durations(&self, what: &str) {
         let mut last = BTreeMap::new();
         for entry in self.entries() {
             let before = last.insert(entry.id, entry.t);

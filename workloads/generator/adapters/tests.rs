@@ -3,7 +3,7 @@
 use super::*;
 use crate::generator::{Outcome, any, op, sleep};
 use crate::simulate::Completion;
-use crate::simulate::tests::{times, times_with, trace, trace_with};
+use crate::simulate::tests::{invocation_times, invocation_times_with, trace, trace_with};
 
 #[test]
 fn a_limit_counts_operations() {
@@ -31,7 +31,7 @@ fn a_time_limit_starts_at_the_first_poll() {
 const MS: u64 = 1_000_000;
 
 #[test]
-fn a_delay_is_exact_and_shared_by_all_threads() {
+fn delay_spaces_operations_exactly_across_threads() {
     assert_eq!(
         trace(2, 3, op("a").repeat().delay(10).limit(3)),
         ["0 0 a", "10 1 a", "20 0 a"]
@@ -58,7 +58,7 @@ fn an_outage_is_not_followed_by_a_burst() {
         Completion::after(after, Outcome::Ok)
     };
     let generator = op("a").repeat().delay(5 * MS).limit(6);
-    let begun: Vec<u64> = times_with(1, outage, generator)
+    let begun: Vec<u64> = invocation_times_with(1, outage, generator)
         .iter()
         .map(|ns| ns / MS)
         .collect();
@@ -69,7 +69,7 @@ fn an_outage_is_not_followed_by_a_burst() {
 #[test]
 fn stagger_keeps_its_mean_and_depends_on_the_seed() {
     let run = |seed| {
-        times(
+        invocation_times(
             10,
             1,
             op("a").repeat().stagger(100, Seed::new(seed)).limit(2000),
@@ -85,7 +85,7 @@ fn stagger_keeps_its_mean_and_depends_on_the_seed() {
 #[test]
 fn rate_keeps_its_mean_and_depends_on_the_seed() {
     let run = |seed| {
-        times(
+        invocation_times(
             10,
             1,
             op("a").repeat().rate(1000, Seed::new(seed)).limit(2000),
@@ -108,7 +108,7 @@ fn rate_zero_is_unlimited() {
 }
 
 #[test]
-fn only_the_next_operation_is_repeated() {
+fn repeat_repeats_only_the_first_operation() {
     let generator = sequence([op("a").boxed(), op("b").boxed()])
         .repeat()
         .limit(3);
@@ -156,7 +156,7 @@ fn on_threads_is_exhausted_if_its_threads_do_not_exist() {
     assert!(trace(2, 10, generator).is_empty());
 }
 
-/// Even threads take 10 ns, odd ones 50.
+/// Completes operations after 10 ns on even threads, and after 50 ns on odd ones.
 fn uneven_latency(_: u64, op: &Invocation) -> Completion {
     Completion::after([10, 50][op.thread % 2], Outcome::Ok)
 }
@@ -210,6 +210,6 @@ fn a_restricted_phase_waits_only_for_its_own_threads() {
 }
 
 #[test]
-fn an_empty_sequence_is_done() {
+fn an_empty_sequence_is_exhausted() {
     assert!(trace(1, 1, sequence([])).is_empty());
 }
