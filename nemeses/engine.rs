@@ -212,12 +212,8 @@ impl Nemesis {
 
     /// The outcome of each fault so far.
     pub fn outcomes(&self) -> Vec<FaultOutcome> {
-        self.run
-            .records()
-            .faults
-            .iter()
-            .map(|record| record.outcome.clone())
-            .collect()
+        let faults = &self.run.records().faults;
+        faults.iter().map(|record| record.outcome.clone()).collect()
     }
 
     /// Waits until every fault has finished, except active faults that have no duration.

@@ -126,15 +126,8 @@ mod tests {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/faults");
         let files: BTreeSet<String> = std::fs::read_dir(directory)
             .unwrap()
-            .map(|file| {
-                file.unwrap()
-                    .path()
-                    .file_stem()
-                    .unwrap()
-                    .to_str()
-                    .unwrap()
-                    .replace('_', "-")
-            })
+            .map(|file| file.unwrap().file_name().into_string().unwrap())
+            .map(|name| name.trim_end_matches(".rs").replace('_', "-"))
             .collect();
         let names: BTreeSet<String> = FAULTS.iter().map(|fault| fault.name().to_owned()).collect();
         assert_eq!(files, names);

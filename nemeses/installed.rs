@@ -172,10 +172,7 @@ impl Installed {
         node: &str,
         process: &str,
     ) -> Result<Option<ThawEvidence>, Error> {
-        let thawed = match self.access.thaw(node, process).await {
-            Err(error) if is_not_running(&error) => None,
-            response => Some(response?),
-        };
+        let thawed = none_if_not_running(self.access.thaw(node, process).await)?;
         self.clear_undo(node, process);
         Ok(thawed)
     }
@@ -200,10 +197,7 @@ impl Installed {
         node: &str,
         process: &str,
     ) -> Result<Option<ClockEvidence>, Error> {
-        let moved = match self.access.unskew(node, process).await {
-            Err(error) if is_not_running(&error) => None,
-            response => Some(response?),
-        };
+        let moved = none_if_not_running(self.access.unskew(node, process).await)?;
         self.clear_undo(node, process);
         Ok(moved)
     }
@@ -265,13 +259,10 @@ impl Installed {
         if ended.gone || signal == SIGKILL {
             return Ok(ended);
         }
-        match self.access.kill(node, process, SIGKILL).await {
+        match none_if_not_running(self.access.kill(node, process, SIGKILL).await)? {
             // It exited just before SIGKILL.
-            Err(error) if is_not_running(&error) => ended.gone = true,
-            killed => {
-                let killed = killed?;
-                (ended.gone, ended.signal) = (killed.gone, killed.signal);
-            }
+            None => ended.gone = true,
+            Some(killed) => (ended.gone, ended.signal) = (killed.gone, killed.signal),
         }
         Ok(ended)
     }
@@ -283,19 +274,13 @@ impl Installed {
         let ending = self.pending_undos().get(&key) == Some(&Undo::EndAndRestart);
         if ending && !running.is_empty() {
             // Otherwise it would exit later and stay down.
-            match self.access.kill(node, process, SIGKILL).await {
-                Err(error) if !is_not_running(&error) => return Err(error),
-                _ => {}
-            }
+            none_if_not_running(self.access.kill(node, process, SIGKILL).await)?;
             running = self.live_processes(node, process).await?;
         }
         if running.is_empty() {
             let (service, part) = service_and_program(process);
             if part.is_some() {
-                match self.access.kill(node, service, SIGKILL).await {
-                    Err(error) if !is_not_running(&error) => return Err(error),
-                    _ => {}
-                }
+                none_if_not_running(self.access.kill(node, service, SIGKILL).await)?;
             }
             self.access.restart(node, service).await?;
         }
@@ -309,10 +294,7 @@ impl Installed {
         node: &str,
         process: &str,
     ) -> Result<Option<ClockEvidence>, Error> {
-        match self.access.clocks(node, process).await {
-            Err(error) if is_not_running(&error) => Ok(None),
-            response => response.map(Some),
-        }
+        none_if_not_running(self.access.clocks(node, process).await)
     }
 
     /// The live processes of a service; empty if it was never started.
@@ -321,35 +303,31 @@ impl Installed {
         node: &str,
         process: &str,
     ) -> Result<Vec<ProcessState>, Error> {
-        match self.access.processes(node, process).await {
-            Err(error) if is_not_running(&error) => Ok(Vec::new()),
-            response => response,
-        }
+        none_if_not_running(self.access.processes(node, process).await)
+            .map(Option::unwrap_or_default)
     }
 
     /// Undoes every change that may still be in effect. It is idempotent and can be called at any
     /// time. `on_refusal` receives each fault whose own `heal` command fails.
     pub(crate) async fn heal_all(&self, on_refusal: impl Fn(u64, String)) -> Vec<Unhealed> {
         let mut unhealed = Vec::new();
+        let mut report = |what: String, error: Error| {
+            let reason = error.to_string();
+            unhealed.push(Unhealed { what, reason });
+        };
         let mut links = self.links.lock().await;
         let faults = std::mem::take(&mut links.by_fault);
         if links.touched
             && let Err(error) = self.apply_links(&mut links).await
         {
             links.by_fault = faults;
-            unhealed.push(Unhealed {
-                what: "links are not restored".to_owned(),
-                reason: error.to_string(),
-            });
+            report("links are not restored".to_owned(), error);
         }
         drop(links);
         let skewed_hosts = lock(&self.skewed_hosts).clone();
         for node in skewed_hosts {
             if let Err(error) = self.heal_machine_clock(&node).await {
-                unhealed.push(Unhealed {
-                    what: format!("the host clock of {node} is skewed"),
-                    reason: error.to_string(),
-                });
+                report(format!("the host clock of {node} is skewed"), error);
             }
         }
         let actions = lock(&self.actions).clone();
@@ -360,10 +338,7 @@ impl Installed {
                 Err(error) if is_script && error.refusal().is_some() => {
                     on_refusal(fault, error.to_string());
                 }
-                Err(error) => unhealed.push(Unhealed {
-                    what: format!("fault {fault} remains on {node}"),
-                    reason: error.to_string(),
-                }),
+                Err(error) => report(format!("fault {fault} remains on {node}"), error),
             }
         }
         let pending = self.pending_undos().clone();
@@ -379,11 +354,7 @@ impl Installed {
                 }
             };
             if let Err(error) = done {
-                let what = format!("{process} on {node} is {state}");
-                unhealed.push(Unhealed {
-                    what,
-                    reason: error.to_string(),
-                });
+                report(format!("{process} on {node} is {state}"), error);
             }
         }
         unhealed
@@ -414,6 +385,13 @@ pub(crate) fn any_still_alive(before: &[ProcessState], live_processes: &[Process
     live_processes
         .iter()
         .any(|new| before.iter().any(|old| is(old, new)))
+}
+
+fn none_if_not_running<T>(response: Result<T, Error>) -> Result<Option<T>, Error> {
+    match response {
+        Err(error) if is_not_running(&error) => Ok(None),
+        response => response.map(Some),
+    }
 }
 
 fn is_not_running(error: &Error) -> bool {

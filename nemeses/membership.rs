@@ -60,7 +60,7 @@ impl MembershipInjection {
                 .await;
         }
         // A joining node enlarges the quorum before it can vote.
-        if change == Change::Add && !self.members().iter().any(|member| member == node) {
+        if change == Change::Add && !strike.is_member(node) {
             strike.run.active_faults().servers.push(node.to_owned());
         }
         strike.claim_node(node).await;

@@ -444,15 +444,6 @@ mod tests {
 
     use super::*;
 
-    fn roster(servers: usize) -> Roster {
-        let servers = (1..=servers).map(|at| format!("n{at}")).collect();
-        Roster {
-            servers,
-            clients: vec!["c1".to_owned()],
-            others: Vec::new(),
-        }
-    }
-
     fn raw_fault(fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         RawFault {
@@ -465,11 +456,11 @@ mod tests {
     }
 
     fn resolve(raw: RawFault) -> Result<PlannedFault, Error> {
-        PlannedFault::resolve(raw, &roster(3), &Timing::default())
+        PlannedFault::resolve(raw, &Roster::numbered(3, 1), &Timing::default())
     }
 
     fn build_plan(raws: Vec<RawFault>, servers: usize, max: Option<usize>) -> Result<Plan, Error> {
-        let roster = roster(servers);
+        let roster = Roster::numbered(servers, 1);
         let timing = Timing::default();
         let faults = raws
             .into_iter()
@@ -484,9 +475,12 @@ mod tests {
             election_timeout_ns: Some(1),
             ..Timing::default()
         };
-        let planned =
-            PlannedFault::resolve(raw_fault("freeze", "", "", json!({})), &roster(3), &timing)
-                .unwrap();
+        let planned = PlannedFault::resolve(
+            raw_fault("freeze", "", "", json!({})),
+            &Roster::numbered(3, 1),
+            &timing,
+        )
+        .unwrap();
         assert_eq!(
             (planned.at_ns, planned.for_ns),
             (1_000_000_000, Some(6_000_000_000))

@@ -143,13 +143,8 @@ async fn verify_port(
             ExpectedState::Healed => probe_healed(installed, links, &merged).await,
         };
         let proof = proof.map_err(probe_error)?;
-        if installed
-            .link_snapshot(port)
-            .await
-            .map_err(probe_error)?
-            .generation
-            == merged.generation
-        {
+        let after = installed.link_snapshot(port).await.map_err(probe_error)?;
+        if after.generation == merged.generation {
             return proof;
         }
     }
@@ -199,12 +194,8 @@ fn check_cut(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
     let control = match control {
         None => "no control link was available".to_owned(),
         Some(observed) if observed.received > 0 => {
-            format!(
-                "{} of {} passed {}",
-                observed.received,
-                observed.sent,
-                link_name(&observed.link)
-            )
+            let link = link_name(&observed.link);
+            format!("{} of {} passed {link}", observed.received, observed.sent)
         }
         Some(observed) => {
             let link = link_name(&observed.link);
@@ -242,8 +233,7 @@ async fn probe_lossy(
     };
     if let Some(observed) = observed.iter().find(is_lossless) {
         let says = format!(
-            "none of {} probes was lost on {}",
-            observed.sent,
+            "none of {count} probes was lost on {}",
             link_name(&observed.link)
         );
         return Ok(Err(Evidence::new(says, facts)));
@@ -293,13 +283,7 @@ async fn probe_slow(
         };
         return Ok(Err(Evidence::new(says, facts)));
     }
-    let fastest = lags
-        .iter()
-        .flatten()
-        .min()
-        .copied()
-        .unwrap_or_default()
-        .as_millis();
+    let fastest = lags.iter().flatten().min().map_or(0, Duration::as_millis);
     let says = format!("probes took more than {fastest} ms");
     Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
 }
@@ -318,11 +302,7 @@ async fn probe_healed(
     let observed = send_and_count_probes(installed, merged.port, &clear, PROBES, enough).await?;
     let facts = json!({ "links": observed.iter().map(ProbeCounts::to_json).collect::<Vec<_>>() });
     if let Some(observed) = observed.iter().find(|observed| observed.received == 0) {
-        let says = format!(
-            "0 of {} probes passed {}",
-            observed.sent,
-            link_name(&observed.link)
-        );
+        let says = format!("0 of {PROBES} probes passed {}", link_name(&observed.link));
         return Ok(Err(Evidence::new(says, facts)));
     }
     let received: u64 = observed.iter().map(|observed| observed.received).sum();
@@ -425,12 +405,11 @@ async fn send_and_count_probes(
     let nonces: Vec<u64> = links.iter().map(|_| installed.next_nonce()).collect();
     let before = access.drops().await?;
     let probed = links.iter().zip(&nonces);
-    let sent = join_all(
-        probed
-            .clone()
-            .map(|(link, &nonce)| send_probes_from_port(installed, port, link, nonce, count)),
-    );
-    sent.await.into_iter().collect::<Result<Vec<()>, Error>>()?;
+    let sends = probed
+        .clone()
+        .map(|(link, &nonce)| send_probes_from_port(installed, port, link, nonce, count));
+    let sent = join_all(sends).await;
+    sent.into_iter().collect::<Result<Vec<()>, Error>>()?;
     let deadline = Instant::now() + ARRIVAL_TIMEOUT;
     loop {
         sleep(POLL_INTERVAL).await;

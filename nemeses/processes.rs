@@ -3,6 +3,7 @@
 use std::slice;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use cluster::{ProcessState, service_and_program};
 use futures_util::future::join_all;
 use params::{Param, ParamKind};
@@ -10,6 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::evidence::{Evidence, Proof};
+use crate::fault::Injection;
 use crate::installed::any_still_alive;
 use crate::strike::Strike;
 
@@ -83,6 +85,15 @@ impl Termination {
             restarted,
             strike,
         }
+    }
+
+    /// An injection that terminates the services with `signal`, and restarts them on healing.
+    pub(crate) fn into_injection(self, signal: i32, grace: Duration) -> Box<dyn Injection> {
+        Box::new(SignalInjection {
+            services: self,
+            signal,
+            grace,
+        })
     }
 
     /// Signals all services and waits for their processes to exit. Any that remain after `grace`
@@ -193,5 +204,34 @@ impl Termination {
         combine_results(parts, |done| {
             format!("{}, all new", describe_processes(done))
         })
+    }
+}
+
+struct SignalInjection {
+    services: Termination,
+    signal: i32,
+    grace: Duration,
+}
+
+#[async_trait]
+impl Injection for SignalInjection {
+    fn strike(&self) -> &Strike {
+        &self.services.strike
+    }
+
+    async fn install(&mut self) -> Proof {
+        self.services.terminate(self.signal, self.grace).await
+    }
+
+    async fn verify(&mut self) -> Proof {
+        self.services.verify_exited().await
+    }
+
+    async fn heal(&mut self) -> Proof {
+        self.services.start().await
+    }
+
+    async fn verify_healed(&mut self) -> Proof {
+        self.services.verify_restarted().await
     }
 }

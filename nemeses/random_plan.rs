@@ -69,11 +69,8 @@ pub fn random(
     let mut busy_ns = at_ns;
     // The latest ends of partitions and of link impairments.
     let (mut cut_ns, mut impaired_ns) = (0, 0);
-    let silencing: Vec<FaultCandidate> = options
-        .iter()
-        .filter(|choice| choice.silences)
-        .cloned()
-        .collect();
+    let mut silencing = options.clone();
+    silencing.retain(|choice| choice.silences);
     loop {
         let from = if faults.is_empty() && !silencing.is_empty() {
             &silencing
@@ -111,10 +108,8 @@ pub fn random(
         };
     }
     if faults.is_empty() {
-        let time = params::format_ns(choices.until_ns.saturating_sub(choices.from_ns));
-        return Err(Error::NothingToDraw(format!(
-            "{time} is too short for a fault"
-        )));
+        let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
+        return Err(too_short_error(time_ns));
     }
     Ok(faults)
 }
@@ -139,10 +134,7 @@ pub fn random_v2(
     let quiet_ns = choices.quiet_ns.unwrap_or(longest_ns);
     let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
     if time_ns < 2 * longest_ns {
-        let time = params::format_ns(time_ns);
-        return Err(Error::NothingToDraw(format!(
-            "{time} is too short for a fault"
-        )));
+        return Err(too_short_error(time_ns));
     }
     let until_ns = choices.until_ns - longest_ns.min(time_ns - 2 * longest_ns);
     let mut faults = Vec::new();
@@ -209,10 +201,7 @@ pub fn random_v3(
     let quiet_ns = choices.quiet_ns.unwrap_or(longest_ns);
     let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
     if time_ns < 2 * longest_ns {
-        let time = params::format_ns(time_ns);
-        return Err(Error::NothingToDraw(format!(
-            "{time} is too short for a fault"
-        )));
+        return Err(too_short_error(time_ns));
     }
     let until_ns = choices.until_ns - longest_ns.min(time_ns - 2 * longest_ns);
     let mut faults: Vec<PlannedFault> = Vec::new();
@@ -405,6 +394,11 @@ fn draw_duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
     }
 }
 
+fn too_short_error(time_ns: u64) -> Error {
+    let time = params::format_ns(time_ns);
+    Error::NothingToDraw(format!("{time} is too short for a fault"))
+}
+
 fn format_ms(ns: u64) -> String {
     format!("{}ms", (ns / 1_000_000).max(1))
 }
@@ -413,15 +407,6 @@ fn format_ms(ns: u64) -> String {
 mod tests {
     use super::*;
     use crate::faults::{FAULTS, find};
-
-    fn roster(servers: usize) -> Roster {
-        let servers = (1..=servers).map(|at| format!("n{at}")).collect();
-        Roster {
-            servers,
-            clients: vec!["c1".to_owned()],
-            others: Vec::new(),
-        }
-    }
 
     const TIMING: Timing = Timing {
         ttl_ns: Some(3_000_000_000),
@@ -444,13 +429,8 @@ mod tests {
     fn format_faults(faults: &[RawFault]) -> Vec<String> {
         let text = |part: &Option<String>| part.clone().unwrap_or_default();
         let line = |raw: &RawFault| {
-            format!(
-                "{} {} {} {}",
-                raw.at,
-                raw.fault,
-                text(&raw.target),
-                text(&raw.lasts)
-            )
+            let (target, lasts) = (text(&raw.target), text(&raw.lasts));
+            format!("{} {} {target} {lasts}", raw.at, raw.fault)
         };
         faults.iter().map(line).collect()
     }
@@ -462,7 +442,7 @@ mod tests {
             faults: names.map(|name| (find(name).unwrap(), Vec::new())).into(),
             ..all_fault_choices(60, None)
         };
-        let faults = random(7, &choices, &roster(3), &TIMING).unwrap();
+        let faults = random(7, &choices, &Roster::numbered(3, 1), &TIMING).unwrap();
         assert_eq!(
             format_faults(&faults),
             [
@@ -482,7 +462,8 @@ mod tests {
     fn every_plan_is_valid_ends_in_time_and_outlasts_the_timeouts() {
         for seed in 0..50 {
             for (servers, max_harmed) in [(1, None), (3, Some(1)), (5, Some(2)), (5, None)] {
-                let (choices, roster) = (all_fault_choices(90, max_harmed), roster(servers));
+                let choices = all_fault_choices(90, max_harmed);
+                let roster = Roster::numbered(servers, 1);
                 let faults = random(seed, &choices, &roster, &TIMING).unwrap();
                 let resolve = |raw| PlannedFault::resolve(raw, &roster, &TIMING).unwrap();
                 let faults: Vec<_> = faults.into_iter().map(resolve).collect();
@@ -510,9 +491,10 @@ mod tests {
 
     #[test]
     fn an_impossible_plan_fails_with_a_reason() {
-        let error = random(7, &all_fault_choices(6, None), &roster(3), &TIMING).unwrap_err();
+        let draw = |choices, servers| random(7, &choices, &Roster::numbered(servers, 1), &TIMING);
+        let error = draw(all_fault_choices(6, None), 3).unwrap_err();
         assert!(error.to_string().contains("1s is too short"), "{error}");
-        let error = random(7, &all_fault_choices(60, Some(0)), &roster(1), &TIMING);
+        let error = draw(all_fault_choices(60, Some(0)), 1);
         // With a budget of 0, only the client can be paused or partitioned.
         assert!(
             format_faults(&error.unwrap())
@@ -523,7 +505,7 @@ mod tests {
             faults: Vec::new(),
             ..all_fault_choices(60, None)
         };
-        let error = random(7, &none, &roster(3), &TIMING).unwrap_err();
+        let error = draw(none, 3).unwrap_err();
         assert!(matches!(error, Error::NothingToDraw(_)), "{error}");
     }
 }

@@ -121,9 +121,7 @@ impl Resolver<'_> {
         let known =
             |leader: &&String| self.roster.is_server(leader) || self.roster.others.contains(leader);
         let leader = self.now.leader.as_ref().filter(known);
-        leader
-            .cloned()
-            .ok_or_else(|| "no leader is known".to_owned())
+        Ok(leader.ok_or("no leader is known")?.clone())
     }
 
     /// The leader and the replicas of a consensus group.
@@ -174,15 +172,10 @@ impl Resolver<'_> {
             NodeTarget::Majority => (free(None), n / 2 + 1),
             NodeTarget::All => (free(None), n),
             NodeTarget::Holder => {
-                let holder = self
-                    .now
-                    .holder
-                    .clone()
-                    .filter(|name| self.roster.has_node(name));
-                (
-                    vec![holder.ok_or_else(|| "no client is known to hold the lock".to_owned())?],
-                    1,
-                )
+                let holder = self.now.holder.clone();
+                let holder = holder.filter(|name| self.roster.has_node(name));
+                let holder = holder.ok_or("no client is known to hold the lock")?;
+                (vec![holder], 1)
             }
             NodeTarget::Trigger => (self.now.trigger.clone(), usize::MAX),
             NodeTarget::Clients => return Ok(self.roster.clients.clone()),
@@ -216,12 +209,8 @@ impl Resolver<'_> {
         list: &[Between],
     ) -> Result<BTreeSet<(String, String)>, ResolveError> {
         let mut links = BTreeSet::new();
-        for Between {
-            from,
-            to,
-            both_ways,
-        } in list
-        {
+        for between in list {
+            let (from, to) = (&between.from, &between.to);
             // Resolve the more specific end first: in `one-leader`, the leader.
             let (a, b) = match (from, to) {
                 (
@@ -247,7 +236,7 @@ impl Resolver<'_> {
                 .filter(|(x, y)| x != y)
             {
                 links.insert((x.clone(), y.clone()));
-                if *both_ways {
+                if between.both_ways {
                     links.insert((y.clone(), x.clone()));
                 }
             }
@@ -270,13 +259,8 @@ impl Resolver<'_> {
         let mut links = BTreeSet::new();
         insert_both_directions(&mut links, &group, &rest);
         let others = self.roster.role_nodes().map(|(node, _)| node.clone());
-        insert_both_directions(
-            &mut links,
-            &group,
-            &others
-                .filter(|node| !group.contains(node))
-                .collect::<Vec<_>>(),
-        );
+        let others: Vec<String> = others.filter(|node| !group.contains(node)).collect();
+        insert_both_directions(&mut links, &group, &others);
         // The protected resource talks to clients, not to servers.
         let (mut resources, mut clients) = (group.clone(), self.roster.clients.clone());
         resources.retain(|name| self.roster.others.contains(name));
@@ -384,12 +368,7 @@ mod tests {
     use crate::faults::{declared, find};
 
     fn needs_leader_and_holder(fault: &str, target: &str, params: Value) -> (bool, bool) {
-        let servers = (1..=3).map(|at| format!("n{at}")).collect();
-        let roster = Roster {
-            servers,
-            clients: vec!["c1".to_owned()],
-            others: Vec::new(),
-        };
+        let roster = Roster::numbered(3, 1);
         let fault = find(fault).unwrap();
         let given: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
         let params = Params::resolve(&declared(fault), given).unwrap();
@@ -400,10 +379,7 @@ mod tests {
 
     #[test]
     fn group_targets_select_replicas_of_their_group() {
-        let roster = Roster {
-            servers: (1..=5).map(|at| format!("n{at}")).collect(),
-            ..Roster::default()
-        };
+        let roster = Roster::numbered(5, 0);
         let group = ConsensusGroup {
             leader: Some("n2".to_owned()),
             replicas: vec!["n2".to_owned(), "n4".to_owned()],
@@ -439,52 +415,26 @@ mod tests {
 
     #[test]
     fn only_the_roles_that_a_target_needs_are_looked_up() {
-        for target in ["n1", "one", "minority", "all", "clients"] {
-            assert_eq!(
-                needs_leader_and_holder("freeze", target, json!({})),
-                (false, false),
-                "{target}"
-            );
-        }
-        for target in [
-            "halves",
-            "majority-ring",
-            "bridge",
-            "n1-n2",
-            "flapping n1>n2",
-            "n1,n2",
-        ] {
-            assert_eq!(
-                needs_leader_and_holder("cut", target, json!({})),
-                (false, false),
-                "{target}"
-            );
-        }
-        for target in [
-            "isolate",
-            "partial",
-            "one-way",
-            "leader-minority",
-            "n1-leader",
-            "follower",
-        ] {
-            assert_eq!(
-                needs_leader_and_holder("cut", target, json!({})),
-                (true, false),
-                "{target}"
-            );
-        }
-        assert_eq!(
-            needs_leader_and_holder("cut", "isolate", json!({ "node": "n2" })),
-            (false, false)
+        let check = |fault, targets: &[&str], expected| {
+            for target in targets {
+                let needs = needs_leader_and_holder(fault, target, json!({}));
+                assert_eq!(needs, expected, "{target}");
+            }
+        };
+        let nodes = ["n1", "one", "minority", "all", "clients"];
+        check("freeze", &nodes, (false, false));
+        check(
+            "cut",
+            &["halves", "majority-ring", "bridge"],
+            (false, false),
         );
-        assert_eq!(
-            needs_leader_and_holder("cut", "holder>leader", json!({})),
-            (true, true)
-        );
-        assert_eq!(
-            needs_leader_and_holder("kill", "holder", json!({})),
-            (false, true)
-        );
+        check("cut", &["n1-n2", "flapping n1>n2", "n1,n2"], (false, false));
+        let shapes = ["isolate", "partial", "one-way", "leader-minority"];
+        check("cut", &shapes, (true, false));
+        check("cut", &["n1-leader", "follower"], (true, false));
+        check("cut", &["holder>leader"], (true, true));
+        check("kill", &["holder"], (false, true));
+        let named = needs_leader_and_holder("cut", "isolate", json!({ "node": "n2" }));
+        assert_eq!(named, (false, false));
     }
 }

@@ -188,8 +188,7 @@ impl Run {
         let (ok, evidence) = split_proof(&proof);
         // The outcome keeps the verification evidence, or the first failure.
         self.update_outcome(id, |outcome| match step {
-            Step::Installed => outcome.evidence.clone_from(&evidence.says),
-            Step::Verified => outcome.evidence.clone_from(&evidence.says),
+            Step::Installed | Step::Verified => outcome.evidence.clone_from(&evidence.says),
             Step::Held if !ok && outcome.landed => outcome.evidence.clone_from(&evidence.says),
             Step::Healed | Step::VerifiedHealed if !ok => {
                 outcome.evidence += &format!("; not healed: {}", evidence.says);

@@ -72,11 +72,8 @@ pub(crate) fn partial(order: &[usize]) -> Cut {
 
 /// Cuts all links to the first server; the reverse direction works.
 pub(crate) fn one_way_to(order: &[usize]) -> Cut {
-    let links = order
-        .iter()
-        .skip(1)
-        .map(|&other| (other, order[0]))
-        .collect();
+    let reversed = one_way_from(order).links.into_iter();
+    let links = reversed.map(|(from, to)| (to, from)).collect();
     Cut { links, sides: None }
 }
 

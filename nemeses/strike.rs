@@ -98,12 +98,8 @@ impl Strike {
         narrowed.impact.processes = services.map(|service| (node.to_owned(), service)).collect();
         loop {
             let changed = self.run.ended.notified();
-            if self
-                .run
-                .active_faults()
-                .register(self.id, narrowed.impact.clone())
-                .is_ok()
-            {
+            let impact = narrowed.impact.clone();
+            if self.run.active_faults().register(self.id, impact).is_ok() {
                 return narrowed;
             }
             changed.await;
@@ -128,6 +124,10 @@ impl Strike {
     pub(crate) fn release_claim(&self) {
         self.run.active_faults().release_processes(self.id);
         self.run.ended.notify_waiters();
+    }
+
+    pub(crate) fn is_member(&self, node: &str) -> bool {
+        self.run.active_faults().servers.iter().any(|s| s == node)
     }
 
     pub(crate) fn now(&self) -> u64 {

@@ -234,16 +234,13 @@ impl Target {
             why: why.to_owned(),
         };
         let target = Parser { text, roster }.parse_target()?;
-        match (&target, kind) {
+        let target = match (target, kind) {
             (Target::Links { .. }, TargetKind::Nodes) => {
                 return Err(no_target("expected nodes, found links"));
             }
             (Target::Links { flapping: true, .. }, TargetKind::Links) => {
                 return Err(no_target("only `cut` supports flapping"));
             }
-            _ => {}
-        }
-        let target = match (target, kind) {
             (Target::Nodes(nodes), TargetKind::Links | TargetKind::FlappingLinks) => {
                 Target::Links {
                     links: LinkTarget::Apart(nodes),
@@ -366,14 +363,11 @@ impl NodeTarget {
 
 impl Shape {
     fn check_can_match(self, roster: &Roster) -> Result<(), String> {
-        match self {
-            Shape::Halves | Shape::Isolate | Shape::Partial | Shape::OneWay => {
-                require_servers(roster, 2)
-            }
-            Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority => {
-                require_servers(roster, 3)
-            }
-        }
+        let least = match self {
+            Shape::Halves | Shape::Isolate | Shape::Partial | Shape::OneWay => 2,
+            Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority => 3,
+        };
+        require_servers(roster, least)
     }
 
     /// Whether the shape splits the servers into two sides, to which clients can be restricted.
@@ -565,18 +559,10 @@ impl fmt::Display for LinkTarget {
             LinkTarget::Shape(shape) => f.write_str(shape.name()),
             LinkTarget::Apart(nodes) => nodes.fmt(f),
             LinkTarget::Between(list) => {
-                for (
-                    at,
-                    Between {
-                        from,
-                        to,
-                        both_ways,
-                    },
-                ) in list.iter().enumerate()
-                {
+                for (at, link) in list.iter().enumerate() {
                     let comma = if at > 0 { "," } else { "" };
-                    let sign = if *both_ways { '-' } else { '>' };
-                    write!(f, "{comma}{from}{sign}{to}")?;
+                    let sign = if link.both_ways { '-' } else { '>' };
+                    write!(f, "{comma}{}{sign}{}", link.from, link.to)?;
                 }
                 Ok(())
             }
@@ -588,14 +574,20 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Target::Nodes(nodes) => nodes.fmt(f),
-            Target::Links {
-                links,
-                flapping: false,
-            } => links.fmt(f),
-            Target::Links {
-                links,
-                flapping: true,
-            } => write!(f, "{FLAPPING} {links}"),
+            Target::Links { links, flapping } if *flapping => write!(f, "{FLAPPING} {links}"),
+            Target::Links { links, .. } => links.fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+impl Roster {
+    /// A roster of the servers `n1..` and the clients `c1..`.
+    pub(crate) fn numbered(servers: usize, clients: usize) -> Roster {
+        Roster {
+            servers: (1..=servers).map(|at| format!("n{at}")).collect(),
+            clients: (1..=clients).map(|at| format!("c{at}")).collect(),
+            others: Vec::new(),
         }
     }
 }
@@ -688,10 +680,7 @@ mod tests {
 
     #[test]
     fn an_unmatchable_target_is_not_reported_as_unknown() {
-        let single_server = Roster {
-            servers: vec!["n1".to_owned()],
-            ..Roster::default()
-        };
+        let single_server = Roster::numbered(1, 0);
         for text in [
             "follower", "minority", "holder", "clients", "halves", "bridge", "n1", "all",
         ] {

@@ -1,7 +1,7 @@
 //! `bank`: transfers between accounts, and reads of all balances.
 
 use history::{Access, Meaning};
-use params::{Param, ParamKind, Params};
+use params::{Param, Params};
 use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, Request, call};
@@ -10,7 +10,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
 use crate::readers::final_reads;
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::transactions::{self, ISOLATION, RATE};
 use crate::workload::Setup;
 
@@ -28,11 +28,7 @@ const PARAMS: &[Param] = &[
     ISOLATION,
     Param {
         name: "accounts",
-        kind: ParamKind::Int {
-            default: 5,
-            least: 2,
-            most: 64,
-        },
+        kind: int_kind(5, 2..=64),
         about: "the number of accounts; fewer accounts cause more conflicts",
     },
 ];

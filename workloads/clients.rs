@@ -4,25 +4,18 @@ use params::{Param, ParamKind, Params};
 
 use crate::error::Error;
 use crate::generator::Invocation;
+use crate::spec::int_kind;
 use crate::workload::{Placement, Setup};
 
 pub(crate) const CLIENTS: Param = Param {
     name: "clients",
-    kind: ParamKind::Int {
-        default: 3,
-        least: 1,
-        most: 100,
-    },
+    kind: int_kind(3, 1..=100),
     about: "client nodes, each with one client process; a suite raises the default so that every server and lock has enough",
 };
 
 pub(crate) const PROCESSES: Param = Param {
     name: "processes",
-    kind: ParamKind::Int {
-        default: 2,
-        least: 1,
-        most: 1_000,
-    },
+    kind: int_kind(2, 1..=1_000),
     about: "logical processes on each client node; a suite raises the default so that every server has enough",
 };
 

@@ -10,7 +10,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
 use crate::readers::{final_reads, keep_reading};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 
 const ADD: &str = "add";
@@ -24,11 +24,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: ParamKind::Int {
-            default: 50,
-            least: 0,
-            most: 100_000,
-        },
+        kind: int_kind(50, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
@@ -109,11 +105,7 @@ mod tests {
     #[test]
     fn increments_are_bounded_and_reads_follow_the_ratio() {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let setup = Setup {
-            servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-            threads: 6,
-            seed: 7,
-        };
+        let setup = Setup::with_servers(3, 6, 7);
         let generator = WORKLOAD.generator(&params, &setup);
         let trace = simulate(generator, 6, 100_000_000_000, perfect(1_000_000));
         let (adds, reads): (Vec<_>, Vec<_>) = trace.invocations().partition(|op| op.f == ADD);

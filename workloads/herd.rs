@@ -10,7 +10,7 @@ use crate::declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL};
 use crate::holder::{self, Holders};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 
 const KEY_PREFIX: &str = "H";
@@ -19,20 +19,12 @@ const WAIT: &str = "wait";
 const PARAMS: &[Param] = &[
     Param {
         name: "clients",
-        kind: ParamKind::Int {
-            default: 4,
-            least: 1,
-            most: 100,
-        },
+        kind: int_kind(4, 1..=100),
         about: "client nodes, each with one client process",
     },
     Param {
         name: "processes",
-        kind: ParamKind::Int {
-            default: 25,
-            least: 1,
-            most: 64,
-        },
+        kind: int_kind(25, 1..=64),
         about: "candidates in each client process",
     },
     ROUTE_ANY,
@@ -43,11 +35,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "writes-per-hold",
-        kind: ParamKind::Int {
-            default: 40,
-            least: 1,
-            most: 1_000_000_000,
-        },
+        kind: int_kind(40, 1..=1_000_000_000),
         about: "mean number of writes, 50 ms apart, before a leader resigns",
     },
     TTL,
@@ -207,11 +195,7 @@ mod tests {
     #[test]
     fn a_candidate_acquires_again_only_after_a_wake_up_or_an_error() {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let setup = Setup {
-            servers: Vec::new(),
-            threads: 1,
-            seed: 1,
-        };
+        let setup = Setup::with_servers(0, 1, 1);
         let ok = |value| Completion::after(1_000, Outcome::Ok).value(value);
         let fail = |error| Completion::after(1_000, Outcome::Fail).error(error);
         let mut replies = [
@@ -221,12 +205,10 @@ mod tests {
             fail("held"),
         ]
         .into_iter();
-        let trace = simulate(
-            WORKLOAD.generator(&params, &setup),
-            1,
-            1_000_000_000,
-            |_, _| replies.next().unwrap_or_else(|| ok(json!({"token": 1}))),
-        );
+        let generator = WORKLOAD.generator(&params, &setup);
+        let trace = simulate(generator, 1, 1_000_000_000, |_, _| {
+            replies.next().unwrap_or_else(|| ok(json!({"token": 1})))
+        });
         let calls: Vec<&str> = trace.invocations().map(|event| event.f).take(7).collect();
         assert_eq!(
             calls,

@@ -408,14 +408,8 @@ impl Holder {
     /// The time and kind of the holder's next operation.
     fn next_action(&self) -> (u64, Action) {
         match &self.state {
-            State::Idle {
-                at,
-                reads_next: true,
-            } => (*at, Action::Get),
-            State::Idle {
-                at,
-                reads_next: false,
-            } => (*at, Action::Acquire),
+            State::Idle { at, reads_next } if *reads_next => (*at, Action::Get),
+            State::Idle { at, .. } => (*at, Action::Acquire),
             State::Unlocking { at, .. } => (*at, Action::Release),
             State::Holding(hold) if hold.writes_left == 0 => (hold.write_at, Action::Release),
             // Renew slightly early. With frequent writes the renewal then follows a write

@@ -1,7 +1,7 @@
 //! `ids`: generates ids that must be unique.
 
 use history::{Access, Meaning};
-use params::{Param, ParamKind, Params};
+use params::{Param, Params};
 use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call, require};
@@ -10,7 +10,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Generator, op};
 use crate::random::Seed;
 use crate::readers::final_reads;
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 
 const GENERATE: &str = "generate";
@@ -21,11 +21,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: ParamKind::Int {
-            default: 100,
-            least: 0,
-            most: 100_000,
-        },
+        kind: int_kind(100, 0..=100_000),
         about: "ids requested per second across all clients, at random intervals; 0 is unlimited",
     },
 ];
@@ -90,11 +86,7 @@ mod tests {
     fn ids_are_requested_at_the_configured_rate() {
         let given = json!({"rate": 20, "route": "any"});
         let params = Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap();
-        let setup = Setup {
-            servers: vec!["n1".to_owned()],
-            threads: 2,
-            seed: 7,
-        };
+        let setup = Setup::with_servers(1, 2, 7);
         let generator = WORKLOAD.generator(&params, &setup);
         let trace = simulate(generator, 2, 100_000_000_000, perfect(1_000_000));
         let total = trace.invocations().count();

@@ -211,20 +211,12 @@ mod tests {
         for (catch_up, expected) in [(true, vec![0, 1, 2, 3, 4, 5]), (false, vec![0, 1, 4, 5])] {
             let params =
                 Params::resolve(PARAMS, [("catch-up".to_owned(), json!(catch_up))]).unwrap();
-            let setup = Setup {
-                servers: Vec::new(),
-                threads: 1,
-                seed: 1,
-            };
-            let trace = simulate(
-                WORKLOAD.generator(&params, &setup),
-                1,
-                2_900_000_000,
-                |_, op| {
-                    let latency = if op.value == 1 { 1_600_000_000 } else { 1_000 };
-                    Completion::after(latency, Outcome::Ok)
-                },
-            );
+            let setup = Setup::with_servers(0, 1, 1);
+            let generator = WORKLOAD.generator(&params, &setup);
+            let trace = simulate(generator, 1, 2_900_000_000, |_, op| {
+                let latency = if op.value == 1 { 1_600_000_000 } else { 1_000 };
+                Completion::after(latency, Outcome::Ok)
+            });
             let runs: Vec<u64> = trace
                 .invocations()
                 .filter_map(|event| event.value.as_u64())

@@ -102,8 +102,7 @@ mod tests {
             .map(|path| {
                 path.file_stem()
                     .unwrap()
-                    .to_str()
-                    .unwrap()
+                    .to_string_lossy()
                     .replace('_', "-")
             })
             .collect();
@@ -126,11 +125,7 @@ mod tests {
             assert_eq!(find(workload.name()).unwrap().name(), workload.name());
 
             let placement = workload.placement(&params);
-            let setup = Setup {
-                servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-                threads: placement.threads(),
-                seed: 1,
-            };
+            let setup = Setup::with_servers(3, placement.threads(), 1);
             let functions = workload.functions(&params);
             let generators = [
                 Some(workload.generator(&params, &setup)),
@@ -157,11 +152,7 @@ mod tests {
     fn traces_match_the_golden_files() {
         for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
-            let setup = Setup {
-                servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-                threads: 3,
-                seed: 7,
-            };
+            let setup = Setup::with_servers(3, 3, 7);
             let model = simulate::imperfect(1_500_000);
             let generator = workload.generator(&params, &setup);
             let trace = simulate::simulate(generator, 3, 2_000_000_000, model);
@@ -180,17 +171,9 @@ mod tests {
         for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
             let run = |seed| {
-                let setup = Setup {
-                    servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-                    threads: 3,
-                    seed,
-                };
-                simulate::simulate(
-                    workload.generator(&params, &setup),
-                    3,
-                    10_000_000_000,
-                    simulate::imperfect(1_000_000),
-                )
+                let setup = Setup::with_servers(3, 3, seed);
+                let generator = workload.generator(&params, &setup);
+                simulate::simulate(generator, 3, 10_000_000_000, simulate::imperfect(1_000_000))
             };
             assert_eq!(run(1), run(1), "{}", workload.name());
             assert_ne!(run(1), run(2), "{}", workload.name());

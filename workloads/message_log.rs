@@ -16,7 +16,7 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_ok, op, phases};
 use crate::random::{Random, Seed};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 use replay::Replay;
 
@@ -36,20 +36,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: ParamKind::Int {
-            default: 50,
-            least: 0,
-            most: 100_000,
-        },
+        kind: int_kind(50, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
         name: "logs",
-        kind: ParamKind::Int {
-            default: 2,
-            least: 1,
-            most: 64,
-        },
+        kind: int_kind(2, 1..=64),
         about: "the number of logs",
     },
     Param {

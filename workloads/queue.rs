@@ -9,7 +9,7 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 
 const ENQUEUE: &str = "enqueue";
@@ -26,11 +26,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: ParamKind::Int {
-            default: 50,
-            least: 0,
-            most: 100_000,
-        },
+        kind: int_kind(50, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {

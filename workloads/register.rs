@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
 use crate::readers::{final_reads, keep_reading};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 
 const READ: &str = "read";
@@ -26,20 +26,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "keys",
-        kind: ParamKind::Int {
-            default: 5,
-            least: 1,
-            most: 10_000,
-        },
+        kind: int_kind(5, 1..=10_000),
         about: "registers; checked independently",
     },
     Param {
         name: "rate",
-        kind: ParamKind::Int {
-            default: 100,
-            least: 0,
-            most: 100_000,
-        },
+        kind: int_kind(100, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
@@ -368,16 +360,8 @@ mod tests {
         Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap()
     }
 
-    fn setup(threads: usize) -> Setup {
-        Setup {
-            servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-            threads,
-            seed: 7,
-        }
-    }
-
     fn simulate_register(given: Value) -> Trace {
-        let generator = WORKLOAD.generator(&params(given), &setup(6));
+        let generator = WORKLOAD.generator(&params(given), &Setup::with_servers(3, 6, 7));
         simulate(generator, 6, 100 * S, perfect(1_000_000))
     }
 
@@ -483,7 +467,7 @@ mod tests {
             Completion::after(1_000_000, outcome)
         };
         let generator = WORKLOAD
-            .final_generator(&params(json!({})), &setup(6))
+            .final_generator(&params(json!({})), &Setup::with_servers(3, 6, 7))
             .unwrap();
         let trace = simulate(generator, 6, 100 * S, model);
         assert_eq!(trace.ended, crate::simulate::StopReason::Done);

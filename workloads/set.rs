@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use history::{Access, History, Meaning};
-use params::{Param, ParamKind, Params};
+use params::{Param, Params};
 use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
@@ -12,7 +12,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op};
 use crate::random::Seed;
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 
 const ADD: &str = "add";
@@ -24,11 +24,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: ParamKind::Int {
-            default: 50,
-            least: 0,
-            most: 100_000,
-        },
+        kind: int_kind(50, 0..=100_000),
         about: "elements added per second across all clients, at random intervals; 0 is unlimited",
     },
 ];
@@ -156,23 +152,11 @@ mod tests {
 
     const S: u64 = 1_000_000_000;
 
-    fn setup() -> Setup {
-        Setup {
-            servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-            threads: 6,
-            seed: 7,
-        }
-    }
-
     #[test]
     fn elements_are_distinct_and_follow_the_rate() {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let trace = simulate(
-            WORKLOAD.generator(&params, &setup()),
-            6,
-            60 * S,
-            perfect(1_000_000),
-        );
+        let generator = WORKLOAD.generator(&params, &Setup::with_servers(3, 6, 7));
+        let trace = simulate(generator, 6, 60 * S, perfect(1_000_000));
         let total = trace.invocations().count();
         assert!(total.abs_diff(3000) < 200, "{total}");
         let elements: BTreeSet<u64> = trace
@@ -190,7 +174,9 @@ mod tests {
     #[test]
     fn final_reads_cover_every_server() {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let generator = WORKLOAD.final_generator(&params, &setup()).unwrap();
+        let generator = WORKLOAD
+            .final_generator(&params, &Setup::with_servers(3, 6, 7))
+            .unwrap();
         let trace = simulate(generator, 6, 60 * S, imperfect(1_000_000));
         assert_eq!(trace.ended, StopReason::Done);
         let mut read: Vec<Option<usize>> = trace

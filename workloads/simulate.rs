@@ -391,22 +391,17 @@ pub(crate) mod tests {
 
     #[test]
     fn models_determine_outcomes_and_errors() {
-        for (trace, outcome, error) in [
-            (
-                simulate(op("a"), 1, END, failing(5)),
-                Outcome::Fail,
-                Some("refused"),
-            ),
-            (
-                simulate(op("a"), 1, END, crashing(5)),
-                Outcome::Info,
-                Some("timeout"),
-            ),
-            (simulate(op("a"), 1, END, perfect(5)), Outcome::Ok, None),
-        ] {
-            assert_eq!(trace.events[1].outcome, outcome);
-            assert_eq!(trace.events[1].error, error);
-            assert_eq!(trace.events[1].time, 5);
-        }
+        let check = |trace: Trace, outcome, error| {
+            let event = &trace.events[1];
+            assert_eq!(
+                (event.outcome, event.error, event.time),
+                (outcome, error, 5)
+            );
+        };
+        let failed = simulate(op("a"), 1, END, failing(5));
+        check(failed, Outcome::Fail, Some("refused"));
+        let crashed = simulate(op("a"), 1, END, crashing(5));
+        check(crashed, Outcome::Info, Some("timeout"));
+        check(simulate(op("a"), 1, END, perfect(5)), Outcome::Ok, None);
     }
 }

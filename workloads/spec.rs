@@ -1,7 +1,9 @@
 //! The definition of a workload as data, and its implementation of [`Workload`].
 
+use std::ops::RangeInclusive;
+
 use history::Meaning;
-use params::{Param, Params};
+use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value};
 
 use crate::client_checks::ClientChecks;
@@ -12,6 +14,15 @@ use crate::workload::{Placement, Setup, Vault, Workload};
 
 type Functions = Vec<(&'static str, Meaning)>;
 type BoxedGenerator = Box<dyn Generator>;
+
+/// The kind of an integer parameter with this default and range.
+pub(crate) const fn int_kind(default: u64, range: RangeInclusive<u64>) -> ParamKind {
+    ParamKind::Int {
+        default,
+        least: *range.start(),
+        most: *range.end(),
+    }
+}
 
 /// The definition of a workload. The fields are documented with the methods of [`Workload`].
 pub(crate) struct WorkloadSpec {

@@ -16,7 +16,7 @@ use crate::holder::settings::{
 };
 use crate::holder::{self, Holders};
 use crate::random::{Random, Seed};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::{HOLDER_KEY, Setup};
 use server::TabletServer;
 
@@ -28,21 +28,13 @@ const PARAMS: &[Param] = &[
     CLIENTS,
     Param {
         name: "processes",
-        kind: ParamKind::Int {
-            default: 5,
-            least: 2,
-            most: 64,
-        },
+        kind: int_kind(5, 2..=64),
         about: "threads in each client process: one candidate for master, and tablet servers; a single client gets a second candidate",
     },
     ROUTE_ANY,
     Param {
         name: "tablets",
-        kind: ParamKind::Int {
-            default: 100,
-            least: 1,
-            most: 100_000,
-        },
+        kind: int_kind(100, 1..=100_000),
         about: "tablets, each with its own lease",
     },
     Param {
@@ -325,36 +317,28 @@ mod tests {
     /// key). The server on thread 3 hangs after two seconds.
     fn simulate_grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let setup = Setup {
-            servers: Vec::new(),
-            threads: 15,
-            seed: 1,
-        };
+        let setup = Setup::with_servers(0, 15, 1);
         let (mut expiries, mut grants) = (BTreeMap::new(), Vec::new());
-        simulate(
-            WORKLOAD.generator(&params, &setup),
-            15,
-            8 * SECOND,
-            |now, op| {
-                let key = op.key.as_str().unwrap().to_owned();
-                let expiry = expiries.entry(key.clone()).or_insert(0);
-                match op.f {
-                    _ if op.thread == 3 && now > 2 * SECOND => {
-                        return Completion::after(60 * SECOND, Outcome::Info);
-                    }
-                    "put" | "get" => return Completion::after(1_000, assignments),
-                    "acquire" if *expiry > now => {
-                        return Completion::after(1_000, Outcome::Fail).error("held");
-                    }
-                    "release" => *expiry = 0,
-                    _ => *expiry = now + 3 * SECOND,
+        let generator = WORKLOAD.generator(&params, &setup);
+        simulate(generator, 15, 8 * SECOND, |now, op| {
+            let key = op.key.as_str().unwrap().to_owned();
+            let expiry = expiries.entry(key.clone()).or_insert(0);
+            match op.f {
+                _ if op.thread == 3 && now > 2 * SECOND => {
+                    return Completion::after(60 * SECOND, Outcome::Info);
                 }
-                if op.f == "acquire" && key != "M0" {
-                    grants.push((now, op.thread, key));
+                "put" | "get" => return Completion::after(1_000, assignments),
+                "acquire" if *expiry > now => {
+                    return Completion::after(1_000, Outcome::Fail).error("held");
                 }
-                Completion::after(1_000, Outcome::Ok)
-            },
-        );
+                "release" => *expiry = 0,
+                _ => *expiry = now + 3 * SECOND,
+            }
+            if op.f == "acquire" && key != "M0" {
+                grants.push((now, op.thread, key));
+            }
+            Completion::after(1_000, Outcome::Ok)
+        });
         grants
     }
 

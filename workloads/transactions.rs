@@ -15,6 +15,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, op};
 use crate::random::{Random, Seed};
 use crate::readers::{KeepReading, final_reads};
+use crate::spec::int_kind;
 use crate::workload::Setup;
 
 pub(crate) const TXN: &str = "txn";
@@ -35,11 +36,7 @@ pub(crate) const ISOLATION: Param = Param {
 
 pub(crate) const RATE: Param = Param {
     name: "rate",
-    kind: ParamKind::Int {
-        default: 200,
-        least: 0,
-        most: 100_000,
-    },
+    kind: int_kind(200, 0..=100_000),
     about: "operations per second across all clients, at random intervals; 0 is unlimited",
 };
 
@@ -51,29 +48,17 @@ pub(crate) const PARAMS: &[Param] = &[
     ISOLATION,
     Param {
         name: "keys",
-        kind: ParamKind::Int {
-            default: 4,
-            least: 1,
-            most: 64,
-        },
+        kind: int_kind(4, 1..=64),
         about: "keys in use at a time; fewer keys cause more conflicts",
     },
     Param {
         name: "writes-per-key",
-        kind: ParamKind::Int {
-            default: 32,
-            least: 1,
-            most: 10_000,
-        },
+        kind: int_kind(32, 1..=10_000),
         about: "writes attempted on each key before the keys are replaced",
     },
     Param {
         name: "max-length",
-        kind: ParamKind::Int {
-            default: 4,
-            least: 1,
-            most: 64,
-        },
+        kind: int_kind(4, 1..=64),
         about: "the maximum number of steps in a transaction that writes",
     },
 ];
@@ -323,11 +308,7 @@ mod tests {
     /// The keys and values that each transaction writes, if only the first `commits` succeed.
     fn simulate_writes(commits: usize) -> Vec<Vec<(u64, u64)>> {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let setup = Setup {
-            servers: vec!["n1".to_owned()],
-            threads: 3,
-            seed: 7,
-        };
+        let setup = Setup::with_servers(1, 3, 7);
         let mut outcomes = std::iter::repeat_n(Outcome::Ok, commits);
         let model = move |_: u64, _: &Invocation| {
             Completion::after(1_000, outcomes.next().unwrap_or(Outcome::Fail))

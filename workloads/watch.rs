@@ -15,19 +15,11 @@ use crate::declaration::Declaration;
 use crate::error::Error;
 use crate::generator::{Generator, any, from_fn, op};
 use crate::random::Seed;
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, int_kind};
 use crate::workload::Setup;
 use end_marker::EndMarker;
 use protocol::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE};
 use watchers::Watchers;
-
-const fn int_kind(default: u64, least: u64, most: u64) -> ParamKind {
-    ParamKind::Int {
-        default,
-        least,
-        most,
-    }
-}
 
 const fn interval_kind(default: &'static str) -> ParamKind {
     ParamKind::Duration {
@@ -43,12 +35,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(50, 0, 100_000),
+        kind: int_kind(50, 0..=100_000),
         about: "writes per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
         name: "keys",
-        kind: int_kind(5, 1, 100_000),
+        kind: int_kind(5, 1..=100_000),
         about: "number of keys; every watch covers all of them",
     },
     Param {
@@ -63,12 +55,12 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "rewind",
-        kind: int_kind(0, 0, 1_000_000),
+        kind: int_kind(0, 0..=1_000_000),
         about: "a watch resumes up to this many revisions early",
     },
     Param {
         name: "skip",
-        kind: int_kind(0, 0, 1_000_000),
+        kind: int_kind(0, 0..=1_000_000),
         about: "a watch resumes up to this many revisions late, possibly in the future",
     },
     Param {
@@ -83,7 +75,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "extra-watches",
-        kind: int_kind(0, 0, 10_000),
+        kind: int_kind(0, 0..=10_000),
         about: "identical, unrecorded watches that compete with each watch for its connection",
     },
 ];
@@ -258,11 +250,7 @@ mod tests {
     fn simulate_watches(reconnect_every: &str, poll: &Completion) -> Vec<(u64, usize)> {
         let given = [("reconnect-every".to_owned(), json!(reconnect_every))];
         let params = Params::resolve(PARAMS, given).unwrap();
-        let setup = Setup {
-            servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-            threads: 6,
-            seed: 7,
-        };
+        let setup = Setup::with_servers(3, 6, 7);
         let model = |_: u64, op: &Invocation| match op.f {
             POLL => poll.clone(),
             WRITE => ok_completion(json!({"revision": 10})),

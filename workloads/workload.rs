@@ -67,8 +67,7 @@ pub trait Workload: Sync {
 
     /// The configuration of the protected resource, which runs on its own node, if the workload
     /// needs one.
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        let _ = params;
+    fn vault(&self, _params: &Params) -> Option<Vault> {
         None
     }
 
@@ -76,8 +75,7 @@ pub trait Workload: Sync {
     fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator>;
 
     /// The generator that runs after healing, typically final reads on every node.
-    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        let _ = (params, setup);
+    fn final_generator(&self, _params: &Params, _setup: &Setup) -> Option<Box<dyn Generator>> {
         None
     }
 
@@ -120,4 +118,16 @@ pub struct Setup {
     pub threads: usize,
     /// The seed for the workload's random choices.
     pub seed: u64,
+}
+
+#[cfg(test)]
+impl Setup {
+    /// A setup with the servers `n1` to `n{servers}`.
+    pub(crate) fn with_servers(servers: usize, threads: usize, seed: u64) -> Setup {
+        Setup {
+            servers: (1..=servers).map(|at| format!("n{at}")).collect(),
+            threads,
+            seed,
+        }
+    }
 }

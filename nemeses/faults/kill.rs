@@ -3,16 +3,12 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use params::{Param, ParamKind};
 
 use crate::effect::{ANY_EXIT, Effect};
-use crate::evidence::Proof;
-use crate::fault::Injection;
 use crate::installed::SIGKILL;
 use crate::processes::{COMMAND, PROCESS, Termination};
 use crate::spec::{FaultSpec, Mechanism};
-use crate::strike::Strike;
 
 const RESTART: Param = Param {
     name: "restart",
@@ -46,32 +42,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let restarted = strike.params().bool(RESTART.name);
-            Box::new(KillInjection(Termination::new(strike, restarted)))
+            Termination::new(strike, restarted).into_injection(SIGKILL, Duration::ZERO)
         },
     },
 };
-
-struct KillInjection(Termination);
-
-#[async_trait]
-impl Injection for KillInjection {
-    fn strike(&self) -> &Strike {
-        &self.0.strike
-    }
-
-    async fn install(&mut self) -> Proof {
-        self.0.terminate(SIGKILL, Duration::ZERO).await
-    }
-
-    async fn verify(&mut self) -> Proof {
-        self.0.verify_exited().await
-    }
-
-    async fn heal(&mut self) -> Proof {
-        self.0.start().await
-    }
-
-    async fn verify_healed(&mut self) -> Proof {
-        self.0.verify_restarted().await
-    }
-}

@@ -3,16 +3,12 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use params::{Param, ParamKind};
 
 use crate::effect::Effect;
-use crate::evidence::Proof;
-use crate::fault::Injection;
 use crate::installed::SIGTERM;
 use crate::processes::{PROCESS, Termination};
 use crate::spec::{FaultSpec, Mechanism};
-use crate::strike::Strike;
 
 const GRACE: Param = Param {
     name: "grace",
@@ -54,38 +50,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let grace = Duration::from_nanos(strike.params().duration_ns(GRACE.name));
-            Box::new(RestartInjection {
-                grace,
-                programs: Termination::new(strike, true),
-            })
+            Termination::new(strike, true).into_injection(SIGTERM, grace)
         },
     },
 };
-
-struct RestartInjection {
-    grace: Duration,
-    programs: Termination,
-}
-
-#[async_trait]
-impl Injection for RestartInjection {
-    fn strike(&self) -> &Strike {
-        &self.programs.strike
-    }
-
-    async fn install(&mut self) -> Proof {
-        self.programs.terminate(SIGTERM, self.grace).await
-    }
-
-    async fn verify(&mut self) -> Proof {
-        self.programs.verify_exited().await
-    }
-
-    async fn heal(&mut self) -> Proof {
-        self.programs.start().await
-    }
-
-    async fn verify_healed(&mut self) -> Proof {
-        self.programs.verify_restarted().await
-    }
-}

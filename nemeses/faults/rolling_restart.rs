@@ -100,13 +100,7 @@ impl Injection for RollingInjection {
                 break;
             }
             let claimed = strike.claim_node(node).await;
-            if !strike
-                .run
-                .active_faults()
-                .servers
-                .iter()
-                .any(|member| member == node)
-            {
+            if !strike.is_member(node) {
                 system.reconfigure(strike.id(), node).await?;
                 self.removed += 1;
                 strike.release_claim();

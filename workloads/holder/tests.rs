@@ -15,11 +15,7 @@ fn params(given: Value) -> Params {
 }
 
 fn holders(given: Value, threads: usize, seed: u64) -> Holders {
-    let setup = Setup {
-        servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-        threads,
-        seed,
-    };
+    let setup = Setup::with_servers(3, threads, seed);
     Holders::new(&params(given), &setup, "L")
 }
 
@@ -157,22 +153,17 @@ fn without_faults_all_threads_get_the_lock_and_no_write_is_stale() {
         .map(|event| event.thread)
         .collect();
     assert_eq!(holders.len(), 3);
-    for (f, _) in FUNCTIONS {
-        assert!(
-            trace
-                .events
-                .iter()
-                .any(|event| event.f == *f && event.outcome == Outcome::Ok),
-            "{f}"
-        );
-    }
-    // Renewals are timely: no lease expires under a live holder.
-    assert!(
+    let occurs = |f, outcome| {
         trace
             .events
             .iter()
-            .all(|event| event.f != "renew" || event.outcome != Outcome::Fail)
-    );
+            .any(|e| e.f == f && e.outcome == outcome)
+    };
+    for &(f, _) in FUNCTIONS {
+        assert!(occurs(f, Outcome::Ok), "{f}");
+    }
+    // Renewals are timely: no lease expires under a live holder.
+    assert!(!occurs("renew", Outcome::Fail));
 }
 
 #[test]

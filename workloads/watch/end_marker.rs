@@ -137,11 +137,7 @@ mod tests {
     /// The servers that are watched, and the number of polls, if every poll returns these messages.
     fn simulate_final_phase(messages: &Value) -> (Vec<usize>, usize) {
         let params = Params::resolve(super::super::PARAMS, []).unwrap();
-        let setup = Setup {
-            servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
-            threads: 4,
-            seed: 7,
-        };
+        let setup = Setup::with_servers(3, 4, 7);
         let model = |_: u64, op: &Invocation| {
             let value = match op.f {
                 POLL => messages.clone(),

@@ -118,13 +118,8 @@ impl FakeCluster {
 
     /// The cut links of every matrix that was applied, in order.
     pub fn cuts(&self) -> Vec<Vec<String>> {
-        self.state
-            .lock()
-            .unwrap()
-            .matrices
-            .iter()
-            .map(|matrix| self.cut_links(matrix))
-            .collect()
+        let matrices = &self.state.lock().unwrap().matrices;
+        matrices.iter().map(|m| self.cut_links(m)).collect()
     }
 
     /// The `/proc` state letter of a node's process; `None` if it is dead.

@@ -1,31 +1,16 @@
 //! Test fixture that runs a plan on an in-memory cluster and collects the results.
 
-use std::collections::BTreeMap;
-use std::io::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nemeses::{
     Entry, FaultOutcome, Ledger, Nemesis, NemesisEvent, NemesisOutcome, Phase, Plan, PlannedFault,
-    RawFault, Roster, Step, Timing, read_ledger,
+    RawFault, Roster, Step, Timing,
 };
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::fake::FakeCluster;
-
-#[derive(Clone, Default)]
-pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
-
-impl Write for SharedBuffer {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
+use crate::support::SharedBuffer;
 
 /// A nemesis on a fake cluster, with its recorded events and ledger.
 pub struct Fixture {
@@ -49,26 +34,14 @@ pub fn roster(cluster: &FakeCluster) -> Roster {
     }
 }
 
-pub fn raw_fault(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
-    let params: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
-    let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    RawFault {
-        at: at.to_owned(),
-        fault: fault.to_owned(),
-        target: given(target),
-        lasts: given(lasts),
-        params,
-    }
-}
-
-pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
-    raw_fault(at, fault, target, lasts, json!({}))
-}
-
 impl Fixture {
-    pub fn new(
+    pub fn new(cluster: &Arc<FakeCluster>, faults: impl IntoIterator<Item = RawFault>) -> Fixture {
+        Fixture::with_max_harmed(cluster, faults, None)
+    }
+
+    pub fn with_max_harmed(
         cluster: &Arc<FakeCluster>,
-        faults: Vec<RawFault>,
+        faults: impl IntoIterator<Item = RawFault>,
         max_harmed: Option<usize>,
     ) -> Fixture {
         let roster = roster(cluster);
@@ -109,17 +82,21 @@ impl Fixture {
         self.nemesis.run(std::future::pending()).await
     }
 
+    /// Starts the run, and drops its future after `seconds`.
+    pub async fn cancel_after(&self, seconds: u64) {
+        tokio::select! {
+            _ = self.run() => panic!("the faults last a minute"),
+            () = tokio::time::sleep(Duration::from_secs(seconds)) => {}
+        }
+    }
+
     pub fn entries(&self) -> Vec<Entry> {
-        read_ledger(std::str::from_utf8(&self.ledger.0.lock().unwrap()).unwrap()).unwrap()
+        self.ledger.entries()
     }
 
     pub fn steps(&self, id: u64) -> Vec<(Step, bool)> {
-        let is_of_fault = |entry: &Entry| entry.id == Some(id);
-        self.entries()
-            .iter()
-            .filter(|e| is_of_fault(e))
-            .map(|e| (e.step, e.ok))
-            .collect()
+        let entries = self.entries().into_iter().filter(|e| e.id == Some(id));
+        entries.map(|e| (e.step, e.ok)).collect()
     }
 
     /// Formats each event as `id phase target majority verified`.
@@ -142,10 +119,7 @@ impl Fixture {
 
     pub fn assert_restored(&self) {
         use nemeses::ClusterAccess;
-        assert_eq!(
-            self.cluster.cuts().last().cloned().unwrap_or_default(),
-            Vec::<String>::new()
-        );
+        assert_eq!(self.cluster.cuts().pop().unwrap_or_default(), [""; 0]);
         for node in self.cluster.nodes() {
             assert_eq!(self.cluster.process_state(&node), Some('S'), "{node}");
             assert_eq!(self.cluster.clock_offset(&node), None, "{node}");
@@ -155,15 +129,18 @@ impl Fixture {
 }
 
 pub fn outcome(finished: &NemesisOutcome, id: u64) -> &FaultOutcome {
-    finished
-        .outcomes
-        .iter()
-        .find(|outcome| outcome.id == id)
-        .unwrap()
+    finished.outcomes.iter().find(|o| o.id == id).unwrap()
 }
 
 pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
     for outcome in &finished.outcomes {
         assert!(outcome.landed && outcome.healed, "{outcome:?}");
     }
+}
+
+pub fn assert_unverified(outcome: &FaultOutcome, reason: &str) {
+    assert!(
+        !outcome.landed && outcome.evidence.contains(reason),
+        "{outcome:?}"
+    );
 }

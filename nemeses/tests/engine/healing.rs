@@ -7,7 +7,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
-use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw_fault, simple_fault};
+use crate::fixture::{Fixture, assert_verified_and_healed, outcome};
+use crate::support::{raw_fault, simple_fault};
 
 #[tokio::test(start_paused = true)]
 async fn clocks_are_restored_when_the_run_is_cancelled() {
@@ -16,11 +17,8 @@ async fn clocks_are_restored_when_the_run_is_cancelled() {
         simple_fault("1s", "clock", "all", "60s"),
         simple_fault("1s", "machine-clock", "c1", "60s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
-    tokio::select! {
-        _ = fixture.run() => panic!("the faults last a minute"),
-        () = sleep(Duration::from_secs(3)) => {}
-    }
+    let fixture = Fixture::new(&cluster, faults);
+    fixture.cancel_after(3).await;
     assert_eq!(cluster.clock_offset("n2"), Some(60_000_000_000));
     assert_eq!(cluster.host_clock_offset("c1"), Some(60_000_000_000));
     assert!(fixture.nemesis.heal_all().await.is_empty());
@@ -31,15 +29,8 @@ async fn clocks_are_restored_when_the_run_is_cancelled() {
 async fn a_service_still_shutting_down_is_restarted_when_the_run_is_cancelled() {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(|misbehavior| misbehavior.term_ignored = true);
-    let fixture = Fixture::new(
-        &cluster,
-        vec![simple_fault("1s", "restart", "n2", "60s")],
-        None,
-    );
-    tokio::select! {
-        _ = fixture.run() => panic!("the faults last a minute"),
-        () = sleep(Duration::from_secs(3)) => {}
-    }
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "restart", "n2", "60s")]);
+    fixture.cancel_after(3).await;
     assert!(fixture.nemesis.heal_all().await.is_empty());
     assert_eq!(cluster.calls(), ["signal 15 n2", "kill n2", "restart n2"]);
     fixture.assert_restored();
@@ -52,33 +43,18 @@ async fn overlapping_partitions_are_merged_and_healed_independently() {
         simple_fault("1s", "cut", "n1-n2", "4s"),
         simple_fault("2s", "cut", "n1>n2,n2-n3", "5s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let finished = fixture.run().await;
     assert_verified_and_healed(&finished);
     let all = ["n1>n2", "n2>n1", "n2>n3", "n3>n2"];
-    assert_eq!(
-        cluster.cuts(),
-        [
-            &all[..2],
-            &all[..],
-            &["n1>n2", "n2>n3", "n3>n2"][..],
-            &[][..]
-        ]
-        .map(|links| links
-            .iter()
-            .map(|link| (*link).to_owned())
-            .collect::<Vec<_>>())
-    );
+    let second = ["n1>n2", "n2>n3", "n3>n2"];
+    assert_eq!(cluster.cuts(), [&all[..2], &all, &second, &[]]);
     let healed = fixture
         .entries()
         .into_iter()
         .find(|entry| (entry.id, entry.step) == (Some(1), Step::VerifiedHealed));
-    assert!(
-        healed
-            .unwrap()
-            .says
-            .contains("1 links are still affected by other faults")
-    );
+    let says = healed.unwrap().says;
+    assert!(says.contains("1 links are still affected by other faults"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +66,7 @@ async fn a_stopped_run_heals_active_faults_and_injects_no_more() {
         simple_fault("2s", "kill", "n5", "end"),
         simple_fault("30s", "kill", "n1", "5s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let finished = fixture.nemesis.run(sleep(Duration::from_secs(10))).await;
     assert!(fixture.began.elapsed() < Duration::from_secs(11));
     for id in 1..=3 {
@@ -107,11 +83,7 @@ async fn a_stopped_run_heals_active_faults_and_injects_no_more() {
 async fn a_fault_without_a_duration_ends_with_the_last_timed_fault() {
     let cluster = FakeCluster::new(3, 0);
     let stays = raw_fault("1s", "kill", "n3", "", json!({ "restart": false }));
-    let fixture = Fixture::new(
-        &cluster,
-        vec![stays, simple_fault("3s", "freeze", "n1", "2s")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [stays, simple_fault("3s", "freeze", "n1", "2s")]);
     let finished = fixture.run().await;
     assert_verified_and_healed(&finished);
     assert_eq!(
@@ -137,33 +109,18 @@ async fn heal_all_undoes_a_cancelled_run_and_is_idempotent() {
         simple_fault("1s", "freeze", "n2", "60s"),
         simple_fault("1s", "cut", "n1-n3", "60s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults.clone());
     assert!(fixture.nemesis.heal_all().await.is_empty());
     assert_eq!(cluster.calls(), Vec::<String>::new());
 
-    let fixture = Fixture::new(
-        &cluster,
-        vec![
-            simple_fault("1s", "freeze", "n2", "60s"),
-            simple_fault("1s", "cut", "n1-n3", "60s"),
-        ],
-        None,
-    );
-    tokio::select! {
-        _ = fixture.run() => panic!("the faults last a minute"),
-        () = sleep(Duration::from_secs(5)) => {}
-    }
+    let fixture = Fixture::new(&cluster, faults);
+    fixture.cancel_after(5).await;
     assert_eq!(cluster.process_state("n2"), Some('T'));
     assert!(fixture.nemesis.heal_all().await.is_empty());
     fixture.assert_restored();
     assert_eq!(fixture.events().len(), 4, "{:?}", fixture.events());
-    assert!(
-        fixture
-            .nemesis
-            .outcomes()
-            .iter()
-            .all(|outcome| outcome.healed)
-    );
+    let outcomes = fixture.nemesis.outcomes();
+    assert!(outcomes.iter().all(|outcome| outcome.healed));
     let calls = cluster.calls();
     assert!(fixture.nemesis.heal_all().await.is_empty());
     assert_eq!(cluster.calls(), calls, "healing again must change nothing");
@@ -176,7 +133,7 @@ async fn failed_heals_are_reported() {
         simple_fault("1s", "freeze", "n2", "2s"),
         simple_fault("1s", "cut", "n1-n3", "2s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let breaks = async {
         sleep(Duration::from_secs(2)).await;
         cluster.misbehave(|misbehavior| {
@@ -206,11 +163,7 @@ async fn failed_heals_are_reported() {
 async fn faults_without_a_duration_last_until_the_workload_stops() {
     let cluster = FakeCluster::new(3, 0);
     let stays = raw_fault("1s", "kill", "n3", "", json!({ "restart": false }));
-    let fixture = Fixture::new(
-        &cluster,
-        vec![stays, simple_fault("1s", "cut", "n1-n2", "end")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [stays, simple_fault("1s", "cut", "n1-n2", "end")]);
     let finished = fixture
         .nemesis
         .run_until(sleep(Duration::from_secs(10)))

@@ -4,9 +4,8 @@ use nemeses::{FaultOutcome, PlannedFault, Timing};
 use serde_json::json;
 
 use crate::fake::{FakeCluster, Misbehavior};
-use crate::fixture::{
-    Fixture, assert_verified_and_healed, outcome, raw_fault, roster, simple_fault,
-};
+use crate::fixture::{Fixture, assert_unverified, assert_verified_and_healed, outcome, roster};
+use crate::support::{raw_fault, simple_fault};
 
 /// Each link fault, with its verification error when it has no effect.
 const FAULTS: [(&str, &str); 6] = [
@@ -22,18 +21,8 @@ async fn inject_link_fault(fault: &str, port: &str, defect: fn(&mut Misbehavior)
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(defect);
     let fault = raw_fault("1s", fault, "n1-n2", "4s", json!({ "port": port }));
-    Fixture::new(&cluster, vec![fault], None)
-        .run()
-        .await
-        .outcomes
-        .remove(0)
-}
-
-fn assert_unverified(outcome: &FaultOutcome, reason: &str) {
-    assert!(
-        !outcome.landed && outcome.evidence.contains(reason),
-        "{outcome:?}"
-    );
+    let mut finished = Fixture::new(&cluster, [fault]).run().await;
+    finished.outcomes.remove(0)
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,11 +65,8 @@ async fn a_cut_of_one_port_does_not_mask_other_faults() {
             raw_fault("2s", fault, "n1-n2", "1s", json!({ "port": "81" })),
             simple_fault("5s", fault, "n1-n2", "6s"),
         ];
-        assert_verified_and_healed(
-            &Fixture::new(&FakeCluster::new(3, 0), faults, None)
-                .run()
-                .await,
-        );
+        let fixture = Fixture::new(&FakeCluster::new(3, 0), faults);
+        assert_verified_and_healed(&fixture.run().await);
     }
 }
 
@@ -88,7 +74,7 @@ async fn a_cut_of_one_port_does_not_mask_other_faults() {
 async fn port_cuts_and_bandwidth_limits_are_reported_as_majority_loss() {
     for (fault, port) in [("cut", "80"), ("bandwidth", "")] {
         let fault = raw_fault("1s", fault, "isolate", "4s", json!({ "port": port }));
-        let fixture = Fixture::new(&FakeCluster::new(3, 0), vec![fault], None);
+        let fixture = Fixture::new(&FakeCluster::new(3, 0), vec![fault]);
         assert!(outcome(&fixture.run().await, 1).landed);
         let begin = fixture.events.lock().unwrap()[0].1.value();
         assert_eq!(begin["links"], "impaired");
@@ -121,9 +107,7 @@ async fn a_verified_fault_stays_verified_when_another_masks_it() {
                 simple_fault("1s", fault, "n2", "6s"),
                 raw_fault("5s", mask, "n2", "9s", params),
             ];
-            let finished = Fixture::new(&FakeCluster::new(3, 0), faults, None)
-                .run()
-                .await;
+            let finished = Fixture::new(&FakeCluster::new(3, 0), faults).run().await;
             let first = outcome(&finished, 1);
             assert!(first.landed && first.healed, "under {mask}: {first:?}");
         }
@@ -136,8 +120,6 @@ async fn a_fault_that_is_masked_throughout_is_not_verified() {
         simple_fault("1s", "cut", "n2", "9s"),
         simple_fault("2s", "slow", "n2", "2s"),
     ];
-    let finished = Fixture::new(&FakeCluster::new(3, 0), faults, None)
-        .run()
-        .await;
+    let finished = Fixture::new(&FakeCluster::new(3, 0), faults).run().await;
     assert_unverified(outcome(&finished, 2), "other faults cut all its links");
 }

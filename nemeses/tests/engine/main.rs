@@ -5,5 +5,7 @@ mod fake;
 mod fixture;
 mod healing;
 mod links;
+#[path = "../support/mod.rs"]
+mod support;
 mod targets;
 mod verification;

@@ -7,18 +7,18 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
-use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw_fault, simple_fault};
+use crate::fixture::{Fixture, assert_unverified, assert_verified_and_healed, outcome};
+use crate::support::{raw_fault, simple_fault};
 
 #[tokio::test(start_paused = true)]
 async fn an_unresolved_target_times_out_with_a_reason() {
     let cluster = FakeCluster::new(3, 1);
     let fixture = Fixture::new(
         &cluster,
-        vec![
+        [
             simple_fault("1s", "freeze", "holder", "1s"),
             raw_fault("1s", "freeze", "holder", "1s", json!({ "wait": "10s" })),
         ],
-        None,
     );
     let appears = async {
         sleep(Duration::from_secs(6)).await;
@@ -26,13 +26,8 @@ async fn an_unresolved_target_times_out_with_a_reason() {
     };
     let (finished, ()) = tokio::join!(fixture.run(), appears);
     let missed = outcome(&finished, 1);
-    assert!(!missed.landed && missed.healed);
-    assert!(
-        missed
-            .evidence
-            .contains("no client is known to hold the lock"),
-        "{missed:?}"
-    );
+    assert_unverified(missed, "no client is known to hold the lock");
+    assert!(missed.healed);
     assert!(fixture.steps(1).contains(&(Step::NotLanded, false)));
     assert_eq!(
         fixture.events()[..2],
@@ -47,11 +42,10 @@ async fn roles_are_resolved_at_injection_time() {
     let cluster = FakeCluster::new(3, 0);
     let fixture = Fixture::new(
         &cluster,
-        vec![
+        [
             simple_fault("1s", "cut", "n1-leader", "1s"),
             simple_fault("5s", "cut", "leader>n1", "1s"),
         ],
-        None,
     );
     let change = async {
         sleep(Duration::from_millis(1500)).await;
@@ -73,7 +67,7 @@ async fn faults_on_the_same_process_run_sequentially() {
         simple_fault("1s", "freeze", "n2", "3s"),
         simple_fault("2s", "kill", "n2", "1s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let finished = fixture.run().await;
     assert_verified_and_healed(&finished);
     assert_eq!(
@@ -91,15 +85,11 @@ async fn faults_that_would_exceed_max_harmed_are_postponed() {
         simple_fault("2s", "cut", "isolate", "1s"),
         simple_fault("2s", "kill", "one", "1s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, Some(2));
+    let fixture = Fixture::with_max_harmed(&cluster, faults, Some(2));
     let finished = fixture.run().await;
     assert_verified_and_healed(&finished);
-    assert!(
-        fixture
-            .events()
-            .iter()
-            .all(|event| event.contains("true true"))
-    );
+    let events = fixture.events();
+    assert!(events.iter().all(|event| event.contains("true true")));
     assert!((2..=3).any(|id| fixture.steps(id).contains(&(Step::Postponed, true))));
 }
 
@@ -111,7 +101,7 @@ async fn events_report_a_lost_majority() {
         simple_fault("2s", "cut", "n2>n3", "2s"),
         simple_fault("6s", "cut", "n1-n2", "500ms"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     fixture.run().await;
     assert_eq!(
         fixture.events(),
@@ -132,12 +122,11 @@ async fn clients_can_be_restricted_to_one_side_of_a_partition() {
     let side = |side: &str| json!({ "clients": side });
     let fixture = Fixture::new(
         &cluster,
-        vec![
+        [
             raw_fault("1s", "cut", "isolate", "1s", side("with-minority")),
             raw_fault("5s", "cut", "isolate", "1s", side("with-majority")),
             simple_fault("9s", "cut", "c1", "1s"),
         ],
-        None,
     );
     let finished = fixture.run().await;
     let resolved = |id| outcome(&finished, id).resolved.clone();
@@ -164,7 +153,7 @@ async fn a_resolved_target_can_be_replayed_as_a_target() {
         simple_fault("15s", "kill", "holder", "1s"),
         raw_fault("16s", "kill", "one", "", json!({ "restart": false })),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let first = fixture.run().await;
     assert!(
         first.outcomes.iter().all(|outcome| outcome.landed),
@@ -175,7 +164,7 @@ async fn a_resolved_target_can_be_replayed_as_a_target() {
         let at = format!("{}ns", outcome.begin_ns.unwrap());
         simple_fault(&at, &outcome.fault, &outcome.resolved, "1s")
     });
-    let second = Fixture::new(&FakeCluster::new(5, 1), named.collect(), None);
+    let second = Fixture::new(&FakeCluster::new(5, 1), named);
     let second = second.run().await;
     let hits = |finished: &NemesisOutcome| -> Vec<(String, String)> {
         let hit = |o: &FaultOutcome| (o.fault.clone(), o.resolved.clone());

@@ -8,7 +8,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
-use crate::fixture::{Fixture, outcome, raw_fault, simple_fault};
+use crate::fixture::{Fixture, assert_unverified, outcome};
+use crate::support::{raw_fault, simple_fault};
 
 const LIFECYCLE: [(Step, bool); 6] = [
     (Step::Asked, true),
@@ -32,11 +33,7 @@ async fn each_fault_records_every_lifecycle_step() {
         ("machine-clock", "leader", "n1"),
     ] {
         let cluster = FakeCluster::new(3, 1);
-        let fixture = Fixture::new(
-            &cluster,
-            vec![simple_fault("5s", fault, target, "4s")],
-            None,
-        );
+        let fixture = Fixture::new(&cluster, [simple_fault("5s", fault, target, "4s")]);
         let finished = fixture.run().await;
         assert_eq!(fixture.steps(1), LIFECYCLE, "{fault}");
         let outcome = outcome(&finished, 1);
@@ -62,11 +59,7 @@ async fn a_partition_that_leaks_probes_is_unverified() {
     cluster.misbehave(|misbehavior| {
         misbehavior.leaks.insert((0, 2));
     });
-    let fixture = Fixture::new(
-        &cluster,
-        vec![simple_fault("1s", "cut", "n1-n3", "4s")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1-n3", "4s")]);
     let finished = fixture.run().await;
     let outcome = outcome(&finished, 1);
     assert!(!outcome.landed && outcome.healed);
@@ -89,41 +82,20 @@ async fn latency_without_a_measured_delay_is_unverified() {
         simple_fault("1s", "slow", "n1-n3", "1s"),
         simple_fault("3s", "cut", "n1>n2", "1s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let finished = fixture.run().await;
-    assert!(
-        finished
-            .outcomes
-            .iter()
-            .all(|outcome| !outcome.landed && outcome.healed)
-    );
-    assert!(
-        outcome(&finished, 1)
-            .evidence
-            .contains("no probe took at least 100ms"),
-        "{:?}",
-        outcome(&finished, 1)
-    );
+    assert!(finished.outcomes.iter().all(|o| !o.landed && o.healed));
+    assert_unverified(outcome(&finished, 1), "no probe took at least 100ms");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_is_unverified_if_the_control_link_fails() {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(|misbehavior| misbehavior.drops_everything = true);
-    let fixture = Fixture::new(
-        &cluster,
-        vec![simple_fault("1s", "cut", "n1>n3", "4s")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1>n3", "4s")]);
     let finished = fixture.run().await;
     let outcome = outcome(&finished, 1);
-    assert!(!outcome.landed, "{outcome:?}");
-    assert!(
-        outcome
-            .evidence
-            .contains("no probe passed the control link n3>n1"),
-        "{outcome:?}"
-    );
+    assert_unverified(outcome, "no probe passed the control link n3>n1");
     assert!(!outcome.healed, "healing was not verified: {outcome:?}");
 }
 
@@ -137,20 +109,10 @@ async fn freeze_and_kill_are_unverified_if_the_processes_keep_running() {
         simple_fault("1s", "freeze", "n1", "1s"),
         simple_fault("1s", "kill", "n2", "1s"),
     ];
-    let fixture = Fixture::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults);
     let finished = fixture.run().await;
-    assert!(!outcome(&finished, 1).landed);
-    assert!(
-        outcome(&finished, 1).evidence.contains("is in state S"),
-        "{:?}",
-        outcome(&finished, 1)
-    );
-    assert!(!outcome(&finished, 2).landed);
-    assert!(
-        outcome(&finished, 2).evidence.contains("is alive"),
-        "{:?}",
-        outcome(&finished, 2)
-    );
+    assert_unverified(outcome(&finished, 1), "is in state S");
+    assert_unverified(outcome(&finished, 2), "is alive");
     assert!(
         !outcome(&finished, 2).healed,
         "an old process is still running"
@@ -161,11 +123,7 @@ async fn freeze_and_kill_are_unverified_if_the_processes_keep_running() {
 async fn restart_is_unverified_if_sigterm_is_ignored() {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(|misbehavior| misbehavior.term_ignored = true);
-    let fixture = Fixture::new(
-        &cluster,
-        vec![simple_fault("1s", "restart", "n2", "1s")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "restart", "n2", "1s")]);
     let finished = fixture.run().await;
     let outcome = outcome(&finished, 1);
     assert!(!outcome.landed && outcome.healed, "{outcome:?}");
@@ -184,25 +142,16 @@ async fn clock_verification_detects_a_wrong_or_unrestored_offset() {
     let back = json!({ "offset": "500ms", "direction": "back" });
     let fixture = Fixture::new(
         &cluster,
-        vec![raw_fault("1s", "clock", "n1", "1s", back.clone())],
-        None,
+        [raw_fault("1s", "clock", "n1", "1s", back.clone())],
     );
     let finished = fixture.run().await;
-    assert!(!outcome(&finished, 1).landed && outcome(&finished, 1).healed);
-    let evidence = &outcome(&finished, 1).evidence;
-    assert!(
-        evidence.contains("0.505 s behind the true time"),
-        "{evidence}"
-    );
+    assert_unverified(outcome(&finished, 1), "0.505 s behind the true time");
+    assert!(outcome(&finished, 1).healed);
     fixture.assert_restored();
 
     cluster
         .misbehave(|misbehavior| (misbehavior.clock_error_ns, misbehavior.clock_stays) = (0, true));
-    let fixture = Fixture::new(
-        &cluster,
-        vec![raw_fault("1s", "clock", "n2", "1s", back)],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [raw_fault("1s", "clock", "n2", "1s", back)]);
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed && !outcome(&finished, 1).healed);
     assert_eq!(finished.unhealed.len(), 1, "{:?}", finished.unhealed);
@@ -213,11 +162,7 @@ async fn clock_verification_detects_a_wrong_or_unrestored_offset() {
 async fn a_clock_strobes_at_the_configured_interval() {
     let cluster = FakeCluster::new(3, 0);
     let params = json!({ "offset": "2s", "every": "300ms" });
-    let fixture = Fixture::new(
-        &cluster,
-        vec![raw_fault("1s", "clock", "n3", "1s", params)],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [raw_fault("1s", "clock", "n3", "1s", params)]);
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed, "{:?}", outcome(&finished, 1));
     let skew = "skew n3 2000000000";
@@ -234,7 +179,7 @@ async fn host_clock_drift_is_verified_only_at_the_requested_rate() {
     let run = async |cluster: &Arc<FakeCluster>| {
         let params = json!({ "offset": "0s", "drift": 5_000, "direction": "back" });
         let fault = raw_fault("1s", "machine-clock", "n1,n2", "30s", params);
-        let fixture = Fixture::new(cluster, vec![fault], None);
+        let fixture = Fixture::new(cluster, [fault]);
         let finished = fixture.run().await;
         fixture.assert_restored();
         outcome(&finished, 1).clone()
@@ -260,7 +205,7 @@ async fn a_host_clock_strobes_and_an_unrestored_offset_is_reported() {
     let cluster = FakeCluster::new(3, 0);
     let params = json!({ "offset": "2s", "every": "300ms" });
     let jumping = raw_fault("1s", "machine-clock", "n3", "1s", params);
-    let fixture = Fixture::new(&cluster, vec![jumping], None);
+    let fixture = Fixture::new(&cluster, [jumping]);
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed, "{:?}", outcome(&finished, 1));
     let skew = "set n3 2000000000 0";
@@ -272,7 +217,7 @@ async fn a_host_clock_strobes_and_an_unrestored_offset_is_reported() {
 
     cluster.misbehave(|misbehavior| misbehavior.clock_stays = true);
     let stepped = simple_fault("1s", "machine-clock", "n3", "1s");
-    let finished = Fixture::new(&cluster, vec![stepped], None).run().await;
+    let finished = Fixture::new(&cluster, [stepped]).run().await;
     assert!(!outcome(&finished, 1).healed);
     assert_eq!(finished.unhealed.len(), 1, "{:?}", finished.unhealed);
 }
@@ -280,11 +225,7 @@ async fn a_host_clock_strobes_and_an_unrestored_offset_is_reported() {
 #[tokio::test(start_paused = true)]
 async fn a_begin_event_records_the_installation_time() {
     let cluster = FakeCluster::new(3, 0);
-    let fixture = Fixture::new(
-        &cluster,
-        vec![simple_fault("1s", "cut", "n1-n3", "2s")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1-n3", "2s")]);
     fixture.run().await;
     let events = fixture.events.lock().unwrap();
     let (reported, begin) = &events[0];
@@ -300,11 +241,7 @@ async fn a_begin_event_records_the_installation_time() {
 async fn a_failed_installation_is_unverified_and_cleaned_up() {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(|misbehavior| misbehavior.apply_fails = true);
-    let fixture = Fixture::new(
-        &cluster,
-        vec![simple_fault("1s", "cut", "n1-n3", "2s")],
-        None,
-    );
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1-n3", "2s")]);
     let repairs = async {
         sleep(Duration::from_millis(1001)).await;
         cluster.misbehave(|misbehavior| misbehavior.apply_fails = false);
@@ -324,8 +261,7 @@ async fn each_flap_is_recorded_and_verified() {
     let cluster = FakeCluster::new(3, 0);
     let fixture = Fixture::new(
         &cluster,
-        vec![simple_fault("1s", "cut", "flapping n1-n2", "9s")],
-        None,
+        [simple_fault("1s", "cut", "flapping n1-n2", "9s")],
     );
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed && outcome(&finished, 1).healed);
@@ -359,8 +295,7 @@ async fn one_failed_flap_makes_the_fault_unverified() {
     let cluster = FakeCluster::new(3, 0);
     let fixture = Fixture::new(
         &cluster,
-        vec![simple_fault("1s", "cut", "flapping n1-n2", "9s")],
-        None,
+        [simple_fault("1s", "cut", "flapping n1-n2", "9s")],
     );
     let leaks = async {
         sleep(Duration::from_millis(3500)).await;
@@ -372,11 +307,7 @@ async fn one_failed_flap_makes_the_fault_unverified() {
     };
     let (finished, ()) = tokio::join!(fixture.run(), leaks);
     let outcome = outcome(&finished, 1);
-    assert!(!outcome.landed, "{outcome:?}");
-    assert!(
-        outcome.evidence.contains("still passed n2>n1"),
-        "{outcome:?}"
-    );
+    assert_unverified(outcome, "still passed n2>n1");
     assert_eq!(
         fixture.events(),
         ["1 begin n1-n2 true true", "1 end n1-n2 true false"]

@@ -3,6 +3,8 @@
 //! acts as sandbox and agent, so it has its own `main`.
 
 mod peer;
+#[path = "../support/mod.rs"]
+mod support;
 mod testbed;
 
 use std::path::Path;
@@ -14,7 +16,8 @@ use libtest_mimic::{Arguments, Trial};
 use nemeses::Step;
 use serde_json::json;
 
-use testbed::{Testbed, raw_fault, simple_fault};
+use support::{raw_fault, simple_fault};
+use testbed::Testbed;
 
 fn main() -> ExitCode {
     if let Some(code) = cluster::dispatch() {

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::io::Write;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,13 +10,13 @@ use cluster::clock::monotonic_ns;
 use cluster::{Backend, Cluster, ClusterSpec, Error, Events, Node};
 use nemeses::{
     Clock, Entry, Ledger, Nemesis, NemesisOutcome, OnCluster, Phase, Plan, PlannedFault, RawFault,
-    Restart, Roster, Step, Targets, Timing, read_ledger,
+    Restart, Roster, Step, Targets, Timing,
 };
-use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
 use crate::peer;
+use crate::support::SharedBuffer;
 
 /// How long to wait for an expected condition.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,19 +39,6 @@ pub struct Fixture<'a> {
     pub nemesis: Nemesis,
     ledger: SharedBuffer,
     begun: Arc<Notify>,
-}
-
-#[derive(Clone, Default)]
-struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
-
-impl Write for SharedBuffer {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
 }
 
 /// Reports the first server as leader and the first client as lock holder.
@@ -82,20 +68,6 @@ impl Restart for Restarter {
     }
 }
 
-pub fn raw_fault(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
-    RawFault {
-        at: at.to_owned(),
-        fault: fault.to_owned(),
-        target: Some(target.to_owned()),
-        lasts: (!lasts.is_empty()).then(|| lasts.to_owned()),
-        params: serde_json::from_value(params).unwrap(),
-    }
-}
-
-pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
-    raw_fault(at, fault, target, lasts, serde_json::json!({}))
-}
-
 pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
     assert_eq!(finished.unhealed, []);
     for outcome in &finished.outcomes {
@@ -107,14 +79,9 @@ pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
 pub fn directed_links(resolved: &str) -> BTreeSet<(String, String)> {
     let mut links = BTreeSet::new();
     for link in resolved.split(',') {
-        let (sign, both) = if link.contains('>') {
-            ('>', false)
-        } else {
-            ('-', true)
-        };
-        let (a, b) = link.split_once(sign).expect("a link");
+        let (a, b) = link.split_once(['>', '-']).expect("a link");
         links.insert((a.to_owned(), b.to_owned()));
-        if both {
+        if !link.contains('>') {
             links.insert((b.to_owned(), a.to_owned()));
         }
     }
@@ -314,7 +281,7 @@ impl Fixture<'_> {
     }
 
     pub fn entries(&self) -> Vec<Entry> {
-        read_ledger(std::str::from_utf8(&self.ledger.0.lock().unwrap()).unwrap()).unwrap()
+        self.ledger.entries()
     }
 
     /// Prints how long the steps of each fault took.

@@ -69,11 +69,8 @@ fn an_outage_is_not_followed_by_a_burst() {
 #[test]
 fn stagger_keeps_its_mean_and_depends_on_the_seed() {
     let run = |seed| {
-        invocation_times(
-            10,
-            1,
-            op("a").repeat().stagger(100, Seed::new(seed)).limit(2000),
-        )
+        let generator = op("a").repeat().stagger(100, Seed::new(seed));
+        invocation_times(10, 1, generator.limit(2000))
     };
     let begun = run(1);
     assert!(begun[1999].abs_diff(199_900) < 5_000, "{}", begun[1999]);
@@ -85,11 +82,8 @@ fn stagger_keeps_its_mean_and_depends_on_the_seed() {
 #[test]
 fn rate_keeps_its_mean_and_depends_on_the_seed() {
     let run = |seed| {
-        invocation_times(
-            10,
-            1,
-            op("a").repeat().rate(1000, Seed::new(seed)).limit(2000),
-        )
+        let generator = op("a").repeat().rate(1000, Seed::new(seed));
+        invocation_times(10, 1, generator.limit(2000))
     };
     let begun = run(1);
     assert!(
