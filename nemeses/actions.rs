@@ -226,7 +226,7 @@ impl Injection for ActionInjection {
             self.strike().share_processes();
         }
         if self.services == ServiceState::OnDamagedData {
-            self.processes.start().await?;
+            self.processes.restart().await?;
         }
         Ok(evidence)
     }
@@ -255,7 +255,7 @@ impl Injection for ActionInjection {
             if matches!(self.actions.first(), Some((_, Ok(Action::Disk(_)))))
                 && self.services == ServiceState::MayExit
             {
-                crate::disk::stop_unready(self.strike()).await?;
+                crate::disk::stop_unready_servers(self.strike()).await?;
             }
             self.set_errors_expected(false).await?;
         }
@@ -266,7 +266,7 @@ impl Injection for ActionInjection {
             self.services,
             ServiceState::Running(_) | ServiceState::Suspended
         ) {
-            evidence.says += &format!("; {}", self.processes.start().await?.says);
+            evidence.says += &format!("; {}", self.processes.restart().await?.says);
         }
         Ok(evidence)
     }

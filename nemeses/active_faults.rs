@@ -240,14 +240,14 @@ impl ActiveFaults {
             };
             let is_reachable = self.clients.is_empty() || self.clients.iter().any(is_reachable);
             if !is_up(server) || !is_reachable || !has_roles(server) {
-                graph.set_down(at);
+                graph.mark_server_down(at);
             }
             for (other, peer) in self.servers[..at].iter().enumerate() {
                 let (there, back) = between(server, peer);
                 if there.drop || back.drop {
-                    graph.set_cut(at, other);
+                    graph.mark_link_cut(at, other);
                 } else if !self.limits.can_elect(&there, &back) {
-                    graph.set_slow(at, other);
+                    graph.mark_link_slow(at, other);
                 }
             }
         }
@@ -287,11 +287,11 @@ impl ActiveFaults {
             .filter(|impact| impact.effect != Effect::Transparent)
         {
             for server in impact.processes.iter().filter_map(|(node, _)| at(node)) {
-                graph.set_down(server);
+                graph.mark_server_down(server);
             }
             for (from, to) in &impact.links {
                 if let (Some(from), Some(to)) = (at(from), at(to)) {
-                    graph.set_cut(from, to);
+                    graph.mark_link_cut(from, to);
                 }
             }
         }
@@ -355,7 +355,7 @@ mod tests {
 
     #[test]
     fn majority_loss_is_tracked_per_fault() {
-        let mut active = active_faults(&Roster::numbered(3, 0), None);
+        let mut active = active_faults(&Roster::with_size(3, 0), None);
         active.register(1, pause_impact("n1")).unwrap();
         assert!(active.has_majority());
         active
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn a_majority_must_be_reachable_by_a_client() {
-        let mut active = active_faults(&Roster::numbered(3, 2), None);
+        let mut active = active_faults(&Roster::with_size(3, 2), None);
         // The clients reach only n1, which is partitioned from the other servers.
         active
             .register(1, partition_impact(&[("n1", "n2"), ("n1", "n3")]))
@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_process_has_one_fault_at_a_time() {
-        let mut active = active_faults(&Roster::numbered(3, 0), None);
+        let mut active = active_faults(&Roster::with_size(3, 0), None);
         active.register(1, pause_impact("n1")).unwrap();
         let conflict = active.register(2, pause_impact("n1")).unwrap_err();
         assert!(
@@ -409,7 +409,7 @@ mod tests {
 
     #[test]
     fn max_harmed_counts_process_and_link_faults() {
-        let mut active = active_faults(&Roster::numbered(5, 0), Some(2));
+        let mut active = active_faults(&Roster::with_size(5, 0), Some(2));
         active.register(1, pause_impact("n1")).unwrap();
         active
             .register(2, partition_impact(&[("n2", "n3"), ("n3", "n2")]))
@@ -432,7 +432,7 @@ mod tests {
             effect: Effect::ClockMoved { ahead_ns: 1 },
             ..pause_impact(node)
         };
-        let mut active = active_faults(&Roster::numbered(3, 0), Some(2));
+        let mut active = active_faults(&Roster::with_size(3, 0), Some(2));
         active.register(1, skewed("n1")).unwrap();
         assert!(active.has_majority());
         active.register(2, skewed("n2")).unwrap();
@@ -468,14 +468,14 @@ mod tests {
 
     #[test]
     fn servers_with_slow_links_count_toward_max_harmed() {
-        let mut active = active_faults(&Roster::numbered(3, 0), Some(1));
+        let mut active = active_faults(&Roster::with_size(3, 0), Some(1));
         let conflict = active.register(1, latency_impact(1, ALL)).unwrap_err();
         assert_eq!(conflict, Conflict::Budget { harmed: 2, max: 1 });
     }
 
     #[test]
     fn links_too_slow_for_an_election_leave_no_majority() {
-        let mut active = active_faults(&Roster::numbered(3, 0), None);
+        let mut active = active_faults(&Roster::with_size(3, 0), None);
         active.register(1, latency_impact(100, ALL)).unwrap();
         assert!(active.has_majority());
         // Either delay alone would be tolerable.
@@ -491,7 +491,7 @@ mod tests {
 
     #[test]
     fn client_links_slower_than_the_timeout_leave_no_majority() {
-        let mut active = active_faults(&Roster::numbered(3, 1), None);
+        let mut active = active_faults(&Roster::with_size(3, 1), None);
         let links = [("c1", "n1"), ("c1", "n2"), ("n3", "c1")];
         active.register(1, latency_impact(400, &links)).unwrap();
         assert!(active.has_majority());
@@ -505,7 +505,7 @@ mod tests {
             flaps_every_ns: Some(ms * 1_000_000),
             ..partition_impact(&[("n1", "n2")])
         };
-        let mut active = active_faults(&Roster::numbered(3, 0), None);
+        let mut active = active_faults(&Roster::with_size(3, 0), None);
         active.register(1, flapping(3_000)).unwrap();
         assert!(active.has_majority());
         active.register(2, flapping(1_500)).unwrap();

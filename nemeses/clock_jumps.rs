@@ -51,7 +51,7 @@ pub(crate) fn check_strobe_interval(params: &Params) -> Result<(), String> {
 }
 
 /// Negates `number` if the parameter `direction` is `back`.
-pub(crate) fn with_direction(params: &Params, number: u64) -> i64 {
+pub(crate) fn signed_by_direction(params: &Params, number: u64) -> i64 {
     match params.text(DIRECTION.name) {
         BACK => -number.cast_signed(),
         _ => number.cast_signed(),
@@ -60,7 +60,7 @@ pub(crate) fn with_direction(params: &Params, number: u64) -> i64 {
 
 /// The configured offset from the true time, in nanoseconds.
 pub(crate) fn ahead_ns(params: &Params) -> i64 {
-    with_direction(params, params.duration_ns(OFFSET.name))
+    signed_by_direction(params, params.duration_ns(OFFSET.name))
 }
 
 /// Waits for the next jump between skewed and true time; `false` if the fault ends first. `last_ns`

@@ -100,7 +100,7 @@ struct ContactCount {
 }
 
 impl ContactCount {
-    fn counted(count: u64, unit: &str, remedy: &'static str) -> ContactCount {
+    fn from_count(count: u64, unit: &str, remedy: &'static str) -> ContactCount {
         ContactCount {
             count: Some(count),
             unit: unit.to_owned(),
@@ -109,7 +109,7 @@ impl ContactCount {
         }
     }
 
-    fn uncounted(unit: &str, why: &str) -> ContactCount {
+    fn unavailable(unit: &str, why: &str) -> ContactCount {
         ContactCount {
             count: None,
             unit: unit.to_owned(),
@@ -209,7 +209,7 @@ impl ContactCounter {
             Contact::Reported { fact, unit, remedy } => {
                 let reports = recheck.facts.as_array().into_iter().flatten();
                 let counts = reports.filter_map(|report| report["facts"][fact].as_u64());
-                ContactCount::counted(counts.sum(), unit, remedy)
+                ContactCount::from_count(counts.sum(), unit, remedy)
             }
         };
         if let Some(count) = touched.count {
@@ -223,7 +223,7 @@ impl ContactCounter {
     async fn count_packets(&self) -> ContactCount {
         let access = &self.strike.installed().access;
         let (Some(before), Ok(Some(after))) = (&self.before, access.traffic().await) else {
-            return ContactCount::uncounted("packets", "only the emulated network counts them");
+            return ContactCount::unavailable("packets", "only the emulated network counts them");
         };
         let nodes = access.nodes();
         let index = |name: &String| nodes.iter().position(|node| node == name);
@@ -254,7 +254,7 @@ impl ContactCounter {
         let usage = processes.map(|(node, process)| access.clock_usage(node, process));
         match try_join_all(usage).await {
             Ok(usage) => sum_clock_reads(&usage),
-            Err(error) => ContactCount::uncounted(CLOCK_READS, &error.to_string()),
+            Err(error) => ContactCount::unavailable(CLOCK_READS, &error.to_string()),
         }
     }
 }
@@ -284,7 +284,7 @@ impl LinkPacketCounts {
                 "set `port` to one that the system uses on these links",
             ),
         };
-        let touched = ContactCount::counted(self.affected, &unit, remedy);
+        let touched = ContactCount::from_count(self.affected, &unit, remedy);
         if self.affected > 0 {
             touched
         } else if self.exposed > 0 {
@@ -303,7 +303,7 @@ impl LinkPacketCounts {
 const CLOCK_READS: &str = "wall-clock reads";
 
 fn sum_clock_reads(usage: &[ClockUsage]) -> ContactCount {
-    let touched = ContactCount::counted(
+    let touched = ContactCount::from_count(
         usage.iter().map(|usage| usage.wall_reads).sum(),
         CLOCK_READS,
         "no clock was read through the vDSO, so change `target` or `process`, or use `machine-clock`",

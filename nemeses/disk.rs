@@ -33,7 +33,7 @@ pub(crate) fn operations(params: &Params) -> Operations {
 
 /// Stops the servers that keep running but stay unready after I/O errors, so that healing restarts
 /// them, as an operator would. The fault's `end` event lists them as `unready`.
-pub(crate) async fn stop_unready(strike: &Strike) -> Result<(), String> {
+pub(crate) async fn stop_unready_servers(strike: &Strike) -> Result<(), String> {
     let system = strike.deployment()?;
     let waits = strike.nodes().into_iter().map(async |node| {
         // The wait ends early if a service has exited.

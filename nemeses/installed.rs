@@ -1,6 +1,6 @@
 //! Tracks the changes made to the cluster so that they can be undone.
 //!
-//! Each change is recorded before it is requested, so [`Installed::heal_all`] knows what may be in
+//! Each change is recorded before it is requested, so [`ClusterChanges::heal_all`] knows what may be in
 //! effect even after an error, a cancelled run or a lost response. It touches nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ pub struct Unhealed {
 type Link = (String, String);
 
 /// The changes to the cluster that may currently be in effect.
-pub(crate) struct Installed {
+pub(crate) struct ClusterChanges {
     pub(crate) access: Arc<dyn ClusterAccess>,
     links: tokio::sync::Mutex<AppliedLinks>,
     processes: Mutex<BTreeMap<(String, String), Undo>>,
@@ -75,9 +75,9 @@ pub(crate) struct LinkSnapshot {
     pub(crate) generation: u64,
 }
 
-impl Installed {
-    pub(crate) fn new(access: Arc<dyn ClusterAccess>, first_nonce: u64) -> Installed {
-        Installed {
+impl ClusterChanges {
+    pub(crate) fn new(access: Arc<dyn ClusterAccess>, first_nonce: u64) -> ClusterChanges {
+        ClusterChanges {
             access,
             links: tokio::sync::Mutex::default(),
             processes: Mutex::default(),

@@ -245,16 +245,16 @@ impl LinkFault {
 }
 
 /// The injection of a link fault that stays the same until it is healed.
-pub(crate) fn steady_injection(strike: Strike, expected: ExpectedState) -> Box<dyn Injection> {
+pub(crate) fn static_link_injection(strike: Strike, expected: ExpectedState) -> Box<dyn Injection> {
     let hold = LinkFault::new(strike);
-    Box::new(SteadyLinkInjection {
+    Box::new(StaticLinkInjection {
         hold,
         expected,
         was_verified: false,
     })
 }
 
-struct SteadyLinkInjection {
+struct StaticLinkInjection {
     hold: LinkFault,
     expected: ExpectedState,
     /// Whether probes have verified the fault, which is impossible while other faults cut all its
@@ -262,7 +262,7 @@ struct SteadyLinkInjection {
     was_verified: bool,
 }
 
-impl SteadyLinkInjection {
+impl StaticLinkInjection {
     /// The target links, except those on which another fault has a policy that satisfies `masks`.
     fn unmasked_links(&self, masks: fn(LinkPolicy) -> bool) -> BTreeSet<(String, String)> {
         let strike = &self.hold.strike;
@@ -294,7 +294,7 @@ impl SteadyLinkInjection {
 }
 
 #[async_trait]
-impl Injection for SteadyLinkInjection {
+impl Injection for StaticLinkInjection {
     fn strike(&self) -> &Strike {
         &self.hold.strike
     }

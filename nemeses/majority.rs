@@ -23,16 +23,16 @@ impl Connectivity {
     }
 
     /// Marks a server as paused or killed.
-    pub(crate) fn set_down(&mut self, server: usize) {
+    pub(crate) fn mark_server_down(&mut self, server: usize) {
         self.up[server] = false;
     }
 
-    pub(crate) fn set_cut(&mut self, from: usize, to: usize) {
+    pub(crate) fn mark_link_cut(&mut self, from: usize, to: usize) {
         self.reaches[from][to] = false;
     }
 
     /// Marks the links between two servers as too slow for an election.
-    pub(crate) fn set_slow(&mut self, a: usize, b: usize) {
+    pub(crate) fn mark_link_slow(&mut self, a: usize, b: usize) {
         (self.slow[a][b], self.slow[b][a]) = (true, true);
     }
 
@@ -141,7 +141,7 @@ mod tests {
                 let mut graph = Connectivity::fully_connected(n);
                 (graph.up, graph.reaches) = (up, reaches);
                 for (a, b) in slow.into_iter().filter(|(a, b)| a != b) {
-                    graph.set_slow(a, b);
+                    graph.mark_link_slow(a, b);
                 }
                 graph
             })
@@ -160,10 +160,10 @@ mod tests {
     fn a_partial_partition_keeps_a_majority_but_affects_one_server() {
         // n1 and n3 cannot reach each other, both reach n2: n2 may lead all three.
         let mut graph = Connectivity::fully_connected(3);
-        graph.set_cut(0, 2);
+        graph.mark_link_cut(0, 2);
         assert!(graph.has_majority());
         assert_eq!(graph.count_affected_servers(), 1);
-        graph.set_down(1);
+        graph.mark_server_down(1);
         assert!(!graph.has_majority());
         assert_eq!(graph.count_affected_servers(), 2);
     }
@@ -171,19 +171,19 @@ mod tests {
     #[test]
     fn a_possible_leader_with_only_slow_links_leaves_no_majority() {
         let mut graph = Connectivity::fully_connected(3);
-        graph.set_slow(0, 1);
+        graph.mark_link_slow(0, 1);
         assert!(graph.has_majority(), "every server has a fast link");
-        graph.set_slow(0, 2);
+        graph.mark_link_slow(0, 2);
         assert!(
             !graph.has_majority(),
             "n2 and n3 still receive heartbeats from n1"
         );
-        graph.set_cut(0, 1);
+        graph.mark_link_cut(0, 1);
         assert!(
             !graph.has_majority(),
             "n3 still follows n1, and does not vote"
         );
-        graph.set_cut(0, 2);
+        graph.mark_link_cut(0, 2);
         assert!(graph.has_majority());
     }
 }

@@ -456,11 +456,11 @@ mod tests {
     }
 
     fn resolve(raw: RawFault) -> Result<PlannedFault, Error> {
-        PlannedFault::resolve(raw, &Roster::numbered(3, 1), &Timing::default())
+        PlannedFault::resolve(raw, &Roster::with_size(3, 1), &Timing::default())
     }
 
     fn build_plan(raws: Vec<RawFault>, servers: usize, max: Option<usize>) -> Result<Plan, Error> {
-        let roster = Roster::numbered(servers, 1);
+        let roster = Roster::with_size(servers, 1);
         let timing = Timing::default();
         let faults = raws
             .into_iter()
@@ -477,7 +477,7 @@ mod tests {
         };
         let planned = PlannedFault::resolve(
             raw_fault("freeze", "", "", json!({})),
-            &Roster::numbered(3, 1),
+            &Roster::with_size(3, 1),
             &timing,
         )
         .unwrap();

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::bursts::Symptom;
 use crate::evidence::{Evidence, Proof};
-use crate::installed::{Installed, LinkSnapshot};
+use crate::installed::{ClusterChanges, LinkSnapshot};
 
 type Link = (String, String);
 
@@ -77,7 +77,7 @@ pub(crate) enum ExpectedState {
 
 /// Probes the links and ports of a fault with this policy for the expected state.
 pub(crate) async fn verify_state(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     policy: &LinkPolicy,
     expected: ExpectedState,
@@ -121,7 +121,7 @@ pub(crate) async fn verify_state(
 }
 
 async fn verify_port(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     policy: &LinkPolicy,
     port: Option<u16>,
@@ -154,7 +154,7 @@ async fn verify_port(
 }
 
 async fn probe_cut(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
 ) -> Result<Proof, Error> {
@@ -210,7 +210,7 @@ fn check_cut(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
 }
 
 async fn probe_lossy(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     loss: f64,
@@ -245,7 +245,7 @@ async fn probe_lossy(
 }
 
 async fn probe_slow(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     least: Duration,
@@ -289,7 +289,7 @@ async fn probe_slow(
 }
 
 async fn probe_healed(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
 ) -> Result<Proof, Error> {
@@ -362,7 +362,7 @@ fn control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
 }
 
 async fn send_probes_from_port(
-    installed: &Installed,
+    installed: &ClusterChanges,
     source_port: Option<u16>,
     (from, to): &Link,
     nonce: u64,
@@ -383,7 +383,7 @@ async fn send_probes_from_port(
 /// Sends probes on all links at once, and counts them until `enough` is satisfied or the timeout
 /// expires.
 async fn send_and_count_probes(
-    installed: &Installed,
+    installed: &ClusterChanges,
     port: Option<u16>,
     links: &[Link],
     count: u32,
@@ -444,7 +444,7 @@ const DELAY_PROBES: u32 = 16;
 /// A lower bound on a link's delay: the time of the last poll before a probe arrived. Retries until
 /// the bound reaches `wanted`. `None` if no probe arrives.
 async fn measure_delay(
-    installed: &Installed,
+    installed: &ClusterChanges,
     port: Option<u16>,
     link: &Link,
     wanted: Duration,
@@ -461,7 +461,7 @@ async fn measure_delay(
 }
 
 async fn measure_delay_once(
-    installed: &Installed,
+    installed: &ClusterChanges,
     port: Option<u16>,
     link: &Link,
     timeout: Duration,

@@ -156,7 +156,7 @@ impl Termination {
     }
 
     /// Restarts the services, unless they are configured to stay down.
-    pub(crate) async fn start(&self) -> Proof {
+    pub(crate) async fn restart(&self) -> Proof {
         if !self.restarted {
             return Ok(Evidence::says("not restarted, as configured".to_owned()));
         }
@@ -228,7 +228,7 @@ impl Injection for SignalInjection {
     }
 
     async fn heal(&mut self) -> Proof {
-        self.services.start().await
+        self.services.restart().await
     }
 
     async fn verify_healed(&mut self) -> Proof {

@@ -442,7 +442,7 @@ mod tests {
             faults: names.map(|name| (find(name).unwrap(), Vec::new())).into(),
             ..all_fault_choices(60, None)
         };
-        let faults = random(7, &choices, &Roster::numbered(3, 1), &TIMING).unwrap();
+        let faults = random(7, &choices, &Roster::with_size(3, 1), &TIMING).unwrap();
         assert_eq!(
             format_faults(&faults),
             [
@@ -463,7 +463,7 @@ mod tests {
         for seed in 0..50 {
             for (servers, max_harmed) in [(1, None), (3, Some(1)), (5, Some(2)), (5, None)] {
                 let choices = all_fault_choices(90, max_harmed);
-                let roster = Roster::numbered(servers, 1);
+                let roster = Roster::with_size(servers, 1);
                 let faults = random(seed, &choices, &roster, &TIMING).unwrap();
                 let resolve = |raw| PlannedFault::resolve(raw, &roster, &TIMING).unwrap();
                 let faults: Vec<_> = faults.into_iter().map(resolve).collect();
@@ -491,7 +491,7 @@ mod tests {
 
     #[test]
     fn an_impossible_plan_fails_with_a_reason() {
-        let draw = |choices, servers| random(7, &choices, &Roster::numbered(servers, 1), &TIMING);
+        let draw = |choices, servers| random(7, &choices, &Roster::with_size(servers, 1), &TIMING);
         let error = draw(all_fault_choices(6, None), 3).unwrap_err();
         assert!(error.to_string().contains("1s is too short"), "{error}");
         let error = draw(all_fault_choices(60, Some(0)), 1);

@@ -368,7 +368,7 @@ mod tests {
     use crate::faults::{declared, find};
 
     fn needs_leader_and_holder(fault: &str, target: &str, params: Value) -> (bool, bool) {
-        let roster = Roster::numbered(3, 1);
+        let roster = Roster::with_size(3, 1);
         let fault = find(fault).unwrap();
         let given: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
         let params = Params::resolve(&declared(fault), given).unwrap();
@@ -379,7 +379,7 @@ mod tests {
 
     #[test]
     fn group_targets_select_replicas_of_their_group() {
-        let roster = Roster::numbered(5, 0);
+        let roster = Roster::with_size(5, 0);
         let group = ConsensusGroup {
             leader: Some("n2".to_owned()),
             replicas: vec!["n2".to_owned(), "n4".to_owned()],

@@ -15,7 +15,7 @@ use crate::active_faults::ActiveFaults;
 use crate::effect::Effect;
 use crate::event::{NemesisEvent, Phase};
 use crate::evidence::{Evidence, Proof};
-use crate::installed::{Installed, Unhealed};
+use crate::installed::{ClusterChanges, Unhealed};
 use crate::ledger::{Entry, FaultOutcome, Ledger, Step, split_proof};
 
 /// Returns the nanoseconds since the run began.
@@ -26,7 +26,7 @@ pub type OnEvent = Box<dyn Fn(&NemesisEvent) + Send + Sync>;
 
 /// The state shared by all injections of a run.
 pub(crate) struct Run {
-    pub(crate) installed: Installed,
+    pub(crate) installed: ClusterChanges,
     clock: Clock,
     stop: watch::Receiver<bool>,
     active: Mutex<ActiveFaults>,
@@ -134,7 +134,7 @@ impl Run {
         // Probes of an earlier nemesis on the same cluster must not be counted as ours.
         let first_nonce = RandomState::new().build_hasher().finish();
         Run {
-            installed: Installed::new(access, first_nonce),
+            installed: ClusterChanges::new(access, first_nonce),
             clock,
             stop,
             active: Mutex::new(active),

@@ -10,7 +10,7 @@ use crate::access::Targets;
 use crate::active_faults::Impact;
 use crate::deployment::Deployment;
 use crate::evidence::Proof;
-use crate::installed::Installed;
+use crate::installed::ClusterChanges;
 use crate::ledger::Step;
 use crate::run::Run;
 
@@ -55,7 +55,7 @@ impl Strike {
         self.flapping
     }
 
-    pub(crate) fn installed(&self) -> &Installed {
+    pub(crate) fn installed(&self) -> &ClusterChanges {
         &self.run.installed
     }
 
@@ -90,8 +90,8 @@ impl Strike {
             .extend(self.nodes().into_iter().map(str::to_owned));
     }
 
-    /// Waits until no other fault affects `node`, claims it until [`Strike::release_claim`], and returns
-    /// an injection context for that node alone. Used by faults that change one node at a time.
+    /// Waits until no other fault affects `node`, claims it until [`Strike::release_claim`], and
+    /// returns an injection context for that node alone.
     pub(crate) async fn claim_node(&self, node: &str) -> Strike {
         let mut narrowed = self.clone();
         let services = self.targets.processes(node).into_iter();

@@ -583,7 +583,7 @@ impl fmt::Display for Target {
 #[cfg(test)]
 impl Roster {
     /// A roster of the servers `n1..` and the clients `c1..`.
-    pub(crate) fn numbered(servers: usize, clients: usize) -> Roster {
+    pub(crate) fn with_size(servers: usize, clients: usize) -> Roster {
         Roster {
             servers: (1..=servers).map(|at| format!("n{at}")).collect(),
             clients: (1..=clients).map(|at| format!("c{at}")).collect(),
@@ -680,7 +680,7 @@ mod tests {
 
     #[test]
     fn an_unmatchable_target_is_not_reported_as_unknown() {
-        let single_server = Roster::numbered(1, 0);
+        let single_server = Roster::with_size(1, 0);
         for text in [
             "follower", "minority", "holder", "clients", "halves", "bridge", "n1", "all",
         ] {

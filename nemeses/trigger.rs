@@ -84,7 +84,7 @@ impl Occurrences {
     }
 
     /// Waits for the first occurrence of an event at or after a time.
-    pub(crate) async fn wait_for_first(&self, event: &TriggerEvent, from_ns: u64) -> Occurrence {
+    pub(crate) async fn wait_for_event(&self, event: &TriggerEvent, from_ns: u64) -> Occurrence {
         let (mut log, mut read) = (self.0.subscribe(), 0);
         loop {
             {

@@ -157,7 +157,7 @@ pub fn imperfect(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + C
 }
 
 /// Runs a generator with `threads` client threads until it is exhausted or `end` nanoseconds have
-/// passed, then completes the open operations. At equal invocation_times, completions precede invocations.
+/// passed, then completes the open operations. At equal times, completions precede invocations.
 ///
 /// # Panics
 /// If the generator uses a busy thread, or requests a poll at a time that has passed.
@@ -320,7 +320,7 @@ pub(crate) mod tests {
             .collect()
     }
 
-    /// The invocation invocation_times, if every operation succeeds after `latency`.
+    /// The invocation times, if every operation succeeds after `latency`.
     pub(crate) fn invocation_times(
         threads: usize,
         latency: u64,
@@ -329,7 +329,7 @@ pub(crate) mod tests {
         invocation_times_with(threads, perfect(latency), generator)
     }
 
-    /// The invocation invocation_times, with completions decided by `model`.
+    /// The invocation times, with completions decided by `model`.
     pub(crate) fn invocation_times_with(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,

@@ -151,11 +151,11 @@ fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let committed = history.ops_of(&[TXN]).rev().filter(|txn| txn.is_ok());
     let latest = committed.map(|txn| txn.input().to_json()).find(has_write);
     let key = latest.and_then(|steps| steps[0][1].as_u64()).unwrap_or(0);
-    final_reads::on_departing_member([0, key].map(|key| read_group(key, params.int("keys"))))
+    final_reads::on_departing_member([0, key].map(|key| read_group_txn(key, params.int("keys"))))
 }
 
 /// A transaction that reads the group of `size` keys that contains `key`.
-fn read_group(key: u64, size: u64) -> Op {
+fn read_group_txn(key: u64, size: u64) -> Op {
     let first = key / size * size;
     op(TXN).value(read_micro_ops(first..first + size))
 }
@@ -191,7 +191,7 @@ impl Generator for FinalReads {
             reads.update(update);
         } else if update.outcome.is_completion() {
             let keys = [0, update.value[0][1].as_u64().unwrap_or(0)];
-            let groups = keys.map(|key| read_group(key, self.size));
+            let groups = keys.map(|key| read_group_txn(key, self.size));
             self.reads = Some(final_reads::on_all_servers(&groups, &self.setup));
         }
     }

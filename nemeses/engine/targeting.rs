@@ -73,7 +73,7 @@ impl Nemesis {
                 changed.await;
             };
         }
-        self.occurrences.wait_for_first(&trigger.on, from_ns).await
+        self.occurrences.wait_for_event(&trigger.on, from_ns).await
     }
 
     /// Whether a fault may explain the absence of a leader or lock holder: it is being injected, is

@@ -41,7 +41,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         arm: |strike| {
             let expected =
                 ExpectedState::Shows(Symptom::Paced(strike.params().int(KBPS.name) * 1000));
-            links::steady_injection(strike, expected)
+            links::static_link_injection(strike, expected)
         },
     },
 };

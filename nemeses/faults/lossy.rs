@@ -51,7 +51,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
                 1.0.. => ExpectedState::Cut,
                 loss => ExpectedState::Lossy(loss),
             };
-            links::steady_injection(strike, expected)
+            links::static_link_injection(strike, expected)
         },
     },
 };

@@ -10,7 +10,7 @@ use params::{Param, ParamKind};
 use serde_json::{Value, json};
 
 use crate::clock_jumps::{
-    self, DIRECTION, EVERY, ahead_ns, describe_offset, is_within_tolerance, with_direction,
+    self, DIRECTION, EVERY, ahead_ns, describe_offset, is_within_tolerance, signed_by_direction,
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
@@ -85,7 +85,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
             Box::new(MachineClockInjection {
                 jump_ns,
                 offset_ns: jump_ns,
-                fast_ppm: with_direction(params, params.int(DRIFT.name)),
+                fast_ppm: signed_by_direction(params, params.int(DRIFT.name)),
                 set_ns: BTreeMap::new(),
                 strike,
             })

@@ -52,7 +52,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let expected = ExpectedState::Shows(Symptom::Reordered);
-            links::steady_injection(strike, expected)
+            links::static_link_injection(strike, expected)
         },
     },
 };

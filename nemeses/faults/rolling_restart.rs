@@ -109,7 +109,7 @@ impl Injection for RollingInjection {
             let server = self.current.insert(Termination::new(claimed, true));
             server.terminate(SIGTERM, grace).await?;
             system.reconfigure(strike.id(), node).await?;
-            server.start().await?;
+            server.restart().await?;
             let version = system.wait_ready(node).await?;
             server.verify_restarted().await?;
             self.restarted.push(format!("{node} ({version})"));
@@ -133,7 +133,7 @@ impl Injection for RollingInjection {
 
     async fn heal(&mut self) -> Proof {
         match &self.current {
-            Some(server) => server.start().await,
+            Some(server) => server.restart().await,
             None => Ok("no server is down".to_owned().into()),
         }
     }

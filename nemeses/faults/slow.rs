@@ -66,7 +66,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let expected = ExpectedState::Slow(min_delay(strike.params()));
-            links::steady_injection(strike, expected)
+            links::static_link_injection(strike, expected)
         },
     },
 };

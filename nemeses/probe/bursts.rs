@@ -13,7 +13,7 @@ use super::{
     ARRIVAL_TIMEOUT, Link, is_link_unimpaired, link_name, note_masked_links, pluralize, uncut_links,
 };
 use crate::evidence::{Evidence, Proof};
-use crate::installed::{Installed, LinkSnapshot};
+use crate::installed::{ClusterChanges, LinkSnapshot};
 
 /// The number of probes per burst. Over [`TRIES`] bursts, an event of probability 0.05 is missed
 /// less than once in 10^8 verifications.
@@ -36,7 +36,7 @@ pub(crate) enum Symptom {
 
 /// Verifies that probes are duplicated, reordered or rate-limited on all links that are not cut.
 pub(super) async fn probe_symptom(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     symptom: Symptom,
@@ -68,7 +68,7 @@ pub(super) async fn probe_symptom(
 
 /// Verifies that the policy `absent` has no effect, on the links that no other fault affects.
 pub(super) async fn probe_unaffected(
-    installed: &Installed,
+    installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     absent: &LinkPolicy,
@@ -105,7 +105,7 @@ pub(super) async fn probe_unaffected(
 
 /// Sends probe bursts on one link and port.
 struct Prober<'a> {
-    installed: &'a Installed,
+    installed: &'a ClusterChanges,
     link: &'a Link,
     port: Option<u16>,
     /// The combined policy of all faults on this link and port.
@@ -113,7 +113,11 @@ struct Prober<'a> {
 }
 
 impl<'a> Prober<'a> {
-    fn new(installed: &'a Installed, merged: &LinkSnapshot, link: &'a Link) -> Result<Self, Error> {
+    fn new(
+        installed: &'a ClusterChanges,
+        merged: &LinkSnapshot,
+        link: &'a Link,
+    ) -> Result<Self, Error> {
         let policy = *merged.matrix.get(&link.0, &link.1)?;
         Ok(Prober {
             installed,

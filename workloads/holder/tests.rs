@@ -48,7 +48,7 @@ impl LockService {
         }
     }
 
-    fn complete(&mut self, now: u64, op: &Invocation) -> Completion {
+    fn complete_with_pause(&mut self, now: u64, op: &Invocation) -> Completion {
         let (from, until) = self.freeze;
         if (from..until).contains(&now) {
             let holder = self.lease.map(|(thread, ..)| thread);
@@ -118,7 +118,7 @@ fn fencing_token(event: &Event) -> Option<u64> {
 
 fn simulate_holders(given: Value, mut service: LockService, end: u64) -> Trace {
     simulate(holders(given, 3, 7), 3, end, move |now, op| {
-        service.complete(now, op)
+        service.complete_with_pause(now, op)
     })
 }
 
@@ -208,7 +208,7 @@ fn nearly_every_paused_naive_holder_makes_a_stale_write() {
             ..LockService::new(false, (from, from + 5 * S + seed * 7 * MS))
         };
         let trace = simulate(holders(json!({}), 3, seed), 3, 30 * S, |now, op| {
-            service.complete(now, op)
+            service.complete_with_pause(now, op)
         });
         frozen += u32::from(service.frozen.is_some());
         caught += u32::from(count_stale_writes(&trace).0 > 0);
@@ -295,7 +295,7 @@ fn keys_and_servers_are_divided_among_the_threads() {
     let given = json!({"keys": 2, "clients": 4, "route": "fixed", "ttl": "1s"});
     let mut services = [(); 2].map(|()| LockService::new(true, (0, 0)));
     let trace = simulate(holders(given, 4, 1), 4, 30 * S, move |now, op| {
-        services[op.thread % 2].complete(now, op)
+        services[op.thread % 2].complete_with_pause(now, op)
     });
     for event in trace.invocations() {
         assert_eq!(event.key, format!("L{}", event.thread % 2));

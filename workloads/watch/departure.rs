@@ -3,7 +3,7 @@
 use history::History;
 use params::Params;
 
-use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WRITE, open_watch};
+use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WRITE, watch_request};
 use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 
@@ -44,7 +44,7 @@ impl Generator for Replay {
         } else if self.is_open {
             op(POLL).next(context)
         } else {
-            let (f, value) = open_watch(self.next, self.extra);
+            let (f, value) = watch_request(self.next, self.extra);
             op(f).value(value).next(context)
         }
     }

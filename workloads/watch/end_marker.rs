@@ -4,7 +4,7 @@
 use params::Params;
 use serde_json::Value;
 
-use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WATCH, WRITE, open_watch};
+use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WATCH, WRITE, watch_request};
 use crate::generator::{Context, EachOk, Generator, Next, Outcome, Update, each_ok, op};
 use crate::workload::Setup;
 
@@ -77,7 +77,7 @@ impl Generator for EndMarker {
         let op = match watcher.is_polling {
             true => op(POLL),
             false => {
-                let (f, value) = open_watch(revision, self.has_extra_watches.then_some(0));
+                let (f, value) = watch_request(revision, self.has_extra_watches.then_some(0));
                 op(f).value(value).on_server(watcher.server)
             }
         };

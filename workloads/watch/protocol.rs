@@ -15,7 +15,7 @@ pub(super) const COMPACT: &str = "compact";
 pub(super) const POLL_AFTER_NS: u64 = 10_000_000;
 
 /// The function and argument that open a watch.
-pub(super) fn open_watch(from: u64, extra: Option<u64>) -> (&'static str, Value) {
+pub(super) fn watch_request(from: u64, extra: Option<u64>) -> (&'static str, Value) {
     match extra {
         None => (WATCH, json!({ "from": from })),
         Some(extra) => (MULTI_WATCH, json!({ "from": from, "extra": extra })),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::protocol::{
     COMPACT, MULTI_WATCH, POLL, POLL_AFTER_NS, PollResult, REQUEST_PROGRESS, WATCH, WRITE,
-    open_watch,
+    watch_request,
 };
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 use crate::holder::CLIENT_EXITED;
@@ -158,7 +158,7 @@ impl Generator for Watchers {
             Some(revision) if watcher.may_compact => (COMPACT, json!(revision)),
             _ if watcher.f == WATCH => {
                 let extra = Some(self.params.int("extra-watches")).filter(|&extra| extra > 0);
-                open_watch(watcher.from.max(first_write), extra)
+                watch_request(watcher.from.max(first_write), extra)
             }
             _ => (watcher.f, Value::Null),
         };
