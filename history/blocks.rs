@@ -19,13 +19,11 @@ use crate::values::Values;
 
 pub(crate) const MAGIC: &[u8] = b"JEPSEN";
 
-/// The offset of the first block.
 const FIRST_BLOCK: usize = 18;
 
 /// The possible lengths of a block header: as Jepsen writes it, and as its specification says.
 const HEADER_LENS: [usize; 2] = [28, 14];
 
-/// An error at byte offset `at`.
 pub(crate) fn byte_error(at: usize, message: impl Into<String>) -> Error {
     Error::Binary {
         at: at as u64,
@@ -63,7 +61,6 @@ pub(crate) struct Blocks<'t> {
 }
 
 impl<'t> Blocks<'t> {
-    /// Parses the block index.
     pub(crate) fn of(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
         let version = integer(text, 6, 4)?;
         if version > 1 {
@@ -118,7 +115,6 @@ impl<'t> Blocks<'t> {
         }
     }
 
-    /// The block at this byte offset.
     pub(crate) fn block_at(&self, offset: usize) -> Result<Block, Error> {
         parse_block(self.text, offset, self.header_len)
     }
@@ -148,7 +144,6 @@ impl<'t> Blocks<'t> {
     }
 }
 
-/// Converts a Fressian error to a history error.
 pub(crate) fn decode_error(error: DecodeError) -> Error {
     byte_error(error.at, error.message)
 }
@@ -176,7 +171,6 @@ fn read_offset(text: &[u8], at: usize) -> Result<usize, Error> {
     }
 }
 
-/// The end offset of the block that starts at `at`.
 fn block_end(text: &[u8], at: usize) -> Result<usize, Error> {
     let length = integer(text, at, 8)?;
     let end = usize::try_from(length)

@@ -112,7 +112,6 @@ impl HistoryBuilder {
         self.append(row)
     }
 
-    /// Appends an event whose names are already interned.
     pub(crate) fn append(&mut self, row: Row) -> Result<(), Error> {
         let index = self.history.len();
         let inconsistent = |message: String| Error::Inconsistent { index, message };
@@ -232,12 +231,10 @@ impl HistoryBuilder {
         self.finish()
     }
 
-    /// The arena of packed values.
     pub(crate) fn values(&mut self) -> &mut Values {
         &mut self.history.values
     }
 
-    /// An estimate of the heap memory in use, in bytes.
     pub(crate) fn heap_bytes(&self) -> u64 {
         let names = self.process_ids.capacity() * (size_of::<(Process, u32)>() + 1)
             + self.key_ids.capacity() * (size_of::<(KeyName, u32)>() + 1);
@@ -249,17 +246,14 @@ impl HistoryBuilder {
         &self.history
     }
 
-    /// Interns a function name.
     pub(crate) fn function(&mut self, name: &str) -> u32 {
         self.history.function_names.intern(name)
     }
 
-    /// Interns a node name.
     pub(crate) fn node(&mut self, name: &str) -> u32 {
         self.history.node_names.intern(name)
     }
 
-    /// Interns an error message.
     pub(crate) fn error(&mut self, text: &str) -> u32 {
         self.history.error_names.intern(text)
     }
@@ -400,7 +394,6 @@ impl HistoryBuilder {
         txn
     }
 
-    /// Interns a process.
     pub(crate) fn process_id(&mut self, process: &Process) -> u32 {
         if let Some(&id) = self.process_ids.get(process) {
             return id;
@@ -412,7 +405,6 @@ impl HistoryBuilder {
         id
     }
 
-    /// Interns a key.
     pub(crate) fn key(&mut self, packed: Packed) -> u32 {
         let name = if packed.is_scalar() {
             KeyName::Packed(packed.bits())

@@ -46,7 +46,6 @@ pub(crate) fn decompressor<'r>(begin: &[u8]) -> Option<fn(Input<'r>) -> Input<'r
     }
 }
 
-/// A reader that decompresses concatenated zstd frames.
 struct ZstdReader<R> {
     packed: BufReader<R>,
     decoder: FrameDecoder,

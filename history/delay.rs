@@ -61,7 +61,6 @@ impl History {
         self.permuted(&order)
     }
 
-    /// A copy with the events permuted into `order`.
     fn permuted(&self, order: &[usize]) -> History {
         let mut new_index = vec![NONE; order.len()];
         for (at, &event) in (0..).zip(order) {

@@ -21,7 +21,6 @@ const SUFFIXES: &[&str] = &[".zst", "", ".gz"];
 /// The file with one client's operations in a report of etcd's robustness tests.
 pub(crate) const OPERATIONS: &str = "operations.json";
 
-/// The location of a history.
 #[derive(Debug)]
 pub(crate) enum Location {
     File(PathBuf),
@@ -97,7 +96,6 @@ fn client_files_in(directory: &Path) -> Vec<PathBuf> {
 /// A results file that was given in place of a history.
 #[derive(Debug)]
 pub(crate) struct ResultsFile {
-    /// A description of the file, for messages.
     description: String,
 }
 

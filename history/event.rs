@@ -22,7 +22,6 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The inverse of [`Kind::name`].
     #[inline]
     pub(crate) fn parse(name: &str) -> Option<Kind> {
         match name {

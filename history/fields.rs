@@ -20,7 +20,6 @@ pub(crate) const WELL_KNOWN: &[&str] = &[
     "ttl_ms",
 ];
 
-/// The extra fields of a history's events.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Fields {
     /// The names of the fields to keep.

@@ -22,12 +22,10 @@ pub(crate) type Decoded<T> = Result<T, DecodeError>;
 
 #[derive(Debug)]
 pub(crate) struct DecodeError {
-    /// The byte offset of the error.
     pub(crate) at: usize,
     pub(crate) message: String,
 }
 
-/// A tag name and its number of fields.
 #[derive(Debug, Clone)]
 pub(crate) struct Tag {
     pub(crate) name: String,
@@ -42,7 +40,6 @@ pub(crate) enum Length {
     Open,
 }
 
-/// A Fressian decoder: input, position and caches.
 pub(crate) struct Fressian<'t> {
     text: &'t [u8],
     at: usize,
@@ -56,7 +53,6 @@ pub(crate) struct Fressian<'t> {
 const END: u8 = 0xfd;
 
 impl<'t> Fressian<'t> {
-    /// A decoder that starts at offset `at`.
     pub(crate) fn new(text: &'t [u8], at: usize) -> Fressian<'t> {
         Fressian {
             text,
@@ -85,7 +81,6 @@ impl<'t> Fressian<'t> {
         Err(DecodeError { at, message })
     }
 
-    /// An estimate of the caches' heap memory, in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.cached.capacity() * size_of::<Option<Packed>>()
             + self.tags.capacity() * size_of::<Tag>()
@@ -242,7 +237,6 @@ impl<'t> Fressian<'t> {
         }
     }
 
-    /// Decodes one value into `values`.
     pub(crate) fn value(&mut self, values: &mut Values) -> Decoded<Packed> {
         self.nested_value(values, 0)
     }

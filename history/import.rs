@@ -123,7 +123,6 @@ impl Importer {
         self.builder.history().len()
     }
 
-    /// An estimate of the heap memory in use, in bytes.
     pub(crate) fn heap_bytes(&self) -> u64 {
         let slots = self.numbered.capacity() + self.hashed.capacity() + self.named.capacity();
         self.builder.heap_bytes()
@@ -139,12 +138,10 @@ impl Importer {
         self.builder.values()
     }
 
-    /// The index of a field that is to be kept.
     pub(crate) fn field_index(&self, name: &str) -> Option<usize> {
         self.fields.field_index(name)
     }
 
-    /// Interns a process name.
     pub(crate) fn process_label(&mut self, name: &str) -> ProcessLabel {
         ProcessLabel::Name(self.names.intern(name))
     }
@@ -321,7 +318,6 @@ impl Importer {
         }
     }
 
-    /// Creates a process for an invocation that names none.
     fn new_anonymous_process(&mut self, draft: &Draft) -> u32 {
         let name = Process::Name(format!("op{}", self.len()));
         let process = self.builder.process_id(&name);
@@ -396,7 +392,6 @@ impl Importer {
         time
     }
 
-    /// Updates the evidence on whether values are `[key, value]` pairs.
     fn update_shape(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
         let Some(value) = value else {
             return;

@@ -241,7 +241,6 @@ impl Names {
     }
 }
 
-/// A cursor over one line.
 struct Scan<'t> {
     text: &'t [u8],
     at: usize,

@@ -191,7 +191,6 @@ impl Mapping {
         REWRITES.iter().map(|&(name, _)| name)
     }
 
-    /// Whether a rule assigns the role `key`.
     pub(crate) fn has_key(&self) -> bool {
         self.fields.iter().any(|rule| rule.role == "key")
     }

@@ -17,7 +17,6 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// The maximum size of an event in bytes. Parsing one takes many times its size in memory.
 pub(crate) const EVENT_BYTES_MAX: usize = 16 << 20;
 
-/// A buffered input and the current position in it.
 pub(crate) struct Source<'r> {
     name: String,
     input: Box<dyn Read + 'r>,
@@ -95,7 +94,6 @@ impl<'r> Source<'r> {
         self.is_at_end
     }
 
-    /// Consumes `count` bytes.
     pub(crate) fn take(&mut self, count: usize) {
         let (lines, column) = self.position_ahead(count);
         self.lines = lines;
@@ -210,7 +208,6 @@ impl<'r> Source<'r> {
         Ok(rest)
     }
 
-    /// Sets the memory limit in bytes.
     pub(crate) fn limit(&mut self, bytes_max: Option<u64>) {
         self.bytes_max = bytes_max.unwrap_or(u64::MAX);
     }
@@ -243,7 +240,6 @@ impl<'r> Source<'r> {
 /// The extent of the next line of a [`Source`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Line {
-    /// The length without the newline.
     pub(crate) len: usize,
     /// Whether the line ends with a newline.
     pub(crate) ended: bool,

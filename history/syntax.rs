@@ -11,7 +11,6 @@ use std::borrow::Cow;
 
 pub(crate) use values::ValueReader;
 
-/// The syntax of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Edn,
@@ -61,7 +60,6 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// The current byte offset.
     #[inline]
     pub(crate) fn at(&self) -> usize {
         self.at
@@ -83,7 +81,6 @@ impl<'t> Cursor<'t> {
         SyntaxError::Invalid(Box::new((at, message)))
     }
 
-    /// The byte at the current position.
     #[inline]
     fn byte(&self, expected: &'static str) -> Parsed<u8> {
         match self.text.get(self.at) {

@@ -259,7 +259,6 @@ impl Values {
         self.txns.mops.len()
     }
 
-    /// Discards the micro-operations from index `len` on.
     pub(crate) fn truncate_mops(&mut self, len: usize) {
         self.txns.mops.truncate(len);
     }

@@ -70,7 +70,6 @@ impl Packed {
         Packed((int as u64) << 3 | INT)
     }
 
-    /// The transaction of the `len` micro-operations from index `start`.
     pub(crate) fn txn(start: usize, len: usize) -> Packed {
         assert!(
             (len as u64) < INVOCATION,
@@ -96,7 +95,6 @@ impl Packed {
         is_placeholder.then(|| self.range().start)
     }
 
-    /// The inverse of [`Packed::bits`].
     pub(crate) fn from_bits(bits: u64) -> Packed {
         Packed(bits)
     }
@@ -149,7 +147,6 @@ impl Packed {
         start..start + (self.payload() & (most - 1)) as usize
     }
 
-    /// Whether this is a transaction flagged as an invocation.
     pub(crate) fn is_invocation(self) -> bool {
         self.tag() == TXN && self.payload() & INVOCATION != 0
     }
@@ -213,7 +210,6 @@ impl Values {
         }
     }
 
-    /// Packs a list of packed values.
     pub(crate) fn pack_list(&mut self, items: &[Packed]) -> Packed {
         self.pack_slice(items, LIST)
     }
@@ -297,7 +293,6 @@ impl Values {
         }
     }
 
-    /// Releases unused capacity.
     pub(crate) fn shrink_to_fit(&mut self) {
         self.arena.shrink_to_fit();
         self.numbers.shrink_to_fit();

@@ -9,66 +9,38 @@
 /// The kind of an anomaly, without its `-process` or `-realtime` suffix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Base {
-    /// An element is in a list more than once, though it was appended once.
     DuplicateElements,
-    /// The inferred version order of a key has a cycle.
     CyclicVersions,
-    /// A read of a value that no transaction wrote.
     GarbageRead,
-    /// Two reads of one list, neither a prefix of the other.
     IncompatibleOrder,
-    /// A read of an aborted transaction's write.
     G1a,
-    /// A committed write on top of an aborted transaction's write.
     DirtyUpdate,
-    /// A read of a transaction's intermediate write.
     G1b,
-    /// A read that contradicts its own transaction's earlier reads or writes.
     Internal,
-    /// A read of a value that its own transaction writes later.
     FutureRead,
-    /// A cycle of write dependencies.
     G0,
-    /// A cycle of write and read dependencies.
     G1c,
-    /// A transaction observes another, then reads a version older than that transaction's write.
     ObservedVanishes,
-    /// A transaction observes only some of the writes of another transaction or of its session.
     FracturedRead,
-    /// A transaction reads a version that was overwritten in its causal past.
     CausalityViolation,
-    /// A transaction overwrites a version newer than the one it read.
     LostUpdate,
-    /// A transaction reads a version older than one that its earlier operations depend on.
     GMonotonic,
-    /// No monotonic sequence of per-read snapshots explains the reads.
     GMsr,
-    /// No choice of per-transaction snapshots explains the reads.
     PrefixViolation,
-    /// A cycle with one anti-dependency.
     GSingle,
-    /// A cycle with anti-dependencies, no two of them adjacent.
     GNonadjacent,
-    /// A cycle with two adjacent item anti-dependencies.
     G2Item,
-    /// A cycle with at most one read-only transaction.
     GUpdate,
-    /// A cycle with item or predicate anti-dependencies.
     G2,
-    /// No choice of snapshots explains the reads without a write-write conflict.
     NoSnapshotOrder,
-    /// No serial order of the transactions explains the reads.
     NoSerialOrder,
 }
 
 /// The weakest order, in addition to data dependencies, that an anomaly depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Needs {
-    /// Data dependencies only.
     Data,
-    /// Session order.
     Process,
-    /// Real-time order.
     Realtime,
 }
 
@@ -77,7 +49,6 @@ impl Needs {
     pub(crate) const ALL: [Needs; 3] = [Needs::Data, Needs::Process, Needs::Realtime];
 }
 
-/// An anomaly kind and the order that it depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Anomaly {
     pub(crate) needs: Needs,
@@ -91,7 +62,6 @@ impl From<Base> for Anomaly {
 }
 
 impl Base {
-    /// The anomaly of this kind that depends on the order `needs`.
     pub(crate) const fn with(self, needs: Needs) -> Anomaly {
         Anomaly { needs, base: self }
     }

@@ -19,7 +19,6 @@ pub(crate) struct CycleAnomaly {
     pub(crate) anomaly: Anomaly,
     /// The number of components that contain such a cycle.
     pub(crate) components: u64,
-    /// The shortest cycle found.
     pub(crate) cycle: Cycle,
     /// Whether the search proved that no cycle is shorter.
     pub(crate) is_shortest: bool,
@@ -61,7 +60,6 @@ pub(crate) fn order_deps(needs: Needs) -> Deps {
     }
 }
 
-/// Finds all cycle anomalies.
 pub(crate) fn find(dsg: &Dsg, budget: &Budget) -> Cycles {
     let mut cycles = Cycles::default();
     if let Err(exhausted) = search_all_classes(dsg, budget, &mut cycles) {
@@ -116,7 +114,6 @@ pub(crate) fn find_classes(
     cycles
 }
 
-/// All data, session and real-time dependencies.
 pub(crate) const ALL: Deps = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw, Dep::Session, Dep::Realtime]);
 
 /// The subgraph of the vertices that lie on cycles; `None` if the graph is acyclic.
@@ -164,7 +161,6 @@ fn search_all_classes(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result
     Ok(())
 }
 
-/// Extracts the component with these members as a graph of its own.
 fn extract_component<'d>(
     dsg: &'d Dsg,
     subgraph: &Subgraph,

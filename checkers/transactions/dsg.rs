@@ -16,7 +16,6 @@ use verdict::{Budget, Exhausted};
 use super::graph::{Dep, Edge, Edges, Graph};
 use super::id::number;
 
-/// A dependency graph with real-time order.
 pub(crate) struct Dsg {
     /// Vertices below [`Dsg::txns`] are transactions; the rest are set vertices.
     pub(crate) graph: Graph,
@@ -32,7 +31,6 @@ const NONE: u32 = u32::MAX;
 const SPEND_EVERY: usize = 1 << 14;
 
 impl Dsg {
-    /// The number of transactions.
     pub(crate) fn txns(&self) -> usize {
         self.after.len()
     }
@@ -140,7 +138,6 @@ fn add_suffix_edges(edges: &mut Edges, suffixes: &[usize], first: usize, txn_cou
     }
 }
 
-/// An induced subgraph of a [`Dsg`].
 pub(crate) struct Subgraph {
     /// The original vertex of each member. Further vertices are real-time and session suffixes.
     pub(crate) members: Vec<u32>,

@@ -44,12 +44,10 @@ impl<'h> Transactions<'h> {
         self.history.event(event as usize)
     }
 
-    /// Formats a key or an element.
     pub(crate) fn value(&self, word: Word) -> String {
         words::value(self.history.word(word))
     }
 
-    /// Formats the key with this id.
     pub(crate) fn key(&self, key: u32) -> String {
         self.value(self.keys.word(key))
     }

@@ -38,7 +38,6 @@ impl Dep {
     ];
 }
 
-/// A set of dependency kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Deps(u8);
 
@@ -63,7 +62,6 @@ impl Deps {
     }
 }
 
-/// An outgoing edge: target vertex and dependency kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Edge(u32);
 
@@ -147,7 +145,6 @@ impl Graph {
         self.edges.len()
     }
 
-    /// The outgoing edges of a vertex.
     pub(crate) fn outgoing(&self, vertex: u32) -> &[Edge] {
         let vertex = vertex as usize;
         &self.edges[self.starts[vertex] as usize..self.starts[vertex + 1] as usize]
@@ -202,7 +199,6 @@ impl Graph {
 pub(crate) struct Components {
     /// The component of each vertex. Edges between components lead to the lower number.
     pub(crate) of: Vec<u32>,
-    /// The number of components.
     pub(crate) count: u32,
 }
 

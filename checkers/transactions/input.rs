@@ -178,7 +178,6 @@ impl Keys {
         self.words.len()
     }
 
-    /// The key with this id.
     pub(crate) fn word(&self, key: u32) -> Word {
         self.words[key as usize]
     }

@@ -243,7 +243,6 @@ pub(crate) static NAMES: [&str; NAME_COUNT] = {
     names
 };
 
-/// The parameter that selects the isolation level.
 pub(crate) const LEVEL: Param = Param {
     name: "level",
     takes: Takes::Word(&NAMES),

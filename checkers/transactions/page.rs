@@ -166,7 +166,6 @@ pub fn add(page: &mut String) {
     }
 }
 
-/// Formats names as a comma-separated list of Markdown code spans.
 fn code_list(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
     let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
     names.join(", ")

@@ -54,7 +54,6 @@ pub(crate) struct Registers {
     pub(crate) previous: Vec<u32>,
     pub(crate) cases: BTreeMap<Base, Cases>,
     pub(crate) ambiguous: Option<Ambiguous>,
-    /// The number of reads checked.
     pub(crate) read_count: u64,
     key_count: usize,
 }
@@ -167,7 +166,6 @@ impl Registers {
         &self.reads[self.read_starts[txn] as usize..self.read_starts[txn + 1] as usize]
     }
 
-    /// The external reads of all transactions.
     pub(crate) fn all_reads(&self) -> &[Read] {
         &self.reads
     }
@@ -204,7 +202,6 @@ impl Registers {
     }
 }
 
-/// The previous committed transaction in each transaction's session.
 fn session_predecessors(txns: &Transactions<'_>, committed: &[bool]) -> Vec<u32> {
     let mut last = vec![NEVER; txns.session_count as usize];
     let sessions = txns.session.iter().zip(committed);
@@ -299,7 +296,6 @@ impl<'a, 'h> Scan<'a, 'h> {
         mops
     }
 
-    /// Records the writes of a transaction.
     fn record_writes(&mut self, txn: u32) -> Result<(), Malformed> {
         let outcome = self.txns.outcome[txn as usize];
         self.found.committed.push(outcome == Outcome::Ok);

@@ -47,7 +47,6 @@ pub(crate) struct Cases {
     pub(crate) first: Case,
 }
 
-/// The parameter that applies session order at every level.
 pub(crate) const SESSION_ORDER: Param = Param {
     name: "session_order",
     takes: Takes::Word(&["level", "always"]),
@@ -64,7 +63,6 @@ pub(crate) struct Criterion {
 }
 
 impl Criterion {
-    /// Reads the requirement from the header parameters.
     pub(crate) fn of(header: &Header) -> Criterion {
         let name = LEVEL.word(header);
         Criterion {
@@ -111,7 +109,6 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Adds an anomaly with its number of instances and one counterexample.
     pub(crate) fn add(&mut self, anomaly: Anomaly, count: u64, example: Counterexample) {
         self.entries.insert(anomaly, Entry { count, example });
     }
@@ -158,7 +155,6 @@ impl Report {
         forbidden.map(|(_, entry)| entry.example.clone()).collect()
     }
 
-    /// Derives the verdict, counts and notes.
     pub(crate) fn into_checked(self, spec: Criterion) -> Checked {
         let broken = |anomaly: &Anomaly| spec.forbids(*anomaly);
         let worst = self.entries.keys().copied().find(broken);

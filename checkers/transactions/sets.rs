@@ -22,7 +22,6 @@ pub(crate) fn are_worthwhile(readers: usize, writers: usize) -> bool {
     readers * writers > PAIRS_MAX.max(4 * (readers + writers))
 }
 
-/// The number of set vertices needed for this many writers.
 pub(crate) fn vertex_count(writers: usize) -> usize {
     2 * writers
 }

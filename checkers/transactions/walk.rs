@@ -48,7 +48,6 @@ pub(crate) enum Class {
 }
 
 impl Class {
-    /// The anomaly kind that a cycle of this class shows.
     pub(crate) fn base(self) -> Base {
         match self {
             Class::G0 => Base::G0,
@@ -73,7 +72,6 @@ impl Class {
         }
     }
 
-    /// The minimum length of a cycle of this class.
     fn min_len(self) -> usize {
         if self == Class::GNonadjacent { 4 } else { 2 }
     }
@@ -172,7 +170,6 @@ pub(crate) struct Component<'d> {
 }
 
 impl Component<'_> {
-    /// Finds a shortest cycle of `class`.
     pub(crate) fn shortest_cycle(
         &self,
         class: Class,

@@ -44,7 +44,6 @@ use super::report::Report;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The history satisfies the level.
     Satisfied,
     /// The history violates the level: each step must commit before the next, and the last before
     /// the first.

@@ -166,11 +166,8 @@ enum CheckError {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Method {
-    /// By dependency cycles alone.
     Cycles,
-    /// By the visibility axioms of a weak level.
     Visibility(Visibility),
-    /// By searching for a transaction order.
     Order(Points),
 }
 
@@ -415,7 +412,6 @@ impl Check<'_, '_> {
     }
 }
 
-/// Builds the graph of the known dependencies.
 fn dependency_graph(registers: &Registers, versions: Option<&Versions<'_>>) -> Graph {
     let (sets, add_versions) = versions.map(Versions::dependencies).unzip();
     Graph::build(registers.len() + sets.unwrap_or(0), |edges: &mut Edges| {

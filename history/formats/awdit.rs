@@ -87,7 +87,6 @@ impl Reader for Awdit {
     }
 }
 
-/// Adds a micro-operation to the transaction that is being built.
 pub(super) fn push(values: &mut Values, kind: MopKind, key: i64, value: i64) {
     let mut word = |number: i64| {
         let packed = values.pack_integer(i128::from(number));

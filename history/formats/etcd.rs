@@ -45,7 +45,6 @@ impl Reader for Etcd {
     }
 }
 
-/// Reads the clients' files into one history.
 pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read, Error> {
     let mut operations = Operations::default();
     let mut damage = None;
@@ -181,7 +180,6 @@ impl Datum {
 /// The length in bytes from which values are hashed.
 const HASHED_FROM_LEN: usize = 20;
 
-/// The 32-bit FNV-1a hash.
 fn fnv(bytes: &[u8]) -> u64 {
     let hash = bytes.iter().fold(0x811c_9dc5u32, |hash, &byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)

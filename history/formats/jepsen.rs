@@ -56,7 +56,6 @@ impl Reader for Jepsen {
     }
 }
 
-/// Reads the operations from the blocks of a file.
 struct OpReader<'t, 's, 'r> {
     text: &'t [u8],
     importer: Importer,

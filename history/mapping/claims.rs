@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use crate::{History, Kind, Op, Outcome, is_grant};
 
-/// Rewrites the operations with these invocations.
 pub(super) fn rewrite(history: &mut History, claims: &[usize]) {
     if claims.is_empty() {
         return;

@@ -10,7 +10,6 @@ fn read(text: &str) -> History {
         .history
 }
 
-/// Parses `text` as the value of an operation.
 fn value(text: &str) -> Value {
     let history = read(&format!(
         "{{:type :invoke, :process 0, :f :x, :value {text}}}"

@@ -10,7 +10,6 @@ use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::report::Case;
 
-/// Renders counterexamples for list-append transactions.
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
@@ -18,7 +17,6 @@ pub(crate) struct Explainer<'a, 'h> {
 }
 
 impl<'h> Explainer<'_, 'h> {
-    /// Explains an instance of a non-cycle anomaly.
     pub(crate) fn explain_case(self, base: Base, case: &Case) -> Counterexample {
         let txns = self.txns;
         let mut names = Names::default();
@@ -82,13 +80,11 @@ impl<'h> Explainer<'_, 'h> {
         case_example(txns, base, case, &text, &of_other)
     }
 
-    /// Whether the other transaction of `case` read the same version.
     fn other_read_same_version(self, case: &Case) -> bool {
         let mut lists = case.other.into_iter().flat_map(|txn| self.lists_read(txn));
         lists.any(|(key, list)| key == case.key && list.last().copied() == case.element)
     }
 
-    /// Explains the dependency of `to` on `from`.
     pub(crate) fn explain_edge(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
         let (a, b) = (names.of(from), names.of(to));
         let txns = self.txns;

@@ -34,7 +34,6 @@ impl Writer {
         self.txn().filter(|_| !self.is_failed())
     }
 
-    /// Whether the transaction aborted.
     pub(crate) fn is_failed(self) -> bool {
         self != Writer::NONE && self.0 & 2 != 0
     }
@@ -104,7 +103,6 @@ pub(crate) enum Malformed {
     Twice { first: u32, second: u32 },
 }
 
-/// An appended element and its transaction.
 pub(crate) type Append = (Word, u32);
 
 impl Lists {
@@ -211,7 +209,6 @@ impl Lists {
         Ok(())
     }
 
-    /// Whether a transaction is known to have committed.
     pub(crate) fn committed(&self, txns: &Transactions<'_>, txn: u32) -> bool {
         match txns.outcome[txn as usize] {
             Outcome::Ok => true,
@@ -264,7 +261,6 @@ impl Lists {
         &self.unobserved[start..start + len]
     }
 
-    /// The unobserved appends to all keys, as key and transaction.
     pub(crate) fn all_unobserved(&self) -> &[(u32, u32)] {
         &self.unobserved
     }

@@ -37,7 +37,6 @@ pub(crate) struct ReadFindings {
     pub(crate) reads: u64,
 }
 
-/// Scans all reads of committed transactions.
 pub(crate) fn scan_reads(txns: &Transactions<'_>, lists: &Lists) -> ReadFindings {
     let mut scan = Scan {
         txns,

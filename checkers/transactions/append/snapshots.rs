@@ -25,7 +25,6 @@ use crate::id::number;
 use crate::input::{NEVER, Transactions};
 use crate::walk::{Class, Cycle};
 
-/// Finds cycles of `class` among read and commit points.
 pub(super) fn find(
     txns: &Transactions<'_>,
     lists: &Lists,
@@ -162,7 +161,6 @@ impl<'a, 'h> Points<'a, 'h> {
         }
     }
 
-    /// Converts a cycle of points into a cycle of transactions.
     fn to_txn_cycle(&self, cycle: &mut Cycle) {
         let first = self.txns.len();
         let txn = |vertex: u32| match (vertex as usize).checked_sub(first) {

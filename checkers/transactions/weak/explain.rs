@@ -10,7 +10,6 @@ use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, Registers};
 
-/// Renders counterexamples for weak isolation levels.
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
@@ -23,7 +22,6 @@ pub(crate) struct Explainer<'a, 'h> {
 const BETWEEN_MAX: usize = 4;
 
 impl Explainer<'_, '_> {
-    /// Explains a cycle of commit-order constraints.
     pub(crate) fn explain_violation(
         self,
         sees: Visibility,
@@ -178,7 +176,6 @@ impl Explainer<'_, '_> {
         None
     }
 
-    /// Formats the last write of `txn` to `key`.
     fn write_text(self, txn: u32, key: u32) -> String {
         crate::explain::write_text(self.txns, txn, key)
     }

@@ -16,7 +16,6 @@ pub(crate) enum Visibility {
 }
 
 impl Visibility {
-    /// The anomaly kind that a violation is reported as.
     pub(crate) fn base(self) -> Base {
         match self {
             Visibility::Observed => Base::ObservedVanishes,

@@ -17,7 +17,6 @@ use crate::input::Transactions;
 use crate::registers::{Ambiguous, INIT, Registers};
 use crate::report::Case;
 
-/// Renders counterexamples for register transactions.
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a, 'h> {
     pub(super) txns: &'a Transactions<'h>,
@@ -26,7 +25,6 @@ pub(super) struct Explainer<'a, 'h> {
 }
 
 impl Explainer<'_, '_> {
-    /// Explains an instance of a non-cycle anomaly.
     pub(super) fn explain_case(self, base: Base, case: &Case) -> Counterexample {
         let mut names = Names::default();
         let (txn, other) = (names.of(case.txn), case.other.map(|other| names.of(other)));
@@ -141,7 +139,6 @@ impl Explainer<'_, '_> {
         ))
     }
 
-    /// Explains the dependency of `to` on `from`.
     pub(super) fn explain_edge(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
         let (a, b) = (names.of(from), names.of(to));
         match dep {
@@ -381,7 +378,6 @@ impl ProofExplainer<'_, '_> {
     }
 }
 
-/// Explains that a read matches two writes.
 pub(super) fn explain_ambiguity(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
     let value = match ambiguous.mop.value() {
         MopValue::One(word) => txns.value(word),

@@ -47,7 +47,6 @@ const SPEND_EVERY: u64 = 1 << 14;
 /// The number of conflicts before the first restart; it grows by half after each restart.
 const RESTART_AFTER: u64 = 100;
 
-/// Searches for an order that explains all reads.
 pub(super) fn find(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
     let registers = query.registers;
     let members = (0..).take(registers.len());

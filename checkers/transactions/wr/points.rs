@@ -20,7 +20,6 @@ pub(super) enum Points {
 }
 
 impl Points {
-    /// The anomaly kind to report if no order exists.
     pub(super) fn base(self) -> Base {
         match self {
             Points::One => Base::NoSerialOrder,

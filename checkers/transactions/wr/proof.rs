@@ -14,7 +14,6 @@ use crate::anomalies::Needs;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
 
-/// The reason why one point precedes another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepReason {
     /// A transaction reads before it commits.
@@ -42,7 +41,6 @@ pub(super) struct Step {
     because: Vec<usize>,
 }
 
-/// Steps that show that there is no order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Proof {
     pub(super) steps: Vec<Step>,

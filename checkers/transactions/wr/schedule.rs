@@ -23,7 +23,6 @@ use crate::registers::INIT;
 pub(super) struct Premises {
     /// The indices of the links involved.
     pub(super) links: BTreeSet<u32>,
-    /// The transactions involved.
     pub(super) txns: BTreeSet<u32>,
     /// The transactions whose real-time predecessors are involved.
     pub(super) began: BTreeSet<u32>,
@@ -48,7 +47,6 @@ struct Link {
     other: Option<Pair>,
 }
 
-/// Marks the absence of a link.
 const NONE: u32 = u32::MAX;
 /// Marks a real-time edge in place of a link.
 const TIME: u32 = u32::MAX - 1;
@@ -71,7 +69,6 @@ pub(super) struct Schedule<'a> {
     by: Vec<(u32, u32)>,
     round: u32,
     rest: Vec<u32>,
-    /// The number of points visited.
     pub(super) visits: u64,
 }
 

@@ -35,21 +35,18 @@ const fn flag(name: &'static str, about: &'static str) -> Param {
     }
 }
 
-/// The parameter that declares that writes follow reads.
 pub(super) const WFR_KEYS: Param = flag(
     "wfr_keys",
     "assume that writes follow reads: the version that a transaction reads precedes the one it \
      writes, even below read committed",
 );
 
-/// The parameter that declares keys sequentially consistent.
 pub(super) const SEQUENTIAL_KEYS: Param = flag(
     "sequential_keys",
     "assume that each key is sequentially consistent: every session observes its versions in \
      order",
 );
 
-/// The parameter that declares keys linearizable.
 pub(super) const LINEARIZABLE_KEYS: Param = flag(
     "linearizable_keys",
     "assume that each key is linearizable: transactions observe its versions in real-time order",
@@ -64,7 +61,6 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// Reads the assumptions from the header parameters.
     pub(super) fn of(header: &Header) -> Sources {
         let is_set = |param: Param| {
             let value = header.params.get(param.name);
@@ -77,19 +73,16 @@ impl Sources {
         }
     }
 
-    /// Whether any assumption is declared.
     pub(super) fn any_declared(self) -> bool {
         self.wfr || self.sequential || self.linearizable
     }
 }
 
-/// The known partial order of versions.
 pub(super) struct Versions<'r> {
     registers: &'r Registers,
     /// Edges from versions to later versions. Initial values are numbered after all written
     /// versions.
     pub(super) order: Graph,
-    /// The writer of each version.
     writers: Vec<u32>,
     /// The offset of each version in `readers`.
     reader_starts: Vec<u32>,

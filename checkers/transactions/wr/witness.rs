@@ -90,7 +90,6 @@ impl Subset {
         }
     }
 
-    /// The same query, restricted to this subset.
     pub(super) fn query<'a>(&'a self, query: OrderQuery<'_>) -> OrderQuery<'a> {
         OrderQuery {
             registers: &self.registers,

@@ -38,10 +38,8 @@ const LEVELS: [&str; 21] = [
     "strict-serializable",
 ];
 
-/// Whether session order and real-time order apply.
 type Orders = (bool, bool);
 
-/// The orders that apply at a level.
 fn orders_of(level: &str, sessions: bool) -> Orders {
     let is_strict = ["strong-snapshot-isolation", "strict-serializable"].contains(&level);
     (
@@ -323,7 +321,6 @@ impl Ordered<'_> {
         })
     }
 
-    /// Whether no transaction overwrites a version newer than the one it read.
     fn has_no_lost_update(&self) -> bool {
         self.order.iter().all(|&txn| {
             let updated = self.reads[txn]
@@ -339,7 +336,6 @@ impl Ordered<'_> {
         self.respects_visibility(|txn, _| self.ancestors(vec![txn], depends))
     }
 
-    /// Whether the relation `by` has a cycle among these transactions.
     fn has_cycle(&self, among: &[usize], by: impl Fn(usize, usize) -> bool) -> bool {
         let mut left = among.to_vec();
         while let Some(at) = left

@@ -18,7 +18,6 @@ use super::appends::{
 use super::check;
 use crate::made::cases;
 
-/// The orders that a snapshot must respect.
 #[derive(Clone, Copy)]
 struct Orders {
     sessions: bool,
@@ -30,7 +29,6 @@ fn appends_to(txn: &Txn, key: u64) -> bool {
     txn.mops.iter().any(appends)
 }
 
-/// Whether two transactions append to the same list.
 fn writes_conflict(a: &Txn, b: &Txn) -> bool {
     a.mops.iter().any(|mop| match mop {
         Mop::Append(key, _) => appends_to(b, *key),

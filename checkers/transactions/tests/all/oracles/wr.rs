@@ -160,7 +160,6 @@ impl Case<'_> {
             .collect()
     }
 
-    /// Whether the history has no intermediate reads and no future reads.
     fn has_no_intermediate_or_future_reads(&self) -> bool {
         self.committed_txns().into_iter().all(|reader| {
             self.sources[reader].iter().all(|(&at, &writer)| {
@@ -522,7 +521,6 @@ fn history_of(specs: &[TxnSpec], values: u64) -> History {
     history(header("wr", Value::Null), &steps)
 }
 
-/// Compares the checker with the oracle at every level.
 fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCaseError> {
     let txns = txns(history);
     let all = all_sources(&txns);
