@@ -126,7 +126,7 @@ impl HistoryBuilder {
             u32::try_from(index).map_err(|_| inconsistent("more than 2^32 events".to_owned()))?;
         let partner = self
             .pair_with_invocation(this, &row)
-            .map_err(|message| Error::Inconsistent { index, message })?;
+            .map_err(inconsistent)?;
         let value = self.stored_value(&row, partner);
         let history = &mut self.history;
         history.times.push(row.time);
@@ -160,14 +160,14 @@ impl HistoryBuilder {
             value: Some(txn.invocation()),
         };
         self.append(invoke)?;
-        let completion = if kind == Kind::Ok {
-            txn
+        let value = if kind == Kind::Ok {
+            Some(txn)
         } else {
-            txn.invocation()
+            invoke.value
         };
         self.append(Row {
             kind,
-            value: Some(completion),
+            value,
             ..invoke
         })
     }
@@ -200,31 +200,23 @@ impl HistoryBuilder {
     /// Finishes the history, and splits the key off each client value: `[key, value]`, or `[key,
     /// old, new]` for `cas`.
     pub(crate) fn finish_keyed(mut self) -> History {
-        let is_non_operation = |history: &History, index: usize| {
-            let event = history.event(index);
-            event.is_nemesis() || event.is_observer() || event.is_unasked()
-        };
         let mut keys = Sparse::default();
         let mut packed = Narrow::default();
         for index in 0..self.history.len() {
-            let value = Packed::from_bits(self.history.packed.get(index));
-            let pair = value.is_list().then(|| self.history.values.items(value));
-            match pair {
-                Some(&[key, value]) if !is_non_operation(&self.history, index) => {
-                    let key = self.key(key);
-                    keys.put(index, Some(key));
-                    packed.push(value.bits());
-                }
-                Some(&[key, old, new]) if !is_non_operation(&self.history, index) => {
-                    let key = self.key(key);
-                    keys.put(index, Some(key));
-                    packed.push(self.history.values.pack_list(&[old, new]).bits());
-                }
-                _ => {
-                    keys.put(index, self.history.keys.get(index));
-                    packed.push(value.bits());
-                }
-            }
+            let event = self.history.event(index);
+            let is_operation = !(event.is_nemesis() || event.is_observer() || event.is_unasked());
+            let value = event.value().packed();
+            let items = (is_operation && value.is_list()).then(|| self.history.values.items(value));
+            let (key, value) = match items {
+                Some(&[key, value]) => (Some(self.key(key)), value),
+                Some(&[key, old, new]) => (
+                    Some(self.key(key)),
+                    self.history.values.pack_list(&[old, new]),
+                ),
+                _ => (self.history.keys.get(index), value),
+            };
+            keys.put(index, key);
+            packed.push(value.bits());
         }
         self.history.keys = keys;
         self.history.packed = packed;
@@ -345,10 +337,8 @@ impl HistoryBuilder {
     /// The value of the invocation buffered in `slot`, sharing the completion's storage. This
     /// requires that the completion is identical, or is `ok` and only fills in the reads.
     fn shared_invocation(&self, slot: usize, completion: Packed, kind: Kind) -> Option<Packed> {
-        let (invocation, completed) = (
-            &self.buffered[slot][..],
-            self.history.values.mops_of(completion),
-        );
+        let invocation = &self.buffered[slot][..];
+        let completed = self.history.values.mops_of(completion);
         if invocation == completed {
             return Some(completion);
         }
@@ -356,10 +346,7 @@ impl HistoryBuilder {
         let is_filled = kind == Kind::Ok
             && invocation.len() == completed.len()
             && invocation.iter().all(is_blank)
-            && invocation
-                .iter()
-                .zip(completed)
-                .all(|(a, b)| a.is_completed_by(*b));
+            && std::iter::zip(invocation, completed).all(|(a, b)| a.is_completed_by(*b));
         is_filled.then(|| completion.invocation())
     }
 
@@ -448,21 +435,17 @@ mod tests {
 
     #[test]
     fn completions_are_paired_with_their_invocations() {
-        let history: History = [
+        let history = History::from_iter([
             client_event(0, 1, Kind::Invoke, "write", json!(1)).with_key("x"),
             client_event(1, 2, Kind::Invoke, "read", Value::Null).with_key("x"),
             client_event(2, 2, Kind::Ok, "read", json!(1)).with_key("x"),
             client_event(3, 1, Kind::Info, "lost", Value::Null),
             client_event(4, 1, Kind::Info, "write", json!(1)).with_error("timeout"),
             client_event(5, 2, Kind::Invoke, "read", Value::Null).with_key(7),
-        ]
-        .into_iter()
-        .collect();
+        ]);
         let ops: Vec<_> = history.ops().collect();
-        assert_eq!(
-            ops.iter().map(|op| op.outcome()).collect::<Vec<_>>(),
-            [Outcome::Info, Outcome::Ok, Outcome::Info]
-        );
+        let outcomes: Vec<_> = ops.iter().map(|op| op.outcome()).collect();
+        assert_eq!(outcomes, [Outcome::Info, Outcome::Ok, Outcome::Info]);
         assert_eq!(ops[1].output().and_then(|value| value.as_i64()), Some(1));
         assert_eq!(ops[0].error(), Some("timeout"));
         assert_eq!(ops[0].end(), None);
@@ -470,38 +453,18 @@ mod tests {
         assert!(history.event(3).is_unasked());
         assert!(!history.event(4).is_unasked());
         assert_eq!(history.key_count(), 2);
-        assert_eq!(
-            history.event(0).key().and_then(|key| key.as_str()),
-            Some("x")
-        );
+        assert_eq!(history.event(0).key().unwrap().as_str(), Some("x"));
     }
 
     #[test]
     fn inconsistent_events_are_rejected_with_their_index() {
-        let cases = [
-            (
-                vec![client_event(0, 1, Kind::Ok, "read", Value::Null)],
-                0,
-                "has not invoked",
-            ),
-            (
-                vec![
-                    client_event(0, 1, Kind::Invoke, "read", Value::Null),
-                    client_event(1, 1, Kind::Invoke, "read", Value::Null),
-                ],
-                1,
-                "is still pending",
-            ),
-            (
-                vec![
-                    client_event(5, 1, Kind::Invoke, "read", Value::Null),
-                    client_event(4, 1, Kind::Ok, "read", Value::Null),
-                ],
-                1,
-                "time goes back",
-            ),
-        ];
-        for (events, at, expected) in cases {
+        let read = |time, kind| client_event(time, 1, kind, "read", Value::Null);
+        let invoke = |time| read(time, Kind::Invoke);
+        for (events, at, expected) in [
+            (vec![read(0, Kind::Ok)], 0, "has not invoked"),
+            (vec![invoke(0), invoke(1)], 1, "is still pending"),
+            (vec![invoke(5), read(4, Kind::Ok)], 1, "time goes back"),
+        ] {
             let mut builder = HistoryBuilder::new(Header::new("register", &[]));
             let error = events.iter().find_map(|event| builder.push(event).err());
             match error {
@@ -516,14 +479,12 @@ mod tests {
 
     #[test]
     fn a_process_may_continue_after_an_indeterminate_operation() {
-        let history: History = [
+        let history = History::from_iter([
             client_event(0, 1, Kind::Invoke, "cas", json!([2, 0])),
             client_event(1, 1, Kind::Info, "cas", Value::Null),
             client_event(2, 1, Kind::Invoke, "read", Value::Null),
             client_event(3, 1, Kind::Ok, "read", json!(0)),
-        ]
-        .into_iter()
-        .collect();
+        ]);
         assert_eq!(history.ops().count(), 2);
     }
 }

@@ -114,16 +114,14 @@ mod tests {
 
     #[test]
     fn completions_move_after_nearby_invocations() {
-        let history: History = [
+        let history = History::from_iter([
             event(0, 1, Kind::Invoke),
             event(10, 1, Kind::Ok),
             event(10, 2, Kind::Invoke),
             event(12, 1, Kind::Invoke),
             event(13, 3, Kind::Invoke),
             event(20, 2, Kind::Fail),
-        ]
-        .into_iter()
-        .collect();
+        ]);
         let recorded = |history: &History| -> Vec<usize> {
             history.events().map(|event| event.recorded()).collect()
         };

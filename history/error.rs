@@ -63,6 +63,17 @@ pub enum Error {
 }
 
 impl Error {
+    /// Converts a JSON error on the given line of the file.
+    pub(crate) fn from_json(line: usize, error: &serde_json::Error) -> Error {
+        let text = error.to_string();
+        let message = text.split(" at line ").next().unwrap_or(&text).to_owned();
+        Error::Malformed {
+            line,
+            column: error.column(),
+            message,
+        }
+    }
+
     /// The message without an event index, for readers that report their own position.
     pub(crate) fn into_message(self) -> String {
         match self {

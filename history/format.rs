@@ -1,5 +1,6 @@
 //! The interface of a history format; [`crate::formats`] is the registry.
 
+use crate::damage::Damage;
 use crate::error::Error;
 use crate::history::History;
 use crate::source::Source;
@@ -43,4 +44,17 @@ pub struct Read {
     pub warnings: Vec<String>,
     /// Informational messages about the file.
     pub notes: Vec<String>,
+}
+
+impl Read {
+    pub(crate) fn new(mut history: History, format: &'static str, damage: Option<Damage>) -> Read {
+        let warnings = damage.iter().map(ToString::to_string).collect();
+        history.damage = damage;
+        Read {
+            history,
+            format,
+            warnings,
+            notes: Vec::new(),
+        }
+    }
 }

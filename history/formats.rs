@@ -107,44 +107,27 @@ fn apply_mapping(mut read: Read, mapping: &Mapping) -> Result<Read, Error> {
 }
 
 fn read(mut source: Source<'_>, options: &Options, mapping: &Mapping) -> Result<Read, Error> {
-    let mut is_certain = true;
-    let reader: &dyn Reader = match &options.format {
-        Some(name) => READERS
-            .iter()
-            .copied()
-            .find(|reader| reader.name() == name)
-            .ok_or_else(|| {
-                Error::Unrecognised(format!(
-                    "unknown format `{name}`; known: {}",
-                    format_names()
-                ))
-            })?,
-        None => READERS
-            .iter()
-            .copied()
-            .find(|reader| reader.recognises(source.text()))
-            .unwrap_or_else(|| {
-                is_certain = false;
-                &log::Log
-            }),
+    let mut readers = READERS.iter().copied();
+    let reader = match &options.format {
+        Some(name) => {
+            let known = format_names();
+            let unknown =
+                || Error::Unrecognised(format!("unknown format `{name}`; known: {known}"));
+            Some(
+                readers
+                    .find(|reader| reader.name() == name)
+                    .ok_or_else(unknown)?,
+            )
+        }
+        None => readers.find(|reader| reader.recognises(source.text())),
     };
     source.field_names = mapping.field_names();
     source.limit(options.bytes_max);
-    let mut history = if is_certain {
-        reader.read(&mut source, options)?
-    } else {
-        read_as_log(&mut source, options)?
+    let (history, format) = match reader {
+        Some(reader) => (reader.read(&mut source, options)?, reader.name()),
+        None => (read_as_log(&mut source, options)?, log::Log.name()),
     };
-    let damage = source.damage();
-    let warnings = damage.iter().map(ToString::to_string).collect();
-    history.damage = damage;
-    let read = Read {
-        history,
-        format: reader.name(),
-        warnings,
-        notes: Vec::new(),
-    };
-    apply_mapping(read, mapping)
+    apply_mapping(Read::new(history, format, source.damage()), mapping)
 }
 
 /// Reads unrecognized input as a log, whose first operation may come after much other output.

@@ -22,6 +22,7 @@ use crate::fields::Fields;
 use crate::header::Header;
 use crate::history::History;
 use crate::symbols::Symbols;
+use crate::syntax::{Parsed, SyntaxError};
 use crate::txn::{Mop, MopKind, MopValue};
 use crate::values::{Packed, Values};
 
@@ -204,6 +205,14 @@ impl Importer {
         self.builder.append(row).map_err(Error::into_message)
     }
 
+    /// Like [`Importer::push`], but reports a failure as a syntax error at byte `offset`.
+    pub(crate) fn push_parsed(&mut self, draft: &Draft, offset: usize) -> Parsed<()> {
+        let index = self.len();
+        self.push(draft).map_err(|message| {
+            SyntaxError::Invalid(Box::new((offset, format!("operation {index}: {message}"))))
+        })
+    }
+
     /// The event's transaction, if the input records transactions only by their completions.
     fn completion_only_txn(&mut self, draft: &Draft, kind: Kind) -> Result<Option<Packed>, String> {
         if self.is_nemesis(draft.process) {
@@ -375,8 +384,7 @@ impl Importer {
         let is_empty = value.is_list() && values.items(value).is_empty();
         if is_empty && self.builder.history().function_names.name(function) == TXN {
             let values = self.builder.values();
-            let start = values.mops_len();
-            return Some(values.end_txn(start));
+            return Some(values.end_txn(values.mops_len()));
         }
         Some(value)
     }
@@ -393,12 +401,9 @@ impl Importer {
     }
 
     fn update_shape(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
-        let Some(value) = value else {
+        let Some(value) = value.filter(|_| self.shape.pairs) else {
             return;
         };
-        if !self.shape.pairs {
-            return;
-        }
         let values = &self.builder.history().values;
         let pair = value.is_list().then(|| values.items(value));
         match pair {

@@ -355,21 +355,26 @@ mod tests {
         }
     }
 
+    fn encode_events(events: &[Event]) -> Vec<u8> {
+        let mut writer = HistoryWriter::new(Vec::new(), &Header::new("", &[])).unwrap();
+        for event in events {
+            writer.append(event).unwrap();
+        }
+        writer.into_inner().unwrap()
+    }
+
+    fn decode_events(text: &[u8]) -> Vec<Event> {
+        let history = read_bytes(text).unwrap().history;
+        history.events().map(|event| event.to_event()).collect()
+    }
+
     proptest! {
         /// Extra spaces force the same lines through `serde_json`.
         #[test]
         fn fast_parser_agrees_with_serde_json(events in prop::collection::vec(event(), 0..8)) {
-            let mut writer = HistoryWriter::new(Vec::new(), &Header::new("", &[])).unwrap();
-            for event in &events {
-                writer.append(event).unwrap();
-            }
-            let compact = writer.into_inner().unwrap();
+            let compact = encode_events(&events);
             let spaced = String::from_utf8(compact.clone()).unwrap().replace("{\"i\":", "{ \"i\":");
-            let read = |text: &[u8]| -> Vec<Event> {
-                let history = read_bytes(text).unwrap().history;
-                history.events().map(|event| event.to_event()).collect()
-            };
-            prop_assert_eq!(read(&compact), read(spaced.as_bytes()));
+            prop_assert_eq!(decode_events(&compact), decode_events(spaced.as_bytes()));
         }
     }
 
@@ -386,12 +391,6 @@ mod tests {
             event(json!([null]), json!([5])),
             event(json!([7, 8]), json!([5])),
         ];
-        let mut writer = HistoryWriter::new(Vec::new(), &Header::new("", &[])).unwrap();
-        for event in &events {
-            writer.append(event).unwrap();
-        }
-        let history = read_bytes(&writer.into_inner().unwrap()).unwrap().history;
-        let back: Vec<Event> = history.events().map(|event| event.to_event()).collect();
-        assert_eq!(back, events);
+        assert_eq!(decode_events(&encode_events(&events)), events);
     }
 }

@@ -156,11 +156,7 @@ impl OpReader {
             }
         }
         cursor.take();
-        let index = self.importer.len();
-        let to_error = |message| {
-            SyntaxError::Invalid(Box::new((start, format!("operation {index}: {message}"))))
-        };
-        self.importer.push(&draft).map_err(to_error)
+        self.importer.push_parsed(&draft, start)
     }
 
     fn parse_function(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {

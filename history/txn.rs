@@ -265,10 +265,8 @@ impl Values {
 
     /// Adds the micro-operations of a transaction to the one that is being built.
     pub(crate) fn repeat_mops(&mut self, txn: Packed) {
-        for at in self.view(txn).txn_range().unwrap_or_default() {
-            let mop = self.txns.mops[at];
-            self.txns.mops.push(mop);
-        }
+        let range = self.view(txn).txn_range().unwrap_or_default();
+        self.txns.mops.extend_from_within(range);
     }
 
     /// Adds a micro-operation to the transaction that is being built.

@@ -18,7 +18,7 @@
 //!                      | highest bit of the length marks an invocation
 //! ```
 
-use serde_json::{Map, Number, Value};
+use serde_json::{Number, Value};
 
 use crate::symbols::Symbols;
 use crate::txn::{Txn, Txns};
@@ -383,15 +383,10 @@ impl<'a> ValueRef<'a> {
     /// The entries of a map, in the order of their keys.
     pub fn as_map(self) -> Option<impl Iterator<Item = (&'a str, ValueRef<'a>)> + use<'a>> {
         let values = self.values;
+        let name = |key: Packed| values.strings.name(key.payload() as u32);
         (self.packed.tag() == MAP).then(|| {
-            values.arena[self.packed.range()]
-                .chunks_exact(2)
-                .map(move |entry| {
-                    (
-                        values.strings.name(entry[0].payload() as u32),
-                        values.view(entry[1]),
-                    )
-                })
+            let entries = values.arena[self.packed.range()].chunks_exact(2);
+            entries.map(move |entry| (name(entry[0]), values.view(entry[1])))
         })
     }
 
@@ -423,21 +418,15 @@ impl<'a> ValueRef<'a> {
             INT => Value::from(self.packed.as_int()),
             NUMBER => Value::Number(self.values.numbers[self.packed.payload() as usize].clone()),
             STRING => Value::from(self.as_str()),
-            LIST => Value::Array(
-                self.as_list()
-                    .into_iter()
-                    .flatten()
-                    .map(ValueRef::to_json)
-                    .collect(),
-            ),
+            LIST => {
+                let items = self.as_list().into_iter().flatten();
+                items.map(ValueRef::to_json).collect()
+            }
             TXN => self.as_txn().map_or(Value::Null, Txn::to_json),
-            _ => Value::Object(
-                self.as_map()
-                    .into_iter()
-                    .flatten()
-                    .map(|(key, value)| (key.to_owned(), value.to_json()))
-                    .collect::<Map<_, _>>(),
-            ),
+            _ => {
+                let entries = self.as_map().into_iter().flatten();
+                entries.map(|(key, item)| (key, item.to_json())).collect()
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ use history::History;
 
 use crate::dsg::Dsg;
 use crate::input::Transactions;
-use crate::report::{Criterion, Report, SESSION_ORDER, with_counts};
+use crate::report::{Criterion, Report, SESSION_ORDER, metrics, with_counts};
 use crate::{cycles, input, levels};
 use verdict::params::Param;
 use verdict::{
@@ -78,25 +78,7 @@ impl Checker for Append {
     }
 
     fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("transactions", "committed transactions"),
-                Metric::number("failed", "aborted transactions"),
-                Metric::number("unanswered", "transactions whose outcome is unknown"),
-                Metric::number("keys", "lists that were appended to or read"),
-                Metric::number("reads", "reads checked"),
-                Metric::number("values_read", "reads that returned a value"),
-                Metric::number(
-                    "dependencies",
-                    "dependencies found, excluding real-time edges",
-                ),
-                Metric::number(
-                    "anomalies",
-                    "reads, versions or components that show this anomaly",
-                )
-                .each("name"),
-            ]
-        }
+        const { &metrics("lists that were appended to or read") }
     }
 
     fn evidence(&self) -> &'static [Evidence] {

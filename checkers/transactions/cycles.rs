@@ -62,12 +62,8 @@ pub(crate) fn order_deps(needs: Needs) -> Deps {
 
 pub(crate) fn find(dsg: &Dsg, budget: &Budget) -> Cycles {
     let mut cycles = Cycles::default();
-    if let Err(exhausted) = search_all_classes(dsg, budget, &mut cycles) {
-        cycles.exhausted = Some(exhausted);
-    }
-    cycles
-        .found
-        .sort_unstable_by_key(|found: &CycleAnomaly| found.anomaly);
+    cycles.exhausted = search_all_classes(dsg, budget, &mut cycles).err();
+    cycles.found.sort_unstable_by_key(|found| found.anomaly);
     cycles
 }
 

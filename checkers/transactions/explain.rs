@@ -1,6 +1,6 @@
 //! Renders transaction names, values and cycles, in at most ten rows.
 
-use history::{EventRef, MopKind, MopValue, Outcome, Word};
+use history::{EventRef, Mop, MopKind, MopValue, Outcome, Word};
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
@@ -48,6 +48,13 @@ impl<'h> Transactions<'h> {
         words::value(self.history.word(word))
     }
 
+    pub(crate) fn mop_value_text(&self, mop: Mop) -> String {
+        match mop.value() {
+            MopValue::One(word) => self.value(word),
+            _ => "null".to_owned(),
+        }
+    }
+
     pub(crate) fn key(&self, key: u32) -> String {
         self.value(self.keys.word(key))
     }
@@ -93,37 +100,18 @@ pub(crate) fn explain_cycle(
             continue;
         }
         let (next, _) = steps[(at + 1) % steps.len()];
+        let (a, b) = (names.of(txn), names.of(next));
         let reason = match dep {
-            Dep::Session => format!(
-                "{} is earlier than {} in the same session",
-                names.of(txn),
-                names.of(next)
-            ),
-            Dep::Realtime => {
-                format!(
-                    "{} completed before {} began",
-                    names.of(txn),
-                    names.of(next)
-                )
-            }
+            Dep::Session => format!("{a} is earlier than {b} in the same session"),
+            Dep::Realtime => format!("{a} completed before {b} began"),
             Dep::Ww | Dep::Wr | Dep::Rw | Dep::Pass => why(&mut names, txn, next, dep),
         };
         let event = txns.event(txn);
-        let note = format!(
-            "{} ({}): {reason}, so {} < {}",
-            names.of(txn),
-            words::who(event),
-            names.of(txn),
-            names.of(next)
-        );
-        story.add(event, note);
+        let client = words::who(event);
+        story.add(event, format!("{a} ({client}): {reason}, so {a} < {b}"));
     }
-    story.finish(format!(
-        "{}: {}; {}",
-        found.anomaly,
-        describe_cycle(found),
-        cycle_text(order),
-    ))
+    let (description, cycle) = (describe_cycle(found), cycle_text(order));
+    story.finish(format!("{}: {description}; {cycle}", found.anomaly))
 }
 
 /// Formats a cycle as `T1 < T2 < T1`, eliding the middle of a long one.
@@ -156,10 +144,7 @@ fn describe_cycle(found: &CycleAnomaly) -> String {
 pub(crate) fn write_text(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
     let (word, mut mops) = (txns.keys.word(key), txns.mops(txn).iter());
     let last = mops.rfind(|mop| mop.kind() != MopKind::Read && mop.key() == word);
-    let value = match last.map(|mop| mop.value()) {
-        Some(MopValue::One(word)) => txns.value(word),
-        _ => "null".to_owned(),
-    };
+    let value = last.map_or_else(|| "null".to_owned(), |&mop| txns.mop_value_text(mop));
     match last.map(|mop| mop.kind()) {
         Some(MopKind::Append) => format!("{value} in {}", txns.key(key)),
         _ => format!("{} = {value}", txns.key(key)),

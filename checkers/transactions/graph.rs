@@ -10,6 +10,8 @@
 //! one set before another takes a linear number of edges. The edge into a set vertex carries the
 //! dependency kind; the edges out of it are [`Dep::Pass`].
 
+use crate::id::number;
+
 /// The kind of a dependency edge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Dep {
@@ -162,7 +164,7 @@ impl Graph {
         for vertex in 0..self.len() {
             let range = self.starts[vertex] as usize..self.starts[vertex + 1] as usize;
             self.edges[range.clone()].sort_unstable();
-            self.starts[vertex] = u32::try_from(kept).expect("no more edges than before");
+            self.starts[vertex] = number(kept);
             let first = kept;
             for at in range {
                 let edge = self.edges[at];
@@ -176,11 +178,8 @@ impl Graph {
                 }
             }
         }
-        *self
-            .starts
-            .last_mut()
-            .expect("one start more than vertices") =
-            u32::try_from(kept).expect("no more edges than before");
+        let vertices = self.len();
+        self.starts[vertices] = number(kept);
         self.edges.truncate(kept);
         self
     }
@@ -219,11 +218,10 @@ impl Components {
             }
             let slot = &mut slots[component as usize];
             if *slot == UNSEEN {
-                *slot = u32::try_from(found.len()).expect("at most as many as vertices");
+                *slot = number(found.len());
                 found.push(Vec::with_capacity(size as usize));
             }
-            let vertex = u32::try_from(vertex).expect("fewer than 2^29 vertices");
-            found[*slot as usize].push(vertex);
+            found[*slot as usize].push(number(vertex));
         }
         found
     }
@@ -262,7 +260,7 @@ impl<'g> Tarjan<'g> {
     fn run(mut self) -> Components {
         for root in 0..self.graph.len() {
             if self.low[root] == 0 {
-                self.enter(u32::try_from(root).expect("fewer than 2^29 vertices"));
+                self.enter(number(root));
                 self.search();
             }
         }
@@ -281,12 +279,12 @@ impl<'g> Tarjan<'g> {
     }
 
     fn search(&mut self) {
-        while let Some((vertex, number, next)) = self.path.last_mut() {
+        while let Some((vertex, visit, next)) = self.path.last_mut() {
             let at = *vertex as usize;
             if *next == self.graph.starts[at + 1] {
-                let (vertex, number) = (*vertex, *number);
+                let (vertex, visit) = (*vertex, *visit);
                 self.path.pop();
-                self.leave(vertex, number);
+                self.leave(vertex, visit);
                 continue;
             }
             let edge = self.graph.edges[*next as usize];
@@ -303,9 +301,9 @@ impl<'g> Tarjan<'g> {
         }
     }
 
-    fn leave(&mut self, vertex: u32, number: u32) {
+    fn leave(&mut self, vertex: u32, visit: u32) {
         let low = self.low[vertex as usize];
-        if low == number {
+        if low == visit {
             while let Some(member) = self.open.pop() {
                 self.low[member as usize] = DONE;
                 self.of[member as usize] = self.count;

@@ -128,6 +128,14 @@ impl<'h> Transactions<'h> {
         reads.filter(has_value).count() as u64
     }
 
+    /// The list that a micro-operation read; empty if its value is not a list.
+    pub(crate) fn list_read(&self, mop: Mop) -> &'h [Word] {
+        match mop.value() {
+            MopValue::List { start, len } => self.list(start, len),
+            _ => &[],
+        }
+    }
+
     pub(crate) fn list(&self, start: u32, len: u32) -> &'h [Word] {
         &self.history.elements()[start as usize..(start + len) as usize]
     }
@@ -246,7 +254,6 @@ fn malformed(index: usize, what: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use history::MopValue;
     use testing::script;
 
     #[test]
@@ -281,12 +288,9 @@ mod tests {
 
     #[test]
     fn completion_must_match_its_invocation() {
+        let read_write = r#"[["r",1,null],["w",2,1]]"#;
         for (invoked, completed, expected) in [
-            (
-                r#"[["r",1,null],["w",2,1]]"#,
-                r#"[["r",1,null]]"#,
-                "different micro",
-            ),
+            (read_write, r#"[["r",1,null]]"#, "different micro"),
             (r#"[["w",2,1]]"#, r#"[["w",2,3]]"#, "different micro"),
             (r#"[["r",1,null]]"#, "7", "is not a transaction"),
             ("7", r#"[["r",1,null]]"#, "does not invoke"),
@@ -294,10 +298,8 @@ mod tests {
             let text = format!("0-1 A txn - {invoked} -> {completed}");
             let history = script::history("append", &text);
             let error = Transactions::of(&history).err().expect("an error");
-            assert!(
-                error.contains(expected) && error.contains("event 0"),
-                "{error}"
-            );
+            assert!(error.contains(expected), "{error}");
+            assert!(error.contains("event 0"), "{error}");
         }
     }
 

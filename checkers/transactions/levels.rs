@@ -292,11 +292,6 @@ pub(crate) fn weakest_ruled_out(anomalies: &[Anomaly]) -> Vec<&'static Level> {
 mod tests {
     use super::*;
 
-    fn ruled_out(anomaly: Anomaly) -> Vec<&'static str> {
-        let levels = weakest_ruled_out(&[anomaly]);
-        levels.iter().map(|level| level.name).collect()
-    }
-
     /// The implications are acyclic, and names and aliases are unique.
     #[test]
     fn weaker_levels_precede_stronger_ones() {
@@ -325,36 +320,34 @@ mod tests {
 
     #[test]
     fn anomalies_rule_out_the_levels_of_the_literature() {
-        assert_eq!(ruled_out(Base::G0.into()), ["read-uncommitted"]);
-        assert_eq!(ruled_out(Base::G1c.into()), ["read-committed"]);
-        assert_eq!(ruled_out(Base::DirtyUpdate.into()), ["read-committed"]);
-        assert_eq!(
-            ruled_out(Base::GSingle.into()),
-            [
-                "consistent-view",
-                "parallel-snapshot-isolation",
-                "repeatable-read"
-            ]
+        let check = |anomaly, expected: &str| {
+            let names =
+                Vec::from_iter(weakest_ruled_out(&[anomaly]).iter().map(|level| level.name));
+            assert_eq!(names.join(" "), expected, "{anomaly}");
+        };
+        check(data(Base::G0), "read-uncommitted");
+        check(data(Base::G1c), "read-committed");
+        check(data(Base::DirtyUpdate), "read-committed");
+        check(
+            data(Base::GSingle),
+            "consistent-view parallel-snapshot-isolation repeatable-read",
         );
-        assert_eq!(
-            ruled_out(Base::GNonadjacent.into()),
-            ["repeatable-read", "snapshot-isolation"]
+        check(
+            data(Base::GNonadjacent),
+            "repeatable-read snapshot-isolation",
         );
-        assert_eq!(ruled_out(Base::G2Item.into()), ["repeatable-read"]);
-        assert_eq!(ruled_out(Base::G2.into()), ["serializable"]);
-        assert_eq!(
-            ruled_out(Base::LostUpdate.into()),
-            ["cursor-stability", "ROLA"]
+        check(data(Base::G2Item), "repeatable-read");
+        check(data(Base::G2), "serializable");
+        check(data(Base::LostUpdate), "cursor-stability ROLA");
+        check(
+            Base::G2Item.with(Needs::Process),
+            "strong-session-serializable",
         );
-        assert_eq!(
-            ruled_out(Base::G2Item.with(Needs::Process)),
-            ["strong-session-serializable"]
+        check(
+            Base::GSingle.with(Needs::Realtime),
+            "strong-snapshot-isolation",
         );
-        assert_eq!(
-            ruled_out(Base::GSingle.with(Needs::Realtime)),
-            ["strong-snapshot-isolation"]
-        );
-        assert_eq!(ruled_out(Base::Internal.into()), ["read-atomic"]);
+        check(data(Base::Internal), "read-atomic");
     }
 
     #[test]

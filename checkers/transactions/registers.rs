@@ -175,6 +175,11 @@ impl Registers {
         self.write_starts[txn as usize]..self.write_starts[txn as usize + 1]
     }
 
+    /// The key and version id of each write of a transaction.
+    pub(crate) fn written_versions(&self, txn: u32) -> impl Iterator<Item = (u32, u32)> {
+        self.writes(txn).iter().copied().zip(self.versions(txn))
+    }
+
     pub(crate) fn version_count(&self) -> usize {
         self.writes.len()
     }
@@ -426,10 +431,9 @@ fn single_value(mop: Mop) -> Option<history::Word> {
 
 /// The encoded initial value; `None` if it does not occur in the history.
 fn initial_value(history: &History) -> Option<u32> {
-    let value = match history.header.params.get(INITIAL.name) {
-        None => return Some(NIL),
-        Some(value) if value.is_null() => return Some(NIL),
-        Some(value) => value,
+    let declared = history.header.params.get(INITIAL.name);
+    let Some(value) = declared.filter(|value| !value.is_null()) else {
+        return Some(NIL);
     };
     let mut words = history.mops().iter().filter_map(|mop| single_value(*mop));
     let is_initial = |word: &history::Word| match word.as_small() {

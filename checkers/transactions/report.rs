@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use history::{Header, Outcome, Word};
 use verdict::Counterexample;
 use verdict::params::{Param, Takes};
-use verdict::{Checked, Count, Exhausted, Reason};
+use verdict::{Checked, Count, Exhausted, Metric, Reason};
 
 use super::anomalies::{Anomaly, Base, Needs};
 use super::cycles::Cycles;
@@ -168,18 +168,12 @@ impl Report {
                 result = result.note(entry.example.summary.clone());
             }
         }
-        let normalized: Vec<Anomaly> = self
-            .entries
-            .keys()
-            .map(|&anomaly| spec.normalize(anomaly))
-            .collect();
+        let normalized = Vec::from_iter(self.entries.keys().map(|&found| spec.normalize(found)));
         let out = levels::weakest_ruled_out(&normalized);
         if !out.is_empty() {
             let names: Vec<&str> = out.iter().map(|level| level.name).collect();
-            result = result.note(format!(
-                "not {}, nor any stronger level",
-                names.join(", not ")
-            ));
+            let names = names.join(", not ");
+            result = result.note(format!("not {names}, nor any stronger level"));
         }
         if let (Some(exhausted), Some(_)) = (self.exhausted, worst) {
             result = result.note(format!("{exhausted}; there may be more anomalies"));
@@ -188,24 +182,35 @@ impl Report {
     }
 
     fn verdict_without_violation(&self, spec: Criterion) -> Checked {
-        match self.exhausted {
-            Some(limit @ Exhausted::Memory(_)) => {
-                return Checked::unknown(Reason::Memory(limit.to_string()));
-            }
-            Some(limit) => {
-                let text = format!("{limit} while searching for cycles");
-                return Checked::unknown(Reason::Budget(text));
-            }
-            None => {}
-        }
-        let open = self.undecided.iter().find(|open| spec.forbids(**open));
-        match open {
-            Some(open) => Checked::unknown(Reason::Budget(format!(
-                "the search for {open} was abandoned"
-            ))),
-            None => Checked::valid(),
-        }
+        let undecided = self.undecided.iter().find(|open| spec.forbids(**open));
+        Checked::unknown(match (self.exhausted, undecided) {
+            (Some(limit @ Exhausted::Memory(_)), _) => Reason::Memory(limit.to_string()),
+            (Some(limit), _) => Reason::Budget(format!("{limit} while searching for cycles")),
+            (None, Some(open)) => Reason::Budget(format!("the search for {open} was abandoned")),
+            (None, None) => return Checked::valid(),
+        })
     }
+}
+
+/// The metrics that both checkers report; `keys` describes the metric of that name.
+pub(crate) const fn metrics(keys: &'static str) -> [Metric; 8] {
+    [
+        Metric::number("transactions", "committed transactions"),
+        Metric::number("failed", "aborted transactions"),
+        Metric::number("unanswered", "transactions whose outcome is unknown"),
+        Metric::number("keys", keys),
+        Metric::number("reads", "reads checked"),
+        Metric::number("values_read", "reads that returned a value"),
+        Metric::number(
+            "dependencies",
+            "dependencies found, excluding real-time edges",
+        ),
+        Metric::number(
+            "anomalies",
+            "reads, versions or components that show this anomaly",
+        )
+        .each("name"),
+    ]
 }
 
 /// Adds the counts that both checkers report.

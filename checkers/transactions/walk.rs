@@ -106,10 +106,7 @@ impl Class {
 
     /// Whether these two dependencies and a real-time edge form a cycle of this class.
     fn has_triangle(self, first: Dep, second: Dep) -> bool {
-        let rws = [first, second]
-            .iter()
-            .filter(|&&dep| dep == Dep::Rw)
-            .count();
+        let rws = u8::from(first == Dep::Rw) + u8::from(second == Dep::Rw);
         match self {
             Class::G0 => true,
             Class::G1c => first == Dep::Wr || second == Dep::Wr,
@@ -208,9 +205,8 @@ impl Component<'_> {
         match class {
             // A cycle may also leave a read-only transaction by a session edge.
             Class::GUpdate => {
-                let only_reads = |from: u32| self.only_reads[from as usize];
                 let begins = |(from, edge): &(u32, Edge)| {
-                    edge.dep() == class.first_dep() || only_reads(*from)
+                    edge.dep() == class.first_dep() || self.only_reads[*from as usize]
                 };
                 self.edges().filter(begins).collect()
             }

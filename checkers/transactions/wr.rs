@@ -22,7 +22,7 @@ use crate::graph::{Dep, Edges, Graph};
 use crate::id::number;
 use crate::input::{NEVER, Ties, Transactions};
 use crate::registers::{INIT, Malformed, Registers};
-use crate::report::{Criterion, Report, SESSION_ORDER, with_counts};
+use crate::report::{Criterion, Report, SESSION_ORDER, metrics, with_counts};
 use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
@@ -95,25 +95,7 @@ impl Checker for Wr {
     }
 
     fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("transactions", "committed transactions"),
-                Metric::number("failed", "aborted transactions"),
-                Metric::number("unanswered", "transactions whose outcome is unknown"),
-                Metric::number("keys", "registers that were written or read"),
-                Metric::number("reads", "reads checked"),
-                Metric::number("values_read", "reads that returned a value"),
-                Metric::number(
-                    "dependencies",
-                    "dependencies found, excluding real-time edges",
-                ),
-                Metric::number(
-                    "anomalies",
-                    "reads, versions or components that show this anomaly",
-                )
-                .each("name"),
-            ]
-        }
+        const { &metrics("registers that were written or read") }
     }
 
     fn evidence(&self) -> &'static [Evidence] {
@@ -383,11 +365,7 @@ impl Check<'_, '_> {
                 ordered,
                 limit: reached,
             } => {
-                let all = self
-                    .registers
-                    .committed
-                    .iter()
-                    .filter(|&&committed| committed);
+                let all = self.registers.committed.iter().filter(|&&done| done);
                 let text = format!(
                     "the search for a transaction order was abandoned after ordering {ordered} of \
                      {}",
@@ -406,9 +384,8 @@ impl Check<'_, '_> {
     /// The reason for `unknown` if a read matches several writes.
     fn ambiguity_reason(&self) -> Option<Reason> {
         let ambiguous = self.registers.ambiguous.as_ref()?;
-        Some(Reason::Coverage(explain::explain_ambiguity(
-            self.txns, ambiguous,
-        )))
+        let explanation = explain::explain_ambiguity(self.txns, ambiguous);
+        Some(Reason::Coverage(explanation))
     }
 }
 

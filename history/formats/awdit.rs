@@ -119,14 +119,9 @@ mod tests {
         let ops: Vec<_> = read.history.ops().collect();
         let sessions: Vec<u32> = ops.iter().map(|op| op.process_id()).collect();
         assert_eq!(sessions, [0, 0, 1]);
-        assert_eq!(
-            ops[0].input().to_json(),
-            json!([["w", 0, 0], ["r", 1, null]])
-        );
-        assert_eq!(
-            ops[0].output().unwrap().to_json(),
-            json!([["w", 0, 0], ["r", 1, -3]])
-        );
+        let txn = |read| json!([["w", 0, 0], ["r", 1, read]]);
+        assert_eq!(ops[0].input().to_json(), txn(None));
+        assert_eq!(ops[0].output().unwrap().to_json(), txn(Some(-3)));
         assert_eq!(read.history.end(), 0);
         assert_eq!(read.history.header.params["ties"], "concurrent");
         let error = read_bytes(b"w 0 0\nr 1\n").unwrap_err().to_string();

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use rustc_hash::FxHashMap;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::builder::HistoryBuilder;
 use crate::error::Error;
@@ -62,15 +62,11 @@ pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read,
         })?;
         damage = damage.or(source.damage());
     }
-    let mut history = build_history(operations.all)?;
-    let warnings = damage.iter().map(ToString::to_string).collect();
-    history.damage = damage;
-    Ok(Read {
-        history,
-        format: Etcd.name(),
-        warnings,
-        notes: Vec::new(),
-    })
+    Ok(Read::new(
+        build_history(operations.all)?,
+        Etcd.name(),
+        damage,
+    ))
 }
 
 #[derive(Deserialize)]
@@ -247,22 +243,19 @@ impl Operations {
     fn read(&mut self, source: &mut Source<'_>) -> Result<(), Error> {
         let text = source.read_to_end()?;
         self.bytes += text.len();
-        let malformed = |line, column, message| Error::Malformed {
-            line,
-            column,
-            message,
-        };
+
         let mut operations = serde_json::Deserializer::from_slice(&text).into_iter::<Operation>();
         while let Some(operation) = operations.next() {
-            let operation = operation.map_err(|error| {
-                let text = error.to_string();
-                let message = text.split(" at line ").next().unwrap_or(&text).to_owned();
-                malformed(error.line().max(1), error.column(), message)
-            })?;
+            let operation =
+                operation.map_err(|error| Error::from_json(error.line().max(1), &error))?;
             let imported = operation.convert().map_err(|message| {
                 let end = &text[..operations.byte_offset()];
                 let line = memchr::memchr_iter(b'\n', end).count() + 1;
-                malformed(line, 0, message)
+                Error::Malformed {
+                    line,
+                    column: 0,
+                    message,
+                }
             })?;
             source.check_memory((self.bytes + self.all.len() * size_of::<ImportedOp>()) as u64)?;
             self.all.push(imported);
@@ -273,8 +266,7 @@ impl Operations {
 
 impl Range {
     fn json(&self) -> Value {
-        let mut map = Map::new();
-        map.insert("key".to_owned(), json!(self.start));
+        let mut map = json!({"key": self.start});
         let optional = [
             ("end", json!(self.end), !self.end.is_empty()),
             ("limit", json!(self.limit), self.limit > 0),
@@ -283,10 +275,10 @@ impl Range {
         ];
         for (name, value, is_set) in optional {
             if is_set {
-                map.insert(name.to_owned(), value);
+                map[name] = value;
             }
         }
-        map.into()
+        map
     }
 }
 
@@ -340,13 +332,9 @@ impl Txn {
 
 impl Request {
     fn convert(&self) -> Result<(&'static str, Value), String> {
-        let missing = || {
-            format!(
-                "a request of type `{}` has no body of that type",
-                self.r#type
-            )
-        };
-        match self.r#type.as_str() {
+        let kind = self.r#type.as_str();
+        let missing = || format!("a request of type `{kind}` has no body of that type");
+        match kind {
             "range" => Ok(("get", self.range.as_ref().ok_or_else(missing)?.json())),
             "txn" => self.txn.as_ref().ok_or_else(missing)?.convert(),
             "leaseGrant" => {
@@ -511,10 +499,11 @@ mod tests {
         let ops: Vec<_> = read.history.ops().collect();
         assert_eq!(ops[0].f(), "put");
         assert_eq!(ops[0].input().to_json(), json!({"key": "a", "value": "x"}));
-        assert_eq!(ops[0].output().unwrap().to_json(), json!({"revision": 2}));
+        let output = |at: usize| ops[at].output().unwrap().to_json();
+        assert_eq!(output(0), json!({"revision": 2}));
         let entry = json!({"key": "a", "value": "x", "revision": 2, "version": 1});
         assert_eq!(
-            ops[1].output().unwrap().to_json(),
+            output(1),
             json!({"revision": 2, "count": 1, "kvs": [entry]})
         );
         assert_eq!(
@@ -526,7 +515,7 @@ mod tests {
             })
         );
         assert_eq!(
-            ops[2].output().unwrap().to_json(),
+            output(2),
             json!({"revision": 3, "succeeded": true, "results": [{"deleted": 1}]})
         );
         assert_eq!(ops[3].error(), Some("timeout"));
@@ -551,24 +540,17 @@ mod tests {
     #[test]
     fn client_files_are_merged_and_errors_name_their_file() {
         let directory = std::env::temp_dir().join(format!("schism-etcd-{}", std::process::id()));
-        for (client, text) in [
-            ("client-1", operation(1, 10, PUT, r#""Revision": 2"#)),
-            (
-                "client-2",
-                operation(2, 8, GET, r#""Range": {"Count": 0}, "Revision": 1"#),
-            ),
-        ] {
+        let write = |client: &str, text: &str| {
             std::fs::create_dir_all(directory.join(client)).unwrap();
             std::fs::write(directory.join(client).join("operations.json"), text).unwrap();
-        }
+        };
+        write("client-1", &operation(1, 10, PUT, r#""Revision": 2"#));
+        let not_found = r#""Range": {"Count": 0}, "Revision": 1"#;
+        write("client-2", &operation(2, 8, GET, not_found));
         let history = read_path(&directory).unwrap().history;
         let functions: Vec<&str> = history.events().map(|event| event.f()).collect();
         assert_eq!(functions, ["get", "put", "get", "put"]);
-        std::fs::write(
-            directory.join("client-2/operations.json"),
-            "{\n\"ClientId\": \"x\"}",
-        )
-        .unwrap();
+        write("client-2", "{\n\"ClientId\": \"x\"}");
         let error = read_path(&directory).unwrap_err().to_string();
         std::fs::remove_dir_all(&directory).unwrap();
         assert!(

@@ -365,14 +365,14 @@ mod tests {
     /// Encodes an operation, defining its tag as the first one in a block does.
     fn encode_op(index: u8, kind: &str, process: u8, f: &str, value: &[u8]) -> Vec<u8> {
         let begin = [&[0xef][..], &encode_text(OP), &[7, index, index]].concat();
-        let ends: &[u8] = &[0xf7];
+
         [
             begin,
             encode_keyword(kind),
             vec![process],
             encode_keyword(f),
             value.to_vec(),
-            ends.to_vec(),
+            vec![0xf7],
         ]
         .concat()
     }
@@ -421,15 +421,9 @@ mod tests {
             &2u64.to_be_bytes(),
             &2u32.to_be_bytes(),
         ];
-        encode_file(
-            header_len,
-            &[
-                (4, write_ops()),
-                (4, read),
-                (5, list.concat()),
-                (2, test_block(3)),
-            ],
-        )
+        let (list, test) = (list.concat(), test_block(3));
+        let blocks = [(4, write_ops()), (4, read), (5, list), (2, test)];
+        encode_file(header_len, &blocks)
     }
 
     fn read(file: &[u8]) -> Read {
@@ -443,10 +437,8 @@ mod tests {
             assert_eq!((read.format, read.history.len()), ("jepsen", 4));
             let first = read.history.event(1).to_event();
             assert_eq!((first.time, first.f.as_str()), (1, "write"));
-            assert_eq!(
-                (first.process.to_string(), first.value),
-                ("3".to_owned(), json!([1, 2]))
-            );
+            assert_eq!(first.process.to_string(), "3");
+            assert_eq!(first.value, json!([1, 2]));
             assert!(read.warnings.is_empty());
         }
     }
@@ -455,22 +447,17 @@ mod tests {
     #[test]
     fn operations_may_be_maps_in_one_list() {
         let map = |kind: &str, value: &[u8]| {
-            let parts = [
+            let mut map = vec![0xc0, 0xed];
+            for (key, value) in [
                 ("type", encode_keyword(kind)),
                 ("f", encode_keyword("txn")),
                 ("process", vec![7]),
-            ];
-            let parts = parts
-                .iter()
-                .flat_map(|(key, value)| [encode_keyword(key), value.clone()].concat());
-            let value = [encode_keyword("value"), value.to_vec()].concat();
-            [
-                &[0xc0, 0xed][..],
-                &parts.collect::<Vec<u8>>(),
-                &value,
-                &[0xfd],
-            ]
-            .concat()
+                ("value", value.to_vec()),
+            ] {
+                map.extend([encode_keyword(key), value].concat());
+            }
+            map.push(0xfd);
+            map
         };
         let append = [&[0xe5, 0xe7][..], &encode_keyword("append"), &[5, 6]].concat();
         let list = [&[0xe6][..], &map("invoke", &append), &map("ok", &append)].concat();

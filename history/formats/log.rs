@@ -61,14 +61,7 @@ impl Reader for Log {
                 let whole = [&text[start..], b"\n"].concat();
                 let mut cursor = Cursor::new(&whole, Dialect::Edn);
                 let read = parse_draft(&mut cursor, &mut importer, &mut values);
-                let pushed = read.and_then(|draft| {
-                    let index = importer.len();
-                    let to_error = |message| {
-                        SyntaxError::Invalid(Box::new((0, format!("operation {index}: {message}"))))
-                    };
-                    importer.push(&draft).map_err(to_error)
-                });
-                match pushed {
+                match read.and_then(|draft| importer.push_parsed(&draft, 0)) {
                     Ok(()) => {}
                     Err(SyntaxError::Invalid(invalid)) => {
                         return Err(source.malformed(start + invalid.0, invalid.1));
@@ -126,24 +119,21 @@ fn parse_draft(
 
 #[cfg(test)]
 mod tests {
+    use crate::Outcome;
     use crate::formats::read_bytes;
-    use crate::{Outcome, formats::Read};
     use serde_json::json;
-
-    fn read(text: &str) -> Read {
-        read_bytes(text.as_bytes()).unwrap_or_else(|error| panic!("{error}"))
-    }
 
     #[test]
     fn operations_are_found_among_other_log_lines() {
-        let found = read(
-            "2026-12-01 INFO  jepsen.core - Running test\n\
+        let found = read_bytes(
+            b"2026-12-01 INFO  jepsen.core - Running test\n\
              INFO  jepsen.util - 0\t:invoke\t:cas\t[1 2]\n\
              INFO [worker 1] jepsen.util: 1\t:invoke\t:read\tnil\n\
              INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n\
              INFO  jepsen.util - 1\t:fail\t:read\t:timed-out\n\
              INFO  jepsen.util - 0\t:info\t:cas\t[1 2]\tconnection reset\n",
-        );
+        )
+        .unwrap();
         assert_eq!(found.format, "log");
         let ops: Vec<_> = found.history.ops().collect();
         assert_eq!(ops.len(), 2);

@@ -141,7 +141,7 @@ fn read_general_line(
             source.record_damage(Damage::Cut(torn));
             return Ok(false);
         }
-        Err(error) => return Err(malformed(source.line_at(0), &error)),
+        Err(error) => return Err(Error::from_json(source.line_at(0), &error)),
     };
     check_index(parsed.i, index)
         .and_then(|()| {
@@ -198,16 +198,6 @@ fn parse_header(text: &[u8]) -> Result<Header, Error> {
     Ok(header)
 }
 
-fn malformed(line: usize, error: &serde_json::Error) -> Error {
-    let text = error.to_string();
-    let message = text.split(" at line ").next().unwrap_or(&text).to_owned();
-    Error::Malformed {
-        line,
-        column: error.column(),
-        message,
-    }
-}
-
 fn into_event(line: Line) -> Event {
     Event {
         time: line.t,
@@ -232,41 +222,29 @@ mod tests {
 
     const HEADER: &str = r#"{"schism":1,"kind":"history","workload":"lock"}"#;
 
+    /// The line, column and message of the error in a file with a valid header and this body.
+    fn syntax_error(body: &str) -> (usize, usize, String) {
+        match read_bytes(format!("{HEADER}\n{body}").as_bytes()) {
+            Err(Error::Malformed {
+                line,
+                column,
+                message,
+            }) => (line, column, message),
+            other => panic!("expected a malformed line, got {other:?}"),
+        }
+    }
+
     fn sample() -> (Header, Vec<Event>) {
         let header = Header::new("lock", &["stale-writes"]);
+        let acquire = |time, kind, value| {
+            Event::new(time, Process::Number(1), kind, "acquire", value).with_key("L")
+        };
+        let info = |time, process, f, value| Event::new(time, process, Kind::Info, f, value);
         let events = vec![
-            Event::new(
-                0,
-                Process::Number(1),
-                Kind::Invoke,
-                "acquire",
-                json!({"ttl_ms": 3000}),
-            )
-            .with_key("L"),
-            Event::new(
-                7,
-                Process::nemesis(),
-                Kind::Info,
-                "freeze",
-                json!({"target": "c1"}),
-            ),
-            Event::new(
-                9,
-                Process::Number(1),
-                Kind::Ok,
-                "acquire",
-                json!({"token": 33}),
-            )
-            .with_key("L")
-            .with_node("n2"),
-            Event::new(
-                u64::MAX / 2,
-                Process::observer(),
-                Kind::Info,
-                "leader",
-                json!(null),
-            )
-            .with_error("no answer"),
+            acquire(0, Kind::Invoke, json!({"ttl_ms": 3000})),
+            info(7, Process::nemesis(), "freeze", json!({"target": "c1"})),
+            acquire(9, Kind::Ok, json!({"token": 33})).with_node("n2"),
+            info(u64::MAX / 2, Process::observer(), "leader", json!(null)).with_error("no answer"),
         ];
         (header, events)
     }
@@ -306,18 +284,13 @@ mod tests {
         let damage = |bytes: &[u8]| read_bytes(bytes).unwrap().history.damage().cloned();
         let whole = sample_bytes();
         assert_eq!(damage(&whole), None);
-        assert!(matches!(
-            damage(&whole[..whole.len() - 9]),
-            Some(Damage::Cut(_))
-        ));
+        let is_truncated = |bytes: &[u8]| matches!(damage(bytes), Some(Damage::Cut(_)));
+        assert!(is_truncated(&whole[..whole.len() - 9]));
         // Split the text across two zstd frames.
         let (first, second) = whole.split_at(whole.len() / 2);
         let packed = [pack(first), pack(second)].concat();
         assert_eq!(damage(&packed), None);
-        assert!(matches!(
-            damage(&packed[..packed.len() - 8]),
-            Some(Damage::Cut(_))
-        ));
+        assert!(is_truncated(&packed[..packed.len() - 8]));
         let mut flipped = packed.clone();
         let last = flipped.len() - 1;
         flipped[last] ^= 1;
@@ -341,15 +314,9 @@ mod tests {
         };
         assert!(read(100 << 20).is_ok());
         assert!(matches!(read(1 << 20), Err(Error::TooLarge { .. })));
-        let endless = format!("{HEADER}\n{}", " ".repeat(40 << 20));
-        match read_bytes(endless.as_bytes()) {
-            Err(Error::Malformed {
-                line: 2, message, ..
-            }) => {
-                assert!(message.contains("exceeds 16 MiB"), "{message}");
-            }
-            other => panic!("{other:?}"),
-        }
+        let (line, _, message) = syntax_error(&" ".repeat(40 << 20));
+        assert_eq!(line, 2);
+        assert!(message.contains("exceeds 16 MiB"), "{message}");
     }
 
     proptest! {
@@ -371,52 +338,33 @@ mod tests {
     #[test]
     fn garbage_in_the_middle_is_refused_with_its_line() {
         let text = format!(
-            "{HEADER}\n{}\n{}\n{}\n",
+            "{}\n{}\n{}\n",
             r#"{"i":0,"t":0,"p":1,"type":"invoke","f":"read","value":null}"#,
             r#"{"i":1,"t":1,"p":1,"type":"okay","f":"read","value":1}"#,
             r#"{"i":2,"t":2,"p":1,"type":"invoke","f":"read","value":null}"#,
         );
-        match read_bytes(text.as_bytes()) {
-            Err(Error::Malformed {
-                line: 3,
-                column,
-                message,
-            }) => {
-                assert!(column > 0);
-                assert!(message.contains("okay"), "{message}");
-            }
-            other => panic!("expected a malformed line 3, got {other:?}"),
-        }
+        let (line, column, message) = syntax_error(&text);
+        assert_eq!(line, 3);
+        assert!(column > 0);
+        assert!(message.contains("okay"), "{message}");
     }
 
     #[test]
     fn complete_but_invalid_last_line_is_rejected() {
-        let text = format!("{HEADER}\n{{\"i\":0,\"t\":0,\"pp\":1}}\n");
-        assert!(matches!(
-            read_bytes(text.as_bytes()),
-            Err(Error::Malformed { line: 2, .. })
-        ));
+        assert_eq!(syntax_error("{\"i\":0,\"t\":0,\"pp\":1}\n").0, 2);
     }
 
     #[test]
     fn gap_in_event_indices_is_rejected() {
-        let text = format!(
-            "{HEADER}\n{}\n",
-            r#"{"i":1,"t":0,"p":1,"type":"invoke","f":"read","value":null}"#
-        );
-        assert!(matches!(
-            read_bytes(text.as_bytes()),
-            Err(Error::Malformed { line: 2, .. })
-        ));
+        let event = r#"{"i":1,"t":0,"p":1,"type":"invoke","f":"read","value":null}"#;
+        assert_eq!(syntax_error(&format!("{event}\n")).0, 2);
     }
 
     #[test]
     fn other_files_and_versions_are_refused() {
         for text in ["", "hello\n"] {
-            assert!(matches!(
-                read_bytes(text.as_bytes()),
-                Err(Error::Unrecognised(_))
-            ));
+            let read = read_bytes(text.as_bytes());
+            assert!(matches!(read, Err(Error::Unrecognised(_))));
         }
         for (text, expected) in [
             (r#"{"schism":1,"kind":"result"}"#, "`result`"),

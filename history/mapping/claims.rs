@@ -23,11 +23,7 @@ pub(super) fn rewrite(history: &mut History, claims: &[usize]) {
         let is_refused = op
             .output()
             .is_some_and(|result| !is_grant(result) && result != op.input());
-        if let Some(event) = op
-            .completion
-            .filter(|_| is_refused)
-            .map(|event| event.index())
-        {
+        if is_refused && let Some(event) = op.completion.map(|event| event.index()) {
             history.kinds[event] = Kind::Fail;
         }
         history.rename(invoke, "cas");

@@ -1,7 +1,7 @@
 //! Tests which operation maps are accepted and which are rejected.
 
 use crate::formats::{Options, read_bytes, read_bytes_with};
-use crate::{Error, History, Outcome};
+use crate::{Error, History};
 use serde_json::{Value, json};
 
 fn read(text: &str) -> History {
@@ -89,12 +89,7 @@ fn operations_may_be_in_a_list_or_at_top_level() {
         format!("({ops}) ; the end"),
         format!("[{tagged}]"),
     ] {
-        let history = read(&text);
-        assert_eq!(
-            history.ops().next().unwrap().outcome(),
-            Outcome::Ok,
-            "{text}"
-        );
+        assert!(read(&text).ops().next().unwrap().is_ok(), "{text}");
     }
     let json = r#"{"type":"invoke","f":"read","process":0}{"type":"ok","f":"read","process":0}"#;
     assert_eq!(read(json).len(), 2);
@@ -115,17 +110,11 @@ fn omitted_fields_are_taken_from_the_invocation() {
     assert_eq!(events[1].value().to_json(), json!([1, 2]));
     assert_eq!(events[1].error(), Some("[:net \"down\"]"));
     assert_eq!(events[2].process().to_string(), "0/2");
-    assert_eq!(
-        (events[3].f(), events[3].value().as_i64()),
-        ("write", Some(3))
-    );
+    assert_eq!(events[3].f(), "write");
+    assert_eq!(events[3].value().as_i64(), Some(3));
     assert!(events[4].is_nemesis());
-    assert!(
-        events
-            .iter()
-            .map(|event| event.time())
-            .eq([7, 8, 9, 10, 11])
-    );
+    let times: Vec<u64> = events.iter().map(|event| event.time()).collect();
+    assert_eq!(times, [7, 8, 9, 10, 11]);
 }
 
 #[test]
@@ -136,11 +125,8 @@ fn an_operation_without_a_process_has_a_session_of_its_own() {
          {:type :ok :value [[:append 1 1] [:r 2 [5]]]}
          {:type :ok :value [[:append 1 2] [:r 2 [5]]]}",
     );
-    let ends: Vec<_> = history
-        .ops()
-        .map(|op| op.completion.unwrap().index())
-        .collect();
-    assert_eq!(ends, [2, 3]);
+    let ends = history.ops().map(|op| op.completion.unwrap().index());
+    assert_eq!(Vec::from_iter(ends), [2, 3]);
     assert_eq!(history.process_count(), 2);
     assert_eq!(history.event(0).f(), "txn");
     assert_eq!(
@@ -175,16 +161,7 @@ fn jepsen_independent_pairs_are_split_into_key_and_value() {
 }
 
 fn error_message(text: &str) -> String {
-    match read_bytes(text.as_bytes()) {
-        Err(error) => error.to_string(),
-        Ok(read) => panic!(
-            "{text}: {:?}",
-            read.history
-                .events()
-                .map(|event| event.to_event())
-                .collect::<Vec<_>>()
-        ),
-    }
+    read_bytes(text.as_bytes()).expect_err(text).to_string()
 }
 
 #[test]
@@ -259,13 +236,8 @@ fn input_spanning_many_chunks_is_read_correctly() {
         let crate::MopValue::List { start, len } = txn.mops[0].value() else {
             panic!("no list");
         };
-        let list: Vec<u32> = txn
-            .list(start, len)
-            .iter()
-            .filter_map(|word| word.as_small())
-            .collect();
-        let expected: Vec<u32> = (0..i % 50).map(|at| (at + i) as u32).collect();
-        assert_eq!(list, expected);
+        let list = txn.list(start, len).iter().map(|word| word.as_small());
+        assert!(list.eq((0..i % 50).map(|at| Some((at + i) as u32))), "{i}");
         assert_eq!(op.input().to_json(), json!([["r", i, null]]));
     }
 }

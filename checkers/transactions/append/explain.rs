@@ -23,61 +23,51 @@ impl<'h> Explainer<'_, 'h> {
         let (txn, other) = (names.of(case.txn), case.other.map(|other| names.of(other)));
         let other = other.unwrap_or_else(|| "nobody".to_owned());
         let key = txns.key(case.key);
-        let element = case
-            .element
-            .map_or_else(|| "nothing".to_owned(), |word| txns.value(word));
-        let (text, of_other) = match base {
-            Base::DuplicateElements => (
-                format!("read {element} in {key} more than once, though it was appended once"),
-                String::new(),
+        let element = case.element.map(|word| txns.value(word));
+        let element = element.as_deref().unwrap_or("nothing");
+        let is_same_version = base == Base::LostUpdate && self.other_read_same_version(case);
+        let action = match base {
+            Base::DuplicateElements => {
+                format!("read {element} in {key} more than once, though it was appended once")
+            }
+            Base::GarbageRead => format!("read {element} in {key}, which no transaction appended"),
+            Base::IncompatibleOrder if case.other.is_none() => format!(
+                "appended {element} to {key}, but a later append of its own appears before or \
+                 without that element"
             ),
-            Base::GarbageRead => (
-                format!("read {element} in {key}, which no transaction appended"),
-                String::new(),
-            ),
-            Base::IncompatibleOrder if case.other.is_none() => (
-                format!(
-                    "appended {element} to {key}, but a later append of its own appears before or \
-                     without that element"
-                ),
-                String::new(),
-            ),
-            Base::IncompatibleOrder => (
-                format!("read {element} in {key} where {other} read a different element"),
-                format!("read {key} in a different order than {txn}"),
-            ),
-            Base::G1a => (
-                format!("read {element} in {key}, appended by the failed transaction {other}"),
-                format!("failed, and {txn} read its {element} in {key}"),
-            ),
-            Base::DirtyUpdate => (
-                format!("appended to {key} after {element} from the failed transaction {other}"),
-                format!("failed, and {txn} appended to {key} after its {element}"),
-            ),
-            Base::G1b => (
-                format!("read {key} up to {element}, after which {other} appended more"),
-                format!("appended to {key} again after {element}"),
-            ),
-            Base::FutureRead => (
-                format!("read {element} in {key} before appending it"),
-                String::new(),
-            ),
-            Base::LostUpdate if self.other_read_same_version(case) => (
-                format!("read {key} up to {element}, as {other} did, and appended to it"),
-                format!("read {key} up to {element}, as {txn} did, and appended to it"),
-            ),
-            Base::LostUpdate => (
-                format!("read {key} up to {element}, and appended to it after {other}"),
-                format!("appended to {key} after {element}"),
-            ),
-            _ => (
-                format!(
-                    "read {key} up to {element}, contradicting its own earlier reads or appends"
-                ),
-                String::new(),
+            Base::IncompatibleOrder => {
+                format!("read {element} in {key} where {other} read a different element")
+            }
+            Base::G1a => {
+                format!("read {element} in {key}, appended by the failed transaction {other}")
+            }
+            Base::DirtyUpdate => {
+                format!("appended to {key} after {element} from the failed transaction {other}")
+            }
+            Base::G1b => format!("read {key} up to {element}, after which {other} appended more"),
+            Base::FutureRead => format!("read {element} in {key} before appending it"),
+            Base::LostUpdate if is_same_version => {
+                format!("read {key} up to {element}, as {other} did, and appended to it")
+            }
+            Base::LostUpdate => {
+                format!("read {key} up to {element}, and appended to it after {other}")
+            }
+            _ => format!(
+                "read {key} up to {element}, contradicting its own earlier reads or appends"
             ),
         };
-        case_example(txns, base, case, &text, &of_other)
+        let other_action = match base {
+            Base::IncompatibleOrder => format!("read {key} in a different order than {txn}"),
+            Base::G1a => format!("failed, and {txn} read its {element} in {key}"),
+            Base::DirtyUpdate => format!("failed, and {txn} appended to {key} after its {element}"),
+            Base::G1b => format!("appended to {key} again after {element}"),
+            Base::LostUpdate if is_same_version => {
+                format!("read {key} up to {element}, as {txn} did, and appended to it")
+            }
+            Base::LostUpdate => format!("appended to {key} after {element}"),
+            _ => String::new(),
+        };
+        case_example(txns, base, case, &action, &other_action)
     }
 
     fn other_read_same_version(self, case: &Case) -> bool {
@@ -90,7 +80,7 @@ impl<'h> Explainer<'_, 'h> {
         let txns = self.txns;
         match dep {
             Dep::Ww => match self.find_ww(from, to) {
-                Some((key, Some(first), second)) => format!(
+                Some((key, first, second)) => format!(
                     "{a} appended {} to {}, {b} appended {} after it",
                     txns.value(first),
                     txns.key(key),
@@ -124,13 +114,7 @@ impl<'h> Explainer<'_, 'h> {
     fn lists_read(self, txn: u32) -> impl Iterator<Item = (u32, &'h [Word])> {
         let reads = self.txns.mops(txn).iter();
         let reads = reads.filter(|mop| mop.kind() == MopKind::Read);
-        reads.map(move |mop| {
-            let list = match mop.value() {
-                MopValue::List { start, len } => self.txns.list(start, len),
-                _ => &[][..],
-            };
-            (self.txns.keys.number(mop.key()), list)
-        })
+        reads.map(move |&mop| (self.txns.keys.number(mop.key()), self.txns.list_read(mop)))
     }
 
     fn appends(self, txn: u32) -> impl Iterator<Item = (u32, Word)> {
@@ -149,7 +133,7 @@ impl<'h> Explainer<'_, 'h> {
 
     /// Finds an element that `to` appended directly after one of `from`. Returns the key and both
     /// elements.
-    fn find_ww(self, from: u32, to: u32) -> Option<(u32, Option<Word>, Word)> {
+    fn find_ww(self, from: u32, to: u32) -> Option<(u32, Word, Word)> {
         self.appends(to).find_map(|(key, word)| {
             let list = self.longest(key);
             let position = list.iter().position(|&other| other == word);
@@ -159,7 +143,7 @@ impl<'h> Explainer<'_, 'h> {
                 .iter()
                 .rposition(|writer| writer.committed().is_some())?;
             let is_from = writers[before].committed() == Some(from);
-            is_from.then(|| (key, Some(list[before]), word))
+            is_from.then(|| (key, list[before], word))
         })
     }
 
@@ -167,12 +151,9 @@ impl<'h> Explainer<'_, 'h> {
     fn find_wr(self, from: u32, to: u32) -> Option<(u32, &'h [Word])> {
         self.lists_read(to).find(|&(key, list)| {
             let last = list.last().map(|&word| (key, word));
-            let fits = self.longest(key).starts_with(list);
-            let ends_there = fits
-                && self
-                    .lists
-                    .last_writer(key, u32::try_from(list.len()).unwrap_or(0))
-                    == Some(from);
+            let len = u32::try_from(list.len()).unwrap_or(0);
+            let is_prefix = self.longest(key).starts_with(list);
+            let ends_there = is_prefix && self.lists.last_writer(key, len) == Some(from);
             ends_there || last.is_some_and(|last| self.appends(from).any(|other| other == last))
         })
     }
@@ -185,10 +166,8 @@ impl<'h> Explainer<'_, 'h> {
                 return None;
             }
             let writers = &self.lists.writers(key)[list.len()..];
-            let element = match writers
-                .iter()
-                .position(|writer| writer.committed().is_some())
-            {
+            let next = writers.iter().position(|w| w.committed().is_some());
+            let element = match next {
                 Some(at) if writers[at].committed() == Some(to) => longest[list.len() + at],
                 Some(_) => return None,
                 None => {

@@ -86,13 +86,6 @@ impl<'h> Scan<'_, 'h> {
         case.record(base, &mut self.findings.cases);
     }
 
-    fn list_read(&self, mop: Mop) -> &'h [Word] {
-        match mop.value() {
-            MopValue::List { start, len } => self.txns.list(start, len),
-            _ => &[],
-        }
-    }
-
     fn longest(&self, key: u32) -> &'h [Word] {
         let (start, len) = self.lists.longest_read(key);
         self.txns.list(start, len)
@@ -122,12 +115,8 @@ impl<'h> Scan<'_, 'h> {
                 } else if let (Some(txn), Some((position, dirty))) = (writer.txn(), aborted)
                     && self.txns.outcome[txn as usize] == Outcome::Ok
                 {
-                    let case = Case::new(
-                        txn,
-                        dirty.txn(),
-                        key,
-                        Some(self.longest(key)[position as usize]),
-                    );
+                    let element = self.longest(key)[position as usize];
+                    let case = Case::new(txn, dirty.txn(), key, Some(element));
                     self.report(Base::DirtyUpdate, case);
                     aborted = None;
                 }
@@ -191,7 +180,7 @@ impl<'h> Scan<'_, 'h> {
         }
         let mut position = at;
         while let Some((before, read)) = self.previous_on_key(mops, position) {
-            let list = self.list_read(*read);
+            let list = self.txns.list_read(*read);
             if self.longest(key).starts_with(list) {
                 let others = self.lists.external_len(key, number(list.len()), txn);
                 self.record_update(txn, key, others);
@@ -210,7 +199,7 @@ impl<'h> Scan<'_, 'h> {
 
     fn check_read(&mut self, txn: u32, mops: &[Mop], at: usize, key: u32) {
         self.findings.reads += 1;
-        let list = self.list_read(mops[at]);
+        let list = self.txns.list_read(mops[at]);
         let case = |other, element| Case::new(txn, other, key, element);
         if self.is_internally_inconsistent(mops, at, list) {
             self.report(Base::Internal, case(None, list.last().copied()));
@@ -275,7 +264,7 @@ impl<'h> Scan<'_, 'h> {
         let mut position = at;
         while let Some((before, mop)) = self.previous_on_key(mops, position) {
             if mop.kind() == MopKind::Read {
-                return self.list_read(*mop) != rest;
+                return self.txns.list_read(*mop) != rest;
             }
             match rest.split_last() {
                 Some((&last, others)) if MopValue::One(last) == mop.value() => rest = others,
@@ -313,7 +302,9 @@ impl<'h> Scan<'_, 'h> {
         let mut reads = std::mem::take(&mut self.findings.incompatible);
         let writers = self.writers_of(&reads);
         for read in &mut reads {
-            let list = self.list_read(self.txns.mops(read.txn)[read.at as usize]);
+            let list = self
+                .txns
+                .list_read(self.txns.mops(read.txn)[read.at as usize]);
             let case = |other, element| Case::new(read.txn, other, read.key, element);
             let longest = self.reader_of_longest(read.key);
             let differ = self.longest(read.key).iter().zip(list);

@@ -167,11 +167,7 @@ impl<'a, 'h> Points<'a, 'h> {
             Some(at) => self.of[at],
             None => vertex,
         };
-        let steps: Vec<(u32, Dep)> = cycle
-            .steps
-            .iter()
-            .map(|&(at, dep)| (txn(at), dep))
-            .collect();
+        let steps = Vec::from_iter(cycle.steps.iter().map(|&(at, dep)| (txn(at), dep)));
         let next = |at: usize| steps[(at + 1) % steps.len()].0;
         let is_inner = |at: usize| steps[at].1 == Dep::Session && steps[at].0 == next(at);
         cycle.steps = (0..steps.len())

@@ -122,12 +122,8 @@ impl<'a> ClockSweep<'a> {
             join(&mut self.clock, self.clocks.of(previous));
         }
         let reads = registers.reads(txn);
-        let others = || {
-            reads
-                .iter()
-                .map(|read| read.writer)
-                .filter(|&writer| writer != INIT)
-        };
+        let writers = reads.iter().map(|read| read.writer);
+        let others = || writers.clone().filter(|&writer| writer != INIT);
         for writer in others() {
             join(&mut self.clock, self.clocks.of(writer));
         }

@@ -5,7 +5,7 @@ use verdict::words::{self, ROWS_MAX, Story};
 
 use super::query::{Order, Step, StepReason, Visibility};
 use crate::anomalies::Needs;
-use crate::explain::{Names, cycle_text};
+use crate::explain::{Names, cycle_text, write_text};
 use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, Registers};
@@ -78,15 +78,18 @@ impl Explainer<'_, '_> {
             Dep::Realtime => format!("completed before {b} began, so {a} < {b}"),
             _ => {
                 let mut reads = self.registers.reads(to).iter();
-                let read = reads.find(|read| read.writer == from);
-                let what = read.map_or_else(String::new, |read| self.write_text(from, read.key));
+                let key = reads.find(|read| read.writer == from).map(|read| read.key);
+                let what = key.map_or_else(String::new, |key| write_text(self.txns, from, key));
                 format!("wrote {what}, which {b} read, so {a} < {b}")
             }
         }
     }
 
     fn explain_ww(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
-        let (first, second) = (self.write_text(from, key), self.write_text(to, key));
+        let (first, second) = (
+            write_text(self.txns, from, key),
+            write_text(self.txns, to, key),
+        );
         format!("wrote {first}, which precedes {second} of {b}, so {a} commits before {b}")
     }
 
@@ -114,7 +117,7 @@ impl Explainer<'_, '_> {
             INIT => format!("the initial value of {}", self.txns.key(read.key)),
             _ => format!(
                 "{} of {}",
-                self.write_text(second, read.key),
+                write_text(self.txns, second, read.key),
                 names.of(second)
             ),
         };
@@ -122,7 +125,7 @@ impl Explainer<'_, '_> {
         format!(
             "read {what}, though {visibility} {}, which wrote {}",
             names.of(first),
-            self.write_text(first, read.key)
+            write_text(self.txns, first, read.key)
         )
     }
 
@@ -130,7 +133,7 @@ impl Explainer<'_, '_> {
     fn explain_path(self, names: &mut Names, needs: Needs, first: u32, reader: u32) -> String {
         let mut reads = self.registers.reads(reader).iter();
         if let Some(read) = reads.find(|read| read.writer == first) {
-            return format!("it read {} of", self.write_text(first, read.key));
+            return format!("it read {} of", write_text(self.txns, first, read.key));
         }
         let path = self.causal_path(needs, first, reader);
         match path.as_deref() {
@@ -174,9 +177,5 @@ impl Explainer<'_, '_> {
             }
         }
         None
-    }
-
-    fn write_text(self, txn: u32, key: u32) -> String {
-        crate::explain::write_text(self.txns, txn, key)
     }
 }

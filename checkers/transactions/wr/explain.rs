@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{MopKind, MopValue};
+use history::MopKind;
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
@@ -33,29 +33,22 @@ impl Explainer<'_, '_> {
         let value = case
             .element
             .map_or_else(|| "null".to_owned(), |word| self.txns.value(word));
-        let (description, of_other) = match base {
-            Base::GarbageRead => (
-                format!("read {key} = {value}, which no transaction wrote"),
-                String::new(),
-            ),
-            Base::G1a => (
-                format!("read {key} = {value}, written by the failed transaction {other}"),
-                format!("failed, and {txn} read its {key} = {value}"),
-            ),
-            Base::G1b => (
-                format!("read {key} = {value}, after which {other} wrote {key} again"),
-                format!("wrote {key} again after {key} = {value}, which {txn} read"),
-            ),
-            Base::FutureRead => (
-                format!("read {key} = {value} before writing it"),
-                String::new(),
-            ),
-            _ => (
-                format!("read {key} = {value}, contradicting its own earlier reads or writes"),
-                String::new(),
-            ),
+        let detail = match base {
+            Base::GarbageRead => "which no transaction wrote".to_owned(),
+            Base::G1a => format!("written by the failed transaction {other}"),
+            Base::G1b => format!("after which {other} wrote {key} again"),
+            _ => "contradicting its own earlier reads or writes".to_owned(),
         };
-        case_example(self.txns, base, case, &description, &of_other)
+        let action = match base {
+            Base::FutureRead => format!("read {key} = {value} before writing it"),
+            _ => format!("read {key} = {value}, {detail}"),
+        };
+        let other_action = match base {
+            Base::G1a => format!("failed, and {txn} read its {key} = {value}"),
+            Base::G1b => format!("wrote {key} again after {key} = {value}, which {txn} read"),
+            _ => String::new(),
+        };
+        case_example(self.txns, base, case, &action, &other_action)
     }
 
     /// Finds lost updates and, if a version order was declared, cyclic versions. Returns each
@@ -85,12 +78,8 @@ impl Explainer<'_, '_> {
         let mut names = Names::default();
         let mut story = Story::default();
         let (a, b) = (names.of(first), names.of(second));
-        let what = match self
-            .registers
-            .reads(first)
-            .iter()
-            .find(|read| read.key == key)
-        {
+        let mut reads = self.registers.reads(first).iter();
+        let what = match reads.find(|read| read.key == key) {
             Some(read) if read.writer != INIT => write_text(self.txns, read.writer, key),
             _ => format!("the initial value of {}", self.txns.key(key)),
         };
@@ -180,16 +169,11 @@ impl Explainer<'_, '_> {
         let Some(versions) = self.versions else {
             return false;
         };
-        match (
-            versions.version_of(key, first),
-            self.registers.version(second, key),
-        ) {
-            (Some(first), Some(second)) => {
-                let mut later = versions.order.outgoing(first).iter();
-                later.any(|edge| edge.target() == second)
-            }
-            _ => false,
-        }
+        let second = self.registers.version(second, key);
+        versions.version_of(key, first).is_some_and(|first| {
+            let mut later = versions.order.outgoing(first).iter();
+            later.any(|edge| Some(edge.target()) == second)
+        })
     }
 
     fn find_ww(self, from: u32, to: u32) -> Option<u32> {
@@ -223,11 +207,7 @@ pub(super) fn explain_no_order(
     let mut story = Story::default();
     for &txn in subset.txns.iter().take(ROWS_MAX) {
         let event = txns.event(txn);
-        let mops: Vec<String> = txns
-            .mops(txn)
-            .iter()
-            .map(|mop| mop_text(txns, *mop))
-            .collect();
+        let mops = Vec::from_iter(txns.mops(txn).iter().map(|mop| mop_text(txns, *mop)));
         story.add(event, format!("{}: {}", words::who(event), mops.join(", ")));
     }
     let kept = match query.needs {
@@ -246,15 +226,9 @@ pub(super) fn explain_no_order(
 }
 
 fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
-    let value = match mop.value() {
-        MopValue::One(word) => txns.value(word),
-        _ => "null".to_owned(),
-    };
-    let did = if mop.kind() == MopKind::Read {
-        "read"
-    } else {
-        "wrote"
-    };
+    let value = txns.mop_value_text(mop);
+    let is_read = mop.kind() == MopKind::Read;
+    let did = if is_read { "read" } else { "wrote" };
     format!("{did} {} = {value}", txns.value(mop.key()))
 }
 
@@ -271,17 +245,11 @@ impl ProofExplainer<'_, '_> {
         let cycle = proof.cycle.iter();
         let mut cycle: Vec<String> = cycle.map(|&at| self.point_name(&mut names, at)).collect();
         let mut rows: BTreeMap<u32, Vec<String>> = BTreeMap::new();
-        for step in proof
-            .steps
-            .iter()
-            .filter(|step| step.why != StepReason::ReadsBeforeCommit)
-        {
+        let is_shown = |step: &&Step| step.why != StepReason::ReadsBeforeCommit;
+        for step in proof.steps.iter().filter(is_shown) {
             let (txn, description) = self.describe_step(&mut names, step);
-            let (from, to) = step.pair;
-            let (from, to) = (
-                self.point_name(&mut names, from),
-                self.point_name(&mut names, to),
-            );
+            let from = self.point_name(&mut names, step.pair.0);
+            let to = self.point_name(&mut names, step.pair.1);
             let row = rows.entry(txn).or_default();
             row.push(format!("{description}, so {from} < {to}"));
         }
@@ -289,14 +257,8 @@ impl ProofExplainer<'_, '_> {
         for (txn, description) in rows {
             let event = self.txns.event(self.subset.txns[txn as usize]);
             let name = self.txn_name(&mut names, txn);
-            story.add(
-                event,
-                format!(
-                    "{name} ({}) {}",
-                    words::who(event),
-                    description.join("; it ")
-                ),
-            );
+            let (client, actions) = (words::who(event), description.join("; it "));
+            story.add(event, format!("{name} ({client}) {actions}"));
         }
         cycle.push(cycle[0].clone());
         story.finish(format!(
@@ -352,37 +314,25 @@ impl ProofExplainer<'_, '_> {
                 read,
                 other,
             } => {
-                let missed = format!(
-                    "{} of {}",
-                    wrote(other, read.key),
-                    self.txn_name(names, other)
-                );
-                if read.writer == INIT {
+                let other_name = self.txn_name(names, other);
+                let missed = format!("{} of {other_name}", wrote(other, read.key));
+                let action = if read.writer == INIT {
                     let key = self.txns.key(key(read.key));
-                    return (
-                        reader,
-                        format!("read the initial value of {key}, not {missed}"),
-                    );
-                }
-                let what = wrote(read.writer, read.key);
-                let what = format!(
-                    "read {what} of {}, not {missed}",
-                    self.txn_name(names, read.writer)
-                );
-                match from == other {
-                    true => (reader, format!("{what}, which is earlier")),
-                    false => (reader, format!("{what}, which is later")),
-                }
+                    format!("read the initial value of {key}, not {missed}")
+                } else {
+                    let value = wrote(read.writer, read.key);
+                    let writer = self.txn_name(names, read.writer);
+                    let order = if from == other { "earlier" } else { "later" };
+                    format!("read {value} of {writer}, not {missed}, which is {order}")
+                };
+                (reader, action)
             }
         }
     }
 }
 
 pub(super) fn explain_ambiguity(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
-    let value = match ambiguous.mop.value() {
-        MopValue::One(word) => txns.value(word),
-        _ => "null".to_owned(),
-    };
+    let value = txns.mop_value_text(ambiguous.mop);
     let key = txns.key(ambiguous.key);
     let event = |txn: u32| txns.event(txn).index();
     let (first, second) = ambiguous.writers;

@@ -155,8 +155,7 @@ impl Search<'_> {
         }
         self.committed += 1;
         self.committed_max = self.committed_max.max(self.committed);
-        let registers = self.query.registers;
-        for (&key, version) in registers.writes(txn).iter().zip(registers.versions(txn)) {
+        for (key, version) in self.query.registers.written_versions(txn) {
             let current = &mut self.current[key as usize];
             self.overwritten[version as usize] = std::mem::replace(current, txn);
         }
@@ -171,8 +170,7 @@ impl Search<'_> {
                 continue;
             }
             self.committed -= 1;
-            let registers = self.query.registers;
-            for (&key, version) in registers.writes(txn).iter().zip(registers.versions(txn)) {
+            for (key, version) in self.query.registers.written_versions(txn) {
                 self.current[key as usize] = self.overwritten[version as usize];
             }
         }
@@ -186,10 +184,8 @@ impl Search<'_> {
         if reads {
             let is_stale = |read: &&Read| self.current[read.key as usize] != read.writer;
             let read = registers.reads(txn).iter().find(is_stale)?;
-            return Some(
-                self.query
-                    .read_alternatives(txn, *read, self.next_writer(*read)),
-            );
+            let missed = self.next_writer(*read);
+            return Some(self.query.read_alternatives(txn, *read, missed));
         }
         if self.query.points != Points::Disjoint {
             return None;

@@ -154,14 +154,10 @@ fn all_alternatives(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
         }
         if query.points == Points::Disjoint {
             for &key in registers.writes(txn) {
-                let others = writers(key).filter(|&other| other < txn);
-                let written = |other| {
-                    (
-                        query.write_alternatives(other, txn),
-                        StepReason::Written(key),
-                    )
-                };
-                alternatives.extend(others.map(written));
+                for other in writers(key).filter(|&other| other < txn) {
+                    let why = StepReason::Written(key);
+                    alternatives.push((query.write_alternatives(other, txn), why));
+                }
             }
         }
     }

@@ -15,8 +15,6 @@
 //! reader w2 --rw--> [up to w1] --pass--> w1        and [from w3 on]: not before itself
 //! ```
 
-use std::ops::Range;
-
 use history::Header;
 use verdict::params::{Param, Takes};
 
@@ -62,10 +60,7 @@ pub(super) struct Sources {
 
 impl Sources {
     pub(super) fn of(header: &Header) -> Sources {
-        let is_set = |param: Param| {
-            let value = header.params.get(param.name);
-            value.is_some_and(|value| *value == true)
-        };
+        let is_set = |param: Param| header.params.get(param.name) == Some(&true.into());
         Sources {
             wfr: is_set(WFR_KEYS),
             sequential: is_set(SEQUENTIAL_KEYS),
@@ -104,7 +99,7 @@ impl<'r> Versions<'r> {
     ) -> Versions<'r> {
         let mut writers = vec![NEVER; registers.version_count()];
         for txn in (0..).take(registers.len()) {
-            let versions: Range<u32> = registers.versions(txn);
+            let versions = registers.versions(txn);
             writers[versions.start as usize..versions.end as usize].fill(txn);
         }
         let mut versions = Versions {
@@ -156,16 +151,11 @@ impl<'r> Versions<'r> {
 
     fn find_readers(&mut self) {
         let registers = self.registers;
-        let all = |this: &Self| {
-            let txns = (0..).take(registers.len());
-            let reads =
-                txns.flat_map(|txn| registers.reads(txn).iter().map(move |read| (txn, *read)));
-            let version = |(txn, read): (u32, crate::registers::Read)| {
-                Some((txn, this.version_of(read.key, read.writer)?))
-            };
-            reads.filter_map(version).collect::<Vec<(u32, u32)>>()
-        };
-        let reads = all(self);
+        let txns = (0..).take(registers.len());
+        let reads = txns.flat_map(|txn| registers.reads(txn).iter().map(move |read| (txn, *read)));
+        let version =
+            |(txn, read): (u32, Read)| Some((txn, self.version_of(read.key, read.writer)?));
+        let reads: Vec<(u32, u32)> = reads.filter_map(version).collect();
         let mut starts = vec![0u32; self.len() + 1];
         for &(_, version) in &reads {
             starts[version as usize + 1] += 1;
@@ -205,12 +195,7 @@ impl<'r> Versions<'r> {
             });
             each(read.key, first, last.unwrap_or(first));
         }
-        for (&key, version) in self
-            .registers
-            .writes(txn)
-            .iter()
-            .zip(self.registers.versions(txn))
-        {
+        for (key, version) in self.registers.written_versions(txn) {
             if reads.iter().all(|read| read.key != key) {
                 each(key, version, version);
             }
@@ -219,12 +204,7 @@ impl<'r> Versions<'r> {
 
     fn order_by_updates(&mut self, pairs: &mut Vec<(u32, u32)>) {
         for txn in (0..).take(self.registers.len()) {
-            for (&key, version) in self
-                .registers
-                .writes(txn)
-                .iter()
-                .zip(self.registers.versions(txn))
-            {
+            for (key, version) in self.registers.written_versions(txn) {
                 let read = self.reads_before_write(txn).find(|read| read.key == key);
                 if let Some(read) = read.and_then(|read| self.version_of(key, read.writer)) {
                     pairs.push((read, version));
@@ -342,10 +322,8 @@ impl<'r> Versions<'r> {
         let mut first_set = Vec::new();
         let mut count = 0;
         for version in (0..).take(self.len()) {
-            let (before, after) = (
-                self.readers(version).len(),
-                self.order.outgoing(version).len(),
-            );
+            let before = self.readers(version).len();
+            let after = self.order.outgoing(version).len();
             if sets::are_worthwhile(before, after) {
                 first_set.push((version, number(self.registers.len() + count)));
                 count += sets::vertex_count(after);

@@ -8,6 +8,9 @@ use verdict::{Budget, Checked, Verdict};
 
 use crate::made::{build, cases, header};
 use crate::oracles::appends::at_level;
+use crate::simulator::Database::{
+    LostAppends, ReadUncommitted, SnapshotIsolation, StaleReads, StrictSerializable,
+};
 use crate::simulator::{self, Database, Load};
 use crate::{events, find};
 
@@ -22,19 +25,13 @@ fn assert_levels(database: Database, satisfied: Option<&str>, violated: &str, an
     let history = simulator::history(Load::of(database, 5_000));
     if let Some(satisfied) = satisfied {
         let found = check(&history, satisfied);
-        assert_eq!(
-            found.verdict,
-            Verdict::Valid,
-            "{database:?} {satisfied} {found:?}"
-        );
+        assert_eq!(found.verdict, Verdict::Valid, "{database:?} {found:?}");
     }
     let found = check(&history, violated);
     assert_eq!(found.verdict, Verdict::Invalid, "{database:?} {violated}");
     for anomaly in anomalies {
-        assert!(
-            found.counted_of(anomaly, "anomalies").is_some(),
-            "{database:?} {anomaly} {found:?}"
-        );
+        let count = found.counted_of(anomaly, "anomalies");
+        assert!(count.is_some(), "{database:?} {anomaly} {found:?}");
     }
     let example = found.counterexample.expect("a counterexample");
     assert!((1..=10).contains(&example.rows.len()), "{example:?}");
@@ -43,7 +40,7 @@ fn assert_levels(database: Database, satisfied: Option<&str>, violated: &str, an
 #[test]
 fn a_correct_database_is_valid() {
     for (seed, clients) in [(1, 1), (2, 3), (3, 10), (4, 50)] {
-        let load = Load::of(Database::StrictSerializable, 3_000);
+        let load = Load::of(StrictSerializable, 3_000);
         let found = check(
             &simulator::history(Load {
                 seed,
@@ -60,27 +57,17 @@ fn a_correct_database_is_valid() {
 #[test]
 fn snapshot_isolation_is_not_serializable() {
     let satisfied = Some("strong-snapshot-isolation");
-    assert_levels(
-        Database::SnapshotIsolation,
-        satisfied,
-        "serializable",
-        &["G2-item"],
-    );
+    assert_levels(SnapshotIsolation, satisfied, "serializable", &["G2-item"]);
 }
 
 #[test]
 fn stale_reads_violate_strict_serializability() {
-    assert_levels(
-        Database::StaleReads,
-        None,
-        "strict-serializable",
-        &["G-single"],
-    );
+    assert_levels(StaleReads, None, "strict-serializable", &["G-single"]);
 }
 
 #[test]
 fn lost_appends_are_not_serializable() {
-    assert_levels(Database::LostAppends, None, "serializable", &["G-single"]);
+    assert_levels(LostAppends, None, "serializable", &["G-single"]);
 }
 
 #[test]
@@ -94,20 +81,15 @@ fn dirty_reads_violate_read_committed() {
         "dirty-update",
         "lost-update",
     ];
-    assert_levels(
-        Database::ReadUncommitted,
-        None,
-        "read-committed",
-        &anomalies,
-    );
+    assert_levels(ReadUncommitted, None, "read-committed", &anomalies);
 }
 
 pub(crate) const DATABASES: [Database; 5] = [
-    Database::StrictSerializable,
-    Database::SnapshotIsolation,
-    Database::ReadUncommitted,
-    Database::StaleReads,
-    Database::LostAppends,
+    StrictSerializable,
+    SnapshotIsolation,
+    ReadUncommitted,
+    StaleReads,
+    LostAppends,
 ];
 
 const LEVELS: [&str; 6] = [
@@ -248,30 +230,24 @@ proptest! {
 fn unobserved_appends_need_linearly_many_edges() {
     let count = 20_000u64;
     let mut events = Vec::new();
-    let mut push = |kind, value: Value| {
-        let time = events.len() as u64;
-        events.push(Event::new(time, Process::Number(1), kind, "txn", value));
+    let mut commit = |invoked: Value, completed: Value| {
+        for (kind, value) in [(Kind::Invoke, invoked), (Kind::Ok, completed)] {
+            let time = events.len() as u64;
+            events.push(Event::new(time, Process::Number(1), kind, "txn", value));
+        }
     };
     for element in 0..count {
-        push(Kind::Invoke, json!([["r", "x", null]]));
-        push(Kind::Ok, json!([["r", "x", []]]));
-        push(
-            Kind::Invoke,
-            json!([["r", "y", null], ["append", "y", element]]),
-        );
-        push(Kind::Ok, json!([["r", "y", []], ["append", "y", element]]));
+        commit(json!([["r", "x", null]]), json!([["r", "x", []]]));
+        let update = |read: Value| json!([["r", "y", read], ["append", "y", element]]);
+        commit(update(Value::Null), update(json!([])));
     }
     for element in 0..count {
-        push(Kind::Invoke, json!([["append", "x", element]]));
-        push(Kind::Ok, json!([["append", "x", element]]));
+        let append = json!([["append", "x", element]]);
+        commit(append.clone(), append);
     }
     let simulated = append_history(events);
     let found = check(&simulated, "strict-serializable");
-    assert!(
-        found
-            .counted("dependencies")
-            .is_some_and(|edges| edges < 20 * count)
-    );
+    assert!(found.counted("dependencies").expect("a count") < 20 * count);
     assert_eq!(found.verdict, Verdict::Invalid);
     // All transactions on y updated the same version; those on x are in session order.
     assert_eq!(found.counted_of("lost-update", "anomalies"), Some(1));

@@ -1,6 +1,6 @@
 //! Published transaction bugs, as list-append histories.
 
-use verdict::{Budget, Checked, Verdict};
+use verdict::{Budget, Checked, Reason, Verdict};
 
 use crate::oracles::appends::at_level;
 use crate::{Append, script};
@@ -9,6 +9,13 @@ fn check(level: &str, text: &str) -> Checked {
     let text = format!("param level \"{level}\"\n{text}");
     let history = script::history("append", &text);
     verdict::run(&Append, &history, &Budget::unlimited())
+}
+
+fn assert_malformed(text: &str, expected: &str) {
+    match check("strict-serializable", text).verdict {
+        Verdict::Unknown(Reason::Coverage(why)) => assert!(why.contains(expected), "{why}"),
+        other => panic!("expected unknown, got {other:?}"),
+    }
 }
 
 /// elle#21: a cycle through session order is a violation only if that order applies.
@@ -71,11 +78,10 @@ fn garbage_read_is_reported() {
         2-3 A txn - [["r","x",null]] -> [["r","x",[1,2]]]"#;
     assert_eq!(check("read-committed", text).verdict, Verdict::Invalid);
     let found = check("strict-serializable", text);
-    let example = found.counterexample.expect("a counterexample");
+    let summary = found.counterexample.expect("a counterexample").summary;
     assert!(
-        example.summary.contains("which no transaction appended"),
-        "{}",
-        example.summary
+        summary.contains("which no transaction appended"),
+        "{summary}"
     );
 }
 
@@ -83,12 +89,7 @@ fn garbage_read_is_reported() {
 #[test]
 fn completion_with_missing_micro_operations_is_rejected() {
     let text = r#"0-1 A txn - [["r","a",null],["append","b",1]] -> [["r","a",null]]"#;
-    match check("strict-serializable", text).verdict {
-        Verdict::Unknown(verdict::Reason::Coverage(text)) => {
-            assert!(text.contains("event 0"), "{text}");
-        }
-        other => panic!("expected unknown, got {other:?}"),
-    }
+    assert_malformed(text, "event 0");
 }
 
 /// yugabyte/jepsen#53: a transaction reads its own appends in program order.
@@ -126,12 +127,7 @@ fn elements_must_be_distinct() {
         0-1 A txn - [["append","x",1]] -> [["append","x",1]]
         2-3 A txn - [["append","x",1]] -> [["append","x",1]]
         4-5 A txn - [["r","x",null]] -> [["r","x",[1,1]]]"#;
-    match check("strict-serializable", text).verdict {
-        Verdict::Unknown(verdict::Reason::Coverage(text)) => {
-            assert!(text.contains("events 0 and 2"), "{text}");
-        }
-        other => panic!("expected unknown, got {other:?}"),
-    }
+    assert_malformed(text, "events 0 and 2");
     // An element that is appended once and read twice is an anomaly.
     let once = text.replace(
         "[[\"append\",\"x\",1]] -> [[\"append\",\"x\",1]]\n        4",

@@ -7,8 +7,8 @@ use history::{History, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{check, completion_index};
-use crate::made::{Answer, Step, cases, header, history};
+use super::{check, completion_index, txn_step};
+use crate::made::{cases, header, history};
 
 #[derive(Debug, Clone)]
 pub(super) enum Mop {
@@ -35,17 +35,13 @@ pub(super) fn txns(history: &History) -> Vec<Txn> {
     };
     let txn = |op: history::Op<'_>| {
         let value = op.output().unwrap_or(op.input()).to_json();
+        let mops = value.as_array().expect("a transaction");
         Txn {
             process: op.process_id(),
             begin: op.invoke.index(),
             end: completion_index(op),
             outcome: op.outcome(),
-            mops: value
-                .as_array()
-                .expect("a transaction")
-                .iter()
-                .map(mop)
-                .collect(),
+            mops: mops.iter().map(mop).collect(),
         }
     };
     history.ops().map(txn).collect()
@@ -135,6 +131,13 @@ impl<'t> Lists<'t> {
         appends.collect()
     }
 
+    pub(super) fn elements_appended(&self, txn: usize, key: u64) -> Vec<u64> {
+        let appends = self.appends(txn).into_iter();
+        appends
+            .filter_map(|(other, element)| (other == key).then_some(element))
+            .collect()
+    }
+
     /// A list that `txn` read, without its own trailing appends.
     pub(super) fn external_prefix<'l>(
         &self,
@@ -142,12 +145,8 @@ impl<'t> Lists<'t> {
         (key, list): (u64, &'l [u64]),
     ) -> &'l [u64] {
         let is_own = |element: &u64| self.writers.get(&(key, *element)) == Some(&txn);
-        let count = list
-            .iter()
-            .rev()
-            .take_while(|element| is_own(element))
-            .count();
-        &list[..list.len() - count]
+        let last = list.iter().rposition(|element| !is_own(element));
+        &list[..last.map_or(0, |at| at + 1)]
     }
 
     /// Whether `b` appended an element directly after one of `a`.
@@ -165,11 +164,8 @@ impl<'t> Lists<'t> {
     fn wr(&self, a: usize, b: usize) -> bool {
         self.reads(b).into_iter().any(|(key, list)| {
             if self.longest(key).starts_with(list) {
-                let seen = self.versions(key);
-                let seen = seen
-                    .iter()
-                    .rev()
-                    .find(|(_, element)| list.contains(element));
+                let versions = self.versions(key);
+                let seen = versions.iter().rfind(|(_, element)| list.contains(element));
                 return seen.is_some_and(|&(writer, _)| writer == a);
             }
             let last = list.last().and_then(|last| self.writers.get(&(key, *last)));
@@ -187,10 +183,10 @@ impl<'t> Lists<'t> {
             let next = versions.iter().find(|(_, element)| !list.contains(element));
             match next {
                 Some(&(writer, _)) => writer == b,
-                None => self
-                    .appends(b)
-                    .into_iter()
-                    .any(|(other, element)| other == key && !self.longest(key).contains(&element)),
+                None => {
+                    let mut elements = self.elements_appended(b, key).into_iter();
+                    elements.any(|element| !self.longest(key).contains(&element))
+                }
             }
         })
     }
@@ -201,7 +197,7 @@ impl<'t> Lists<'t> {
         if a == b || !self.committed(a) || !self.committed(b) {
             return Vec::new();
         }
-        let (first, second) = (&self.txns[a], &self.txns[b]);
+
         let data = [
             (self.ww(a, b), 'w'),
             (self.wr(a, b), 'r'),
@@ -209,23 +205,9 @@ impl<'t> Lists<'t> {
         ];
         let strongest = data.into_iter().find(|(is, _)| *is);
         let mut found: Vec<char> = strongest.into_iter().map(|(_, letter)| letter).collect();
-        let is_session = first.process == second.process && a < b;
-        if is_session && first.outcome == Outcome::Ok && self.no_info_between(a, b) {
-            found.push('s');
-        }
-        if first.outcome == Outcome::Ok && first.end < second.begin {
-            found.push('t');
-        }
+        found.extend(precedes(self.txns, a, b, true, false).then_some('s'));
+        found.extend(precedes(self.txns, a, b, false, true).then_some('t'));
         found
-    }
-
-    /// A process starts a new session after an indeterminate transaction.
-    fn no_info_between(&self, a: usize, b: usize) -> bool {
-        let process = self.txns[a].process;
-        let between = self.txns[a..b].iter();
-        between
-            .filter(|txn| txn.process == process)
-            .all(|txn| txn.outcome != Outcome::Info)
     }
 }
 
@@ -303,11 +285,7 @@ pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
                 Mop::Append(key, element) => known.entry(*key).or_default().1.push(*element),
                 Mop::Read(key, list) => {
                     check_read(lists, at, position, (*key, list), &mut found);
-                    let own = lists
-                        .appends(at)
-                        .into_iter()
-                        .filter(|(other, _)| other == key);
-                    let own: BTreeSet<u64> = own.map(|(_, element)| element).collect();
+                    let own = lists.elements_appended(at, *key);
                     let others = lists.external_prefix(at, (*key, list));
                     // An own element amid others counts only if it is read before the first append.
                     let appends = |mop: &Mop| matches!(mop, Mop::Append(other, _) if other == key);
@@ -355,13 +333,9 @@ pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
             .map(|&writer| lists.txns[writer].outcome)
             .collect();
         for txn in 0..lists.txns.len() {
-            let own = lists.appends(txn);
-            let own = own.into_iter().filter(|(other, _)| other == key);
-            let positions: Vec<usize> = own
-                .map(|(_, element)| list.iter().position(|&other| other == element))
-                .map(|position| position.unwrap_or(usize::MAX))
-                .collect();
-            if !positions.is_sorted() {
+            let own = lists.elements_appended(txn, *key).into_iter();
+            let positions = own.map(|element| list.iter().position(|&other| other == element));
+            if !positions.map(|at| at.unwrap_or(usize::MAX)).is_sorted() {
                 found.insert("incompatible-order");
             }
         }
@@ -389,27 +363,17 @@ fn check_read(
         if list[..at].contains(element) {
             found.insert("duplicate-elements");
         }
-        match lists.writers.get(&(key, *element)) {
-            None => {
-                found.insert("garbage-read");
-            }
-            Some(&writer) if lists.txns[writer].outcome == Outcome::Fail => {
-                found.insert("G1a");
-            }
-            Some(_) => {}
-        }
+        found.extend(match lists.writer(key, *element) {
+            None => Some("garbage-read"),
+            Some(writer) => (lists.txns[writer].outcome == Outcome::Fail).then_some("G1a"),
+        });
     }
     let Some(last) = list.last() else { return };
     let is_repeated = list[..list.len() - 1].contains(last);
     let Some(&writer) = lists.writers.get(&(key, *last)).filter(|_| !is_repeated) else {
         return;
     };
-    let appends = lists.appends(writer);
-    let own: Vec<u64> = appends
-        .into_iter()
-        .filter(|(k, _)| *k == key)
-        .map(|(_, e)| e)
-        .collect();
+    let own = lists.elements_appended(writer, key);
     if writer != txn && own.last() != Some(last) && lists.txns[writer].outcome != Outcome::Fail {
         found.insert("G1b");
     }
@@ -466,13 +430,8 @@ fn reported_anomalies(history: &History) -> Anomalies {
         let length = text
             .strip_prefix("a cycle of ")
             .and_then(|rest| rest.split(' ').next());
-        reported.insert(
-            base,
-            (
-                needs,
-                length.map_or(0, |length| length.parse().expect("a number")),
-            ),
-        );
+        let length = length.map_or(0, |length| length.parse().expect("a number"));
+        reported.insert(base, (needs, length));
     }
     reported
 }
@@ -480,22 +439,14 @@ fn reported_anomalies(history: &History) -> Anomalies {
 /// Whether some serial order of the committed transactions, and any indeterminate ones, explains
 /// all reads.
 fn has_serial_order(txns: &[Txn], sessions: bool, realtime: bool) -> bool {
-    let candidates: Vec<usize> = (0..txns.len())
-        .filter(|&at| txns[at].outcome != Outcome::Fail)
-        .collect();
-    let mut done = vec![false; txns.len()];
-    extend_serial_order(
-        txns,
-        &candidates,
-        sessions,
-        realtime,
-        &mut done,
-        &mut BTreeMap::new(),
-    )
+    let mut done = Vec::from_iter(txns.iter().map(|txn| txn.outcome == Outcome::Fail));
+    extend_serial_order(txns, sessions, realtime, &mut done, &mut BTreeMap::new())
 }
 
 pub(super) type State = BTreeMap<u64, Vec<u64>>;
 
+/// Whether session or real-time order, if enabled, puts `a` before `b`. A process starts a new
+/// session after an indeterminate transaction.
 pub(super) fn precedes(txns: &[Txn], a: usize, b: usize, sessions: bool, realtime: bool) -> bool {
     let (first, second) = (&txns[a], &txns[b]);
     let same = first.process == second.process && a < b;
@@ -506,13 +457,13 @@ pub(super) fn precedes(txns: &[Txn], a: usize, b: usize, sessions: bool, realtim
 
 fn extend_serial_order(
     txns: &[Txn],
-    candidates: &[usize],
+
     sessions: bool,
     realtime: bool,
     done: &mut Vec<bool>,
     state: &mut State,
 ) -> bool {
-    let left: Vec<usize> = candidates.iter().copied().filter(|&at| !done[at]).collect();
+    let left: Vec<usize> = (0..txns.len()).filter(|&at| !done[at]).collect();
     if left.iter().all(|&at| txns[at].outcome == Outcome::Info) {
         return true;
     }
@@ -524,8 +475,8 @@ fn extend_serial_order(
         }
         let before = state.clone();
         done[at] = true;
-        let fits = apply(&txns[at], state)
-            && extend_serial_order(txns, candidates, sessions, realtime, done, state);
+        let fits =
+            apply(&txns[at], state) && extend_serial_order(txns, sessions, realtime, done, state);
         done[at] = false;
         *state = before;
         fits
@@ -550,14 +501,8 @@ pub(super) fn apply(txn: &Txn, state: &mut State) -> bool {
 pub(crate) type TxnSpec = (u64, u64, u64, Vec<(u64, bool, u64)>, u32);
 
 pub(crate) fn txn_specs() -> impl Strategy<Value = (Vec<TxnSpec>, u32, bool)> {
-    let mop = (0u64..2, any::<bool>(), 0u64..100);
-    let txn = (
-        0u64..3,
-        0u64..3,
-        1u64..4,
-        prop::collection::vec(mop, 1..4),
-        0u32..12,
-    );
+    let mops = prop::collection::vec((0u64..2, any::<bool>(), 0u64..100), 1..4);
+    let txn = (0u64..3, 0u64..3, 1u64..4, mops, 0u32..12);
     (prop::collection::vec(txn, 1..6), 0u32..100, any::<bool>())
 }
 
@@ -604,22 +549,8 @@ pub(crate) fn history_of((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)
                 }
             }
         }
-        let invoked = Value::from(invoked);
-        let step = Step {
-            process: *process,
-            gap: *gap,
-            length: *length,
-            f: "txn",
-            key: None,
-            node: None,
-            input: invoked,
-            answer: match outcome {
-                0 => Answer::Fail(None),
-                1 => Answer::Info,
-                _ => Answer::Ok(Value::from(completed)),
-            },
-        };
-        steps.push(step);
+        let timing = (*process, *gap, *length);
+        steps.push(txn_step(timing, *outcome, invoked, completed));
     }
     if *read_all {
         let (mut invoked, mut completed) = (Vec::new(), Vec::new());
@@ -627,16 +558,7 @@ pub(crate) fn history_of((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)
             invoked.push(json!(["r", key, null]));
             completed.push(json!(["r", key, list]));
         }
-        steps.push(Step {
-            process: 9,
-            gap: 0,
-            length: 100,
-            f: "txn",
-            key: None,
-            node: None,
-            input: Value::from(invoked),
-            answer: Answer::Ok(Value::from(completed)),
-        });
+        steps.push(txn_step((9, 0, 100), 2, invoked, completed));
     }
     history(header("append", Value::Null), &steps)
 }

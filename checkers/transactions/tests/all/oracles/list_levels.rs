@@ -42,10 +42,8 @@ type Orders = (bool, bool);
 
 fn orders_of(level: &str, sessions: bool) -> Orders {
     let is_strict = ["strong-snapshot-isolation", "strict-serializable"].contains(&level);
-    (
-        sessions || is_strict || level.starts_with("strong-session-"),
-        is_strict,
-    )
+    let in_sessions = is_strict || level.starts_with("strong-session-");
+    (sessions || in_sessions, is_strict)
 }
 
 /// An external read: its index in the transaction, its key, and the writer of its last element.
@@ -120,11 +118,8 @@ fn extend_orders(
         found.push(order.clone());
         return;
     }
-    let left: Vec<usize> = committed
-        .iter()
-        .copied()
-        .filter(|at| !order.contains(at))
-        .collect();
+    let mut left = committed.to_vec();
+    left.retain(|at| !order.contains(at));
     for &at in &left {
         if left.iter().all(|&other| other == at || !first(other, at)) {
             order.push(at);
@@ -136,10 +131,7 @@ fn extend_orders(
 
 impl Ordered<'_> {
     fn writes(&self, txn: usize, key: u64) -> bool {
-        self.lists
-            .appends(txn)
-            .iter()
-            .any(|&(other, _)| other == key)
+        !self.lists.elements_appended(txn, key).is_empty()
     }
 
     /// The transactions, other than `txn`, that wrote a version later than the one that `read` saw.
@@ -203,10 +195,7 @@ impl Ordered<'_> {
         self.order.iter().all(|&txn| {
             self.reads[txn].iter().all(|read| {
                 let seen = sees(txn, read);
-                !self
-                    .later_writers(txn, read)
-                    .iter()
-                    .any(|other| seen.contains(other))
+                seen.is_disjoint(&BTreeSet::from_iter(self.later_writers(txn, read)))
             })
         })
     }
@@ -260,26 +249,20 @@ impl Ordered<'_> {
     /// The snapshots, as numbers of commits, that explain a read.
     fn snapshots(&self, txn: usize, read: &Read) -> std::ops::RangeInclusive<usize> {
         let least = read.writer.map_or(0, |writer| self.position[writer] + 1);
-        let later_writers = self.later_writers(txn, read);
-        let most = later_writers
-            .iter()
-            .map(|&other| self.position[other])
-            .min();
+        let later_writers = self.later_writers(txn, read).into_iter();
+        let most = later_writers.map(|other| self.position[other]).min();
         least..=most.unwrap_or(usize::MAX).min(self.position[txn])
     }
 
-    fn earliest_snapshot(&self, txn: usize) -> usize {
-        let predecessors = self.predecessors(txn);
-        predecessors
-            .iter()
-            .map(|&other| self.position[other] + 1)
-            .max()
-            .unwrap_or(0)
+    /// The earliest snapshot, as a number of commits, that includes all of `txns`.
+    fn snapshot_including(&self, txns: impl IntoIterator<Item = usize>) -> usize {
+        let ends = txns.into_iter().map(|txn| self.position[txn] + 1);
+        ends.max().unwrap_or(0)
     }
 
     fn monotonic_snapshot_read(&self) -> bool {
         self.order.iter().all(|&txn| {
-            let mut at = self.earliest_snapshot(txn);
+            let mut at = self.snapshot_including(self.predecessors(txn));
             self.reads[txn].iter().all(|read| {
                 let range = self.snapshots(txn, read);
                 at = at.max(*range.start());
@@ -292,10 +275,10 @@ impl Ordered<'_> {
     /// its reads.
     fn has_single_snapshots(&self, after: impl Fn(usize) -> usize) -> bool {
         self.order.iter().all(|&txn| {
-            let (mut least, mut most) = (
-                self.earliest_snapshot(txn).max(after(txn)),
-                self.position[txn],
-            );
+            let mut least = self
+                .snapshot_including(self.predecessors(txn))
+                .max(after(txn));
+            let mut most = self.position[txn];
             for read in &self.reads[txn] {
                 let range = self.snapshots(txn, read);
                 (least, most) = (least.max(*range.start()), most.min(*range.end()));
@@ -310,14 +293,8 @@ impl Ordered<'_> {
 
     fn snapshot_isolation(&self) -> bool {
         self.has_single_snapshots(|txn| {
-            let before = self
-                .order
-                .iter()
-                .filter(|&&other| self.overwrites(other, txn));
-            before
-                .map(|&other| self.position[other] + 1)
-                .max()
-                .unwrap_or(0)
+            let all = self.order.iter().copied();
+            self.snapshot_including(all.filter(|&other| self.overwrites(other, txn)))
         })
     }
 
@@ -348,20 +325,11 @@ impl Ordered<'_> {
     }
 
     fn update_serializable(&self) -> bool {
-        let only_reads = |&&txn: &&usize| self.lists.appends(txn).is_empty();
-        let updates: Vec<usize> = self
-            .order
-            .iter()
-            .filter(|txn| !only_reads(txn))
-            .copied()
-            .collect();
+        let only_reads = |&txn: &usize| self.lists.appends(txn).is_empty();
+        let (readers, updates): (Vec<_>, Vec<_>) = self.order.iter().copied().partition(only_reads);
         let by = |a, b| self.depends(a, b) || self.anti_depends(a, b);
-        let with = |&txn: &usize| {
-            let mut among = updates.clone();
-            among.push(txn);
-            !self.has_cycle(&among, by)
-        };
-        !self.has_cycle(&updates, by) && self.order.iter().filter(only_reads).all(with)
+        let is_acyclic_with = |&txn: &usize| !self.has_cycle(&[&updates[..], &[txn]].concat(), by);
+        !self.has_cycle(&updates, by) && readers.iter().all(is_acyclic_with)
     }
 
     fn repeatable_read(&self) -> bool {
@@ -405,14 +373,8 @@ const INTERNALLY_INCONSISTENT: [&str; 10] = [
 
 /// Generates transactions over more keys, so that most appends are unobserved.
 fn sparse_txn_specs() -> impl Strategy<Value = (Vec<TxnSpec>, u32, bool)> {
-    let mop = (0u64..4, any::<bool>(), 0u64..100);
-    let txn = (
-        0u64..4,
-        0u64..3,
-        1u64..4,
-        prop::collection::vec(mop, 2..5),
-        1u32..24,
-    );
+    let mops = prop::collection::vec((0u64..4, any::<bool>(), 0u64..100), 2..5);
+    let txn = (0u64..4, 0u64..3, 1u64..4, mops, 1u32..24);
     let rarely = prop::bool::weighted(0.1);
     (prop::collection::vec(txn, 3..7), 0u32..100, rarely)
 }

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use verdict::Verdict;
 
 use super::appends::events_text;
-use super::{check, completion_index};
-use crate::made::{Answer, Step, cases, header, history};
+use super::{check, completion_index, txn_step};
+use crate::made::{cases, header, history};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Mop {
@@ -95,17 +95,13 @@ fn all_sources(txns: &[Txn]) -> Vec<Sources> {
                     writers.push(Some(writer));
                 }
             }
-            let with = |sources: Sources| {
-                writers
-                    .iter()
-                    .map(move |&writer| {
-                        let mut sources = sources.clone();
-                        sources[reader].insert(at, writer);
-                        sources
-                    })
-                    .collect::<Vec<Sources>>()
-            };
-            all = all.into_iter().flat_map(with).collect();
+            for sources in std::mem::take(&mut all) {
+                for &writer in &writers {
+                    let mut sources = sources.clone();
+                    sources[reader].insert(at, writer);
+                    all.push(sources);
+                }
+            }
         }
     }
     all
@@ -178,18 +174,14 @@ impl Case<'_> {
     }
 
     fn is_internal_consistent(&self) -> bool {
-        self.committed_txns()
-            .into_iter()
-            .filter(|&txn| self.txns[txn].outcome == Outcome::Ok)
-            .all(|txn| {
-                let txn = &self.txns[txn];
-                (0..txn.mops.len())
-                    .filter(|&at| txn.mops[at].is_read)
-                    .all(|at| {
-                        txn.previous_on_key(at)
-                            .is_none_or(|own| own.value == txn.mops[at].value)
-                    })
+        let mut committed = self.txns.iter().filter(|txn| txn.outcome == Outcome::Ok);
+        committed.all(|txn| {
+            let mut reads = txn.mops.iter().enumerate().filter(|(_, mop)| mop.is_read);
+            reads.all(|(at, read)| {
+                txn.previous_on_key(at)
+                    .is_none_or(|own| own.value == read.value)
             })
+        })
     }
 
     /// The causal order: the transitive closure of read dependencies and session order.
@@ -197,17 +189,10 @@ impl Case<'_> {
         let members = self.committed_txns();
         let mut causal_pairs = BTreeSet::new();
         for &b in &members {
-            causal_pairs.extend(
-                self.external_reads(b)
-                    .iter()
-                    .filter_map(|&(_, _, writer)| Some((writer?, b))),
-            );
-            causal_pairs.extend(
-                members
-                    .iter()
-                    .filter(|&&a| self.sessions && self.in_session(a, b))
-                    .map(|&a| (a, b)),
-            );
+            let writers = self.external_reads(b).into_iter().filter_map(|read| read.2);
+            let earlier = members.iter().copied();
+            let earlier = earlier.filter(|&a| self.sessions && self.in_session(a, b));
+            causal_pairs.extend(writers.chain(earlier).map(|a| (a, b)));
         }
         for &by in &members {
             for &a in &members {
@@ -224,21 +209,15 @@ impl Case<'_> {
     /// Whether `good` accepts some order that respects read dependencies and the applicable orders.
     fn any_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
         let members = self.committed_txns();
-        any_permutation(
-            &members,
-            &mut Vec::new(),
-            &|order, next| {
-                let is_before = |other: usize| order.contains(&other);
-                members
-                    .iter()
-                    .all(|&other| !self.must_precede(other, next) || is_before(other))
-                    && self
-                        .external_reads(next)
-                        .iter()
-                        .all(|&(_, _, writer)| writer.is_none_or(is_before))
-            },
-            &good,
-        )
+        let is_ready = |order: &[usize], next: usize| {
+            let mut predecessors = members.iter().filter(|&&a| self.must_precede(a, next));
+            let mut writers = self
+                .external_reads(next)
+                .into_iter()
+                .filter_map(|read| read.2);
+            predecessors.all(|a| order.contains(a)) && writers.all(|a| order.contains(&a))
+        };
+        any_permutation(&members, &mut Vec::new(), &is_ready, &good)
     }
 
     /// Whether, in this order, no read misses a later write that is visible to it.
@@ -391,46 +370,26 @@ enum Level {
     Serializable,
 }
 
-/// Each level's name, its oracle, and whether session order and real-time order apply.
-const LEVELS: [(&str, Level, bool, bool); 18] = [
-    ("read-uncommitted", Level::Uncommitted, false, false),
-    ("read-committed", Level::Committed, false, false),
-    (
-        "strong-session-read-committed",
-        Level::Committed,
-        true,
-        false,
-    ),
-    ("strong-read-committed", Level::Committed, true, true),
-    ("monotonic-atomic-view", Level::AtomicView, false, false),
-    ("read-atomic", Level::Atomic, false, false),
-    ("causal-cerone", Level::Causal, false, false),
-    (
-        "monotonic-atomic-view always",
-        Level::AtomicView,
-        true,
-        false,
-    ),
-    ("read-atomic always", Level::Atomic, true, false),
-    ("causal-cerone always", Level::Causal, true, false),
-    ("prefix", Level::Prefix, false, false),
-    ("prefix always", Level::Prefix, true, false),
-    ("snapshot-isolation", Level::Snapshot, false, false),
-    (
-        "strong-session-snapshot-isolation",
-        Level::Snapshot,
-        true,
-        false,
-    ),
-    ("strong-snapshot-isolation", Level::Snapshot, true, true),
-    ("serializable", Level::Serializable, false, false),
-    (
-        "strong-session-serializable",
-        Level::Serializable,
-        true,
-        false,
-    ),
-    ("strict-serializable", Level::Serializable, true, true),
+/// Each level's name and its oracle. The suffix ` always` adds session order.
+const LEVELS: [(&str, Level); 18] = [
+    ("read-uncommitted", Level::Uncommitted),
+    ("read-committed", Level::Committed),
+    ("strong-session-read-committed", Level::Committed),
+    ("strong-read-committed", Level::Committed),
+    ("monotonic-atomic-view", Level::AtomicView),
+    ("read-atomic", Level::Atomic),
+    ("causal-cerone", Level::Causal),
+    ("monotonic-atomic-view always", Level::AtomicView),
+    ("read-atomic always", Level::Atomic),
+    ("causal-cerone always", Level::Causal),
+    ("prefix", Level::Prefix),
+    ("prefix always", Level::Prefix),
+    ("snapshot-isolation", Level::Snapshot),
+    ("strong-session-snapshot-isolation", Level::Snapshot),
+    ("strong-snapshot-isolation", Level::Snapshot),
+    ("serializable", Level::Serializable),
+    ("strong-session-serializable", Level::Serializable),
+    ("strict-serializable", Level::Serializable),
 ];
 
 /// Levels that the checker cannot always decide, each with the weakest stronger level that it can.
@@ -460,14 +419,8 @@ type MopSpec = (u64, bool, u32);
 type TxnSpec = (u64, u64, u64, u32, Vec<MopSpec>);
 
 fn txn_specs(txns: usize) -> impl Strategy<Value = Vec<TxnSpec>> {
-    let mop = (0u64..3, any::<bool>(), 0u32..24);
-    let txn = (
-        0u64..3,
-        0u64..4,
-        1u64..8,
-        0u32..12,
-        prop::collection::vec(mop, 1..4),
-    );
+    let mops = prop::collection::vec((0u64..3, any::<bool>(), 0u32..24), 1..4);
+    let txn = (0u64..3, 0u64..4, 1u64..8, 0u32..12, mops);
     prop::collection::vec(txn, 1..=txns)
 }
 
@@ -503,20 +456,8 @@ fn history_of(specs: &[TxnSpec], values: u64) -> History {
                 all.insert(all.len() - (roll as usize / 20).min(all.len()), value);
             }
         }
-        steps.push(Step {
-            process: *process,
-            gap: *gap,
-            length: *length,
-            f: "txn",
-            key: None,
-            node: None,
-            input: Value::from(invoked),
-            answer: match outcome {
-                0 => Answer::Fail(None),
-                1 => Answer::Info,
-                _ => Answer::Ok(Value::from(completed)),
-            },
-        });
+        let timing = (*process, *gap, *length);
+        steps.push(txn_step(timing, *outcome, invoked, completed));
     }
     history(header("wr", Value::Null), &steps)
 }
@@ -527,7 +468,10 @@ fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCas
     if all.len() > 64 {
         return Ok(());
     }
-    for (name, level, sessions, realtime) in LEVELS {
+    for (name, level) in LEVELS {
+        let is_strong = name.starts_with("strong-") || name == "strict-serializable";
+        let sessions = is_strong || name.ends_with(" always");
+        let realtime = is_strong && !name.starts_with("strong-session-");
         let is_split = matches!(level, Level::Prefix | Level::Snapshot);
         if is_split && txns.len() > INTERLEAVED_MAX {
             continue;
