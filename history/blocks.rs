@@ -21,7 +21,7 @@ pub(crate) const MAGIC: &[u8] = b"JEPSEN";
 
 const FIRST_BLOCK: usize = 18;
 
-/// The possible lengths of a block header: as Jepsen writes it, and as its specification says.
+/// The possible lengths of a block header: in Jepsen's implementation, and in its specification.
 const HEADER_LENS: [usize; 2] = [28, 14];
 
 pub(crate) fn byte_error(at: usize, message: impl Into<String>) -> Error {
@@ -39,7 +39,7 @@ pub(crate) enum BlockKind {
     PartOfMap,
     /// A stream of values.
     Values,
-    /// The numbers of the blocks that together hold one list.
+    /// A list that is split across other blocks, which it refers to by number.
     List,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Blocks<'t> {
 
 impl<'t> Blocks<'t> {
     pub(crate) fn of(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
-        let version = integer(text, 6, 4)?;
+        let version = read_big_endian(text, 6, 4)?;
         if version > 1 {
             return Err(byte_error(
                 6,
@@ -90,11 +90,14 @@ impl<'t> Blocks<'t> {
                 "expected the block index",
             ));
         }
-        let root = integer(text, index.start, 4)? as u32;
+        let root = read_big_endian(text, index.start, 4)? as u32;
         let mut offsets = FxHashMap::default();
         let mut at = index.start + 4;
         while at < index.end {
-            offsets.insert(integer(text, at, 4)? as u32, read_offset(text, at + 4)?);
+            offsets.insert(
+                read_big_endian(text, at, 4)? as u32,
+                read_offset(text, at + 4)?,
+            );
             at += 12;
         }
         Ok(Blocks {
@@ -127,15 +130,15 @@ impl<'t> Blocks<'t> {
             _ => root.start,
         };
         let mut values = Values::default();
-        let test = Fressian::new(&self.text[..root.end], start).value(&mut values);
-        let test = values.view(test.map_err(decode_error)?);
+        let test = Fressian::new(&self.text[..root.end], start).read_value(&mut values);
+        let test = values.view(test.map_err(convert_decode_error)?);
         let history = test.get("history").and_then(|history| history.get(BLOCK));
         let number = history.and_then(|number| number.as_u64());
         Ok(number.and_then(|number| u32::try_from(number).ok()))
     }
 
     /// The end offset of the last indexed block.
-    pub(crate) fn end(&self) -> Result<usize, Error> {
+    pub(crate) fn end_offset(&self) -> Result<usize, Error> {
         let mut end = FIRST_BLOCK;
         for &offset in self.offsets.values() {
             end = end.max(block_end(self.text, offset)?);
@@ -144,12 +147,12 @@ impl<'t> Blocks<'t> {
     }
 }
 
-pub(crate) fn decode_error(error: DecodeError) -> Error {
+pub(crate) fn convert_decode_error(error: DecodeError) -> Error {
     byte_error(error.at, error.message)
 }
 
 /// Reads a big-endian integer of `bytes` bytes at offset `at`.
-pub(crate) fn integer(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error> {
+pub(crate) fn read_big_endian(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error> {
     let bytes = text.get(at..at.saturating_add(bytes));
     let short = || byte_error(text.len(), format!("the file ends before byte {at}"));
     let bytes = bytes.ok_or_else(short)?.iter();
@@ -158,7 +161,7 @@ pub(crate) fn integer(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error
 
 /// Reads the file offset stored at `at`, and checks that it is in bounds.
 fn read_offset(text: &[u8], at: usize) -> Result<usize, Error> {
-    let offset = integer(text, at, 8)?;
+    let offset = read_big_endian(text, at, 8)?;
     match usize::try_from(offset) {
         Ok(offset) if offset <= text.len() => Ok(offset),
         _ => Err(byte_error(
@@ -172,7 +175,7 @@ fn read_offset(text: &[u8], at: usize) -> Result<usize, Error> {
 }
 
 fn block_end(text: &[u8], at: usize) -> Result<usize, Error> {
-    let length = integer(text, at, 8)?;
+    let length = read_big_endian(text, at, 8)?;
     let end = usize::try_from(length)
         .ok()
         .and_then(|length| at.checked_add(length));
@@ -203,11 +206,11 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
     sum.update(&text[at..at + 8]);
     sum.update(&[0; 4]);
     sum.update(&text[at + 12..start]);
-    let written = integer(text, at + 8, 4)?;
+    let written = read_big_endian(text, at + 8, 4)?;
     if u64::from(sum.finalize()) != written {
         return Err(byte_error(at, "block checksum mismatch"));
     }
-    let kind = match integer(text, at + 12, 2)? {
+    let kind = match read_big_endian(text, at + 12, 2)? {
         1 => BlockKind::Index,
         2 => BlockKind::Value,
         3 => BlockKind::PartOfMap,

@@ -6,7 +6,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::columns::{Narrow, Sparse};
+use crate::columns::{IdColumn, IntColumn};
 use crate::error::Error;
 use crate::event::{Event, Kind, Process};
 use crate::header::Header;
@@ -24,9 +24,10 @@ pub struct HistoryBuilder {
     history: History,
     process_ids: FxHashMap<Process, u32>,
     key_ids: FxHashMap<KeyName, u32>,
-    /// The open invocation of each process, [`NONE`] if it has none.
+    /// The event index of each process's pending invocation; [`NONE`] if it has none.
     open: Vec<u32>,
-    /// The buffered micro-operations of open transactions, by the slot in their placeholder value.
+    /// The micro-operations of pending transactions, indexed by the slot number in their
+    /// placeholder values.
     buffered: Vec<Vec<Mop>>,
     free_slots: Vec<usize>,
 }
@@ -47,8 +48,8 @@ pub(crate) struct Row {
     pub(crate) node: Option<u32>,
     pub(crate) key: Option<u32>,
     pub(crate) error: Option<u32>,
-    /// The argument or result; `None` repeats the invocation's. A transaction must consist of the
-    /// most recently pushed micro-operations.
+    /// The argument or result; `None` reuses the value of the invocation. A transaction must
+    /// consist of the most recently pushed micro-operations.
     pub(crate) value: Option<Packed>,
 }
 
@@ -58,14 +59,14 @@ impl HistoryBuilder {
         HistoryBuilder {
             history: History {
                 header,
-                times: Narrow::default(),
+                times: IntColumn::default(),
                 kinds: Vec::new(),
-                fs: Narrow::default(),
-                processes: Narrow::default(),
-                nodes: Sparse::default(),
-                keys: Sparse::default(),
-                packed: Narrow::default(),
-                errors: Sparse::default(),
+                fs: IntColumn::default(),
+                processes: IntColumn::default(),
+                nodes: IdColumn::default(),
+                keys: IdColumn::default(),
+                packed: IntColumn::default(),
+                errors: IdColumn::default(),
                 partners: Vec::new(),
                 recorded: Vec::new(),
                 function_names: Symbols::default(),
@@ -95,15 +96,15 @@ impl HistoryBuilder {
         let txn = (event.f == TXN).then(|| self.history.values.pack_txn(&event.value));
         let row = Row {
             time: event.time,
-            process: self.process_id(&event.process),
+            process: self.intern_process(&event.process),
             kind: event.kind,
-            function: self.function(&event.f),
-            node: event.node.as_deref().map(|node| self.node(node)),
+            function: self.intern_function(&event.f),
+            node: event.node.as_deref().map(|node| self.intern_node(node)),
             key: event.key.as_ref().map(|key| {
                 let packed = self.history.values.pack(key);
-                self.key(packed)
+                self.intern_key(packed)
             }),
-            error: event.error.as_deref().map(|error| self.error(error)),
+            error: event.error.as_deref().map(|error| self.intern_error(error)),
             value: Some(
                 txn.flatten()
                     .unwrap_or_else(|| self.history.values.pack(&event.value)),
@@ -127,7 +128,7 @@ impl HistoryBuilder {
         let partner = self
             .pair_with_invocation(this, &row)
             .map_err(inconsistent)?;
-        let value = self.stored_value(&row, partner);
+        let value = self.prepare_value(&row, partner);
         let history = &mut self.history;
         history.times.push(row.time);
         history.kinds.push(row.kind);
@@ -143,7 +144,7 @@ impl HistoryBuilder {
 
     /// Appends an invocation and a completion for a transaction that was recorded only by its
     /// completion. Both get the time of the previous event.
-    pub(crate) fn append_completed(
+    pub(crate) fn append_completion_only_txn(
         &mut self,
         process: u32,
         kind: Kind,
@@ -153,11 +154,11 @@ impl HistoryBuilder {
             time: self.history.end(),
             process,
             kind: Kind::Invoke,
-            function: self.function(TXN),
+            function: self.intern_function(TXN),
             node: None,
             key: None,
             error: None,
-            value: Some(txn.invocation()),
+            value: Some(txn.to_invocation()),
         };
         self.append(invoke)?;
         let value = if kind == Kind::Ok {
@@ -199,18 +200,18 @@ impl HistoryBuilder {
 
     /// Finishes the history, and splits the key off each client value: `[key, value]`, or `[key,
     /// old, new]` for `cas`.
-    pub(crate) fn finish_keyed(mut self) -> History {
-        let mut keys = Sparse::default();
-        let mut packed = Narrow::default();
+    pub(crate) fn finish_splitting_keys(mut self) -> History {
+        let mut keys = IdColumn::default();
+        let mut packed = IntColumn::default();
         for index in 0..self.history.len() {
             let event = self.history.event(index);
             let is_operation = !(event.is_nemesis() || event.is_observer() || event.is_unasked());
             let value = event.value().packed();
             let items = (is_operation && value.is_list()).then(|| self.history.values.items(value));
             let (key, value) = match items {
-                Some(&[key, value]) => (Some(self.key(key)), value),
+                Some(&[key, value]) => (Some(self.intern_key(key)), value),
                 Some(&[key, old, new]) => (
-                    Some(self.key(key)),
+                    Some(self.intern_key(key)),
                     self.history.values.pack_list(&[old, new]),
                 ),
                 _ => (self.history.keys.get(index), value),
@@ -238,15 +239,15 @@ impl HistoryBuilder {
         &self.history
     }
 
-    pub(crate) fn function(&mut self, name: &str) -> u32 {
+    pub(crate) fn intern_function(&mut self, name: &str) -> u32 {
         self.history.function_names.intern(name)
     }
 
-    pub(crate) fn node(&mut self, name: &str) -> u32 {
+    pub(crate) fn intern_node(&mut self, name: &str) -> u32 {
         self.history.node_names.intern(name)
     }
 
-    pub(crate) fn error(&mut self, text: &str) -> u32 {
+    pub(crate) fn intern_error(&mut self, text: &str) -> u32 {
         self.history.error_names.intern(text)
     }
 
@@ -292,8 +293,9 @@ impl HistoryBuilder {
         }
     }
 
-    /// The value to store for a row. An invoked transaction gets a placeholder until it completes.
-    fn stored_value(&mut self, row: &Row, partner: u32) -> Packed {
+    /// Returns the value to store for an event. An invoked transaction is buffered, and gets a
+    /// placeholder until it completes.
+    fn prepare_value(&mut self, row: &Row, partner: u32) -> Packed {
         let Some(value) = row.value else {
             return match partner {
                 NONE => Packed::NULL,
@@ -301,7 +303,10 @@ impl HistoryBuilder {
             };
         };
         if row.kind == Kind::Invoke {
-            return if value.is_txn() && !value.is_invocation() && self.is_open(row.process) {
+            return if value.is_txn()
+                && !value.is_invocation()
+                && self.has_open_invocation(row.process)
+            {
                 self.buffer_invocation(value)
             } else {
                 value
@@ -313,7 +318,7 @@ impl HistoryBuilder {
         };
         let invocation = value
             .is_txn()
-            .then(|| self.shared_invocation(slot, value, row.kind));
+            .then(|| self.invocation_sharing_completion(slot, value, row.kind));
         match invocation.flatten() {
             Some(invocation) => {
                 self.free_slots.push(slot);
@@ -326,7 +331,7 @@ impl HistoryBuilder {
         value
     }
 
-    fn is_open(&self, process: u32) -> bool {
+    fn has_open_invocation(&self, process: u32) -> bool {
         self.open[process as usize] != NONE
     }
 
@@ -334,9 +339,14 @@ impl HistoryBuilder {
         Packed::from_bits(self.history.packed.get(event as usize))
     }
 
-    /// The value of the invocation buffered in `slot`, sharing the completion's storage. This
-    /// requires that the completion is identical, or is `ok` and only fills in the reads.
-    fn shared_invocation(&self, slot: usize, completion: Packed, kind: Kind) -> Option<Packed> {
+    /// The buffered invocation in `slot` as a reference to the completion's micro-operations;
+    /// `None` unless the completion is identical, or is `ok` and only adds read results.
+    fn invocation_sharing_completion(
+        &self,
+        slot: usize,
+        completion: Packed,
+        kind: Kind,
+    ) -> Option<Packed> {
         let invocation = &self.buffered[slot][..];
         let completed = self.history.values.mops_of(completion);
         if invocation == completed {
@@ -347,10 +357,11 @@ impl HistoryBuilder {
             && invocation.len() == completed.len()
             && invocation.iter().all(is_blank)
             && std::iter::zip(invocation, completed).all(|(a, b)| a.is_completed_by(*b));
-        is_filled.then(|| completion.invocation())
+        is_filled.then(|| completion.to_invocation())
     }
 
-    /// Moves the micro-operations of the latest transaction to a slot, and returns a placeholder.
+    /// Moves the micro-operations of the latest transaction to a buffer slot, and returns a
+    /// placeholder value.
     fn buffer_invocation(&mut self, txn: Packed) -> Packed {
         let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.buffered.push(Vec::new());
@@ -381,7 +392,7 @@ impl HistoryBuilder {
         txn
     }
 
-    pub(crate) fn process_id(&mut self, process: &Process) -> u32 {
+    pub(crate) fn intern_process(&mut self, process: &Process) -> u32 {
         if let Some(&id) = self.process_ids.get(process) {
             return id;
         }
@@ -392,7 +403,7 @@ impl HistoryBuilder {
         id
     }
 
-    pub(crate) fn key(&mut self, packed: Packed) -> u32 {
+    pub(crate) fn intern_key(&mut self, packed: Packed) -> u32 {
         let name = if packed.is_scalar() {
             KeyName::Packed(packed.bits())
         } else {

@@ -9,7 +9,7 @@ pub(crate) fn rename_final_reads(history: &mut History) {
         // The mark may be on the invocation, the completion, or both.
         for event in std::mem::take(&mut history.fields.finals) {
             if history.event(event).f() == "read" {
-                history.rename(event, "final-read");
+                history.rename_function(event, "final-read");
             }
         }
     }
@@ -23,7 +23,7 @@ fn as_pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
 
 /// Whether register values are `[version, value]` pairs, as in Jepsen's etcd test, where the
 /// version is null until the operation completes.
-fn has_versions(history: &History) -> bool {
+fn has_versioned_values(history: &History) -> bool {
     let is_unversioned =
         |value: ValueRef<'_>| as_pair(value).is_some_and(|(version, _)| version.is_null());
     let is_versioned = |value: ValueRef<'_>| {
@@ -45,14 +45,14 @@ fn has_versions(history: &History) -> bool {
     any && all
 }
 
-/// Whether lock grants include a `fence`, as Hazelcast's do.
-fn has_fences(history: &History) -> bool {
+/// Whether successful acquires return a fencing token in the field `fence`, as in Hazelcast.
+fn has_fencing_tokens(history: &History) -> bool {
     let mut results = history.ops_of(&["acquire"]).filter_map(crate::Op::output);
     results.any(|result| result.get("fence").is_some())
 }
 
-/// The workload that the history's functions identify; empty if they are ambiguous.
-pub(crate) fn workload(history: &History) -> &'static str {
+/// Infers the workload name from the functions called; empty if they are ambiguous.
+pub(crate) fn infer_workload(history: &History) -> &'static str {
     let mut is_called = vec![false; history.function_names.len()];
     for op in history.ops() {
         is_called[history.fs.get(op.invoke.index()) as usize] = true;
@@ -68,16 +68,18 @@ pub(crate) fn workload(history: &History) -> &'static str {
         () if functions.is_empty() => "",
         () if only(&[TXN]) => "txn",
         () if only(&["read", "write", "cas"]) && any(&["write", "cas"]) => {
-            match has_versions(history) {
+            match has_versioned_values(history) {
                 true => "versioned-register",
                 false => "register",
             }
         }
         () if only(&["get", "put", "append", "delete"]) && any(&["put", "append"]) => "kv",
-        () if only(&["acquire", "release"]) && any(&["acquire"]) => match has_fences(history) {
-            true => "fenced-mutex",
-            false => "mutex",
-        },
+        () if only(&["acquire", "release"]) && any(&["acquire"]) => {
+            match has_fencing_tokens(history) {
+                true => "fenced-mutex",
+                false => "mutex",
+            }
+        }
         () if only(&["acquire", "renew", "release"]) && any(&["acquire"]) => "lease",
         () if only(&["enqueue", "dequeue", "drain"]) => "queue",
         () if only(&["read", "transfer"]) && any(&["transfer"]) => "bank",

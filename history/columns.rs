@@ -6,37 +6,37 @@
 
 /// A column of unsigned integers, stored in the width that the largest needs: 1, 2, 4 or 8 bytes.
 #[derive(Debug, Clone)]
-pub(crate) enum Narrow {
+pub(crate) enum IntColumn {
     One(Vec<u8>),
     Two(Vec<u16>),
     Four(Vec<u32>),
     Eight(Vec<u64>),
 }
 
-impl Default for Narrow {
-    fn default() -> Narrow {
-        Narrow::One(Vec::new())
+impl Default for IntColumn {
+    fn default() -> IntColumn {
+        IntColumn::One(Vec::new())
     }
 }
 
-impl Narrow {
+impl IntColumn {
     #[inline]
     pub(crate) fn len(&self) -> usize {
         match self {
-            Narrow::One(rows) => rows.len(),
-            Narrow::Two(rows) => rows.len(),
-            Narrow::Four(rows) => rows.len(),
-            Narrow::Eight(rows) => rows.len(),
+            IntColumn::One(rows) => rows.len(),
+            IntColumn::Two(rows) => rows.len(),
+            IntColumn::Four(rows) => rows.len(),
+            IntColumn::Eight(rows) => rows.len(),
         }
     }
 
     #[inline]
     pub(crate) fn get(&self, row: usize) -> u64 {
         match self {
-            Narrow::One(rows) => u64::from(rows[row]),
-            Narrow::Two(rows) => u64::from(rows[row]),
-            Narrow::Four(rows) => u64::from(rows[row]),
-            Narrow::Eight(rows) => rows[row],
+            IntColumn::One(rows) => u64::from(rows[row]),
+            IntColumn::Two(rows) => u64::from(rows[row]),
+            IntColumn::Four(rows) => u64::from(rows[row]),
+            IntColumn::Eight(rows) => rows[row],
         }
     }
 
@@ -48,10 +48,10 @@ impl Narrow {
     pub(crate) fn push(&mut self, value: u64) {
         self.widen_for(value);
         match self {
-            Narrow::One(rows) => rows.push(value as u8),
-            Narrow::Two(rows) => rows.push(value as u16),
-            Narrow::Four(rows) => rows.push(value as u32),
-            Narrow::Eight(rows) => rows.push(value),
+            IntColumn::One(rows) => rows.push(value as u8),
+            IntColumn::Two(rows) => rows.push(value as u16),
+            IntColumn::Four(rows) => rows.push(value as u32),
+            IntColumn::Eight(rows) => rows.push(value),
         }
     }
 
@@ -59,20 +59,20 @@ impl Narrow {
     pub(crate) fn set(&mut self, row: usize, value: u64) {
         self.widen_for(value);
         match self {
-            Narrow::One(rows) => rows[row] = value as u8,
-            Narrow::Two(rows) => rows[row] = value as u16,
-            Narrow::Four(rows) => rows[row] = value as u32,
-            Narrow::Eight(rows) => rows[row] = value,
+            IntColumn::One(rows) => rows[row] = value as u8,
+            IntColumn::Two(rows) => rows[row] = value as u16,
+            IntColumn::Four(rows) => rows[row] = value as u32,
+            IntColumn::Eight(rows) => rows[row] = value,
         }
     }
 
     #[inline]
     fn widen_for(&mut self, value: u64) {
         let most = match self {
-            Narrow::One(_) => u64::from(u8::MAX),
-            Narrow::Two(_) => u64::from(u16::MAX),
-            Narrow::Four(_) => u64::from(u32::MAX),
-            Narrow::Eight(_) => u64::MAX,
+            IntColumn::One(_) => u64::from(u8::MAX),
+            IntColumn::Two(_) => u64::from(u16::MAX),
+            IntColumn::Four(_) => u64::from(u32::MAX),
+            IntColumn::Eight(_) => u64::MAX,
         };
         if value > most {
             self.widen(value);
@@ -83,43 +83,43 @@ impl Narrow {
     fn widen(&mut self, value: u64) {
         let rows = 0..self.len();
         *self = if value <= u64::from(u16::MAX) {
-            Narrow::Two(rows.map(|row| self.get(row) as u16).collect())
+            IntColumn::Two(rows.map(|row| self.get(row) as u16).collect())
         } else if value <= u64::from(u32::MAX) {
-            Narrow::Four(rows.map(|row| self.get(row) as u32).collect())
+            IntColumn::Four(rows.map(|row| self.get(row) as u32).collect())
         } else {
-            Narrow::Eight(rows.map(|row| self.get(row)).collect())
+            IntColumn::Eight(rows.map(|row| self.get(row)).collect())
         };
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {
         match self {
-            Narrow::One(rows) => rows.shrink_to_fit(),
-            Narrow::Two(rows) => rows.shrink_to_fit(),
-            Narrow::Four(rows) => rows.shrink_to_fit(),
-            Narrow::Eight(rows) => rows.shrink_to_fit(),
+            IntColumn::One(rows) => rows.shrink_to_fit(),
+            IntColumn::Two(rows) => rows.shrink_to_fit(),
+            IntColumn::Four(rows) => rows.shrink_to_fit(),
+            IntColumn::Eight(rows) => rows.shrink_to_fit(),
         }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
-            Narrow::One(rows) => rows.capacity(),
-            Narrow::Two(rows) => rows.capacity() * 2,
-            Narrow::Four(rows) => rows.capacity() * 4,
-            Narrow::Eight(rows) => rows.capacity() * 8,
+            IntColumn::One(rows) => rows.capacity(),
+            IntColumn::Two(rows) => rows.capacity() * 2,
+            IntColumn::Four(rows) => rows.capacity() * 4,
+            IntColumn::Eight(rows) => rows.capacity() * 8,
         }
     }
 }
 
 /// A column of optional ids. Rows after the last id take no memory.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Sparse {
+pub(crate) struct IdColumn {
     /// Each id plus one; 0 encodes `None`.
-    rows: Narrow,
+    rows: IntColumn,
 }
 
-impl Sparse {
-    pub(crate) fn collect(rows: impl IntoIterator<Item = Option<u32>>) -> Sparse {
-        let mut column = Sparse::default();
+impl IdColumn {
+    pub(crate) fn collect(rows: impl IntoIterator<Item = Option<u32>>) -> IdColumn {
+        let mut column = IdColumn::default();
         for (row, id) in rows.into_iter().enumerate() {
             column.put(row, id);
         }
@@ -135,7 +135,7 @@ impl Sparse {
         (id_plus_one > 0).then(|| (id_plus_one - 1) as u32)
     }
 
-    /// Sets the id of a row, which must come after every row that already has one.
+    /// Sets the id of a row. Rows must be set in increasing order.
     #[inline]
     pub(crate) fn put(&mut self, row: usize, number: Option<u32>) {
         let Some(number) = number else {
@@ -168,7 +168,7 @@ mod tests {
             changed in any::<prop::sample::Index>(),
         ) {
             let mut values: Vec<u64> = values.iter().map(|&(value, shift)| value >> shift).collect();
-            let mut column = Narrow::default();
+            let mut column = IntColumn::default();
             for &value in &values {
                 column.push(value);
             }
@@ -184,7 +184,7 @@ mod tests {
 
         #[test]
         fn sparse_column_round_trips(numbers in prop::collection::vec(prop::option::of(any::<u32>()), 0..50)) {
-            let column = Sparse::collect(numbers.iter().copied());
+            let column = IdColumn::collect(numbers.iter().copied());
             let back: Vec<_> = (0..numbers.len()).map(|row| column.get(row)).collect();
             prop_assert_eq!(back, numbers);
         }
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn empty_sparse_column_uses_no_memory() {
-        let mut column = Sparse::default();
+        let mut column = IdColumn::default();
         (0..1000).for_each(|row| column.put(row, None));
         assert_eq!(column.heap_bytes(), 0);
     }

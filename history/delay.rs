@@ -11,13 +11,13 @@
 //!
 //! Checkers that use only the order of events can therefore ignore clocks.
 
-use crate::columns::{Narrow, Sparse};
+use crate::columns::{IdColumn, IntColumn};
 use crate::event::Kind;
 use crate::history::{History, NONE};
 
 impl History {
-    /// A copy in which each completion is moved after all invocations up to `by_ns` later, but not
-    /// past the next event of its process. Timestamps are unchanged.
+    /// A copy in which each completion is moved after all invocations that occur within `by_ns` of
+    /// it, but not past the next event of its process. Timestamps are unchanged.
     pub fn answered_late(&self, by_ns: u64) -> History {
         let mut next = vec![usize::MAX; self.len()];
         let mut last = vec![usize::MAX; self.process_count()];
@@ -66,12 +66,12 @@ impl History {
         for (at, &event) in (0..).zip(order) {
             new_index[event] = at;
         }
-        let narrow = |column: &Narrow| {
-            let mut sorted = Narrow::default();
+        let narrow = |column: &IntColumn| {
+            let mut sorted = IntColumn::default();
             order.iter().for_each(|&at| sorted.push(column.get(at)));
             sorted
         };
-        let sparse = |column: &Sparse| Sparse::collect(order.iter().map(|&at| column.get(at)));
+        let sparse = |column: &IdColumn| IdColumn::collect(order.iter().map(|&at| column.get(at)));
         let partner = |&at: &usize| match self.partners[at] {
             NONE => NONE,
             partner => new_index[partner as usize],

@@ -24,7 +24,7 @@ pub(crate) const OPERATIONS: &str = "operations.json";
 #[derive(Debug)]
 pub(crate) enum Location {
     File(PathBuf),
-    /// One file per client.
+    /// One history file per client, as in etcd's robustness tests.
     Clients(Vec<PathBuf>),
 }
 
@@ -103,7 +103,7 @@ impl ResultsFile {
     /// Recognizes a results file by its name and first bytes.
     pub(crate) fn of(file: &Path, begin: &[u8]) -> Option<ResultsFile> {
         let name = file.file_name()?.to_str()?;
-        let valid = valid_entry(begin);
+        let valid = parse_valid_field(begin);
         if name == "result.json" {
             let description = "a schism results file".to_owned();
             return Some(ResultsFile { description });
@@ -139,16 +139,16 @@ impl ResultsFile {
 }
 
 /// The text of the top-level `:valid?` entry of an EDN map.
-fn valid_entry(text: &[u8]) -> Option<String> {
+fn parse_valid_field(text: &[u8]) -> Option<String> {
     let mut cursor = Cursor::new(text, Dialect::Edn);
     if cursor.peek("a map").ok()? != b'{' {
         return None;
     }
-    cursor.take();
+    cursor.advance();
     while cursor.peek("a key").ok()? != b'}' {
-        let is_valid = cursor.name("a key").ok()? == "valid?";
+        let is_valid = cursor.parse_name("a key").ok()? == "valid?";
         cursor.peek("a value").ok()?;
-        let start = cursor.at();
+        let start = cursor.offset();
         cursor.skip_value().ok()?;
         if is_valid {
             return Some(String::from_utf8_lossy(cursor.text_since(start)).into_owned());

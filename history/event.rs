@@ -89,11 +89,11 @@ pub struct Event {
     pub process: Process,
     /// The node that the event concerns or that responded, if any.
     pub node: Option<String>,
-    /// Invocation, completion, or unsolicited event.
+    /// Whether the event is an invocation, a completion, or unsolicited.
     pub kind: Kind,
     /// The function: `read`, `acquire`, `pause`, ...
     pub f: String,
-    /// The key that the function works on: a string or an integer.
+    /// The key that the operation accesses: a string or an integer.
     pub key: Option<Value>,
     /// Argument of an invocation, result of a completion; `null` where there is none.
     pub value: Value,

@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 
 use crate::{EventRef, History, ValueRef};
 
-/// The functions that heal faults in histories that record no phases.
+/// The nemesis functions that end a fault, in histories without a `phase` field.
 const HEALING: &[&str] = &[
     "resume", "heal", "start", "restart", "thaw", "restore", "recover",
 ];
@@ -122,7 +122,7 @@ mod tests {
     use crate::{Event, History, Kind, Process};
 
     #[test]
-    fn only_an_explicit_false_makes_a_fault_unverified() {
+    fn fault_is_verified_unless_recorded_otherwise() {
         let event = |value: Value| Event::new(1, Process::nemesis(), Kind::Info, "cut", value);
         let history: History = [
             json!({"id": 1, "phase": "begin"}),

@@ -27,14 +27,14 @@ pub(crate) struct Fields {
     /// Event, index into `names`, and value; sorted by event.
     entries: Vec<(usize, usize, Value)>,
     value_bytes: usize,
-    /// The events that are marked as final.
+    /// The indices of the events that are marked as final reads.
     pub(crate) finals: Vec<usize>,
-    /// The paths to which a mapping has assigned a role.
+    /// The field paths that a `--map` rule has assigned a role, such as key or token.
     pub(crate) mapped: Vec<String>,
 }
 
 impl Fields {
-    /// The index of a field that is to be kept.
+    /// The index of a field in `names`; `None` if the field is not retained.
     pub(crate) fn field_index(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|kept| kept == name)
     }
@@ -82,14 +82,14 @@ impl EventRef<'_> {
                     None => value.get(step),
                 })?
                 .to_json(),
-            "key" if self.key().is_some() => descend(&self.key()?.to_json(), steps)?,
-            name => descend(kept(name)?, steps)?,
+            "key" if self.key().is_some() => value_at_path(&self.key()?.to_json(), steps)?,
+            name => value_at_path(kept(name)?, steps)?,
         };
         (!found.is_null()).then_some(found)
     }
 }
 
-fn descend<'p>(value: &Value, mut steps: impl Iterator<Item = &'p str>) -> Option<Value> {
+fn value_at_path<'p>(value: &Value, mut steps: impl Iterator<Item = &'p str>) -> Option<Value> {
     let found = steps.try_fold(value, |value, step| match value {
         Value::Array(items) => items.get(step.parse::<usize>().ok()?),
         _ => value.get(step),
@@ -98,7 +98,7 @@ fn descend<'p>(value: &Value, mut steps: impl Iterator<Item = &'p str>) -> Optio
 }
 
 impl History {
-    /// Whether a [`crate::Mapping`] has assigned a role to this path or to one that contains it.
+    /// Whether a [`crate::Mapping`] rule covers this field path or one of its parents.
     pub fn is_mapped(&self, path: &str) -> bool {
         let mut rests = self
             .fields

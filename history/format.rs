@@ -26,8 +26,8 @@ pub(crate) trait Reader: Format {
 pub struct Options {
     /// The name of the format; autodetected if `None`.
     pub format: Option<String>,
-    /// Whether values are `[key, value]` pairs, as in `jepsen.independent`. If `None`, they are if
-    /// every value is a pair and some read was invoked as `[key, nil]`.
+    /// Whether values are `[key, value]` pairs, as in `jepsen.independent`. If `None`, this is
+    /// assumed if every value is a pair and some read was invoked as `[key, nil]`.
     pub independent: Option<bool>,
     /// The memory limit in bytes; unlimited if `None`.
     pub bytes_max: Option<u64>,

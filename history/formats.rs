@@ -41,7 +41,7 @@ pub fn formats() -> impl Iterator<Item = &'static dyn Format> + Clone {
 /// Reads a history file, or the history in the directory of a run or of a Jepsen test.
 ///
 /// # Errors
-/// [`Error::Io`] if the file cannot be read, otherwise as [`read_bytes`].
+/// [`Error::Io`] if the file cannot be read, and the errors of [`read_bytes`].
 pub fn read_path(path: &Path) -> Result<Read, Error> {
     read_path_with(path, &Options::default())
 }
@@ -49,7 +49,7 @@ pub fn read_path(path: &Path) -> Result<Read, Error> {
 /// Reads a history file with the given options.
 ///
 /// # Errors
-/// As [`read_path`], and [`Error::Unrecognised`] if there is no format of the given name.
+/// The errors of [`read_path`], and [`Error::Unrecognised`] if the format name is unknown.
 pub fn read_path_with(path: &Path, options: &Options) -> Result<Read, Error> {
     read_path_mapped(path, options, &Mapping::default())
 }
@@ -57,24 +57,27 @@ pub fn read_path_with(path: &Path, options: &Options) -> Result<Read, Error> {
 /// Reads a history file, and translates its functions and fields.
 ///
 /// # Errors
-/// As [`read_path_with`], and [`Error::Unrecognised`] if the mapping does not fit the history.
+/// The errors of [`read_path_with`], and [`Error::Unrecognised`] if the mapping does not fit the
+/// history.
 pub fn read_path_mapped(path: &Path, options: &Options, mapping: &Mapping) -> Result<Read, Error> {
     let options = &Options {
-        independent: options.independent.or(mapping.has_key().then_some(false)),
+        independent: options
+            .independent
+            .or(mapping.has_key_rule().then_some(false)),
         ..options.clone()
     };
     let file = match Location::of(path)? {
         Location::File(file) => file,
         Location::Clients(files) => {
-            return apply_mapping(etcd::read_clients(&files, options)?, mapping);
+            return apply_mapping(etcd::read_client_files(&files, options)?, mapping);
         }
     };
     let source = Source::open(&file)?;
-    let Some(results) = ResultsFile::of(&file, source.text()) else {
-        return read(source, options, mapping);
+    let Some(results) = ResultsFile::of(&file, source.buffered()) else {
+        return read_source(source, options, mapping);
     };
     let (history, note) = results.sibling_history(&file)?;
-    let mut read = read(Source::open(&history)?, options, mapping)?;
+    let mut read = read_source(Source::open(&history)?, options, mapping)?;
     read.notes.push(note);
     Ok(read)
 }
@@ -92,21 +95,25 @@ pub fn read_bytes(bytes: &[u8]) -> Result<Read, Error> {
 /// Reads a history from memory with the given options.
 ///
 /// # Errors
-/// As [`read_bytes`].
+/// The same as for [`read_bytes`].
 pub fn read_bytes_with(bytes: &[u8], options: &Options) -> Result<Read, Error> {
-    read(Source::of_bytes(bytes)?, options, &Mapping::default())
+    read_source(Source::of_bytes(bytes)?, options, &Mapping::default())
 }
 
 fn apply_mapping(mut read: Read, mapping: &Mapping) -> Result<Read, Error> {
     let applied = mapping.apply(&mut read.history);
     read.warnings
         .extend(applied.map_err(|error| Error::Unrecognised(error.to_string()))?);
-    mapping::adopt_tokens(&mut read.history);
+    mapping::copy_fencing_tokens(&mut read.history);
     crate::classify::rename_final_reads(&mut read.history);
     Ok(read)
 }
 
-fn read(mut source: Source<'_>, options: &Options, mapping: &Mapping) -> Result<Read, Error> {
+fn read_source(
+    mut source: Source<'_>,
+    options: &Options,
+    mapping: &Mapping,
+) -> Result<Read, Error> {
     let mut readers = READERS.iter().copied();
     let reader = match &options.format {
         Some(name) => {
@@ -119,21 +126,21 @@ fn read(mut source: Source<'_>, options: &Options, mapping: &Mapping) -> Result<
                     .ok_or_else(unknown)?,
             )
         }
-        None => readers.find(|reader| reader.recognises(source.text())),
+        None => readers.find(|reader| reader.recognises(source.buffered())),
     };
     source.field_names = mapping.field_names();
-    source.limit(options.bytes_max);
+    source.set_memory_limit(options.bytes_max);
     let (history, format) = match reader {
         Some(reader) => (reader.read(&mut source, options)?, reader.name()),
         None => (read_as_log(&mut source, options)?, log::Log.name()),
     };
-    apply_mapping(Read::new(history, format, source.damage()), mapping)
+    apply_mapping(Read::new(history, format, source.take_damage()), mapping)
 }
 
 /// Reads unrecognized input as a log, whose first operation may come after much other output.
 fn read_as_log(source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
-    let error = unrecognised(source.text());
-    if source.is_at_end() || source.text().contains(&0) {
+    let error = unrecognised_format_error(source.buffered());
+    if source.is_at_end() || source.buffered().contains(&0) {
         return Err(error);
     }
     let history = log::Log.read(source, options)?;
@@ -148,7 +155,7 @@ fn format_names() -> String {
     names.join(", ")
 }
 
-fn unrecognised(text: &[u8]) -> Error {
+fn unrecognised_format_error(text: &[u8]) -> Error {
     if text.is_empty() {
         return Error::Unrecognised("the file is empty; expected a history".to_owned());
     }

@@ -63,7 +63,7 @@ impl<'t> Fressian<'t> {
         }
     }
 
-    pub(crate) fn at(&self) -> usize {
+    pub(crate) fn offset(&self) -> usize {
         self.at
     }
 
@@ -76,7 +76,7 @@ impl<'t> Fressian<'t> {
         self.at >= self.text.len()
     }
 
-    pub(crate) fn fail<T>(&self, at: usize, message: impl Into<String>) -> Decoded<T> {
+    pub(crate) fn error_at<T>(&self, at: usize, message: impl Into<String>) -> Decoded<T> {
         let message = message.into();
         Err(DecodeError { at, message })
     }
@@ -86,36 +86,36 @@ impl<'t> Fressian<'t> {
             + self.tags.capacity() * size_of::<Tag>()
     }
 
-    fn take(&mut self, count: usize) -> Decoded<&'t [u8]> {
+    fn take_bytes(&mut self, count: usize) -> Decoded<&'t [u8]> {
         let end = self.at.saturating_add(count);
         let Some(bytes) = self.text.get(self.at..end) else {
             let available = self.text.len().saturating_sub(self.at);
             let message = format!("expected {count} more bytes, found {available}");
-            return self.fail(self.at, message);
+            return self.error_at(self.at, message);
         };
         if end - self.event > EVENT_BYTES_MAX {
             let message = format!(
                 "the value that starts here exceeds {} MiB",
                 EVENT_BYTES_MAX >> 20
             );
-            return self.fail(self.event, message);
+            return self.error_at(self.event, message);
         }
         self.at = end;
         Ok(bytes)
     }
 
     fn read_byte(&mut self) -> Decoded<u8> {
-        Ok(self.take(1)?[0])
+        Ok(self.take_bytes(1)?[0])
     }
 
     /// Reads a big-endian unsigned integer of `bytes` bytes.
     fn read_unsigned(&mut self, bytes: usize) -> Decoded<u64> {
-        let bytes = self.take(bytes)?.iter();
+        let bytes = self.take_bytes(bytes)?.iter();
         Ok(bytes.fold(0, |all, &byte| all << 8 | u64::from(byte)))
     }
 
-    /// Reads the rest of an integer if `code` starts one.
-    fn integer_for_code(&mut self, code: u8) -> Decoded<Option<i64>> {
+    /// Reads the rest of an integer if `code` is an integer type code.
+    fn read_integer_body(&mut self, code: u8) -> Decoded<Option<i64>> {
         let (zero, bytes) = match code {
             0x00..=0x3f => return Ok(Some(i64::from(code))),
             0xff => return Ok(Some(-1)),
@@ -134,35 +134,35 @@ impl<'t> Fressian<'t> {
         ))
     }
 
-    pub(crate) fn integer(&mut self) -> Decoded<i64> {
+    pub(crate) fn read_integer(&mut self) -> Decoded<i64> {
         let start = self.at;
         let code = self.read_byte()?;
-        match self.integer_for_code(code)? {
+        match self.read_integer_body(code)? {
             Some(integer) => Ok(integer),
-            None => self.fail(start, format!("expected an integer, found 0x{code:02x}")),
+            None => self.error_at(start, format!("expected an integer, found 0x{code:02x}")),
         }
     }
 
     fn read_length(&mut self) -> Decoded<usize> {
         let start = self.at;
-        match usize::try_from(self.integer()?) {
+        match usize::try_from(self.read_integer()?) {
             Ok(count) => Ok(count),
-            Err(_) => self.fail(start, "negative length"),
+            Err(_) => self.error_at(start, "negative length"),
         }
     }
 
     /// Reads a tag if one comes next.
-    pub(crate) fn tag(&mut self, values: &mut Values) -> Decoded<Option<Tag>> {
+    pub(crate) fn read_tag(&mut self, values: &mut Values) -> Decoded<Option<Tag>> {
         let start = self.at;
         let code = self.read_byte()?;
-        let tag = self.tag_for_code(code, values, 0)?;
+        let tag = self.read_tag_body(code, values, 0)?;
         if tag.is_none() {
             self.at = start;
         }
         Ok(tag)
     }
 
-    fn tag_for_code(
+    fn read_tag_body(
         &mut self,
         code: u8,
         values: &mut Values,
@@ -185,9 +185,9 @@ impl<'t> Fressian<'t> {
             0xc9 => return known("sym", 2),
             0xca => return known("key", 2),
             0xef => {
-                let name = self.nested_value(values, depth + 1)?;
+                let name = self.read_nested_value(values, depth + 1)?;
                 let Some(name) = values.view(name).as_str().map(str::to_owned) else {
-                    return self.fail(start, "expected a string as tag name");
+                    return self.error_at(start, "expected a string as tag name");
                 };
                 let fields = self.read_length()?;
                 self.tags.push(Tag { name, fields });
@@ -199,22 +199,22 @@ impl<'t> Fressian<'t> {
         };
         match self.tags.get(number) {
             Some(tag) => Ok(Some(tag.clone())),
-            None => self.fail(start, format!("reference to undefined tag {number}")),
+            None => self.error_at(start, format!("reference to undefined tag {number}")),
         }
     }
 
     /// Reads the start of a list if one comes next, and returns its length.
-    pub(crate) fn list(&mut self) -> Decoded<Option<Length>> {
+    pub(crate) fn read_list_start(&mut self) -> Decoded<Option<Length>> {
         let start = self.at;
         let code = self.read_byte()?;
-        let length = self.list_for_code(code)?;
+        let length = self.read_list_length(code)?;
         if length.is_none() {
             self.at = start;
         }
         Ok(length)
     }
 
-    fn list_for_code(&mut self, code: u8) -> Decoded<Option<Length>> {
+    fn read_list_length(&mut self, code: u8) -> Decoded<Option<Length>> {
         Ok(match code {
             0xe4..=0xeb => Some(Length::Known(usize::from(code - 0xe4))),
             0xec => Some(Length::Known(self.read_length()?)),
@@ -237,24 +237,24 @@ impl<'t> Fressian<'t> {
         }
     }
 
-    pub(crate) fn value(&mut self, values: &mut Values) -> Decoded<Packed> {
-        self.nested_value(values, 0)
+    pub(crate) fn read_value(&mut self, values: &mut Values) -> Decoded<Packed> {
+        self.read_nested_value(values, 0)
     }
 
-    fn nested_value(&mut self, values: &mut Values, depth: usize) -> Decoded<Packed> {
+    fn read_nested_value(&mut self, values: &mut Values, depth: usize) -> Decoded<Packed> {
         let start = self.at;
         if depth > DEPTH_MAX {
-            return self.fail(start, "value nested more than 128 deep");
+            return self.error_at(start, "value nested more than 128 deep");
         }
         let code = self.read_byte()?;
-        if let Some(integer) = self.integer_for_code(code)? {
+        if let Some(integer) = self.read_integer_body(code)? {
             return Ok(values.pack_integer(i128::from(integer)));
         }
-        if let Some(length) = self.list_for_code(code)? {
+        if let Some(length) = self.read_list_length(code)? {
             let items = self.read_items(&length, values, depth)?;
             return Ok(values.pack_list(&items));
         }
-        if let Some(tag) = self.tag_for_code(code, values, depth)? {
+        if let Some(tag) = self.read_tag_body(code, values, depth)? {
             return self.read_tagged(&tag, values, depth);
         }
         match code {
@@ -269,11 +269,11 @@ impl<'t> Fressian<'t> {
             0xcd => {
                 let number = self.cached.len();
                 self.cached.push(None);
-                let value = self.nested_value(values, depth + 1)?;
+                let value = self.read_nested_value(values, depth + 1)?;
                 match self.cached.get_mut(number) {
                     Some(entry) => *entry = Some(value),
                     None => {
-                        return self.fail(start, "cache reset inside a cached value");
+                        return self.error_at(start, "cache reset inside a cached value");
                     }
                 }
                 Ok(value)
@@ -295,9 +295,9 @@ impl<'t> Fressian<'t> {
             0xfe => {
                 self.cached.clear();
                 self.tags.clear();
-                self.nested_value(values, depth + 1)
+                self.read_nested_value(values, depth + 1)
             }
-            _ => self.fail(start, format!("unknown type code 0x{code:02x}")),
+            _ => self.error_at(start, format!("unknown type code 0x{code:02x}")),
         }
     }
 
@@ -306,8 +306,8 @@ impl<'t> Fressian<'t> {
     fn cached_value(&self, at: usize, number: usize) -> Decoded<Packed> {
         match self.cached.get(number).copied().flatten() {
             Some(value) if value.is_scalar() => Ok(value),
-            Some(_) => self.fail(at, format!("cached value {number} is not a scalar")),
-            None => self.fail(at, format!("reference to undefined cached value {number}")),
+            Some(_) => self.error_at(at, format!("cached value {number} is not a scalar")),
+            None => self.error_at(at, format!("reference to undefined cached value {number}")),
         }
     }
 
@@ -319,7 +319,7 @@ impl<'t> Fressian<'t> {
     ) -> Decoded<Vec<Packed>> {
         let mut items = Vec::new();
         while self.has_next_item(length, items.len()) {
-            items.push(self.nested_value(values, depth + 1)?);
+            items.push(self.read_nested_value(values, depth + 1)?);
         }
         Ok(items)
     }
@@ -340,17 +340,17 @@ impl<'t> Fressian<'t> {
         self.read_chunks(code, 0xd0, "expected the next chunk of a byte array")
     }
 
-    /// Reads chunked bytes. The eight codes from `base` hold short lengths; the next two start a
-    /// non-final and a final chunk with an explicit length.
+    /// Reads a chunked string or byte array. Type codes `base` to `base + 7` encode the length;
+    /// `base + 8` and `base + 9` start a non-final and a final chunk with an explicit length.
     fn read_chunks(&mut self, mut code: u8, base: u8, error: &str) -> Decoded<Vec<u8>> {
         let mut bytes = Vec::new();
         loop {
             let length = match code.wrapping_sub(base) {
                 short @ 0..=7 => usize::from(short),
                 8 | 9 => self.read_length()?,
-                _ => return self.fail(self.at - 1, error),
+                _ => return self.error_at(self.at - 1, error),
             };
-            bytes.extend_from_slice(self.take(length)?);
+            bytes.extend_from_slice(self.take_bytes(length)?);
             if code != base + 8 {
                 return Ok(bytes);
             }
@@ -367,7 +367,7 @@ impl<'t> Fressian<'t> {
             return match name {
                 "bigint" => Ok(values.pack_integer(decode_bigint(&bytes))),
                 "bigdec" => {
-                    let scale = self.integer()?;
+                    let scale = self.read_integer()?;
                     Ok(values.pack_str(&format!(
                         "{}E{}M",
                         decode_bigint(&bytes),
@@ -401,7 +401,7 @@ impl<'t> Fressian<'t> {
             ("key" | "sym", &[_, _]) => match (word(0, values), word(1, values)) {
                 (Some(space), Some(name)) => Ok(values.pack_str(&format!("{space}/{name}"))),
                 (None, Some(name)) => Ok(values.pack_str(&name)),
-                (_, None) => self.fail(start, "a keyword without a name"),
+                (_, None) => self.error_at(start, "a keyword without a name"),
             },
             ("ratio", &[over, under]) => {
                 let text = format!("{}/{}", values.view(over), values.view(under));
@@ -411,7 +411,7 @@ impl<'t> Fressian<'t> {
                 let code = code.as_int().and_then(|code| u32::try_from(code).ok());
                 match code.and_then(char::from_u32) {
                     Some(character) => Ok(values.pack_str(&character.to_string())),
-                    None => self.fail(start, "invalid character"),
+                    None => self.error_at(start, "invalid character"),
                 }
             }
             ("record", &[_, fields]) => Ok(fields),
@@ -474,10 +474,10 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn read(bytes: &[u8]) -> Decoded<serde_json::Value> {
+    fn decode_to_json(bytes: &[u8]) -> Decoded<serde_json::Value> {
         let mut values = Values::default();
         let mut text = Fressian::new(bytes, 0);
-        let value = text.value(&mut values)?;
+        let value = text.read_value(&mut values)?;
         assert!(text.is_at_end());
         Ok(values.view(value).to_json())
     }
@@ -512,7 +512,11 @@ mod tests {
                 json!("\u{1f600}"),
             ),
         ] {
-            assert_eq!(read(bytes).expect("a value"), expected, "{bytes:02x?}");
+            assert_eq!(
+                decode_to_json(bytes).expect("a value"),
+                expected,
+                "{bytes:02x?}"
+            );
         }
     }
 
@@ -536,7 +540,7 @@ mod tests {
             (&[0xa3], 1, "tag 3"),
             (&[0xf4], 0, "unknown type code 0xf4"),
         ] {
-            let error = read(bytes).expect_err("no value");
+            let error = decode_to_json(bytes).expect_err("no value");
             assert!(error.message.contains(expected), "{}", error.message);
             assert_eq!(error.at, at, "{expected}");
         }

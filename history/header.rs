@@ -25,7 +25,7 @@ pub struct Header {
     pub schism: u64,
     /// Always `history`.
     pub kind: String,
-    /// The workload whose vocabulary the events use.
+    /// The workload that defines the functions and values of the events.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub workload: String,
     /// The system under test and its version.
@@ -37,7 +37,8 @@ pub struct Header {
     /// The checkers that check this history when none is named.
     #[serde(default)]
     pub checkers: Vec<String>,
-    /// The checkers whose properties are asserted; the others are only reported. All if absent.
+    /// The checkers that determine the verdict; results of the others are only reported. `None`
+    /// means all checkers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asserts: Option<Vec<String>>,
     /// Parameters of checkers and workload, with their units in their names (`ttl_ms`).
@@ -93,7 +94,7 @@ impl Header {
         self.extra.contains_key(END) || self.system.is_some() && self.params.contains_key("min_ok")
     }
 
-    /// A duration parameter `name` in milliseconds, as nanoseconds.
+    /// The duration parameter `name`, converted from milliseconds to nanoseconds.
     pub fn param_ms(&self, name: &str) -> Option<u64> {
         let value = self.params.get(name)?;
         let ms = value.as_f64().filter(|ms| *ms >= 0.0)?;

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use crate::columns::{Narrow, Sparse};
+use crate::columns::{IdColumn, IntColumn};
 use crate::damage::Damage;
 use crate::event::{Kind, Process};
 use crate::fields::Fields;
@@ -28,14 +28,14 @@ pub const NONE: u32 = u32::MAX;
 pub struct History {
     /// The first line of the file.
     pub header: Header,
-    pub(crate) times: Narrow,
+    pub(crate) times: IntColumn,
     pub(crate) kinds: Vec<Kind>,
-    pub(crate) fs: Narrow,
-    pub(crate) processes: Narrow,
-    pub(crate) nodes: Sparse,
-    pub(crate) keys: Sparse,
-    pub(crate) packed: Narrow,
-    pub(crate) errors: Sparse,
+    pub(crate) fs: IntColumn,
+    pub(crate) processes: IntColumn,
+    pub(crate) nodes: IdColumn,
+    pub(crate) keys: IdColumn,
+    pub(crate) packed: IntColumn,
+    pub(crate) errors: IdColumn,
     pub(crate) partners: Vec<u32>,
     /// The original index of each event; empty unless events were reordered.
     pub(crate) recorded: Vec<u32>,
@@ -66,8 +66,8 @@ impl History {
         self.damage.as_ref()
     }
 
-    /// Whether another tool wrote the history. If so, a parameter that the header omits is unknown;
-    /// in the native format it has its default.
+    /// Whether another tool wrote the history. Omitted header parameters are then unknown instead
+    /// of taking their defaults.
     pub fn is_imported(&self) -> bool {
         self.is_imported
     }
@@ -164,13 +164,13 @@ impl History {
         &self.values.txns.elements
     }
 
-    /// The value that a word of a transaction encodes.
+    /// Decodes a key or value of a transaction.
     pub fn word(&self, word: Word) -> ValueRef<'_> {
         self.values.view_word(word)
     }
 
-    /// Declares that the order of events says nothing about real time.
-    pub(crate) fn declare_no_real_time(&mut self) {
+    /// Declares that the order of events implies no real-time order.
+    pub(crate) fn disable_realtime_order(&mut self) {
         let ties = "concurrent".into();
         self.header.params.insert("ties".to_owned(), ties);
     }
@@ -179,8 +179,8 @@ impl History {
     pub fn heap_bytes(&self) -> usize {
         let narrow = [&self.times, &self.fs, &self.processes, &self.packed];
         let sparse = [&self.nodes, &self.keys, &self.errors];
-        narrow.into_iter().map(Narrow::heap_bytes).sum::<usize>()
-            + sparse.into_iter().map(Sparse::heap_bytes).sum::<usize>()
+        narrow.into_iter().map(IntColumn::heap_bytes).sum::<usize>()
+            + sparse.into_iter().map(IdColumn::heap_bytes).sum::<usize>()
             + self.kinds.capacity()
             + (self.partners.capacity() + self.recorded.capacity()) * size_of::<u32>()
             + self.process_names.capacity() * size_of::<Process>()
@@ -224,13 +224,13 @@ impl<'h> EventRef<'h> {
         self.history.times.get(self.index)
     }
 
-    /// Invocation, completion, or unsolicited event.
+    /// Whether the event is an invocation, a completion, or unsolicited.
     #[inline]
     pub fn kind(self) -> Kind {
         self.history.kinds[self.index]
     }
 
-    /// The function.
+    /// The name of the event's function.
     #[inline]
     pub fn f(self) -> &'h str {
         self.history.function_names.name(self.f_id())
@@ -248,7 +248,7 @@ impl<'h> EventRef<'h> {
         self.history.processes.get(self.index) as u32
     }
 
-    /// The process.
+    /// The process that the event belongs to.
     #[inline]
     pub fn process(self) -> &'h Process {
         self.history.process_name(self.process_id())
@@ -273,7 +273,7 @@ impl<'h> EventRef<'h> {
         self.key_id().map(|id| self.history.key_value(id))
     }
 
-    /// Argument or result.
+    /// The argument of an invocation, or the result of a completion.
     #[inline]
     pub fn value(self) -> ValueRef<'h> {
         self.history
@@ -319,7 +319,7 @@ impl<'h> EventRef<'h> {
         })
     }
 
-    /// The operation that this event, an invocation, begins.
+    /// The operation that this invocation begins.
     ///
     /// # Panics
     /// If the event is not an invocation.
@@ -373,7 +373,7 @@ pub struct Op<'h> {
 }
 
 impl<'h> Op<'h> {
-    /// The function.
+    /// The name of the operation's function.
     #[inline]
     pub fn f(self) -> &'h str {
         self.invoke.f()
@@ -410,7 +410,7 @@ impl<'h> Op<'h> {
             .map(EventRef::time)
     }
 
-    /// The argument.
+    /// The argument of the invocation.
     #[inline]
     pub fn input(self) -> ValueRef<'h> {
         self.invoke.value()

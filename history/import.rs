@@ -28,7 +28,7 @@ use crate::values::{Packed, Values};
 
 /// An event as parsed, before missing fields are filled in.
 #[derive(Debug, Default)]
-pub(crate) struct Draft {
+pub(crate) struct RawEvent {
     pub(crate) time: Option<i64>,
     pub(crate) process: Option<ProcessLabel>,
     pub(crate) kind: Option<Kind>,
@@ -39,7 +39,7 @@ pub(crate) struct Draft {
     pub(crate) value: Option<Packed>,
     /// Whether the event is marked `:final?`, that is, recorded after the system had settled.
     pub(crate) is_final: bool,
-    /// Extra fields, indexed by [`Importer::field_index`].
+    /// The index ([`Importer::field_index`]) and value of each extra field.
     pub(crate) fields: Vec<(usize, serde_json::Value)>,
 }
 
@@ -51,7 +51,8 @@ pub(crate) enum ProcessLabel {
     Name(u32),
 }
 
-/// The state and current number of a process named in the input.
+/// The state of a process named in the input, which gets a new id after each indeterminate
+/// operation.
 #[derive(Debug, Clone, Copy)]
 struct ProcessSlot {
     process: u32,
@@ -68,33 +69,34 @@ pub(crate) struct Importer {
     numbered: Vec<Option<ProcessSlot>>,
     hashed: FxHashMap<u64, ProcessSlot>,
     named: FxHashMap<u32, ProcessSlot>,
-    /// The processes assigned to open invocations that name none, by call.
-    anonymous: FxHashMap<Call, Vec<u32>>,
+    /// The process ids assigned to pending invocations without a process, grouped by what they
+    /// call.
+    anonymous: FxHashMap<CallKey, Vec<u32>>,
     last_time: Option<u64>,
     /// Whether the input records invocations or only completions; `None` before the first
     /// operation.
     has_invocations: Option<bool>,
     fields: Fields,
-    shape: Shape,
+    shape: PairEvidence,
 }
 
 /// The part of an operation that matches a completion to its invocation.
 #[derive(Debug, PartialEq, Eq, Hash)]
-enum Call {
+enum CallKey {
     Of(Option<u32>),
     Txn(Vec<Mop>),
 }
 
-/// Evidence on whether values are `[key, value]` pairs.
+/// The observations from which the importer infers whether values are `[key, value]` pairs.
 #[derive(Debug)]
-struct Shape {
+struct PairEvidence {
     /// Whether every client value so far is a pair.
     pairs: bool,
     /// Whether some operation was invoked with a key and no value.
     keyed_read: bool,
 }
 
-/// Process numbers below this are looked up in a table, others by hash.
+/// Process numbers below this limit are stored in an array, others in a hash map.
 const TABLE_MAX: u64 = 1 << 16;
 
 impl Importer {
@@ -112,7 +114,7 @@ impl Importer {
             last_time: None,
             has_invocations: None,
             fields,
-            shape: Shape {
+            shape: PairEvidence {
                 pairs: true,
                 keyed_read: false,
             },
@@ -143,22 +145,22 @@ impl Importer {
         self.fields.field_index(name)
     }
 
-    pub(crate) fn process_label(&mut self, name: &str) -> ProcessLabel {
+    pub(crate) fn intern_process_label(&mut self, name: &str) -> ProcessLabel {
         ProcessLabel::Name(self.names.intern(name))
     }
 
     /// Appends an event. Fails with a message if the event is invalid.
-    pub(crate) fn push(&mut self, draft: &Draft) -> Result<(), String> {
+    pub(crate) fn push(&mut self, draft: &RawEvent) -> Result<(), String> {
         let kind = draft.kind.ok_or("missing type")?;
         if self.has_invocations != Some(true)
             && let Some(txn) = self.completion_only_txn(draft, kind)?
         {
-            return self.push_uninvoked(draft, kind, txn);
+            return self.push_completion_only_txn(draft, kind, txn);
         }
         let (process, kind) = match draft.process {
             Some(label) => self.resolve_process(label, kind),
             None if kind == Kind::Invoke => (self.new_anonymous_process(draft), kind),
-            None => match self.match_anonymous(draft, kind)? {
+            None => match self.match_anonymous_invocation(draft, kind)? {
                 Some(process) => (process, kind),
                 None => return Ok(()),
             },
@@ -168,8 +170,8 @@ impl Importer {
             _ => self.builder.open_invocation(process),
         };
         let function = self.resolve_function(draft, open)?;
-        let value = self.as_txn(draft.value, function);
-        let key = draft.key.map(|key| self.builder.key(key));
+        let value = self.coerce_empty_txn(draft.value, function);
+        let key = draft.key.map(|key| self.builder.intern_key(key));
         let invoked = open.and_then(|open| self.builder.history().keys.get(open));
         let key = key.or(invoked);
         let value = match (open, kind) {
@@ -190,7 +192,7 @@ impl Importer {
         }
         let time = self.next_timestamp(draft.time);
         if open.is_some() || kind == Kind::Invoke {
-            self.update_shape(kind, function, value);
+            self.update_pair_evidence(kind, function, value);
         }
         let row = Row {
             time,
@@ -206,7 +208,7 @@ impl Importer {
     }
 
     /// Like [`Importer::push`], but reports a failure as a syntax error at byte `offset`.
-    pub(crate) fn push_parsed(&mut self, draft: &Draft, offset: usize) -> Parsed<()> {
+    pub(crate) fn push_parsed(&mut self, draft: &RawEvent, offset: usize) -> Parsed<()> {
         let index = self.len();
         self.push(draft).map_err(|message| {
             SyntaxError::Invalid(Box::new((offset, format!("operation {index}: {message}"))))
@@ -214,7 +216,11 @@ impl Importer {
     }
 
     /// The event's transaction, if the input records transactions only by their completions.
-    fn completion_only_txn(&mut self, draft: &Draft, kind: Kind) -> Result<Option<Packed>, String> {
+    fn completion_only_txn(
+        &mut self,
+        draft: &RawEvent,
+        kind: Kind,
+    ) -> Result<Option<Packed>, String> {
         if self.is_nemesis(draft.process) {
             return Ok(None);
         }
@@ -232,18 +238,23 @@ impl Importer {
     }
 
     /// Appends a transaction that was recorded only by its completion.
-    fn push_uninvoked(&mut self, draft: &Draft, kind: Kind, txn: Packed) -> Result<(), String> {
+    fn push_completion_only_txn(
+        &mut self,
+        draft: &RawEvent,
+        kind: Kind,
+        txn: Packed,
+    ) -> Result<(), String> {
         let process = match draft.process {
             Some(label) => self.resolve_process(label, Kind::Invoke).0,
             None => {
                 let name = Process::Name(format!("op{}", self.len()));
-                self.builder.process_id(&name)
+                self.builder.intern_process(&name)
             }
         };
         self.shape.pairs = false;
-        let appended = self.builder.append_completed(process, kind, txn);
+        let appended = self.builder.append_completion_only_txn(process, kind, txn);
         if let (Some(label), Kind::Info) = (draft.process, kind) {
-            self.retire(label);
+            self.retire_process(label);
         }
         appended.map_err(Error::into_message)
     }
@@ -262,16 +273,16 @@ impl Importer {
         }
     }
 
-    /// Retires the label's current process, so that its next invocation starts a new one.
-    fn retire(&mut self, label: ProcessLabel) {
+    /// Retires a process, so that its next invocation gets a new process id.
+    fn retire_process(&mut self, label: ProcessLabel) {
         if let Some(slot) = self.slot_of(label) {
             let is_retired = true;
             self.store_slot(label, ProcessSlot { is_retired, ..slot });
         }
     }
 
-    /// The current process of a label, starting a new one after an `info`, and the kind to record
-    /// for the event.
+    /// Returns the process id and event kind to record. A process gets a new id after an `info`,
+    /// and nemesis events become `info`.
     fn resolve_process(&mut self, label: ProcessLabel, kind: Kind) -> (u32, Kind) {
         let slot = match self.slot_of(label) {
             Some(slot) if !(slot.is_retired && kind == Kind::Invoke) => slot,
@@ -286,7 +297,7 @@ impl Importer {
             return (slot.process, Kind::Info);
         }
         if kind == Kind::Info && self.builder.open_invocation(slot.process).is_some() {
-            self.retire(label);
+            self.retire_process(label);
         }
         (slot.process, kind)
     }
@@ -320,24 +331,28 @@ impl Importer {
             _ => Process::Name(format!("{process}/{}", restarts + 1)),
         };
         ProcessSlot {
-            process: self.builder.process_id(&process),
+            process: self.builder.intern_process(&process),
             restarts,
             is_retired: false,
             is_nemesis,
         }
     }
 
-    fn new_anonymous_process(&mut self, draft: &Draft) -> u32 {
+    fn new_anonymous_process(&mut self, draft: &RawEvent) -> u32 {
         let name = Process::Name(format!("op{}", self.len()));
-        let process = self.builder.process_id(&name);
+        let process = self.builder.intern_process(&name);
         let call_key = self.call_key(draft);
         self.anonymous.entry(call_key).or_default().push(process);
         process
     }
 
-    /// Finds the process of the only open anonymous invocation that matches a completion; `None`
-    /// for an unmatched `info`.
-    fn match_anonymous(&mut self, draft: &Draft, kind: Kind) -> Result<Option<u32>, String> {
+    /// Finds the process of the only pending invocation without a process that matches a
+    /// completion; `None` for an unmatched `info`.
+    fn match_anonymous_invocation(
+        &mut self,
+        draft: &RawEvent,
+        kind: Kind,
+    ) -> Result<Option<u32>, String> {
         let call_key = self.call_key(draft);
         let open = self.anonymous.entry(call_key).or_default();
         match (open.pop(), open.is_empty()) {
@@ -353,18 +368,18 @@ impl Importer {
 
     /// The key that matches a completion to its invocation: a transaction without its read results,
     /// or otherwise the function.
-    fn call_key(&mut self, draft: &Draft) -> Call {
+    fn call_key(&mut self, draft: &RawEvent) -> CallKey {
         let Some(txn) = draft.value.filter(|value| value.is_txn()) else {
-            return Call::Of(draft.function);
+            return CallKey::Of(draft.function);
         };
         let blank = |&mop: &Mop| match mop.kind() {
             MopKind::Read => Mop::new(MopKind::Read, mop.key(), MopValue::Nil),
             _ => mop,
         };
-        Call::Txn(self.values().mops_of(txn).iter().map(blank).collect())
+        CallKey::Txn(self.values().mops_of(txn).iter().map(blank).collect())
     }
 
-    fn resolve_function(&mut self, draft: &Draft, open: Option<usize>) -> Result<u32, String> {
+    fn resolve_function(&mut self, draft: &RawEvent, open: Option<usize>) -> Result<u32, String> {
         if let Some(function) = draft.function {
             return Ok(function);
         }
@@ -372,13 +387,13 @@ impl Importer {
             return Ok(self.builder.history().fs.get(open) as u32);
         }
         if draft.value.is_some_and(Packed::is_txn) {
-            return Ok(self.builder.function(TXN));
+            return Ok(self.builder.intern_function(TXN));
         }
         Err("missing function, and the value is not a transaction".to_owned())
     }
 
     /// Converts an empty list to an empty transaction if the function is `txn`.
-    fn as_txn(&mut self, value: Option<Packed>, function: u32) -> Option<Packed> {
+    fn coerce_empty_txn(&mut self, value: Option<Packed>, function: u32) -> Option<Packed> {
         let value = value?;
         let values = &self.builder.history().values;
         let is_empty = value.is_list() && values.items(value).is_empty();
@@ -400,7 +415,7 @@ impl Importer {
         time
     }
 
-    fn update_shape(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
+    fn update_pair_evidence(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
         let Some(value) = value.filter(|_| self.shape.pairs) else {
             return;
         };
@@ -426,8 +441,8 @@ impl Importer {
         }
     }
 
-    /// Finishes the history. `keyed` says whether values are `[key, value]` pairs. If it is `None`,
-    /// they are if every value is a pair and some read was invoked as `[key, nil]`.
+    /// Finishes the history. `keyed` says whether values are `[key, value]` pairs. If `None`, this
+    /// is assumed if every value is a pair and some read was invoked as `[key, nil]`.
     ///
     /// # Errors
     /// If `keyed` is true but some value is not a pair.
@@ -437,15 +452,15 @@ impl Importer {
             return Err("values are not all pairs of a key and a value".to_owned());
         }
         let mut history = if keyed.unwrap_or(certain) {
-            self.builder.finish_keyed()
+            self.builder.finish_splitting_keys()
         } else {
             self.builder.finish()
         };
         if self.has_invocations == Some(false) {
-            history.declare_no_real_time();
+            history.disable_realtime_order();
         }
         history.fields = self.fields;
-        history.header.workload = crate::classify::workload(&history).to_owned();
+        history.header.workload = crate::classify::infer_workload(&history).to_owned();
         history.is_imported = true;
         Ok(history)
     }

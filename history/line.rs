@@ -16,15 +16,15 @@ const DEPTH_MAX: usize = 16;
 /// Parses lines, and caches the ids of the names in them.
 #[derive(Debug, Default)]
 pub(crate) struct LineReader {
-    functions: Names,
-    nodes: Names,
+    functions: NameCache,
+    nodes: NameCache,
     /// The ids of numbered processes, indexed by process number.
     numbered: Vec<Option<u32>>,
     items: Vec<Packed>,
 }
 
 /// A parsed event: its index, its columns, and the length of its line including the newline.
-pub(crate) struct Scanned {
+pub(crate) struct ParsedEvent {
     pub(crate) index: u64,
     pub(crate) row: Row,
     pub(crate) taken: usize,
@@ -33,8 +33,12 @@ pub(crate) struct Scanned {
 impl LineReader {
     /// Parses the first line of `text`; `None` if it is incomplete or needs the general parser.
     #[inline]
-    pub(crate) fn read(&mut self, text: &[u8], builder: &mut HistoryBuilder) -> Option<Scanned> {
-        let mark = builder.values().mark();
+    pub(crate) fn read(
+        &mut self,
+        text: &[u8],
+        builder: &mut HistoryBuilder,
+    ) -> Option<ParsedEvent> {
+        let mark = builder.values().checkpoint();
         let scanned = self.parse_line(text, builder);
         if scanned.is_none() {
             builder.values().rewind_to(mark);
@@ -43,37 +47,42 @@ impl LineReader {
         scanned
     }
 
-    fn parse_line(&mut self, text: &[u8], builder: &mut HistoryBuilder) -> Option<Scanned> {
-        let mut at = Scan { text, at: 0 };
-        at.literal(b"{\"i\":")?;
-        let index = at.unsigned()?;
-        at.literal(b",\"t\":")?;
-        let time = at.unsigned()?;
-        at.literal(b",\"p\":")?;
+    fn parse_line(&mut self, text: &[u8], builder: &mut HistoryBuilder) -> Option<ParsedEvent> {
+        let mut at = LineCursor { text, at: 0 };
+        at.expect_literal(b"{\"i\":")?;
+        let index = at.parse_unsigned()?;
+        at.expect_literal(b",\"t\":")?;
+        let time = at.parse_unsigned()?;
+        at.expect_literal(b",\"p\":")?;
         let process = self.parse_process(&mut at, builder)?;
         let node = match at.consume(b",\"node\":") {
-            true => Some(self.nodes.id(at.string()?, |name| builder.node(name))),
+            true => Some(
+                self.nodes
+                    .get_or_intern(at.parse_string()?, |name| builder.intern_node(name)),
+            ),
             false => None,
         };
-        at.literal(b",\"type\":")?;
-        let kind = Kind::parse(at.string()?)?;
-        at.literal(b",\"f\":")?;
-        let name = at.string()?;
-        let function = self.functions.id(name, |name| builder.function(name));
+        at.expect_literal(b",\"type\":")?;
+        let kind = Kind::parse(at.parse_string()?)?;
+        at.expect_literal(b",\"f\":")?;
+        let name = at.parse_string()?;
+        let function = self
+            .functions
+            .get_or_intern(name, |name| builder.intern_function(name));
         let key = match at.consume(b",\"key\":") {
-            true => Some(self.value(&mut at, builder.values(), 0)?),
+            true => Some(self.parse_value(&mut at, builder.values(), 0)?),
             false => None,
         };
-        at.literal(b",\"value\":")?;
+        at.expect_literal(b",\"value\":")?;
         let value = match name == TXN {
             true => self.parse_txn(&mut at, builder.values())?,
-            false => self.value(&mut at, builder.values(), 0)?,
+            false => self.parse_value(&mut at, builder.values(), 0)?,
         };
         let error = match at.consume(b",\"error\":") {
-            true => Some(builder.error(at.string()?)),
+            true => Some(builder.intern_error(at.parse_string()?)),
             false => None,
         };
-        at.literal(b"}\n")?;
+        at.expect_literal(b"}\n")?;
         let row = Row {
             time,
             process,
@@ -81,70 +90,81 @@ impl LineReader {
             function,
             node,
             // A key of null is no key.
-            key: key.filter(|key| !key.is_null()).map(|key| builder.key(key)),
+            key: key
+                .filter(|key| !key.is_null())
+                .map(|key| builder.intern_key(key)),
             error,
             value: Some(value),
         };
-        Some(Scanned {
+        Some(ParsedEvent {
             index,
             row,
             taken: at.at,
         })
     }
 
-    fn parse_process(&mut self, at: &mut Scan<'_>, builder: &mut HistoryBuilder) -> Option<u32> {
-        if at.byte() == Some(b'"') {
-            let name = at.string()?;
-            return Some(builder.process_id(&Process::Name(name.to_owned())));
+    fn parse_process(
+        &mut self,
+        at: &mut LineCursor<'_>,
+        builder: &mut HistoryBuilder,
+    ) -> Option<u32> {
+        if at.peek_byte() == Some(b'"') {
+            let name = at.parse_string()?;
+            return Some(builder.intern_process(&Process::Name(name.to_owned())));
         }
-        let number = at.unsigned()?;
+        let number = at.parse_unsigned()?;
         let small = usize::try_from(number)
             .ok()
             .filter(|&number| number < 1 << 16);
         let Some(small) = small else {
-            return Some(builder.process_id(&Process::Number(number)));
+            return Some(builder.intern_process(&Process::Number(number)));
         };
         if self.numbered.len() <= small {
             self.numbered.resize(small + 1, None);
         }
         let index = &mut self.numbered[small];
-        Some(*index.get_or_insert_with(|| builder.process_id(&Process::Number(number))))
+        Some(*index.get_or_insert_with(|| builder.intern_process(&Process::Number(number))))
     }
 
-    fn value(&mut self, at: &mut Scan<'_>, values: &mut Values, depth: usize) -> Option<Packed> {
-        match at.byte()? {
-            b'n' => at.literal(b"null").map(|()| Packed::NULL),
-            b't' => at.literal(b"true").map(|()| Packed::bool(true)),
-            b'f' => at.literal(b"false").map(|()| Packed::bool(false)),
-            b'"' => Some(values.pack_str(at.string()?)),
+    fn parse_value(
+        &mut self,
+        at: &mut LineCursor<'_>,
+        values: &mut Values,
+        depth: usize,
+    ) -> Option<Packed> {
+        match at.peek_byte()? {
+            b'n' => at.expect_literal(b"null").map(|()| Packed::NULL),
+            b't' => at.expect_literal(b"true").map(|()| Packed::bool(true)),
+            b'f' => at.expect_literal(b"false").map(|()| Packed::bool(false)),
+            b'"' => Some(values.pack_str(at.parse_string()?)),
             b'[' if depth < DEPTH_MAX => self.parse_list(at, values, depth),
             b'{' if depth < DEPTH_MAX => self.parse_map(at, values, depth),
             b'-' => {
                 at.at += 1;
-                let number = at.unsigned().filter(|&number| number > 0)?;
+                let number = at.parse_unsigned().filter(|&number| number > 0)?;
                 Some(values.pack_integer(-i128::from(number)))
             }
-            _ => Some(values.pack_integer(i128::from(at.unsigned()?))),
+            _ => Some(values.pack_integer(i128::from(at.parse_unsigned()?))),
         }
     }
 
     fn parse_list(
         &mut self,
-        at: &mut Scan<'_>,
+        at: &mut LineCursor<'_>,
         values: &mut Values,
         depth: usize,
     ) -> Option<Packed> {
         let base = self.items.len();
-        at.literal(b"[")?;
+        at.expect_literal(b"[")?;
         if !at.consume(b"]") {
             loop {
-                let item = self.value(at, values, depth + 1)?;
+                let item = self.parse_value(at, values, depth + 1)?;
                 self.items.push(item);
                 if !at.consume(b",") {
                     break;
                 }
             }
-            at.literal(b"]")?;
+            at.expect_literal(b"]")?;
         }
         let list = values.pack_list(&self.items[base..]);
         self.items.truncate(base);
@@ -153,24 +173,24 @@ impl LineReader {
 
     fn parse_map(
         &mut self,
-        at: &mut Scan<'_>,
+        at: &mut LineCursor<'_>,
         values: &mut Values,
         depth: usize,
     ) -> Option<Packed> {
         let base = self.items.len();
-        at.literal(b"{")?;
+        at.expect_literal(b"{")?;
         if !at.consume(b"}") {
             loop {
-                let key = values.pack_str(at.string()?);
-                at.literal(b":")?;
+                let key = values.pack_str(at.parse_string()?);
+                at.expect_literal(b":")?;
                 self.items.push(key);
-                let item = self.value(at, values, depth + 1)?;
+                let item = self.parse_value(at, values, depth + 1)?;
                 self.items.push(item);
                 if !at.consume(b",") {
                     break;
                 }
             }
-            at.literal(b"}")?;
+            at.expect_literal(b"}")?;
         }
         let map = values.pack_map(&self.items[base..]);
         self.items.truncate(base);
@@ -178,35 +198,35 @@ impl LineReader {
     }
 
     /// Parses a transaction; any other value of a `txn` event is left to `serde_json`.
-    fn parse_txn(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<Packed> {
+    fn parse_txn(&mut self, at: &mut LineCursor<'_>, values: &mut Values) -> Option<Packed> {
         let start = values.mops_len();
-        at.literal(b"[")?;
+        at.expect_literal(b"[")?;
         while !at.consume(b"]") {
             if values.mops_len() > start {
-                at.literal(b",")?;
+                at.expect_literal(b",")?;
             }
-            at.literal(b"[")?;
-            let kind = MopKind::of(at.string()?)?;
-            at.literal(b",")?;
+            at.expect_literal(b"[")?;
+            let kind = MopKind::of(at.parse_string()?)?;
+            at.expect_literal(b",")?;
             let key = self.parse_word(at, values)?;
-            at.literal(b",")?;
-            let value = match at.byte()? {
-                b'n' => at.literal(b"null").map(|()| MopValue::Nil)?,
+            at.expect_literal(b",")?;
+            let value = match at.peek_byte()? {
+                b'n' => at.expect_literal(b"null").map(|()| MopValue::Nil)?,
                 b'[' if kind == MopKind::Read => self.parse_elements(at, values)?,
                 _ => MopValue::One(self.parse_word(at, values)?),
             };
-            at.literal(b"]")?;
+            at.expect_literal(b"]")?;
             values.push_mop(Mop::new(kind, key, value));
         }
         Some(values.end_txn(start))
     }
 
-    fn parse_elements(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<MopValue> {
+    fn parse_elements(&mut self, at: &mut LineCursor<'_>, values: &mut Values) -> Option<MopValue> {
         let start = values.elements_len();
-        at.literal(b"[")?;
+        at.expect_literal(b"[")?;
         while !at.consume(b"]") {
             if values.elements_len() > start {
-                at.literal(b",")?;
+                at.expect_literal(b",")?;
             }
             let word = self.parse_word(at, values)?;
             values.push_element(word);
@@ -214,21 +234,21 @@ impl LineReader {
         Some(values.end_list(start))
     }
 
-    fn parse_word(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<Word> {
-        let packed = self.value(at, values, 0)?;
+    fn parse_word(&mut self, at: &mut LineCursor<'_>, values: &mut Values) -> Option<Word> {
+        let packed = self.parse_value(at, values, 0)?;
         Some(values.word_of_packed(packed))
     }
 }
 
 /// A cache of the first few names of a column, searched without hashing.
 #[derive(Debug, Default)]
-struct Names {
+struct NameCache {
     first: Symbols,
     ids: Vec<u32>,
 }
 
-impl Names {
-    fn id(&mut self, name: &str, mut intern: impl FnMut(&str) -> u32) -> u32 {
+impl NameCache {
+    fn get_or_intern(&mut self, name: &str, mut intern: impl FnMut(&str) -> u32) -> u32 {
         if let Some(index) = self.first.iter().position(|known| known == name) {
             return self.ids[index];
         }
@@ -241,14 +261,14 @@ impl Names {
     }
 }
 
-struct Scan<'t> {
+struct LineCursor<'t> {
     text: &'t [u8],
     at: usize,
 }
 
-impl<'t> Scan<'t> {
+impl<'t> LineCursor<'t> {
     #[inline]
-    fn byte(&self) -> Option<u8> {
+    fn peek_byte(&self) -> Option<u8> {
         self.text.get(self.at).copied()
     }
 
@@ -263,13 +283,13 @@ impl<'t> Scan<'t> {
     }
 
     #[inline]
-    fn literal<const N: usize>(&mut self, bytes: &[u8; N]) -> Option<()> {
+    fn expect_literal<const N: usize>(&mut self, bytes: &[u8; N]) -> Option<()> {
         self.consume(bytes).then_some(())
     }
 
     /// Parses an unsigned integer of at most 18 digits that is followed by a delimiter.
     #[inline]
-    fn unsigned(&mut self) -> Option<u64> {
+    fn parse_unsigned(&mut self) -> Option<u64> {
         let rest = &self.text[self.at..];
         let mut value: u64 = 0;
         let mut length = 0;
@@ -293,9 +313,9 @@ impl<'t> Scan<'t> {
 
     /// Parses a string without escapes.
     #[inline]
-    fn string(&mut self) -> Option<&'t str> {
+    fn parse_string(&mut self) -> Option<&'t str> {
         let start = self.at + 1;
-        if self.byte() != Some(b'"') {
+        if self.peek_byte() != Some(b'"') {
             return None;
         }
         let rest = &self.text[start..];
@@ -316,7 +336,7 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
 
-    fn value() -> impl Strategy<Value = Value> {
+    fn any_value() -> impl Strategy<Value = Value> {
         let leaf = prop_oneof![
             Just(Value::Null),
             any::<bool>().prop_map(Value::from),
@@ -339,17 +359,17 @@ mod tests {
     }
 
     prop_compose! {
-        fn event()(
+        fn any_event()(
             process in prop_oneof![
                 (0u64..3).prop_map(Process::Number),
                 any::<u64>().prop_map(Process::Number),
                 "[a-c\"]{1,2}".prop_map(Process::Name),
             ],
             f in prop_oneof![Just("txn".to_owned()), "[a-z\\\\]{0,3}"],
-            key in prop::option::of(value()),
+            key in prop::option::of(any_value()),
             node in prop::option::of("n[0-9]{0,2}"),
             error in prop::option::of("[a-z \"]{0,3}"),
-            value in value(),
+            value in any_value(),
         ) -> Event {
             Event { time: 0, process, node, kind: Kind::Info, f, key, value, error }
         }
@@ -371,16 +391,17 @@ mod tests {
     proptest! {
         /// Extra spaces force the same lines through `serde_json`.
         #[test]
-        fn fast_parser_agrees_with_serde_json(events in prop::collection::vec(event(), 0..8)) {
+        fn fast_parser_agrees_with_serde_json(events in prop::collection::vec(any_event(), 0..8)) {
             let compact = encode_events(&events);
             let spaced = String::from_utf8(compact.clone()).unwrap().replace("{\"i\":", "{ \"i\":");
             prop_assert_eq!(decode_events(&compact), decode_events(spaced.as_bytes()));
         }
     }
 
-    /// Words interned before the fast parser abandons a line must keep their values.
+    /// Transaction values that the fast parser interns before it falls back to `serde_json` must
+    /// stay valid.
     #[test]
-    fn words_from_an_abandoned_line_keep_their_values() {
+    fn interned_values_survive_fallback_to_serde_json() {
         let event = |key: Value, value: Value| {
             let txn = json!([["w", 0, value]]);
             Event::new(0, Process::Name("a".to_owned()), Kind::Info, "txn", txn)

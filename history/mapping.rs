@@ -6,16 +6,17 @@ mod apply;
 mod claims;
 mod locks;
 
-pub(crate) use locks::adopt_tokens;
+pub(crate) use locks::copy_fencing_tokens;
 
-/// The target that drops a function or a field.
+/// The mapping target that drops a function or a field.
 const IGNORE: &str = "ignore";
-/// The target function whose results become observations of the leader.
+/// The mapping target that turns a function's results into observations of the leader.
 const LEADER: &str = "leader";
-/// The target function that becomes a `cas` from null.
+/// The mapping target that turns a function into a `cas` from null.
 const PUT_IF_ABSENT: &str = "put-if-absent";
 
-/// Target functions that the mapping itself implements, with their documentation.
+/// The special mapping targets that rewrite operations instead of renaming them, with their
+/// documentation.
 pub(crate) const REWRITES: &[(&str, &str)] = &[
     (
         IGNORE,
@@ -31,7 +32,7 @@ pub(crate) const REWRITES: &[(&str, &str)] = &[
     ),
 ];
 
-/// The roles of fields, with their documentation.
+/// The roles that a mapping rule can assign to a field, with their documentation.
 pub(crate) const ROLES: &[(&str, &str)] = &[
     (
         "key",
@@ -79,9 +80,9 @@ pub struct MappingError {
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct Mapping {
-    /// Pairs of a function's name in the file and its name for checkers.
+    /// Function renamings: the name in the file, and the name that checkers expect.
     functions: Vec<(String, String)>,
-    /// Rules for one function come last, so that they override general ones.
+    /// The field rules. Function-specific rules come last, so that they override general ones.
     fields: Vec<FieldRule>,
 }
 
@@ -107,7 +108,7 @@ impl std::str::FromStr for Mapping {
     fn from_str(rules: &str) -> Result<Mapping, MappingError> {
         let mut mapping = Mapping::default();
         for rule in rules.split(',') {
-            mapping.add(rule).map_err(|message| MappingError {
+            mapping.add_rule(rule).map_err(|message| MappingError {
                 rule: if rule.is_empty() {
                     format!("'{rules}'")
                 } else {
@@ -122,7 +123,7 @@ impl std::str::FromStr for Mapping {
 }
 
 impl Mapping {
-    fn add(&mut self, rule: &str) -> Result<(), String> {
+    fn add_rule(&mut self, rule: &str) -> Result<(), String> {
         const FORM: &str = "expected FROM=TO, such as `lock=acquire` or `.value=key`";
         let (from, to) = rule.split_once('=').ok_or(FORM)?;
         let is_keyword = from.trim().starts_with(':');
@@ -142,7 +143,7 @@ impl Mapping {
                     "`{to}` is the role of a field, and a field starts with a dot: `.{from}={to}`"
                 ));
             }
-            if let Some(other) = self.target(from).filter(|other| *other != to) {
+            if let Some(other) = self.mapped_function(from).filter(|other| *other != to) {
                 return Err(format!("`{from}` is already mapped to `{other}`"));
             }
             self.functions.push((from.to_owned(), to.to_owned()));
@@ -172,12 +173,12 @@ impl Mapping {
         Ok(())
     }
 
-    fn target(&self, function: &str) -> Option<&str> {
+    fn mapped_function(&self, function: &str) -> Option<&str> {
         let rule = self.functions.iter().find(|(from, _)| from == function);
         rule.map(|(_, to)| to.as_str())
     }
 
-    /// The plain renamings, as old and new name. The caller knows which new names are valid.
+    /// The rules that only rename a function, as old and new name. The new names are not validated.
     pub fn renamings(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = self
             .functions
@@ -186,17 +187,17 @@ impl Mapping {
         all.filter(|(_, to)| !Mapping::rewrites().any(|name| name == *to))
     }
 
-    /// The target functions that the mapping itself implements.
+    /// The special mapping targets that rewrite operations instead of renaming them.
     pub fn rewrites() -> impl Iterator<Item = &'static str> {
         REWRITES.iter().map(|&(name, _)| name)
     }
 
-    pub(crate) fn has_key(&self) -> bool {
+    pub(crate) fn has_key_rule(&self) -> bool {
         self.fields.iter().any(|rule| rule.role == "key")
     }
 
-    /// The fields that readers must keep. `value` means the value of an `info` completion, which is
-    /// otherwise discarded.
+    /// The extra fields that format readers must retain. `value` means the value of an `info`
+    /// completion, which is otherwise discarded.
     pub(crate) fn field_names(&self) -> Vec<String> {
         let roots = self
             .fields

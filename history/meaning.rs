@@ -11,8 +11,8 @@ use crate::{EventRef, Header, History, ValueRef};
 /// The header parameter that maps function names to their [`Meaning`].
 pub const FUNCTIONS: &str = "functions";
 
-/// The key in a grant's value that marks its token as assigned by the harness, for a lock without
-/// tokens.
+/// The field of an acquire result that marks its fencing token as assigned by the harness, for
+/// locks without native tokens.
 pub const NUMBERED: &str = "numbered";
 
 /// The semantics of a function.
@@ -84,8 +84,8 @@ impl EventRef<'_> {
     }
 }
 
-/// Whether the result of an `ok` `acquire` is a grant. Many locks have no fencing token, so every
-/// result but `false` is.
+/// Whether the result of an `ok` `acquire` means that the lock was granted. Any result except
+/// `false` does, because many locks return no fencing token.
 pub fn is_grant(result: ValueRef<'_>) -> bool {
     result.as_bool() != Some(false)
 }

@@ -1,5 +1,5 @@
-//! A workload's declaration of its functions. A run records it in the header, so that the verdict
-//! policy need not know any workload by name.
+//! A workload's declaration of its functions. It is recorded in the history header, so that the
+//! verdict policy is independent of workload names.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{Header, MopKind, Txn, ValueRef};
 
-/// The header parameter with the [`Operations`].
+/// The header parameter that holds the [`Operations`].
 const OPERATIONS: &str = "operations";
 
 /// How a function accesses the system under test.
@@ -22,7 +22,7 @@ pub enum Access {
     Write,
     /// Takes a list of micro-operations, and writes unless every one is `["r", ...]`.
     Transaction,
-    /// Accesses the protected resource instead of the system.
+    /// Accesses the resource that a lock protects, not the system under test.
     Resource,
 }
 
@@ -32,13 +32,13 @@ pub enum Access {
 pub struct Operation {
     /// How the function accesses the system.
     pub access: Access,
-    /// Whether the function succeeds throughout a healthy run, so that a lack of successes is a
-    /// stall.
+    /// Whether the function succeeds continuously in a healthy run, so that a period without
+    /// successes is an outage.
     pub steady: bool,
 }
 
 impl Operation {
-    /// A function that succeeds throughout a run of a healthy system.
+    /// A function that succeeds continuously while the system is healthy.
     pub const fn steady(access: Access) -> Operation {
         Operation {
             access,
@@ -65,28 +65,28 @@ impl Operation {
     }
 }
 
-/// Where an operation names the key that is its unit of progress.
+/// Where an operation's key is found, for tracking progress per key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Keys {
-    /// There are no keys, or they are replaced during a run.
+    /// Progress is not tracked per key: there are no keys, or they change during a run.
     #[default]
     None,
-    /// In the operation's `key`.
+    /// The key is the operation's `key` field.
     Key,
-    /// In the first micro-operation of the argument, `[[function, key, ...]]`.
+    /// The key is that of the argument's first micro-operation, `[[function, key, ...]]`.
     FirstStep,
 }
 
-/// The functions of a workload and its units of progress. Each function is a unit, and so is each
-/// key, each server that clients address and each group that replies name.
+/// The functions of a workload, and the location of their keys. Progress is tracked separately for
+/// each function, key, addressed server, and group named in responses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Operations {
     /// The functions by name.
     pub functions: BTreeMap<String, Operation>,
-    /// Where operations name their keys.
+    /// Where each operation's key is found.
     pub keys: Keys,
 }
 

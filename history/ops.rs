@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::event::Kind;
 use crate::format::Options;
 use crate::history::History;
-use crate::import::{Draft, Importer, ProcessLabel};
+use crate::import::{Importer, ProcessLabel, RawEvent};
 use crate::source::Source;
 use crate::syntax::{Cursor, Dialect, Parsed, SyntaxError, ValueReader};
 use crate::txn::{Mop, MopKind, MopValue, Word};
@@ -16,7 +16,7 @@ use crate::values::{Packed, Values};
 ///
 /// # Errors
 /// At the first operation that is malformed or contradicts earlier ones.
-pub(crate) fn read(
+pub(crate) fn read_history(
     source: &mut Source<'_>,
     dialect: Dialect,
     options: &Options,
@@ -28,22 +28,22 @@ pub(crate) fn read(
     };
     let mut end = None;
     loop {
-        let mut cursor = Cursor::new(source.text(), dialect);
+        let mut cursor = Cursor::new(source.buffered(), dialect);
         let mut taken = 0;
         let stopped = loop {
             match reader.parse_next(&mut cursor, &mut end) {
-                Ok(()) => taken = cursor.at(),
+                Ok(()) => taken = cursor.offset(),
                 Err(error) => break error,
             }
         };
-        source.take(taken);
+        source.consume(taken);
         match stopped {
             SyntaxError::Invalid(invalid) => {
                 let (at, message) = *invalid;
-                return Err(source.malformed(at.saturating_sub(taken), message));
+                return Err(source.syntax_error(at.saturating_sub(taken), message));
             }
             SyntaxError::Incomplete(expected) if source.is_at_end() => {
-                return finish(source, reader.importer, end, expected, options);
+                return finish_history(source, reader.importer, end, expected, options);
             }
             SyntaxError::Incomplete(_) => {
                 source.check_memory(reader.importer.heap_bytes())?;
@@ -54,29 +54,31 @@ pub(crate) fn read(
 }
 
 /// Finishes the history at the end of the input. Fails inside an operation or an unclosed list.
-fn finish(
+fn finish_history(
     source: &Source<'_>,
     importer: Importer,
     end: Option<u8>,
     expected: &str,
     options: &Options,
 ) -> Result<History, Error> {
-    let len = source.text().len();
+    let len = source.buffered().len();
     match end {
         Some(end) => {
             let end = char::from(end);
             let message =
                 format!("unexpected end of input; expected {expected}, and a closing `{end}`");
-            Err(source.malformed(len, message))
+            Err(source.syntax_error(len, message))
         }
         None if expected == EXPECTED_OP => importer
             .finish(options.independent)
-            .map_err(|message| source.malformed(len, message)),
-        None => Err(source.malformed(len, format!("unexpected end of input; expected {expected}"))),
+            .map_err(|message| source.syntax_error(len, message)),
+        None => {
+            Err(source.syntax_error(len, format!("unexpected end of input; expected {expected}")))
+        }
     }
 }
 
-/// The description of what the parser expects between operations.
+/// The expected token, for syntax errors between operations.
 const EXPECTED_OP: &str = "an operation";
 
 struct OpReader {
@@ -94,15 +96,15 @@ impl OpReader {
             b'{' => self.parse_op(cursor)?,
             b'[' | b'(' if end.is_none() && self.importer.len() == 0 => {
                 *end = Some(if byte == b'[' { b']' } else { b')' });
-                cursor.take();
+                cursor.advance();
             }
             _ if Some(byte) == *end => {
                 *end = None;
-                cursor.take();
+                cursor.advance();
             }
             b'#' => {
-                cursor.take();
-                cursor.name("a tag")?;
+                cursor.advance();
+                cursor.parse_name("a tag")?;
                 if cursor.peek("a tagged operation")? != b'{' {
                     return Err(cursor.syntax_error("an operation map"));
                 }
@@ -114,7 +116,7 @@ impl OpReader {
     }
 
     fn parse_op(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
-        let mark = self.importer.values().mark();
+        let mark = self.importer.values().checkpoint();
         let result = self.parse_map(cursor);
         if result.is_err() {
             self.importer.values().rewind_to(mark);
@@ -123,17 +125,19 @@ impl OpReader {
     }
 
     fn parse_map(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
-        let start = cursor.at();
-        cursor.take();
-        let mut draft = Draft::default();
+        let start = cursor.offset();
+        cursor.advance();
+        let mut draft = RawEvent::default();
         while cursor.peek("a key or the end of the operation")? != b'}' {
-            let key = cursor.name("a key of an operation")?;
+            let key = cursor.parse_name("a key of an operation")?;
             cursor.expect_colon()?;
             match &*key {
                 "type" => draft.kind = Some(parse_kind(cursor)?),
                 "f" => draft.function = self.parse_function(cursor)?,
                 "process" => draft.process = self.parse_process(cursor)?,
-                "time" => draft.time = cursor.integer_or_nil("a time in integer nanoseconds")?,
+                "time" => {
+                    draft.time = cursor.parse_integer_or_nil("a time in integer nanoseconds")?
+                }
                 "value" => {
                     let values = self.importer.values();
                     draft.value = Some(parse_value(cursor, values, &mut self.values)?);
@@ -142,7 +146,7 @@ impl OpReader {
                 "error" => draft.error = self.parse_error(cursor)?,
                 other => {
                     cursor.peek("a value")?;
-                    let start = cursor.at();
+                    let start = cursor.offset();
                     cursor.skip_value()?;
                     draft.is_final |= other == "final?" && cursor.text_since(start) == b"true";
                     if other != "index"
@@ -150,12 +154,12 @@ impl OpReader {
                     {
                         draft
                             .fields
-                            .extend(reparse_field(cursor, start).map(|value| (name, value)));
+                            .extend(parse_skipped_value(cursor, start).map(|value| (name, value)));
                     }
                 }
             }
         }
-        cursor.take();
+        cursor.advance();
         self.importer.push_parsed(&draft, start)
     }
 
@@ -164,11 +168,11 @@ impl OpReader {
         if cursor.consume_nil() {
             return Ok(None);
         }
-        let name = cursor.name("a function")?;
+        let name = cursor.parse_name("a function")?;
         if let Some((_, id)) = self.functions.iter().find(|(known, _)| *known == name) {
             return Ok(Some(*id));
         }
-        let id = self.importer.builder().function(&name);
+        let id = self.importer.builder().intern_function(&name);
         if self.functions.len() < 8 {
             self.functions.push((name.into_owned(), id));
         }
@@ -178,17 +182,17 @@ impl OpReader {
     fn parse_process(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<ProcessLabel>> {
         let byte = cursor.peek("a process")?;
         if byte.is_ascii_digit() || byte == b'-' {
-            let number = cursor.integer_or_nil("a process (an integer or a name)")?;
+            let number = cursor.parse_integer_or_nil("a process (an integer or a name)")?;
             return Ok(number.map(|number| match u64::try_from(number) {
                 Ok(number) => ProcessLabel::Number(number),
-                Err(_) => self.importer.process_label(&number.to_string()),
+                Err(_) => self.importer.intern_process_label(&number.to_string()),
             }));
         }
         if cursor.consume_nil() {
             return Ok(None);
         }
-        let name = cursor.name("a process (an integer or a name)")?;
-        Ok(Some(self.importer.process_label(&name)))
+        let name = cursor.parse_name("a process (an integer or a name)")?;
+        Ok(Some(self.importer.intern_process_label(&name)))
     }
 
     /// Parses an error of any type, and interns its text.
@@ -198,19 +202,19 @@ impl OpReader {
             return Ok(None);
         }
         if matches!(byte, b'"' | b':') {
-            let name = cursor.name("an error")?;
-            return Ok(Some(self.importer.builder().error(&name)));
+            let name = cursor.parse_name("an error")?;
+            return Ok(Some(self.importer.builder().intern_error(&name)));
         }
-        let start = cursor.at();
+        let start = cursor.offset();
         cursor.skip_value()?;
         let text = String::from_utf8_lossy(cursor.text_since(start));
-        Ok(Some(self.importer.builder().error(&text)))
+        Ok(Some(self.importer.builder().intern_error(&text)))
     }
 }
 
-/// The value that was just skipped, from `start` on; `None` if it has no JSON equivalent.
-fn reparse_field(cursor: &mut Cursor<'_>, start: usize) -> Option<serde_json::Value> {
-    let end = cursor.at();
+/// Parses the skipped value that begins at offset `start`; `None` if it has no JSON equivalent.
+fn parse_skipped_value(cursor: &mut Cursor<'_>, start: usize) -> Option<serde_json::Value> {
+    let end = cursor.offset();
     cursor.rewind_to(start);
     let mut values = Values::default();
     let packed = ValueReader::default().read(cursor, &mut values);
@@ -221,8 +225,8 @@ fn reparse_field(cursor: &mut Cursor<'_>, start: usize) -> Option<serde_json::Va
 fn parse_kind(cursor: &mut Cursor<'_>) -> Parsed<Kind> {
     const EXPECTED: &str = "invoke, ok, fail or info";
     cursor.peek(EXPECTED)?;
-    let start = cursor.at();
-    Kind::parse(&cursor.name(EXPECTED)?).ok_or_else(|| cursor.error_at(start, EXPECTED))
+    let start = cursor.offset();
+    Kind::parse(&cursor.parse_name(EXPECTED)?).ok_or_else(|| cursor.error_at(start, EXPECTED))
 }
 
 /// Parses the value of an operation, as a transaction if it is one.
@@ -232,8 +236,8 @@ pub(crate) fn parse_value(
     reader: &mut ValueReader,
 ) -> Parsed<Packed> {
     if cursor.peek("a value")? == b'[' {
-        let start = cursor.at();
-        let mark = values.mark();
+        let start = cursor.offset();
+        let mark = values.checkpoint();
         if let Some(txn) = parse_txn(cursor, values, reader)? {
             return Ok(txn);
         }
@@ -250,10 +254,10 @@ fn parse_txn(
     reader: &mut ValueReader,
 ) -> Parsed<Option<Packed>> {
     let start = values.mops_len();
-    cursor.take();
+    cursor.advance();
     loop {
         match cursor.peek("a micro-operation or the end of a transaction")? {
-            b'[' => cursor.take(),
+            b'[' => cursor.advance(),
             b']' if values.mops_len() > start => break,
             _ => return Ok(None),
         }
@@ -273,17 +277,17 @@ fn parse_txn(
         if cursor.peek("the end of a micro-operation")? != b']' {
             return Ok(None);
         }
-        cursor.take();
+        cursor.advance();
         values.push_mop(Mop::new(kind, key, value));
     }
-    cursor.take();
+    cursor.advance();
     Ok(Some(values.end_txn(start)))
 }
 
 fn parse_mop_kind(cursor: &mut Cursor<'_>) -> Parsed<Option<MopKind>> {
     match cursor.peek("the function of a micro-operation")? {
         b':' | b'"' => Ok(MopKind::of(
-            &cursor.name("the function of a micro-operation")?,
+            &cursor.parse_name("the function of a micro-operation")?,
         )),
         _ => Ok(None),
     }
@@ -296,12 +300,12 @@ fn parse_list(
     reader: &mut ValueReader,
 ) -> Parsed<MopValue> {
     let start = values.elements_len();
-    cursor.take();
+    cursor.advance();
     while cursor.peek("an element or the end of a list")? != b']' {
         let element = parse_word(cursor, values, reader)?;
         values.push_element(element);
     }
-    cursor.take();
+    cursor.advance();
     Ok(values.end_list(start))
 }
 
@@ -310,7 +314,7 @@ fn parse_word(
     values: &mut Values,
     reader: &mut ValueReader,
 ) -> Parsed<Word> {
-    if let Some(small) = cursor.small_integer() {
+    if let Some(small) = cursor.parse_small_integer() {
         return Ok(Word::small(small));
     }
     let packed = reader.read(cursor, values)?;
@@ -320,27 +324,27 @@ fn parse_word(
 /// Whether `text` starts with operation maps in this dialect.
 pub(crate) fn starts_with_operations(text: &[u8], dialect: Dialect) -> bool {
     let mut cursor = Cursor::new(text, dialect);
-    begins_with_op(&mut cursor, dialect).unwrap_or(false)
+    parse_op_prefix(&mut cursor, dialect).unwrap_or(false)
 }
 
-fn begins_with_op(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
+fn parse_op_prefix(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
     let mut byte = cursor.peek(EXPECTED_OP)?;
     if byte == b'[' || byte == b'(' && dialect == Dialect::Edn {
-        cursor.take();
+        cursor.advance();
         byte = cursor.peek(EXPECTED_OP)?;
         if matches!(byte, b']' | b')') {
             return Ok(true);
         }
     }
     if byte == b'#' {
-        cursor.take();
-        cursor.name("a tag")?;
+        cursor.advance();
+        cursor.parse_name("a tag")?;
         byte = cursor.peek(EXPECTED_OP)?;
     }
     if byte != b'{' {
         return Ok(false);
     }
-    cursor.take();
+    cursor.advance();
     Ok(match cursor.peek("a key")? {
         b':' => dialect == Dialect::Edn,
         b'"' => dialect == Dialect::Json,

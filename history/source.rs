@@ -1,8 +1,8 @@
 //! Buffered, incremental input for history readers.
 //!
-//! A reader inspects [`Source::text`], consumes what it has parsed, and calls [`Source::read_more`]
-//! when it needs more input. The input is never held in full, and the position of every byte is
-//! tracked. Compressed input is decompressed on the fly.
+//! A reader inspects [`Source::buffered`], consumes what it has parsed, and calls
+//! [`Source::read_more`] when it needs more input. The input is never held in full, and the
+//! position of every byte is tracked. Compressed input is decompressed on the fly.
 
 use std::io::Read;
 use std::path::Path;
@@ -25,7 +25,8 @@ pub(crate) struct Source<'r> {
     buffer: Vec<u8>,
     /// The number of consumed bytes in `buffer`.
     taken: usize,
-    /// The number of complete lines consumed; `column` counts the bytes consumed of the next.
+    /// The number of complete lines consumed; `column` is the number of bytes consumed in the
+    /// current line.
     lines: usize,
     column: usize,
     damage: Option<Damage>,
@@ -65,14 +66,14 @@ impl<'r> Source<'r> {
             bytes_max: u64::MAX,
             field_names: Vec::new(),
         };
-        source.fill()?;
+        source.fill_buffer()?;
         if let Some(decompressor) = compression::decompressor(&source.buffer) {
             let begin = std::io::Cursor::new(std::mem::take(&mut source.buffer));
             let rest = std::mem::replace(&mut source.input, Box::new(std::io::empty()));
             source.input = decompressor(Box::new(begin.chain(rest)));
             source.is_compressed = true;
             source.is_at_end = false;
-            source.fill()?;
+            source.fill_buffer()?;
         }
         Ok(source)
     }
@@ -85,7 +86,7 @@ impl<'r> Source<'r> {
     }
 
     /// The buffered input that has not been consumed.
-    pub(crate) fn text(&self) -> &[u8] {
+    pub(crate) fn buffered(&self) -> &[u8] {
         &self.buffer[self.taken..]
     }
 
@@ -94,7 +95,7 @@ impl<'r> Source<'r> {
         self.is_at_end
     }
 
-    pub(crate) fn take(&mut self, count: usize) {
+    pub(crate) fn consume(&mut self, count: usize) {
         let (lines, column) = self.position_ahead(count);
         self.lines = lines;
         self.column = column;
@@ -107,19 +108,19 @@ impl<'r> Source<'r> {
     /// [`Error::Io`] if reading fails, [`Error::Malformed`] if the buffered input already reaches
     /// the size limit of an event.
     pub(crate) fn read_more(&mut self) -> Result<(), Error> {
-        if self.text().len() >= EVENT_BYTES_MAX {
+        if self.buffered().len() >= EVENT_BYTES_MAX {
             let message = format!(
                 "the entry that starts here exceeds {} MiB",
                 EVENT_BYTES_MAX >> 20
             );
-            return Err(self.malformed(0, message));
+            return Err(self.syntax_error(0, message));
         }
         self.buffer.drain(..self.taken);
         self.taken = 0;
-        self.fill()
+        self.fill_buffer()
     }
 
-    fn fill(&mut self) -> Result<(), Error> {
+    fn fill_buffer(&mut self) -> Result<(), Error> {
         let goal = (self.buffer.len() * 2).max(CHUNK_BYTES);
         let mut length = self.buffer.len();
         self.buffer.resize(goal, 0);
@@ -150,9 +151,9 @@ impl<'r> Source<'r> {
         Ok(())
     }
 
-    /// The zero-based line and column `count` bytes ahead.
+    /// The zero-based line and column `count` bytes after the current position.
     fn position_ahead(&self, count: usize) -> (usize, usize) {
-        let text = &self.text()[..count];
+        let text = &self.buffered()[..count];
         let ends = memchr::memchr_iter(b'\n', text).count();
         match memchr::memrchr(b'\n', text) {
             Some(last) => (self.lines + ends, count - last - 1),
@@ -160,14 +161,14 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// The one-based line number `ahead` bytes ahead.
+    /// The one-based line number of the position `ahead` bytes after the current one.
     pub(crate) fn line_at(&self, ahead: usize) -> usize {
         self.position_ahead(ahead).0 + 1
     }
 
-    /// A syntax error at the position `ahead` bytes ahead.
-    pub(crate) fn malformed(&self, ahead: usize, message: String) -> Error {
-        let (lines, column) = self.position_ahead(ahead.min(self.text().len()));
+    /// A syntax error `ahead` bytes after the current position.
+    pub(crate) fn syntax_error(&self, ahead: usize, message: String) -> Error {
+        let (lines, column) = self.position_ahead(ahead.min(self.buffered().len()));
         Error::Malformed {
             line: lines + 1,
             column: column + 1,
@@ -176,31 +177,31 @@ impl<'r> Source<'r> {
     }
 
     /// Buffers the next line without consuming it; `None` at the end of the input.
-    pub(crate) fn line(&mut self) -> Result<Option<Line>, Error> {
+    pub(crate) fn peek_line(&mut self) -> Result<Option<Line>, Error> {
         let mut searched = 0;
         loop {
-            if let Some(end) = memchr::memchr(b'\n', &self.text()[searched..]) {
+            if let Some(end) = memchr::memchr(b'\n', &self.buffered()[searched..]) {
                 let len = searched + end;
                 return Ok(Some(Line { len, ended: true }));
             }
             if self.is_at_end {
-                let len = self.text().len();
+                let len = self.buffered().len();
                 return Ok((len > 0).then_some(Line { len, ended: false }));
             }
-            searched = self.text().len();
+            searched = self.buffered().len();
             self.read_more()?;
         }
     }
 
-    /// Reads all remaining input, for formats that cannot be streamed. Damaged input ends at the
-    /// damage.
+    /// Reads all remaining input, for formats that cannot be streamed. Corrupt input is read up to
+    /// the corruption.
     ///
     /// # Errors
     /// [`Error::Io`] if reading fails, [`Error::TooLarge`] if the input exceeds the memory limit.
     pub(crate) fn read_to_end(&mut self) -> Result<Vec<u8>, Error> {
         while !self.is_at_end {
             self.check_memory(2 * self.buffer.len() as u64)?;
-            self.fill()?;
+            self.fill_buffer()?;
         }
         let mut rest = std::mem::take(&mut self.buffer);
         rest.drain(..std::mem::take(&mut self.taken));
@@ -208,7 +209,7 @@ impl<'r> Source<'r> {
         Ok(rest)
     }
 
-    pub(crate) fn limit(&mut self, bytes_max: Option<u64>) {
+    pub(crate) fn set_memory_limit(&mut self, bytes_max: Option<u64>) {
         self.bytes_max = bytes_max.unwrap_or(u64::MAX);
     }
 
@@ -226,13 +227,14 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// Records damage to the input. Only the first is kept, because it causes the rest.
+    /// Records that the input is truncated or corrupt. Only the first report is kept, because later
+    /// ones result from it.
     pub(crate) fn record_damage(&mut self, damage: Damage) {
         self.damage.get_or_insert(damage);
     }
 
-    /// Takes the recorded damage.
-    pub(crate) fn damage(&mut self) -> Option<Damage> {
+    /// Removes and returns the recorded truncation or corruption.
+    pub(crate) fn take_damage(&mut self) -> Option<Damage> {
         self.damage.take()
     }
 }

@@ -19,7 +19,7 @@ pub(crate) enum Dialect {
 
 #[derive(Debug)]
 pub(crate) enum SyntaxError {
-    /// The input ended while this was expected; more input may complete it.
+    /// The input ended where the given token was expected; more input may complete it.
     Incomplete(&'static str),
     /// Invalid syntax: byte offset and message.
     Invalid(Box<(usize, String)>),
@@ -47,7 +47,7 @@ static ENDS_ATOM: [bool; 256] = {
 };
 
 #[inline]
-fn ends_atom(byte: u8) -> bool {
+fn is_delimiter(byte: u8) -> bool {
     ENDS_ATOM[usize::from(byte)]
 }
 
@@ -61,7 +61,7 @@ impl<'t> Cursor<'t> {
     }
 
     #[inline]
-    pub(crate) fn at(&self) -> usize {
+    pub(crate) fn offset(&self) -> usize {
         self.at
     }
 
@@ -82,7 +82,7 @@ impl<'t> Cursor<'t> {
     }
 
     #[inline]
-    fn byte(&self, expected: &'static str) -> Parsed<u8> {
+    fn current_byte(&self, expected: &'static str) -> Parsed<u8> {
         match self.text.get(self.at) {
             Some(&byte) => Ok(byte),
             None => Err(SyntaxError::Incomplete(expected)),
@@ -93,7 +93,7 @@ impl<'t> Cursor<'t> {
     #[inline]
     pub(crate) fn peek(&mut self, expected: &'static str) -> Parsed<u8> {
         let plain = |byte: u8| byte > b' ' && byte != b',' && byte != b';' && byte != b'#';
-        let byte = self.byte(expected)?;
+        let byte = self.current_byte(expected)?;
         if plain(byte) {
             return Ok(byte);
         }
@@ -109,7 +109,7 @@ impl<'t> Cursor<'t> {
 
     fn skip_space(&mut self, expected: &'static str) -> Parsed<u8> {
         loop {
-            match self.byte(expected)? {
+            match self.current_byte(expected)? {
                 b' ' | b',' | b'\n' | b'\t' | b'\r' => self.at += 1,
                 0x0b | 0x0c if self.dialect == Dialect::Edn => self.at += 1,
                 b';' if self.dialect == Dialect::Edn => {
@@ -136,7 +136,7 @@ impl<'t> Cursor<'t> {
 
     /// Consumes the byte that [`Cursor::peek`] returned.
     #[inline]
-    pub(crate) fn take(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.at += 1;
     }
 
@@ -155,15 +155,15 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Consumes an atom and returns its bytes.
+    /// Consumes an unquoted token, such as a number or symbol, and returns its bytes.
     #[inline]
-    fn atom(&mut self) -> Parsed<&'t [u8]> {
+    fn take_atom(&mut self) -> Parsed<&'t [u8]> {
         let start = self.at;
         let rest = &self.text[start..];
         let json = self.dialect == Dialect::Json;
         match rest
             .iter()
-            .position(|&byte| ends_atom(byte) || json && byte == b':')
+            .position(|&byte| is_delimiter(byte) || json && byte == b':')
         {
             Some(len) => {
                 self.at = start + len;
@@ -175,24 +175,27 @@ impl<'t> Cursor<'t> {
 
     /// Parses a keyword, symbol or string as a name.
     #[inline]
-    pub(crate) fn name(&mut self, expected: &'static str) -> Parsed<Cow<'t, str>> {
+    pub(crate) fn parse_name(&mut self, expected: &'static str) -> Parsed<Cow<'t, str>> {
         let start = self.at;
         match self.peek(expected)? {
-            b'"' => self.string(),
+            b'"' => self.parse_string(),
             b':' if self.dialect == Dialect::Edn => {
                 self.at += 1;
-                self.word(expected)
+                self.parse_identifier(expected)
             }
-            byte if self.dialect == Dialect::Edn && !byte.is_ascii_digit() && !ends_atom(byte) => {
-                self.word(expected)
+            byte if self.dialect == Dialect::Edn
+                && !byte.is_ascii_digit()
+                && !is_delimiter(byte) =>
+            {
+                self.parse_identifier(expected)
             }
             _ => Err(self.error_at(start, expected)),
         }
     }
 
-    fn word(&mut self, expected: &str) -> Parsed<Cow<'t, str>> {
+    fn parse_identifier(&mut self, expected: &str) -> Parsed<Cow<'t, str>> {
         let start = self.at;
-        let atom = self.atom()?;
+        let atom = self.take_atom()?;
         match std::str::from_utf8(atom) {
             Ok(word) if !word.is_empty() => Ok(Cow::Borrowed(word)),
             _ => Err(self.error_at(start, expected)),
@@ -200,7 +203,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Parses a string; the cursor must be at its opening quote.
-    pub(crate) fn string(&mut self) -> Parsed<Cow<'t, str>> {
+    pub(crate) fn parse_string(&mut self) -> Parsed<Cow<'t, str>> {
         let open = self.at;
         let start = open + 1;
         match memchr::memchr2(b'"', b'\\', &self.text[start..]) {
@@ -212,12 +215,14 @@ impl<'t> Cursor<'t> {
                     Err(_) => Err(self.error_at(open, "a string in UTF-8")),
                 }
             }
-            Some(len) => self.escaped_string(start, start + len).map(Cow::Owned),
+            Some(len) => self
+                .parse_escaped_string(start, start + len)
+                .map(Cow::Owned),
         }
     }
 
     /// Parses the rest of a string whose first escape is at `at`.
-    fn escaped_string(&mut self, start: usize, at: usize) -> Parsed<String> {
+    fn parse_escaped_string(&mut self, start: usize, at: usize) -> Parsed<String> {
         let short = SyntaxError::Incomplete("the end of a string");
         let mut bytes = self.text[start..at].to_vec();
         self.at = at;
@@ -232,12 +237,12 @@ impl<'t> Cursor<'t> {
                 return String::from_utf8(bytes)
                     .map_err(|_| self.error_at(start - 1, "a string in UTF-8"));
             }
-            let character = self.escape()?;
+            let character = self.parse_escape()?;
             bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
     }
 
-    fn escape(&mut self) -> Parsed<char> {
+    fn parse_escape(&mut self) -> Parsed<char> {
         let start = self.at;
         let Some(&byte) = self.text.get(self.at + 1) else {
             return Err(SyntaxError::Incomplete("an escape"));
@@ -252,18 +257,18 @@ impl<'t> Cursor<'t> {
             b'"' => '"',
             b'\\' => '\\',
             b'/' if self.dialect == Dialect::Json => '/',
-            b'u' => return self.unicode_escape(start),
-            b'0'..=b'7' if self.dialect == Dialect::Edn => return self.octal_escape(start),
+            b'u' => return self.parse_unicode_escape(start),
+            b'0'..=b'7' if self.dialect == Dialect::Edn => return self.parse_octal_escape(start),
             _ => return Err(self.error_at(start, "an escape")),
         };
         Ok(character)
     }
 
-    fn octal_escape(&mut self, start: usize) -> Parsed<char> {
+    fn parse_octal_escape(&mut self, start: usize) -> Parsed<char> {
         let mut value = 0;
         self.at = start + 1;
         for _ in 0..3 {
-            match self.byte("an escape")? {
+            match self.current_byte("an escape")? {
                 digit @ b'0'..=b'7' => value = value * 8 + u32::from(digit - b'0'),
                 _ => break,
             }
@@ -273,8 +278,8 @@ impl<'t> Cursor<'t> {
         character.ok_or_else(|| self.error_at(start, "an escape up to \\377"))
     }
 
-    fn unicode_escape(&mut self, start: usize) -> Parsed<char> {
-        let high = self.hex_digits(start)?;
+    fn parse_unicode_escape(&mut self, start: usize) -> Parsed<char> {
+        let high = self.parse_hex_digits(start)?;
         if !(0xd800..0xe000).contains(&high) {
             return char::from_u32(high).ok_or_else(|| self.error_at(start, "an escape"));
         }
@@ -286,7 +291,7 @@ impl<'t> Cursor<'t> {
             return Err(self.error_at(start, "a surrogate pair"));
         }
         self.at += 2;
-        let low = self.hex_digits(start)?;
+        let low = self.parse_hex_digits(start)?;
         let pair = low
             .checked_sub(0xdc00)
             .filter(|&low| low < 0x400)
@@ -294,7 +299,7 @@ impl<'t> Cursor<'t> {
         pair.ok_or_else(|| self.error_at(start, "a surrogate pair"))
     }
 
-    fn hex_digits(&mut self, start: usize) -> Parsed<u32> {
+    fn parse_hex_digits(&mut self, start: usize) -> Parsed<u32> {
         let digits = self.text.get(self.at..self.at + 4);
         let digits = digits.ok_or(SyntaxError::Incomplete("four hexadecimal digits"))?;
         let mut value = 0;
@@ -307,20 +312,20 @@ impl<'t> Cursor<'t> {
         Ok(value)
     }
 
-    /// Parses an unsigned integer of at most 9 digits, if the next atom is one.
+    /// Parses the next token if it is an unsigned integer of at most 9 digits.
     #[inline]
-    pub(crate) fn small_integer(&mut self) -> Option<u32> {
-        self.digits(9).map(|value| value as u32)
+    pub(crate) fn parse_small_integer(&mut self) -> Option<u32> {
+        self.parse_digits(9).map(|value| value as u32)
     }
 
-    /// Parses an unsigned integer of at most 18 digits, if the next atom is one.
+    /// Parses the next token if it is an unsigned integer of at most 18 digits.
     #[inline]
-    fn plain_integer(&mut self) -> Option<i64> {
-        self.digits(18).map(|value| value as i64)
+    fn parse_unsigned(&mut self) -> Option<i64> {
+        self.parse_digits(18).map(|value| value as i64)
     }
 
     #[inline]
-    fn digits(&mut self, most: usize) -> Option<u64> {
+    fn parse_digits(&mut self, most: usize) -> Option<u64> {
         let rest = &self.text[self.at..];
         let mut value: u64 = 0;
         let mut length = 0;
@@ -333,7 +338,7 @@ impl<'t> Cursor<'t> {
             value = value * 10 + u64::from(digit);
             length += 1;
         }
-        let is_alone = rest.get(length).is_some_and(|&byte| ends_atom(byte));
+        let is_alone = rest.get(length).is_some_and(|&byte| is_delimiter(byte));
         let is_plain = length == 1 || length > 1 && rest[0] != b'0';
         if !is_plain || !is_alone {
             return None;
@@ -343,13 +348,13 @@ impl<'t> Cursor<'t> {
     }
 
     /// Parses a 64-bit integer or `nil`.
-    pub(crate) fn integer_or_nil(&mut self, expected: &'static str) -> Parsed<Option<i64>> {
+    pub(crate) fn parse_integer_or_nil(&mut self, expected: &'static str) -> Parsed<Option<i64>> {
         self.peek(expected)?;
-        if let Some(integer) = self.plain_integer() {
+        if let Some(integer) = self.parse_unsigned() {
             return Ok(Some(integer));
         }
         let start = self.at;
-        let atom = self.atom()?;
+        let atom = self.take_atom()?;
         let text = std::str::from_utf8(atom).unwrap_or_default();
         if text == self.nil_name() {
             return Ok(None);
@@ -369,7 +374,7 @@ impl<'t> Cursor<'t> {
         let name = self.nil_name().as_bytes();
         let end = self.at + name.len();
         let is_nil = self.text[self.at..].starts_with(name)
-            && self.text.get(end).is_some_and(|&byte| ends_atom(byte));
+            && self.text.get(end).is_some_and(|&byte| is_delimiter(byte));
         if is_nil {
             self.at = end;
         }
@@ -382,7 +387,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// The remaining input as trimmed text.
-    pub(crate) fn rest(&self) -> String {
+    pub(crate) fn remaining_text(&self) -> String {
         String::from_utf8_lossy(&self.text[self.at..])
             .trim()
             .to_owned()
@@ -400,7 +405,7 @@ impl<'t> Cursor<'t> {
         let mut closers: Vec<u8> = Vec::new();
         let mut remaining = 1;
         while remaining > 0 || !closers.is_empty() {
-            let byte = self.byte("a value")?;
+            let byte = self.current_byte("a value")?;
             let top = closers.is_empty();
             match byte {
                 b'(' if self.dialect == Dialect::Edn => closers.push(b')'),
@@ -413,7 +418,7 @@ impl<'t> Cursor<'t> {
                     remaining -= usize::from(closers.is_empty());
                 }
                 b'"' => {
-                    self.string()?;
+                    self.parse_string()?;
                     remaining -= usize::from(top);
                     continue;
                 }
@@ -421,17 +426,17 @@ impl<'t> Cursor<'t> {
                 b':' if self.dialect == Dialect::Json => {}
                 b';' if self.dialect == Dialect::Edn => self.skip_comment(),
                 b'#' if self.dialect == Dialect::Edn => {
-                    remaining += self.skip_dispatch(top)?;
+                    remaining += self.skip_hash_prefix(top)?;
                     continue;
                 }
                 b'^' if self.dialect == Dialect::Edn => remaining += usize::from(top),
                 b'\\' if self.dialect == Dialect::Edn => {
-                    self.character()?;
+                    self.parse_character()?;
                     remaining -= usize::from(top);
                     continue;
                 }
                 _ => {
-                    if self.atom()?.is_empty() {
+                    if self.take_atom()?.is_empty() {
                         return Err(self.syntax_error("a value"));
                     }
                     remaining -= usize::from(top);
@@ -443,8 +448,9 @@ impl<'t> Cursor<'t> {
         Ok(())
     }
 
-    /// Skips a `#` dispatch prefix. Returns the number of additional values to skip because of it.
-    fn skip_dispatch(&mut self, top: bool) -> Parsed<usize> {
+    /// Skips the prefix of an EDN `#` form. Returns the number of extra values to skip: 1 for a
+    /// top-level `#_`.
+    fn skip_hash_prefix(&mut self, top: bool) -> Parsed<usize> {
         match self.text.get(self.at + 1) {
             None => Err(SyntaxError::Incomplete("a value")),
             Some(b'_') => {
@@ -461,14 +467,14 @@ impl<'t> Cursor<'t> {
             }
             Some(_) => {
                 self.at += 1;
-                self.atom()?;
+                self.take_atom()?;
                 Ok(0)
             }
         }
     }
 
     /// Parses a character literal: `\a`, `\newline`, `\u0041`.
-    fn character(&mut self) -> Parsed<String> {
+    fn parse_character(&mut self) -> Parsed<String> {
         let start = self.at;
         self.at += 1;
         let rest = &self.text[self.at..];
@@ -479,7 +485,7 @@ impl<'t> Cursor<'t> {
             None => return Err(self.error_at(start, "a character in UTF-8")),
         };
         self.at += first.len_utf8();
-        let more = self.atom()?;
+        let more = self.take_atom()?;
         let name = &self.text[start + 1..start + 1 + first.len_utf8() + more.len()];
         let text = match name {
             b"newline" => "\n".to_owned(),
@@ -491,7 +497,7 @@ impl<'t> Cursor<'t> {
             _ if more.is_empty() => first.to_string(),
             _ if first == 'u' && more.len() == 4 => {
                 self.at = start + 2;
-                let code = self.hex_digits(start)?;
+                let code = self.parse_hex_digits(start)?;
                 let character = char::from_u32(code);
                 character
                     .ok_or_else(|| self.error_at(start, "a character"))?

@@ -25,7 +25,7 @@ pub struct Word(u32);
 const TABLED: u32 = 1 << 31;
 
 impl Word {
-    /// The word for an integer below 2^31.
+    /// Encodes an integer below 2^31 inline.
     pub(crate) fn small(integer: u32) -> Word {
         debug_assert!(integer < TABLED);
         Word(integer)
@@ -36,7 +36,7 @@ impl Word {
         self.0
     }
 
-    /// The integer, if the word encodes a non-negative one below 2^31.
+    /// The integer, if this encodes one in the range 0 to 2^31 - 1.
     pub fn as_small(self) -> Option<u32> {
         (self.0 < TABLED).then_some(self.0)
     }
@@ -95,7 +95,8 @@ pub enum MopValue {
 pub struct Mop {
     key: Word,
     at: u32,
-    /// Bits 0 and 1: the kind; 2 and 3: the shape of the value; from 4: the length of a list.
+    /// Bits 0 and 1 hold the kind, bits 2 and 3 the type of the value, and the rest the length of a
+    /// list.
     meta: u32,
 }
 
@@ -151,18 +152,18 @@ impl Mop {
 
 /// The columns that all transactions of a history share.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Txns {
+pub(crate) struct TxnColumns {
     pub(crate) mops: Vec<Mop>,
     pub(crate) elements: Vec<Word>,
-    /// The values of the words that are not small integers.
+    /// The interned keys and values: all except small integers, which are stored inline.
     tabled: Vec<Packed>,
     scalars: FxHashMap<u64, Word>,
     others: FxHashMap<String, Word>,
 }
 
-impl Txns {
-    /// The number of words that are not small integers.
-    pub(crate) fn words_len(&self) -> usize {
+impl TxnColumns {
+    /// The number of interned keys and values.
+    pub(crate) fn interned_count(&self) -> usize {
         self.tabled.len()
     }
 
@@ -254,7 +255,8 @@ impl Values {
         Some(Mop::new(kind, key, value))
     }
 
-    /// The number of micro-operations, which is the start of the next transaction.
+    /// The number of stored micro-operations, which is also the start index of the next
+    /// transaction.
     pub fn mops_len(&self) -> usize {
         self.txns.mops.len()
     }
@@ -264,7 +266,7 @@ impl Values {
     }
 
     /// Adds the micro-operations of a transaction to the one that is being built.
-    pub(crate) fn repeat_mops(&mut self, txn: Packed) {
+    pub(crate) fn copy_mops(&mut self, txn: Packed) {
         let range = self.view(txn).txn_range().unwrap_or_default();
         self.txns.mops.extend_from_within(range);
     }
@@ -281,7 +283,7 @@ impl Values {
         self.end_list(start)
     }
 
-    /// The number of list elements, which is the start of the next list.
+    /// The number of stored list elements, which is also the start index of the next list.
     pub(crate) fn elements_len(&self) -> usize {
         self.txns.elements.len()
     }
@@ -306,7 +308,7 @@ impl Values {
         Packed::txn(start, self.txns.mops.len() - start)
     }
 
-    /// A JSON value as a word.
+    /// Encodes a JSON value as a transaction key or value.
     pub fn word_of(&mut self, value: &Value) -> Word {
         let packed = self.pack(value);
         self.word_of_packed(packed)
@@ -320,12 +322,13 @@ impl Values {
         if let Some(&word) = self.txns.others.get(&text) {
             return word;
         }
-        let word = self.add_to_table(packed);
+        let word = self.intern_word(packed);
         self.txns.others.insert(text, word);
         word
     }
 
-    /// A packed scalar (`null`, a boolean, a 61-bit integer, a string) as a word.
+    /// Encodes a packed scalar (`null`, a boolean, a 61-bit integer, a string) as a transaction key
+    /// or value.
     pub fn word(&mut self, packed: Packed) -> Word {
         if let Some(int) = packed.as_int()
             && let Ok(small) = u32::try_from(int)
@@ -336,19 +339,19 @@ impl Values {
         if let Some(&word) = self.txns.scalars.get(&packed.bits()) {
             return word;
         }
-        let word = self.add_to_table(packed);
+        let word = self.intern_word(packed);
         self.txns.scalars.insert(packed.bits(), word);
         word
     }
 
-    fn add_to_table(&mut self, packed: Packed) -> Word {
+    fn intern_word(&mut self, packed: Packed) -> Word {
         let index = u32::try_from(self.txns.tabled.len()).expect("fewer than 2^31 words");
         assert!(index < TABLED, "more than 2^31 distinct words");
         self.txns.tabled.push(packed);
         Word(TABLED | index)
     }
 
-    /// The value that a word encodes.
+    /// Decodes a key or value of a transaction.
     pub fn view_word(&self, word: Word) -> ValueRef<'_> {
         self.view(match word.as_small() {
             Some(small) => Packed::int(i64::from(small)),
@@ -369,7 +372,7 @@ pub struct Txn<'a> {
 }
 
 impl<'a> Txn<'a> {
-    /// The value that a word encodes.
+    /// Decodes a key or value of this transaction.
     pub fn word(self, word: Word) -> ValueRef<'a> {
         self.values.view_word(word)
     }
@@ -403,7 +406,7 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    fn key_or_value() -> impl Strategy<Value = Value> {
+    fn any_key_or_value() -> impl Strategy<Value = Value> {
         prop_oneof![
             4 => (0u64..20).prop_map(Value::from),
             1 => any::<i64>().prop_map(Value::from),
@@ -414,19 +417,22 @@ mod tests {
         ]
     }
 
-    fn mop() -> impl Strategy<Value = Value> {
-        let list = prop::collection::vec(key_or_value(), 0..5).prop_map(Value::from);
+    fn any_mop() -> impl Strategy<Value = Value> {
+        let list = prop::collection::vec(any_key_or_value(), 0..5).prop_map(Value::from);
         prop_oneof![
-            (key_or_value(), key_or_value()).prop_map(|(key, value)| json!(["append", key, value])),
-            (key_or_value(), key_or_value()).prop_map(|(key, value)| json!(["w", key, value])),
-            (key_or_value(), list).prop_map(|(key, value)| json!(["r", key, value])),
-            (key_or_value(), key_or_value()).prop_map(|(key, value)| json!(["r", key, value])),
+            (any_key_or_value(), any_key_or_value())
+                .prop_map(|(key, value)| json!(["append", key, value])),
+            (any_key_or_value(), any_key_or_value())
+                .prop_map(|(key, value)| json!(["w", key, value])),
+            (any_key_or_value(), list).prop_map(|(key, value)| json!(["r", key, value])),
+            (any_key_or_value(), any_key_or_value())
+                .prop_map(|(key, value)| json!(["r", key, value])),
         ]
     }
 
     proptest! {
         #[test]
-        fn packing_round_trips(txns in prop::collection::vec(prop::collection::vec(mop(), 0..5), 1..6)) {
+        fn packing_round_trips(txns in prop::collection::vec(prop::collection::vec(any_mop(), 0..5), 1..6)) {
             let mut values = Values::default();
             let packed: Vec<Packed> = txns
                 .iter()
@@ -441,7 +447,7 @@ mod tests {
         }
 
         #[test]
-        fn words_are_equal_iff_values_are(a in key_or_value(), b in key_or_value()) {
+        fn words_are_equal_iff_values_are(a in any_key_or_value(), b in any_key_or_value()) {
             let mut values = Values::default();
             let (first, second) = (values.word_of(&a), values.word_of(&b));
             prop_assert_eq!(first == second, a == b);
@@ -450,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn non_transactions_leave_nothing_behind() {
+    fn failed_pack_txn_stores_no_micro_operations() {
         let mut values = Values::default();
         for other in [
             json!(3),

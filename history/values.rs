@@ -1,4 +1,4 @@
-//! JSON values packed into eight bytes each, with an arena for what does not fit.
+//! JSON values packed into eight bytes each, with an arena for larger values.
 //!
 //! A history holds two values per operation, nearly all of them small integers, `null`, or a short
 //! list or map of those. A tree of JSON would cost a few hundred bytes each. Here a value is one
@@ -21,7 +21,7 @@
 use serde_json::{Number, Value};
 
 use crate::symbols::Symbols;
-use crate::txn::{Txn, Txns};
+use crate::txn::{Txn, TxnColumns};
 
 const NULL: u64 = 0;
 const BOOL: u64 = 1;
@@ -79,7 +79,7 @@ impl Packed {
     }
 
     /// The same transaction as an invocation, without read results.
-    pub(crate) fn invocation(self) -> Packed {
+    pub(crate) fn to_invocation(self) -> Packed {
         debug_assert_eq!(self.tag(), TXN);
         Packed(self.0 | INVOCATION << 3)
     }
@@ -166,7 +166,7 @@ pub struct Values {
     arena: Vec<Packed>,
     numbers: Vec<Number>,
     pub(crate) strings: Symbols,
-    pub(crate) txns: Txns,
+    pub(crate) txns: TxnColumns,
 }
 
 impl Values {
@@ -233,27 +233,27 @@ impl Values {
     }
 
     /// A checkpoint for [`Values::rewind_to`].
-    pub(crate) fn mark(&self) -> Mark {
-        Mark {
+    pub(crate) fn checkpoint(&self) -> Checkpoint {
+        Checkpoint {
             arena: self.arena.len(),
             numbers: self.numbers.len(),
             mops: self.txns.mops.len(),
             elements: self.txns.elements.len(),
-            words: self.txns.words_len(),
+            words: self.txns.interned_count(),
         }
     }
 
-    /// Discards the values packed since `mark`. Interned strings and words stay valid.
-    pub(crate) fn rewind_to(&mut self, mark: Mark) {
+    /// Discards the values packed since `mark`. Interned strings and transaction values stay valid.
+    pub(crate) fn rewind_to(&mut self, mark: Checkpoint) {
         self.discard_lists_since(mark);
         self.txns.mops.truncate(mark.mops);
         self.txns.elements.truncate(mark.elements);
     }
 
     /// Discards the lists, maps and numbers packed since `mark`, but keeps transactions. Does
-    /// nothing if a word was interned since, because it may refer to one.
-    pub(crate) fn discard_lists_since(&mut self, mark: Mark) {
-        if self.txns.words_len() == mark.words {
+    /// nothing if a transaction value was interned since then, because it may refer to them.
+    pub(crate) fn discard_lists_since(&mut self, mark: Checkpoint) {
+        if self.txns.interned_count() == mark.words {
             self.arena.truncate(mark.arena);
             self.numbers.truncate(mark.numbers);
         }
@@ -311,7 +311,7 @@ impl Values {
 
 /// A checkpoint of the lengths of the arena and its tables.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Mark {
+pub(crate) struct Checkpoint {
     arena: usize,
     numbers: usize,
     mops: usize,
@@ -472,7 +472,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn json() -> impl Strategy<Value = Value> {
+    fn any_json() -> impl Strategy<Value = Value> {
         let leaf = prop_oneof![
             Just(Value::Null),
             any::<bool>().prop_map(Value::from),
@@ -492,7 +492,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packing_round_trips(values in prop::collection::vec(json(), 1..8)) {
+        fn packing_round_trips(values in prop::collection::vec(any_json(), 1..8)) {
             let mut arena = Values::default();
             let packed: Vec<Packed> = values.iter().map(|value| arena.pack(value)).collect();
             for (value, packed) in values.iter().zip(packed) {
@@ -501,7 +501,7 @@ mod tests {
         }
 
         #[test]
-        fn equality_matches_json_equality(a in json(), b in json()) {
+        fn equality_matches_json_equality(a in any_json(), b in any_json()) {
             let mut arena = Values::default();
             let (pa, pb) = (arena.pack(&a), arena.pack(&b));
             prop_assert_eq!(arena.view(pa) == arena.view(pb), a == b);

@@ -1,6 +1,6 @@
 //! Transaction anomalies, named as in the literature.
 //!
-//! [`super::page`] has their definitions and sources.
+//! [`super::page`] defines each kind and cites its source.
 //!
 //! A cycle that depends on session order has the suffix `-process`, and one that depends on
 //! real-time order `-realtime`. There are no predicate reads, so every anti-dependency is an item
@@ -8,7 +8,7 @@
 
 /// The kind of an anomaly, without its `-process` or `-realtime` suffix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Base {
+pub(crate) enum AnomalyKind {
     DuplicateElements,
     CyclicVersions,
     GarbageRead,
@@ -36,81 +36,87 @@ pub(crate) enum Base {
     NoSerialOrder,
 }
 
-/// The weakest order, in addition to data dependencies, that an anomaly depends on.
+/// The ordering constraints that apply in addition to data dependencies: none, session order, or
+/// session and real-time order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Needs {
+pub(crate) enum OrderKind {
     Data,
     Process,
     Realtime,
 }
 
-impl Needs {
+impl OrderKind {
     /// All variants, weakest first.
-    pub(crate) const ALL: [Needs; 3] = [Needs::Data, Needs::Process, Needs::Realtime];
+    pub(crate) const ALL: [OrderKind; 3] =
+        [OrderKind::Data, OrderKind::Process, OrderKind::Realtime];
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Anomaly {
-    pub(crate) needs: Needs,
-    pub(crate) base: Base,
+    pub(crate) needs: OrderKind,
+    pub(crate) kind: AnomalyKind,
 }
 
-impl From<Base> for Anomaly {
-    fn from(base: Base) -> Anomaly {
-        base.with(Needs::Data)
+impl From<AnomalyKind> for Anomaly {
+    fn from(kind: AnomalyKind) -> Anomaly {
+        kind.under(OrderKind::Data)
     }
 }
 
-impl Base {
-    pub(crate) const fn with(self, needs: Needs) -> Anomaly {
-        Anomaly { needs, base: self }
+impl AnomalyKind {
+    pub(crate) const fn under(self, needs: OrderKind) -> Anomaly {
+        Anomaly { needs, kind: self }
     }
 
-    /// The kinds of which this kind is a special case.
-    pub(crate) fn implied(self) -> &'static [Base] {
+    /// The more general anomaly kinds that this kind implies.
+    pub(crate) fn implied_kinds(self) -> &'static [AnomalyKind] {
         match self {
-            Base::GarbageRead | Base::IncompatibleOrder | Base::DirtyUpdate => &[Base::G1a],
-            Base::FutureRead | Base::G0 => &[Base::G1c],
-            Base::ObservedVanishes => &[Base::FracturedRead],
-            Base::FracturedRead => &[Base::CausalityViolation],
-            Base::LostUpdate | Base::GNonadjacent => &[Base::G2Item],
-            Base::GMonotonic => &[Base::GSingle],
-            Base::GMsr => &[Base::PrefixViolation],
-            Base::GSingle | Base::PrefixViolation | Base::NoSnapshotOrder => &[Base::GNonadjacent],
+            AnomalyKind::GarbageRead
+            | AnomalyKind::IncompatibleOrder
+            | AnomalyKind::DirtyUpdate => &[AnomalyKind::G1a],
+            AnomalyKind::FutureRead | AnomalyKind::G0 => &[AnomalyKind::G1c],
+            AnomalyKind::ObservedVanishes => &[AnomalyKind::FracturedRead],
+            AnomalyKind::FracturedRead => &[AnomalyKind::CausalityViolation],
+            AnomalyKind::LostUpdate | AnomalyKind::GNonadjacent => &[AnomalyKind::G2Item],
+            AnomalyKind::GMonotonic => &[AnomalyKind::GSingle],
+            AnomalyKind::GMsr => &[AnomalyKind::PrefixViolation],
+            AnomalyKind::GSingle | AnomalyKind::PrefixViolation | AnomalyKind::NoSnapshotOrder => {
+                &[AnomalyKind::GNonadjacent]
+            }
             // Every version order then has a G2-item cycle.
-            Base::NoSerialOrder => &[Base::G2Item],
-            Base::G2Item | Base::GUpdate => &[Base::G2],
+            AnomalyKind::NoSerialOrder => &[AnomalyKind::G2Item],
+            AnomalyKind::G2Item | AnomalyKind::GUpdate => &[AnomalyKind::G2],
             _ => &[],
         }
     }
 
     fn name(self) -> &'static str {
         match self {
-            Base::DuplicateElements => "duplicate-elements",
-            Base::CyclicVersions => "cyclic-versions",
-            Base::GarbageRead => "garbage-read",
-            Base::IncompatibleOrder => "incompatible-order",
-            Base::G1a => "G1a",
-            Base::DirtyUpdate => "dirty-update",
-            Base::G1b => "G1b",
-            Base::Internal => "internal",
-            Base::FutureRead => "future-read",
-            Base::G0 => "G0",
-            Base::G1c => "G1c",
-            Base::ObservedVanishes => "observed-transaction-vanishes",
-            Base::FracturedRead => "fractured-read",
-            Base::CausalityViolation => "causality-violation",
-            Base::LostUpdate => "lost-update",
-            Base::GMonotonic => "G-monotonic",
-            Base::GMsr => "G-MSR",
-            Base::PrefixViolation => "prefix-violation",
-            Base::GSingle => "G-single",
-            Base::GNonadjacent => "G-nonadjacent",
-            Base::G2Item => "G2-item",
-            Base::GUpdate => "G-update",
-            Base::G2 => "G2",
-            Base::NoSnapshotOrder => "no-snapshot-order",
-            Base::NoSerialOrder => "no-serial-order",
+            AnomalyKind::DuplicateElements => "duplicate-elements",
+            AnomalyKind::CyclicVersions => "cyclic-versions",
+            AnomalyKind::GarbageRead => "garbage-read",
+            AnomalyKind::IncompatibleOrder => "incompatible-order",
+            AnomalyKind::G1a => "G1a",
+            AnomalyKind::DirtyUpdate => "dirty-update",
+            AnomalyKind::G1b => "G1b",
+            AnomalyKind::Internal => "internal",
+            AnomalyKind::FutureRead => "future-read",
+            AnomalyKind::G0 => "G0",
+            AnomalyKind::G1c => "G1c",
+            AnomalyKind::ObservedVanishes => "observed-transaction-vanishes",
+            AnomalyKind::FracturedRead => "fractured-read",
+            AnomalyKind::CausalityViolation => "causality-violation",
+            AnomalyKind::LostUpdate => "lost-update",
+            AnomalyKind::GMonotonic => "G-monotonic",
+            AnomalyKind::GMsr => "G-MSR",
+            AnomalyKind::PrefixViolation => "prefix-violation",
+            AnomalyKind::GSingle => "G-single",
+            AnomalyKind::GNonadjacent => "G-nonadjacent",
+            AnomalyKind::G2Item => "G2-item",
+            AnomalyKind::GUpdate => "G-update",
+            AnomalyKind::G2 => "G2",
+            AnomalyKind::NoSnapshotOrder => "no-snapshot-order",
+            AnomalyKind::NoSerialOrder => "no-serial-order",
         }
     }
 }
@@ -118,12 +124,12 @@ impl Base {
 impl Anomaly {
     /// Whether this anomaly is a special case of `other`, as G0 is of G1c, and G1c of G1c-process.
     pub(crate) fn implies(self, other: Anomaly) -> bool {
-        let mut bases = vec![self.base];
-        while let Some(base) = bases.pop() {
-            if base == other.base {
+        let mut kinds = vec![self.kind];
+        while let Some(kind) = kinds.pop() {
+            if kind == other.kind {
                 return self.needs <= other.needs;
             }
-            bases.extend(base.implied());
+            kinds.extend(kind.implied_kinds());
         }
         false
     }
@@ -132,11 +138,11 @@ impl Anomaly {
 impl std::fmt::Display for Anomaly {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let suffix = match self.needs {
-            Needs::Data => "",
-            Needs::Process => "-process",
-            Needs::Realtime => "-realtime",
+            OrderKind::Data => "",
+            OrderKind::Process => "-process",
+            OrderKind::Realtime => "-realtime",
         };
-        write!(f, "{}{suffix}", self.base.name())
+        write!(f, "{}{suffix}", self.kind.name())
     }
 }
 
@@ -146,14 +152,18 @@ mod tests {
 
     #[test]
     fn specific_anomalies_imply_general_ones() {
-        let single = Anomaly::from(Base::GSingle);
-        assert!(single.implies(Base::G2.with(Needs::Realtime)));
-        assert!(single.implies(Base::GNonadjacent.into()));
-        assert!(!Base::GSingle.with(Needs::Process).implies(single));
-        assert!(!Anomaly::from(Base::G2Item).implies(single));
-        assert!(Anomaly::from(Base::DirtyUpdate).implies(Base::G1a.into()));
+        let single = Anomaly::from(AnomalyKind::GSingle);
+        assert!(single.implies(AnomalyKind::G2.under(OrderKind::Realtime)));
+        assert!(single.implies(AnomalyKind::GNonadjacent.into()));
+        assert!(
+            !AnomalyKind::GSingle
+                .under(OrderKind::Process)
+                .implies(single)
+        );
+        assert!(!Anomaly::from(AnomalyKind::G2Item).implies(single));
+        assert!(Anomaly::from(AnomalyKind::DirtyUpdate).implies(AnomalyKind::G1a.into()));
         assert_eq!(
-            Base::G2Item.with(Needs::Realtime).to_string(),
+            AnomalyKind::G2Item.under(OrderKind::Realtime).to_string(),
             "G2-item-realtime"
         );
     }

@@ -26,7 +26,7 @@ use verdict::{
 };
 
 use explain::Explainer;
-use level::Check;
+use level::LevelCheck;
 use lists::Lists;
 
 /// Checks list-append transactions against an isolation level.
@@ -99,11 +99,11 @@ impl Checker for Append {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let txns = match Transactions::non_empty(history) {
+        let txns = match Transactions::of_non_empty(history) {
             Ok(txns) => txns,
             Err(reason) => return Checked::unknown(reason),
         };
-        match check(&txns, budget) {
+        match check_level(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
                 Checked::unknown(Reason::Coverage(malformed.to_string()))
@@ -120,7 +120,7 @@ impl Checker for Append {
 
     fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
         let txns = Transactions::of(history).ok();
-        let found = txns.and_then(|txns| check(&txns, budget).ok());
+        let found = txns.and_then(|txns| check_level(&txns, budget).ok());
         found.map(|(_, violations)| violations).unwrap_or_default()
     }
 }
@@ -133,8 +133,8 @@ enum CheckError {
     Exhausted(#[from] Exhausted),
 }
 
-/// The result, and a counterexample for each forbidden anomaly.
-fn check(
+/// Checks the transactions. Returns the result, and a counterexample for each forbidden anomaly.
+fn check_level(
     txns: &Transactions<'_>,
     budget: &Budget,
 ) -> Result<(Checked, Vec<Counterexample>), CheckError> {
@@ -151,20 +151,20 @@ fn check(
     };
     let held = txns.heap_bytes() + lists.heap_bytes() + dsg.graph.heap_bytes();
     budget.hold(held + 16 * txns.len() as u64)?;
-    let cycles = cycles::find(&dsg, budget);
+    let cycles = cycles::find_all(&dsg, budget);
     let explainer = Explainer {
         txns,
         lists: &lists,
     };
     let mut report = Report::default();
-    for (&base, cases) in &findings.cases {
+    for (&kind, cases) in &findings.cases {
         report.add(
-            base.into(),
+            kind.into(),
             cases.count,
-            explainer.explain_case(base, &cases.first),
+            explainer.explain_instance(kind, &cases.first),
         );
     }
-    let mut check = Check {
+    let mut check = LevelCheck {
         txns,
         lists: &lists,
         dsg: &dsg,

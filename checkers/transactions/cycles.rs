@@ -1,6 +1,6 @@
 //! Finds the cycle anomalies of a direct serialization graph, and the shortest cycle of each.
 //!
-//! The vertices that remain after [`Dsg::residual_vertices`] are split into strongly connected
+//! The vertices that remain after [`Dsg::unsortable_vertices`] are split into strongly connected
 //! components for each set of dependencies: ww for G0, ww and wr for G1c, and all for the other
 //! anomalies. Each set is tried alone, then with session order, then with real-time order. An
 //! anomaly is named after the weakest order that shows it. [`walk`] finds the shortest cycle within
@@ -8,10 +8,10 @@
 
 use verdict::{Budget, Exhausted};
 
-use super::anomalies::{Anomaly, Base, Needs};
+use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::dsg::{Dsg, Subgraph};
 use super::graph::{Dep, Deps, Graph};
-use super::walk::{Class, Component, Cycle, Limits, NONE, SearchOutcome};
+use super::walk::{Component, Cycle, CycleClass, Limits, NONE, SearchOutcome};
 
 /// A cycle anomaly and its shortest known cycle.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct CycleAnomaly {
     /// The number of components that contain such a cycle.
     pub(crate) components: u64,
     pub(crate) cycle: Cycle,
-    /// Whether the search proved that no cycle is shorter.
+    /// Whether the search proved that no shorter cycle exists.
     pub(crate) is_shortest: bool,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct CycleAnomaly {
 #[derive(Debug, Default)]
 pub(crate) struct Cycles {
     pub(crate) found: Vec<CycleAnomaly>,
-    /// One cycle per component; filled only by [`find_classes`].
+    /// One cycle per component; filled only by [`find_by_class`].
     pub(crate) each: Vec<Cycle>,
     /// Anomalies for which the search was abandoned.
     pub(crate) undecided: Vec<Anomaly>,
@@ -36,42 +36,46 @@ pub(crate) struct Cycles {
     pub(crate) exhausted: Option<Exhausted>,
 }
 
-/// Dependency sets, each with the classes that are searched for in its components.
-const GROUPS: [(&[Dep], &[Class]); 3] = [
-    (&[Dep::Ww], &[Class::G0]),
-    (&[Dep::Ww, Dep::Wr], &[Class::G1c]),
+/// Each set of edge kinds, with the cycle classes to search for among those edges.
+const GROUPS: [(&[Dep], &[CycleClass]); 3] = [
+    (&[Dep::Ww], &[CycleClass::G0]),
+    (&[Dep::Ww, Dep::Wr], &[CycleClass::G1c]),
     (
         &[Dep::Ww, Dep::Wr, Dep::Rw],
-        &[Class::GSingle, Class::GNonadjacent, Class::G2Item],
+        &[
+            CycleClass::GSingle,
+            CycleClass::GNonadjacent,
+            CycleClass::G2Item,
+        ],
     ),
 ];
 
-/// The data dependencies, and the order edges that apply under `needs`.
-pub(crate) fn deps(needs: Needs) -> Deps {
-    Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw]).union(order_deps(needs))
+/// The ww, wr and rw edge kinds, plus the session and real-time kinds that `needs` includes.
+pub(crate) fn edge_kinds(needs: OrderKind) -> Deps {
+    Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw]).union(order_edge_kinds(needs))
 }
 
-/// The session and real-time edges that apply under `needs`.
-pub(crate) fn order_deps(needs: Needs) -> Deps {
+/// The session and real-time edge kinds that `needs` includes.
+pub(crate) fn order_edge_kinds(needs: OrderKind) -> Deps {
     match needs {
-        Needs::Data => Deps::of(&[]),
-        Needs::Process => Deps::of(&[Dep::Session]),
-        Needs::Realtime => Deps::of(&[Dep::Session, Dep::Realtime]),
+        OrderKind::Data => Deps::of(&[]),
+        OrderKind::Process => Deps::of(&[Dep::Session]),
+        OrderKind::Realtime => Deps::of(&[Dep::Session, Dep::Realtime]),
     }
 }
 
-pub(crate) fn find(dsg: &Dsg, budget: &Budget) -> Cycles {
+pub(crate) fn find_all(dsg: &Dsg, budget: &Budget) -> Cycles {
     let mut cycles = Cycles::default();
     cycles.exhausted = search_all_classes(dsg, budget, &mut cycles).err();
     cycles.found.sort_unstable_by_key(|found| found.anomaly);
     cycles
 }
 
-/// Searches each dependency set in `sought` for its classes, and stops after the first set with a
-/// cycle. Cycles are reported as `anomaly`. `only_reads` identifies read-only transactions.
-pub(crate) fn find_classes(
+/// Searches each set of edge kinds in `sought` for its cycle classes, and stops after the first set
+/// with a cycle. Cycles are reported as `anomaly`. `only_reads` identifies read-only transactions.
+pub(crate) fn find_by_class(
     dsg: &Dsg,
-    sought: &[(Deps, &[Class])],
+    sought: &[(Deps, &[CycleClass])],
     anomaly: Anomaly,
     only_reads: impl Fn(u32) -> bool,
     budget: &Budget,
@@ -90,7 +94,7 @@ pub(crate) fn find_classes(
             if !cycles.found.is_empty() {
                 break;
             }
-            for members in subgraph.graph.components(deps).cyclic() {
+            for members in subgraph.graph.components(deps).cyclic_members() {
                 let mut component =
                     extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 let txns = component.txns.iter();
@@ -114,7 +118,7 @@ pub(crate) const ALL: Deps = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw, Dep::Session,
 
 /// The subgraph of the vertices that lie on cycles; `None` if the graph is acyclic.
 fn cyclic_subgraph(dsg: &Dsg, budget: &Budget) -> Result<Option<Subgraph>, Exhausted> {
-    let residual = dsg.residual_vertices(budget)?;
+    let residual = dsg.unsortable_vertices(budget)?;
     if residual.is_empty() {
         return Ok(None);
     }
@@ -122,7 +126,7 @@ fn cyclic_subgraph(dsg: &Dsg, budget: &Budget) -> Result<Option<Subgraph>, Exhau
     budget.hold(dsg.graph.heap_bytes() + 4 * subgraph.graph.heap_bytes())?;
     budget.spend(subgraph.graph.len() as u64)?;
     // Most remaining vertices are merely reachable from a cycle.
-    let cyclic = subgraph.graph.components(ALL).cyclic();
+    let cyclic = subgraph.graph.components(ALL).cyclic_members();
     let vertex = |member: &u32| subgraph.members.get(*member as usize).copied();
     let mut members: Vec<u32> = cyclic.iter().flatten().filter_map(vertex).collect();
     members.sort_unstable();
@@ -135,21 +139,21 @@ fn search_all_classes(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result
         return Ok(());
     };
     let mut local_ids = vec![NONE; subgraph.graph.len()];
-    for needs in Needs::ALL {
+    for needs in OrderKind::ALL {
         for (deps, classes) in GROUPS {
-            let is_new = |class: &&Class| !cycles.has(class.base());
-            let sought: Vec<Class> = classes.iter().filter(is_new).copied().collect();
+            let is_new = |class: &&CycleClass| !cycles.has_anomaly(class.anomaly_kind());
+            let sought: Vec<CycleClass> = classes.iter().filter(is_new).copied().collect();
             if sought.is_empty() {
                 continue;
             }
-            let deps = Deps::of(deps).union(order_deps(needs));
+            let deps = Deps::of(deps).union(order_edge_kinds(needs));
             budget.spend(subgraph.graph.len() as u64)?;
             let mut limits = Limits::new(budget);
-            for members in subgraph.graph.components(deps).cyclic() {
+            for members in subgraph.graph.components(deps).cyclic_members() {
                 let component = extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 for &class in &sought {
                     let result = component.shortest_cycle(class, needs, &mut limits)?;
-                    cycles.add(class.base().with(needs), result);
+                    cycles.add(class.anomaly_kind().under(needs), result);
                 }
             }
         }
@@ -181,7 +185,7 @@ fn extract_component<'d>(
         local_ids[member as usize] = NONE;
     }
     let txn = |&member: &u32| match subgraph.members.get(member as usize) {
-        Some(&vertex) if (vertex as usize) < dsg.txns() => vertex,
+        Some(&vertex) if (vertex as usize) < dsg.txn_count() => vertex,
         _ => NONE,
     };
     Component {
@@ -198,8 +202,8 @@ impl Cycles {
         self.found.is_empty() && self.undecided.is_empty() && self.exhausted.is_none()
     }
 
-    fn has(&self, base: Base) -> bool {
-        self.found.iter().any(|found| found.anomaly.base == base)
+    fn has_anomaly(&self, kind: AnomalyKind) -> bool {
+        self.found.iter().any(|found| found.anomaly.kind == kind)
     }
 
     fn add(&mut self, anomaly: Anomaly, result: SearchOutcome) {

@@ -1,9 +1,9 @@
 //! The direct serialization graph of a history (Adya 1999), with real-time order.
 //!
 //! Explicit real-time edges would be quadratic. Transactions are numbered in invocation order, so
-//! the real-time successors of each form a suffix, stored as one index. [`Dsg::residual_vertices`]
-//! works on these indices. If a graph is needed, each distinct suffix becomes a vertex linked to
-//! the next:
+//! the real-time successors of each form a suffix, stored as one index.
+//! [`Dsg::unsortable_vertices`] works on these indices. If a graph is needed, each distinct suffix
+//! becomes a vertex linked to the next:
 //!
 //! ```text
 //! a --realtime--> [from 4 on] --pass--> [from 7 on] --pass--> ...
@@ -14,10 +14,11 @@
 use verdict::{Budget, Exhausted};
 
 use super::graph::{Dep, Edge, Edges, Graph};
-use super::id::number;
+use super::id::to_id;
 
 pub(crate) struct Dsg {
-    /// Vertices below [`Dsg::txns`] are transactions; the rest are set vertices.
+    /// The dependency edges. The first vertices are transactions; the others represent sets of
+    /// them.
     pub(crate) graph: Graph,
     /// For each transaction, its first real-time successor; see
     /// [`super::input::Transactions::realtime_successors`].
@@ -31,16 +32,16 @@ const NONE: u32 = u32::MAX;
 const SPEND_EVERY: usize = 1 << 14;
 
 impl Dsg {
-    pub(crate) fn txns(&self) -> usize {
+    pub(crate) fn txn_count(&self) -> usize {
         self.after.len()
     }
 
     /// Repeatedly removes vertices without predecessors, including real-time ones (Kahn 1962).
     /// Returns the rest: the vertices on or reachable from a cycle. Empty if the graph is acyclic.
-    pub(crate) fn residual_vertices(&self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
+    pub(crate) fn unsortable_vertices(&self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
         let mut kahn = Kahn::new(self);
-        kahn.release_suffix(0, true);
-        for set in self.txns()..self.graph.len() {
+        kahn.release_realtime_successors(0, true);
+        for set in self.txn_count()..self.graph.len() {
             kahn.enqueue_if_ready(set);
         }
         let mut removed = 0;
@@ -56,17 +57,17 @@ impl Dsg {
         }
         let vertices = kahn.in_degree.iter().enumerate();
         let left = vertices.filter(|&(_, &in_degree)| in_degree != NONE);
-        Ok(left.map(|(vertex, _)| number(vertex)).collect())
+        Ok(left.map(|(vertex, _)| to_id(vertex)).collect())
     }
 
-    /// The subgraph induced by the sorted `members`, with a set vertex for each real-time suffix
-    /// and each session suffix.
+    /// The subgraph induced by the sorted `members`. Auxiliary vertices represent each
+    /// transaction's real-time successors and session successors.
     pub(crate) fn subgraph(&self, members: Vec<u32>) -> Subgraph {
         let mut local = vec![NONE; self.graph.len()];
         for (at, &member) in members.iter().enumerate() {
-            local[member as usize] = number(at);
+            local[member as usize] = to_id(at);
         }
-        let txn_count = members.partition_point(|&member| (member as usize) < self.txns());
+        let txn_count = members.partition_point(|&member| (member as usize) < self.txn_count());
         // The start of each non-empty real-time suffix among the members.
         let suffix_of = |txn: usize| {
             let from = self.after[members[txn] as usize];
@@ -87,7 +88,7 @@ impl Dsg {
         for edge in members.iter().filter_map(|&member| next(member)) {
             let later = local[edge.target() as usize];
             if later != NONE {
-                rests[later as usize] = number(first_rest + rest_count);
+                rests[later as usize] = to_id(first_rest + rest_count);
                 rest_count += 1;
             }
         }
@@ -112,34 +113,36 @@ impl Dsg {
             }
             for txn in 0..txn_count {
                 if let Ok(index) = suffixes.binary_search(&suffix_of(txn)) {
-                    edges.add(number(txn), number(members.len() + index), Dep::Realtime);
+                    edges.add(to_id(txn), to_id(members.len() + index), Dep::Realtime);
                 }
             }
             add_suffix_edges(edges, &suffixes, members.len(), txn_count);
         });
         Subgraph {
             members,
-            graph: graph.without_parallels(),
+            graph: graph.without_parallel_edges(),
         }
     }
 }
 
-/// Links each suffix vertex to the next one, and to the transactions between them.
+/// Chains the vertices that represent suffixes of the transaction list, and links each to the
+/// transactions before the next suffix.
 fn add_suffix_edges(edges: &mut Edges, suffixes: &[usize], first: usize, txn_count: usize) {
     for (index, &begin) in suffixes.iter().enumerate() {
-        let from = number(first + index);
+        let from = to_id(first + index);
         let end = suffixes.get(index + 1).copied().unwrap_or(txn_count);
         if index + 1 < suffixes.len() {
             edges.add(from, from + 1, Dep::Pass);
         }
         for txn in begin..end {
-            edges.add(from, number(txn), Dep::Pass);
+            edges.add(from, to_id(txn), Dep::Pass);
         }
     }
 }
 
 pub(crate) struct Subgraph {
-    /// The original vertex of each member. Further vertices are real-time and session suffixes.
+    /// The original id of each vertex. Vertices beyond this list represent sets of real-time or
+    /// session successors.
     pub(crate) members: Vec<u32>,
     pub(crate) graph: Graph,
 }
@@ -148,7 +151,8 @@ struct Kahn<'d> {
     dsg: &'d Dsg,
     /// The in-degree of each vertex, counting only remaining vertices; [`NONE`] once it is removed.
     in_degree: Vec<u32>,
-    /// For each index, the number of remaining transactions whose real-time suffix starts there.
+    /// For each transaction, the number of remaining transactions whose first real-time successor
+    /// it is.
     blockers: Vec<u32>,
     /// Transactions from this index on still have a real-time predecessor.
     limit: usize,
@@ -161,7 +165,7 @@ impl<'d> Kahn<'d> {
         for edge in dsg.graph.all_edges() {
             in_degree[edge.target() as usize] += 1;
         }
-        let mut blockers = vec![0; dsg.txns() + 1];
+        let mut blockers = vec![0; dsg.txn_count() + 1];
         for &from in &dsg.after {
             blockers[from as usize] += 1;
         }
@@ -176,20 +180,20 @@ impl<'d> Kahn<'d> {
 
     fn enqueue_if_ready(&mut self, vertex: usize) {
         if self.in_degree[vertex] == 0 {
-            self.ready.push(number(vertex));
+            self.ready.push(to_id(vertex));
         }
     }
 
-    /// Removes one blocker from the suffix at `at`, unless `is_start`, and offers the transactions
-    /// that no longer have a real-time predecessor.
-    fn release_suffix(&mut self, at: usize, is_start: bool) {
+    /// Records that a real-time predecessor of the transactions from `at` on was removed (unless
+    /// `is_start`), and enqueues the transactions that have none left.
+    fn release_realtime_successors(&mut self, at: usize, is_start: bool) {
         if !is_start {
             self.blockers[at] -= 1;
         }
         if at != self.limit {
             return;
         }
-        while self.limit < self.dsg.txns() && self.blockers[self.limit] == 0 {
+        while self.limit < self.dsg.txn_count() && self.blockers[self.limit] == 0 {
             self.enqueue_if_ready(self.limit);
             self.limit += 1;
         }
@@ -200,12 +204,12 @@ impl<'d> Kahn<'d> {
         for edge in self.dsg.graph.outgoing(vertex) {
             let target = edge.target() as usize;
             self.in_degree[target] -= 1;
-            if target < self.limit || target >= self.dsg.txns() {
+            if target < self.limit || target >= self.dsg.txn_count() {
                 self.enqueue_if_ready(target);
             }
         }
-        if (vertex as usize) < self.dsg.txns() {
-            self.release_suffix(self.dsg.after[vertex as usize] as usize, false);
+        if (vertex as usize) < self.dsg.txn_count() {
+            self.release_realtime_successors(self.dsg.after[vertex as usize] as usize, false);
         }
     }
 }
@@ -216,7 +220,7 @@ mod tests {
     use crate::cycles::ALL;
     use proptest::prelude::*;
 
-    fn dsg(after: Vec<u32>, sets: usize, edges: &[(u32, u32)]) -> Dsg {
+    fn build_dsg(after: Vec<u32>, sets: usize, edges: &[(u32, u32)]) -> Dsg {
         let graph = Graph::build(after.len() + sets, |graph| {
             for &(from, to) in edges {
                 graph.add(from, to, Dep::Ww);
@@ -246,21 +250,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn residual_vertices_contain_every_cycle(
+        fn unsortable_vertices_contain_every_cycle(
             lengths in prop::collection::vec(1u32..5, 7),
             edges in prop::collection::vec((0u32..9, 0u32..9), 0..9),
         ) {
             let after: Vec<u32> = (0..7).zip(&lengths).map(|(at, length)| (at + length).min(7)).collect();
             let expected = vertices_on_cycles(&after, 9, &edges);
-            let graph = dsg(after, 2, &edges);
-            let left = graph.residual_vertices(&Budget::unlimited()).unwrap();
+            let graph = build_dsg(after, 2, &edges);
+            let left = graph.unsortable_vertices(&Budget::unlimited()).unwrap();
             for (vertex, &is_cyclic) in expected.iter().enumerate() {
                 prop_assert!(!is_cyclic || left.contains(&(vertex as u32)));
             }
             prop_assert_eq!(left.is_empty(), !expected.contains(&true));
             let subgraph = graph.subgraph(left);
             let mut found = [false; 9];
-            for members in subgraph.graph.components(ALL).cyclic() {
+            for members in subgraph.graph.components(ALL).cyclic_members() {
                 for member in members {
                     if let Some(&vertex) = subgraph.members.get(member as usize) {
                         found[vertex as usize] = true;
@@ -272,12 +276,12 @@ mod tests {
     }
 
     #[test]
-    fn exhausted_budget_stops_the_sort() {
+    fn exhausted_budget_stops_the_topological_sort() {
         let after = (1..=100_000).collect();
-        let graph = dsg(after, 0, &[]);
-        assert!(graph.residual_vertices(&Budget::new(10, 1)).is_err());
+        let graph = build_dsg(after, 0, &[]);
+        assert!(graph.unsortable_vertices(&Budget::new(10, 1)).is_err());
         assert_eq!(
-            graph.residual_vertices(&Budget::unlimited()),
+            graph.unsortable_vertices(&Budget::unlimited()),
             Ok(Vec::new())
         );
     }

@@ -4,24 +4,24 @@ use history::{EventRef, Mop, MopKind, MopValue, Outcome, Word};
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
-use super::anomalies::{Anomaly, Base, Needs};
+use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::CycleAnomaly;
 use super::graph::Dep;
 use super::input::{NEVER, Transactions};
-use super::report::Case;
+use super::report::Instance;
 
 /// The number of trailing elements shown of a list.
 const ELEMENTS_MAX: usize = 6;
 
 /// Names transactions T1, T2, ... in order of first mention.
 #[derive(Default)]
-pub(crate) struct Names {
+pub(crate) struct TxnNames {
     txns: Vec<u32>,
 }
 
-impl Names {
+impl TxnNames {
     /// Returns the name of a transaction, assigning one on first use.
-    pub(crate) fn of(&mut self, txn: u32) -> String {
+    pub(crate) fn name_of(&mut self, txn: u32) -> String {
         let known = self.txns.iter().position(|&other| other == txn);
         let at = known.unwrap_or_else(|| {
             self.txns.push(txn);
@@ -44,55 +44,59 @@ impl<'h> Transactions<'h> {
         self.history.event(event as usize)
     }
 
-    pub(crate) fn value(&self, word: Word) -> String {
+    pub(crate) fn value_text(&self, word: Word) -> String {
         words::value(self.history.word(word))
     }
 
     pub(crate) fn mop_value_text(&self, mop: Mop) -> String {
         match mop.value() {
-            MopValue::One(word) => self.value(word),
+            MopValue::One(word) => self.value_text(word),
             _ => "null".to_owned(),
         }
     }
 
-    pub(crate) fn key(&self, key: u32) -> String {
-        self.value(self.keys.word(key))
+    pub(crate) fn key_text(&self, key: u32) -> String {
+        self.value_text(self.keys.word(key))
     }
 
     /// Formats a list, eliding the start of a long one.
     pub(crate) fn list_text(&self, list: &[Word]) -> String {
         let first = list.len().saturating_sub(ELEMENTS_MAX);
         let dots = if first > 0 { "... " } else { "" };
-        let last: Vec<String> = list[first..].iter().map(|&word| self.value(word)).collect();
+        let last: Vec<String> = list[first..]
+            .iter()
+            .map(|&word| self.value_text(word))
+            .collect();
         format!("[{dots}{}]", last.join(" "))
     }
 }
 
-/// The counterexample for `case`, in which its transaction did `action` and the other `other`.
-pub(crate) fn case_example(
+/// Builds the counterexample for `case`. `action` and `other` describe what its two transactions
+/// did.
+pub(crate) fn instance_counterexample(
     txns: &Transactions<'_>,
-    base: Base,
-    case: &Case,
+    kind: AnomalyKind,
+    case: &Instance,
     action: &str,
     other: &str,
 ) -> Counterexample {
-    let (mut names, mut story) = (Names::default(), Story::default());
+    let (mut names, mut story) = (TxnNames::default(), Story::default());
     for (txn, text) in std::iter::once((case.txn, action)).chain(case.other.zip(Some(other))) {
-        let (event, name) = (txns.event(txn), names.of(txn));
+        let (event, name) = (txns.event(txn), names.name_of(txn));
         story.add(event, format!("{name} ({}) {text}", words::who(event)));
     }
-    story.finish(format!("{}: T1 {action}", Anomaly::from(base)))
+    story.finish(format!("{}: T1 {action}", Anomaly::from(kind)))
 }
 
 /// Explains a cycle. `why` describes the data dependency between two transactions.
 pub(crate) fn explain_cycle(
     txns: &Transactions<'_>,
     found: &CycleAnomaly,
-    why: impl Fn(&mut Names, u32, u32, Dep) -> String,
+    why: impl Fn(&mut TxnNames, u32, u32, Dep) -> String,
 ) -> Counterexample {
     let steps = &found.cycle.steps;
-    let mut names = Names::default();
-    let order: Vec<String> = steps.iter().map(|&(txn, _)| names.of(txn)).collect();
+    let mut names = TxnNames::default();
+    let order: Vec<String> = steps.iter().map(|&(txn, _)| names.name_of(txn)).collect();
     let mut story = Story::default();
     for (at, &(txn, dep)) in steps.iter().enumerate() {
         // Elide the middle of a long cycle, but keep its last step.
@@ -100,7 +104,7 @@ pub(crate) fn explain_cycle(
             continue;
         }
         let (next, _) = steps[(at + 1) % steps.len()];
-        let (a, b) = (names.of(txn), names.of(next));
+        let (a, b) = (names.name_of(txn), names.name_of(next));
         let reason = match dep {
             Dep::Session => format!("{a} is earlier than {b} in the same session"),
             Dep::Realtime => format!("{a} completed before {b} began"),
@@ -124,29 +128,29 @@ pub(crate) fn cycle_text(mut names: Vec<String>) -> String {
 
 /// Describes the length and the dependency kinds of a cycle.
 fn describe_cycle(found: &CycleAnomaly) -> String {
-    let made_of = match found.anomaly.base {
-        Base::G0 => "writes",
-        Base::G1c => "writes and reads",
-        Base::GSingle => "dependencies and one anti-dependency",
-        Base::GNonadjacent => "dependencies and nonadjacent anti-dependencies",
+    let made_of = match found.anomaly.kind {
+        AnomalyKind::G0 => "writes",
+        AnomalyKind::G1c => "writes and reads",
+        AnomalyKind::GSingle => "dependencies and one anti-dependency",
+        AnomalyKind::GNonadjacent => "dependencies and nonadjacent anti-dependencies",
         _ => "dependencies and anti-dependencies",
     };
     let orders = match found.anomaly.needs {
-        Needs::Data => "",
-        Needs::Process => " under session order",
-        Needs::Realtime => " under real-time order",
+        OrderKind::Data => "",
+        OrderKind::Process => " under session order",
+        OrderKind::Realtime => " under real-time order",
     };
     let count = found.cycle.steps.len();
     format!("a cycle of {count} transactions through {made_of}{orders}")
 }
 
 /// Formats the last write of `txn` to `key`: `x = 3` for a register, `3 in x` for a list.
-pub(crate) fn write_text(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
+pub(crate) fn describe_write(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
     let (word, mut mops) = (txns.keys.word(key), txns.mops(txn).iter());
     let last = mops.rfind(|mop| mop.kind() != MopKind::Read && mop.key() == word);
     let value = last.map_or_else(|| "null".to_owned(), |&mop| txns.mop_value_text(mop));
     match last.map(|mop| mop.kind()) {
-        Some(MopKind::Append) => format!("{value} in {}", txns.key(key)),
-        _ => format!("{} = {value}", txns.key(key)),
+        Some(MopKind::Append) => format!("{value} in {}", txns.key_text(key)),
+        _ => format!("{} = {value}", txns.key_text(key)),
     }
 }

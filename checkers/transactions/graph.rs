@@ -10,7 +10,7 @@
 //! one set before another takes a linear number of edges. The edge into a set vertex carries the
 //! dependency kind; the edges out of it are [`Dep::Pass`].
 
-use crate::id::number;
+use crate::id::to_id;
 
 /// The kind of a dependency edge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +25,8 @@ pub(crate) enum Dep {
     Session,
     /// The source completed before the target began.
     Realtime,
-    /// An edge out of a set vertex; not a dependency itself.
+    /// An edge from an auxiliary vertex to a member of the set that it represents; not a
+    /// dependency.
     Pass,
 }
 
@@ -44,7 +45,7 @@ impl Dep {
 pub(crate) struct Deps(u8);
 
 impl Deps {
-    /// The set of `deps` and [`Dep::Pass`].
+    /// The set of the given edge kinds, plus [`Dep::Pass`], which is always included.
     pub(crate) const fn of(deps: &[Dep]) -> Deps {
         let mut bits = 1 << Dep::Pass as u8;
         let mut at = 0;
@@ -159,12 +160,12 @@ impl Graph {
 
     /// Sorts the edges and removes redundant ones: duplicates, and edges parallel to a ww or wr
     /// edge. A cycle is thus classified by its strongest dependencies.
-    pub(crate) fn without_parallels(mut self) -> Graph {
+    pub(crate) fn without_parallel_edges(mut self) -> Graph {
         let mut kept = 0;
         for vertex in 0..self.len() {
             let range = self.starts[vertex] as usize..self.starts[vertex + 1] as usize;
             self.edges[range.clone()].sort_unstable();
-            self.starts[vertex] = number(kept);
+            self.starts[vertex] = to_id(kept);
             let first = kept;
             for at in range {
                 let edge = self.edges[at];
@@ -179,7 +180,7 @@ impl Graph {
             }
         }
         let vertices = self.len();
-        self.starts[vertices] = number(kept);
+        self.starts[vertices] = to_id(kept);
         self.edges.truncate(kept);
         self
     }
@@ -196,14 +197,15 @@ impl Graph {
 
 #[derive(Debug)]
 pub(crate) struct Components {
-    /// The component of each vertex. Edges between components lead to the lower number.
+    /// The component id of each vertex. Edges between components lead from higher to lower ids.
     pub(crate) of: Vec<u32>,
     pub(crate) count: u32,
 }
 
 impl Components {
-    /// The sorted vertices of each component with at least two, ordered by first vertex.
-    pub(crate) fn cyclic(&self) -> Vec<Vec<u32>> {
+    /// The sorted vertices of each component that has at least two vertices, ordered by first
+    /// vertex.
+    pub(crate) fn cyclic_members(&self) -> Vec<Vec<u32>> {
         let mut sizes = vec![0u32; self.count as usize];
         for &component in &self.of {
             sizes[component as usize] += 1;
@@ -218,10 +220,10 @@ impl Components {
             }
             let slot = &mut slots[component as usize];
             if *slot == UNSEEN {
-                *slot = number(found.len());
+                *slot = to_id(found.len());
                 found.push(Vec::with_capacity(size as usize));
             }
-            found[*slot as usize].push(number(vertex));
+            found[*slot as usize].push(to_id(vertex));
         }
         found
     }
@@ -260,8 +262,8 @@ impl<'g> Tarjan<'g> {
     fn run(mut self) -> Components {
         for root in 0..self.graph.len() {
             if self.low[root] == 0 {
-                self.enter(number(root));
-                self.search();
+                self.enter_vertex(to_id(root));
+                self.search_depth_first();
             }
         }
         Components {
@@ -270,7 +272,7 @@ impl<'g> Tarjan<'g> {
         }
     }
 
-    fn enter(&mut self, vertex: u32) {
+    fn enter_vertex(&mut self, vertex: u32) {
         self.seen += 1;
         self.low[vertex as usize] = self.seen;
         self.open.push(vertex);
@@ -278,13 +280,13 @@ impl<'g> Tarjan<'g> {
         self.path.push((vertex, self.seen, first));
     }
 
-    fn search(&mut self) {
+    fn search_depth_first(&mut self) {
         while let Some((vertex, visit, next)) = self.path.last_mut() {
             let at = *vertex as usize;
             if *next == self.graph.starts[at + 1] {
                 let (vertex, visit) = (*vertex, *visit);
                 self.path.pop();
-                self.leave(vertex, visit);
+                self.leave_vertex(vertex, visit);
                 continue;
             }
             let edge = self.graph.edges[*next as usize];
@@ -294,14 +296,14 @@ impl<'g> Tarjan<'g> {
             }
             let target = edge.target();
             match self.low[target as usize] {
-                0 => self.enter(target),
+                0 => self.enter_vertex(target),
                 DONE => {}
                 low => self.low[at] = self.low[at].min(low),
             }
         }
     }
 
-    fn leave(&mut self, vertex: u32, visit: u32) {
+    fn leave_vertex(&mut self, vertex: u32, visit: u32) {
         let low = self.low[vertex as usize];
         if low == visit {
             while let Some(member) = self.open.pop() {
@@ -326,7 +328,7 @@ mod tests {
 
     const ALL: Deps = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw]);
 
-    fn graph(vertices: usize, edges: &[(u32, u32, usize)]) -> Graph {
+    fn build_graph(vertices: usize, edges: &[(u32, u32, usize)]) -> Graph {
         Graph::build(vertices, |graph| {
             for &(from, to, dep) in edges {
                 graph.add(from, to, Dep::ALL[dep]);
@@ -356,7 +358,7 @@ mod tests {
         fn components_match_mutual_reachability(
             edges in prop::collection::vec((0u32..9, 0u32..9, 0usize..4), 0..24),
         ) {
-            let built = graph(9, &edges);
+            let built = build_graph(9, &edges);
             let found = built.components(ALL);
             let reach = transitive_closure(&edges, 9);
             for (a, row) in reach.iter().enumerate() {
@@ -366,7 +368,7 @@ mod tests {
                     prop_assert!(!there || found.of[a] >= found.of[b]);
                 }
             }
-            for members in found.cyclic() {
+            for members in found.cyclic_members() {
                 prop_assert!(members.len() > 1 && members.is_sorted());
             }
         }
@@ -375,7 +377,7 @@ mod tests {
         fn a_graph_has_the_edges_that_were_added(
             edges in prop::collection::vec((0u32..9, 0u32..9, 0usize..6), 0..24),
         ) {
-            let built = graph(9, &edges);
+            let built = build_graph(9, &edges);
             for vertex in 0..9 {
                 let added = edges.iter().filter(|&&(from, to, _)| from == vertex && to != vertex);
                 let added: Vec<Edge> = added.map(|&(_, to, dep)| Edge::new(to, Dep::ALL[dep])).collect();
@@ -395,6 +397,6 @@ mod tests {
         });
         let found = built.components(ALL);
         assert_eq!(found.count, 1);
-        assert_eq!(found.cyclic()[0].len(), count as usize);
+        assert_eq!(found.cyclic_members()[0].len(), count as usize);
     }
 }

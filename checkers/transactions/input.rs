@@ -7,7 +7,7 @@ use history::{EventRef, History, Kind, Mop, MopKind, MopValue, Outcome, Word};
 use rustc_hash::FxHashMap;
 use verdict::Reason;
 
-use crate::id::number;
+use crate::id::to_id;
 pub(crate) use verdict::ties::{CLOCK_ERROR, TIES, Ties};
 
 /// Marks a missing completion, transaction, session or key.
@@ -58,8 +58,9 @@ impl<'h> Transactions<'h> {
         Ok(all)
     }
 
-    /// Like [`Transactions::of`], but fails with the reason for `unknown`, also if there are none.
-    pub(crate) fn non_empty(history: &'h History) -> Result<Transactions<'h>, Reason> {
+    /// Like [`Transactions::of`], but also rejects a history without transactions. The error is the
+    /// reason for an `unknown` verdict.
+    pub(crate) fn of_non_empty(history: &'h History) -> Result<Transactions<'h>, Reason> {
         let txns = Transactions::of(history).map_err(Reason::Coverage)?;
         let empty = || Reason::NotApplicable("there are no transactions".to_owned());
         (txns.len() > 0).then_some(txns).ok_or_else(empty)
@@ -69,15 +70,16 @@ impl<'h> Transactions<'h> {
         let op = event.op();
         let (outcome, index) = (op.outcome(), event.index());
         let invoked = op.input().txn_range();
-        let invoked = invoked.ok_or_else(|| malformed(index, "does not invoke a transaction"))?;
+        let invoked =
+            invoked.ok_or_else(|| malformed_op_message(index, "does not invoke a transaction"))?;
         let range_used = match op.output() {
             Some(output) => {
-                let range = output
-                    .txn_range()
-                    .ok_or_else(|| malformed(index, "has a result that is not a transaction"))?;
+                let range = output.txn_range().ok_or_else(|| {
+                    malformed_op_message(index, "has a result that is not a transaction")
+                })?;
                 if !matches_invocation(self.history.mops(), &invoked, &range) {
                     let what = "completes with different micro-operations than it invoked";
-                    return Err(malformed(index, what));
+                    return Err(malformed_op_message(index, what));
                 }
                 range
             }
@@ -92,14 +94,14 @@ impl<'h> Transactions<'h> {
         if outcome == Outcome::Info {
             *session = NEVER;
         }
-        self.invoke.push(number(index));
+        self.invoke.push(to_id(index));
         self.complete.push(match outcome {
             Outcome::Info => NEVER,
-            _ => op.completion.map_or(NEVER, |end| number(end.index())),
+            _ => op.completion.map_or(NEVER, |end| to_id(end.index())),
         });
         self.outcome.push(outcome);
         self.mops
-            .push((number(range_used.start), number(range_used.len())));
+            .push((to_id(range_used.start), to_id(range_used.len())));
         Ok(())
     }
 
@@ -114,9 +116,9 @@ impl<'h> Transactions<'h> {
     }
 
     /// The number of committed reads that returned a value or a non-empty list.
-    pub(crate) fn values_read(&self) -> u64 {
+    pub(crate) fn count_nonempty_reads(&self) -> u64 {
         let committed =
-            (0..number(self.len())).filter(|&txn| self.outcome[txn as usize] == Outcome::Ok);
+            (0..to_id(self.len())).filter(|&txn| self.outcome[txn as usize] == Outcome::Ok);
         let has_value = |mop: &&Mop| match mop.value() {
             MopValue::List { len, .. } => len > 0,
             MopValue::One(_) => true,
@@ -140,18 +142,17 @@ impl<'h> Transactions<'h> {
         &self.history.elements()[start as usize..(start + len) as usize]
     }
 
-    /// For each committed transaction, the first one that began after it completed; all later ones
-    /// did too. The entry is the number of transactions if there is none, or if the transaction is
-    /// not `ok`.
+    /// For each `ok` transaction, the index of the first transaction invoked after its completion.
+    /// The entry is the number of transactions if there is none, or if the outcome is not `ok`.
     pub(crate) fn realtime_successors(&self, ties: Ties) -> Vec<u32> {
         let event = |index: u32| self.history.event(index as usize);
         let mut found = Vec::with_capacity(self.len());
         for (txn, &end) in self.complete.iter().enumerate() {
             let after = |&begin: &u32| ties.begin(event(begin)) > ties.end(event(end));
             found.push(if self.outcome[txn] != Outcome::Ok {
-                number(self.len())
+                to_id(self.len())
             } else {
-                number(gallop(&self.invoke, txn + 1, after))
+                to_id(exponential_search(&self.invoke, txn + 1, after))
             });
         }
         found
@@ -164,7 +165,7 @@ impl<'h> Transactions<'h> {
 
     fn assign_key_ids(&mut self) {
         let most = self.history.mops().len();
-        for txn in 0..number(self.len()) {
+        for txn in 0..to_id(self.len()) {
             for mop in self.mops(txn) {
                 self.keys.add(mop.key(), most);
             }
@@ -191,7 +192,7 @@ impl Keys {
     }
 
     /// The id of a key, which must occur in the history.
-    pub(crate) fn number(&self, word: Word) -> u32 {
+    pub(crate) fn id(&self, word: Word) -> u32 {
         match word.as_small() {
             Some(int) if (int as usize) < self.small.len() && self.small[int as usize] != NEVER => {
                 self.small[int as usize]
@@ -200,9 +201,10 @@ impl Keys {
         }
     }
 
-    /// Assigns an id to a new key. Integers below `most` are looked up in a table, others by hash.
+    /// Assigns an id to a new key. Integer keys below `most` are stored in an array, others in a
+    /// hash map.
     fn add(&mut self, word: Word, most: usize) {
-        let next = number(self.words.len());
+        let next = to_id(self.words.len());
         let slot = match word.as_small() {
             Some(int) if (int as usize) < most => {
                 let int = int as usize;
@@ -236,7 +238,7 @@ fn matches_invocation(mops: &[Mop], invoked: &Range<usize>, completed: &Range<us
 
 /// The first index from `start` at which the monotonic predicate `found` holds, by exponential
 /// search.
-fn gallop<T>(items: &[T], start: usize, found: impl Fn(&T) -> bool) -> usize {
+fn exponential_search<T>(items: &[T], start: usize, found: impl Fn(&T) -> bool) -> usize {
     let mut step = 1;
     let mut low = start;
     while low + step <= items.len() && !found(&items[low + step - 1]) {
@@ -247,7 +249,7 @@ fn gallop<T>(items: &[T], start: usize, found: impl Fn(&T) -> bool) -> usize {
     low + items[low..high].partition_point(|item| !found(item))
 }
 
-fn malformed(index: usize, what: &str) -> String {
+fn malformed_op_message(index: usize, what: &str) -> String {
     format!("the operation of event {index} {what}")
 }
 
@@ -272,7 +274,7 @@ mod tests {
         assert_eq!(all.session_count, 3);
         assert_eq!(all.keys.len(), 2);
         let read = all.mops(0)[1];
-        assert_eq!(all.keys.number(read.key()), 1);
+        assert_eq!(all.keys.id(read.key()), 1);
         assert_eq!(all.keys.word(1), read.key());
         let MopValue::List { start, len } = read.value() else {
             panic!("a list")
@@ -304,11 +306,11 @@ mod tests {
     }
 
     #[test]
-    fn gallop_finds_the_first_match() {
+    fn exponential_search_finds_the_first_match() {
         let items: Vec<u32> = (0..100).collect();
         for start in 0..100 {
             for limit in 0..110 {
-                let found = gallop(&items, start, |&item| item >= limit);
+                let found = exponential_search(&items, start, |&item| item >= limit);
                 assert_eq!(found, (limit as usize).clamp(start, 100));
             }
         }

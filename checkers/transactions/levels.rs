@@ -8,7 +8,7 @@
 
 use verdict::params::{Param, Takes};
 
-use super::anomalies::{Anomaly, Base, Needs};
+use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 
 pub(crate) struct Level {
     pub(crate) name: &'static str,
@@ -22,12 +22,16 @@ pub(crate) struct Level {
 /// The level to check if the header names none.
 pub(crate) const DEFAULT: &str = "strict-serializable";
 
-const fn data(base: Base) -> Anomaly {
-    base.with(Needs::Data)
+const fn data_anomaly(kind: AnomalyKind) -> Anomaly {
+    kind.under(OrderKind::Data)
 }
 
 /// The three parts of Adya's G1.
-const G1: [Anomaly; 3] = [data(Base::G1a), data(Base::G1b), data(Base::G1c)];
+const G1: [Anomaly; 3] = [
+    data_anomaly(AnomalyKind::G1a),
+    data_anomaly(AnomalyKind::G1b),
+    data_anomaly(AnomalyKind::G1c),
+];
 
 /// All levels, weaker ones before stronger ones.
 pub(crate) static LEVELS: &[Level] = &[
@@ -36,22 +40,22 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &["PL-1"],
         implies: &[],
         forbids: &[
-            data(Base::G0),
-            data(Base::DuplicateElements),
-            data(Base::CyclicVersions),
+            data_anomaly(AnomalyKind::G0),
+            data_anomaly(AnomalyKind::DuplicateElements),
+            data_anomaly(AnomalyKind::CyclicVersions),
         ],
     },
     Level {
         name: "strong-session-read-uncommitted",
         aliases: &["strong-session-PL-1"],
         implies: &["read-uncommitted"],
-        forbids: &[Base::G0.with(Needs::Process)],
+        forbids: &[AnomalyKind::G0.under(OrderKind::Process)],
     },
     Level {
         name: "strong-read-uncommitted",
         aliases: &["strong-PL-1"],
         implies: &["strong-session-read-uncommitted"],
-        forbids: &[Base::G0.with(Needs::Realtime)],
+        forbids: &[AnomalyKind::G0.under(OrderKind::Realtime)],
     },
     Level {
         name: "read-committed",
@@ -63,43 +67,43 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "strong-session-read-committed",
         aliases: &["strong-session-PL-2"],
         implies: &["read-committed", "strong-session-read-uncommitted"],
-        forbids: &[Base::G1c.with(Needs::Process)],
+        forbids: &[AnomalyKind::G1c.under(OrderKind::Process)],
     },
     Level {
         name: "strong-read-committed",
         aliases: &["strong-PL-2"],
         implies: &["strong-session-read-committed", "strong-read-uncommitted"],
-        forbids: &[Base::G1c.with(Needs::Realtime)],
+        forbids: &[AnomalyKind::G1c.under(OrderKind::Realtime)],
     },
     Level {
         name: "monotonic-view",
         aliases: &["PL-2L"],
         implies: &["read-committed"],
-        forbids: &[data(Base::GMonotonic)],
+        forbids: &[data_anomaly(AnomalyKind::GMonotonic)],
     },
     Level {
         name: "monotonic-snapshot-read",
         aliases: &["PL-MSR"],
         implies: &["read-committed"],
-        forbids: &[data(Base::GMsr)],
+        forbids: &[data_anomaly(AnomalyKind::GMsr)],
     },
     Level {
         name: "monotonic-atomic-view",
         aliases: &[],
         implies: &["read-committed"],
-        forbids: &[data(Base::ObservedVanishes)],
+        forbids: &[data_anomaly(AnomalyKind::ObservedVanishes)],
     },
     Level {
         name: "cursor-stability",
         aliases: &["PL-CS"],
         implies: &["read-committed"],
-        forbids: &[data(Base::LostUpdate)],
+        forbids: &[data_anomaly(AnomalyKind::LostUpdate)],
     },
     Level {
         name: "consistent-view",
         aliases: &["PL-2+"],
         implies: &["cursor-stability", "monotonic-view"],
-        forbids: &[data(Base::GSingle)],
+        forbids: &[data_anomaly(AnomalyKind::GSingle)],
     },
     // PL-FCV forbids G-SIb: cycles with one anti-dependency that may include start dependencies.
     // Start points are not observable, and if all precede every commit, G-SIb is G-single.
@@ -113,48 +117,48 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "update-serializable",
         aliases: &["PL-3U"],
         implies: &["forward-consistent-view"],
-        forbids: &[data(Base::GUpdate)],
+        forbids: &[data_anomaly(AnomalyKind::GUpdate)],
     },
     Level {
         name: "read-atomic",
         aliases: &[],
         implies: &["monotonic-atomic-view"],
         forbids: &[
-            data(Base::Internal),
-            data(Base::FutureRead),
-            data(Base::FracturedRead),
+            data_anomaly(AnomalyKind::Internal),
+            data_anomaly(AnomalyKind::FutureRead),
+            data_anomaly(AnomalyKind::FracturedRead),
         ],
     },
     Level {
         name: "causal-cerone",
         aliases: &["causal"],
         implies: &["read-atomic"],
-        forbids: &[data(Base::CausalityViolation)],
+        forbids: &[data_anomaly(AnomalyKind::CausalityViolation)],
     },
     Level {
         name: "ROLA",
         aliases: &[],
         implies: &["read-atomic"],
-        forbids: &[data(Base::LostUpdate)],
+        forbids: &[data_anomaly(AnomalyKind::LostUpdate)],
     },
     // Without session order, PSI forbids exactly G1 and G-single (Cerone and Gotsman 2018).
     Level {
         name: "parallel-snapshot-isolation",
         aliases: &[],
         implies: &["causal-cerone", "ROLA"],
-        forbids: &[data(Base::GSingle)],
+        forbids: &[data_anomaly(AnomalyKind::GSingle)],
     },
     Level {
         name: "prefix",
         aliases: &[],
         implies: &["causal-cerone"],
-        forbids: &[data(Base::PrefixViolation)],
+        forbids: &[data_anomaly(AnomalyKind::PrefixViolation)],
     },
     Level {
         name: "repeatable-read",
         aliases: &["PL-2.99"],
         implies: &["cursor-stability", "monotonic-atomic-view"],
-        forbids: &[data(Base::G2Item)],
+        forbids: &[data_anomaly(AnomalyKind::G2Item)],
     },
     Level {
         name: "snapshot-isolation",
@@ -165,15 +169,15 @@ pub(crate) static LEVELS: &[Level] = &[
             "parallel-snapshot-isolation",
             "prefix",
         ],
-        forbids: &[data(Base::GNonadjacent)],
+        forbids: &[data_anomaly(AnomalyKind::GNonadjacent)],
     },
     Level {
         name: "strong-session-snapshot-isolation",
         aliases: &[],
         implies: &["snapshot-isolation", "strong-session-read-committed"],
         forbids: &[
-            Base::CausalityViolation.with(Needs::Process),
-            Base::GNonadjacent.with(Needs::Process),
+            AnomalyKind::CausalityViolation.under(OrderKind::Process),
+            AnomalyKind::GNonadjacent.under(OrderKind::Process),
         ],
     },
     Level {
@@ -181,8 +185,8 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &[],
         implies: &["strong-session-snapshot-isolation", "strong-read-committed"],
         forbids: &[
-            Base::CausalityViolation.with(Needs::Realtime),
-            Base::GNonadjacent.with(Needs::Realtime),
+            AnomalyKind::CausalityViolation.under(OrderKind::Realtime),
+            AnomalyKind::GNonadjacent.under(OrderKind::Realtime),
         ],
     },
     Level {
@@ -193,15 +197,18 @@ pub(crate) static LEVELS: &[Level] = &[
             "snapshot-isolation",
             "update-serializable",
         ],
-        forbids: &[data(Base::G2), data(Base::NoSerialOrder)],
+        forbids: &[
+            data_anomaly(AnomalyKind::G2),
+            data_anomaly(AnomalyKind::NoSerialOrder),
+        ],
     },
     Level {
         name: "strong-session-serializable",
         aliases: &[],
         implies: &["serializable", "strong-session-snapshot-isolation"],
         forbids: &[
-            Base::G2.with(Needs::Process),
-            Base::NoSerialOrder.with(Needs::Process),
+            AnomalyKind::G2.under(OrderKind::Process),
+            AnomalyKind::NoSerialOrder.under(OrderKind::Process),
         ],
     },
     Level {
@@ -209,8 +216,8 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &["PL-SS", "strong-serializable"],
         implies: &["strong-session-serializable", "strong-snapshot-isolation"],
         forbids: &[
-            Base::G2.with(Needs::Realtime),
-            Base::NoSerialOrder.with(Needs::Realtime),
+            AnomalyKind::G2.under(OrderKind::Realtime),
+            AnomalyKind::NoSerialOrder.under(OrderKind::Realtime),
         ],
     },
 ];
@@ -251,7 +258,7 @@ pub(crate) const LEVEL: Param = Param {
             levels and `strict-serializable` also add real-time order",
 };
 
-pub(crate) fn find(name: &str) -> Option<&'static Level> {
+pub(crate) fn by_name(name: &str) -> Option<&'static Level> {
     LEVELS
         .iter()
         .find(|level| level.name == name || level.aliases.contains(&name))
@@ -271,12 +278,12 @@ impl Level {
 
     fn implied_levels(&self) -> impl Iterator<Item = &'static Level> {
         let names = self.implies.iter();
-        names.map(|name| find(name).expect("a level implies levels"))
+        names.map(|name| by_name(name).expect("a level implies levels"))
     }
 }
 
-/// The weakest levels that some of these anomalies rule out; all stronger ones are ruled out too.
-pub(crate) fn weakest_ruled_out(anomalies: &[Anomaly]) -> Vec<&'static Level> {
+/// The weakest isolation levels that forbid at least one of these anomalies.
+pub(crate) fn weakest_violated_levels(anomalies: &[Anomaly]) -> Vec<&'static Level> {
     let out: Vec<&Level> = LEVELS
         .iter()
         .filter(|level| anomalies.iter().any(|&anomaly| level.forbids(anomaly)))
@@ -311,7 +318,7 @@ mod tests {
 
     #[test]
     fn strict_serializability_is_the_strongest() {
-        let strict = find(DEFAULT).unwrap();
+        let strict = by_name(DEFAULT).unwrap();
         assert_eq!(NAMES[0], DEFAULT);
         for level in LEVELS {
             assert!(strict.implies(level), "{}", level.name);
@@ -319,42 +326,48 @@ mod tests {
     }
 
     #[test]
-    fn anomalies_rule_out_the_levels_of_the_literature() {
+    fn anomalies_violate_the_levels_given_in_the_literature() {
         let check = |anomaly, expected: &str| {
-            let names =
-                Vec::from_iter(weakest_ruled_out(&[anomaly]).iter().map(|level| level.name));
+            let names = Vec::from_iter(
+                weakest_violated_levels(&[anomaly])
+                    .iter()
+                    .map(|level| level.name),
+            );
             assert_eq!(names.join(" "), expected, "{anomaly}");
         };
-        check(data(Base::G0), "read-uncommitted");
-        check(data(Base::G1c), "read-committed");
-        check(data(Base::DirtyUpdate), "read-committed");
+        check(data_anomaly(AnomalyKind::G0), "read-uncommitted");
+        check(data_anomaly(AnomalyKind::G1c), "read-committed");
+        check(data_anomaly(AnomalyKind::DirtyUpdate), "read-committed");
         check(
-            data(Base::GSingle),
+            data_anomaly(AnomalyKind::GSingle),
             "consistent-view parallel-snapshot-isolation repeatable-read",
         );
         check(
-            data(Base::GNonadjacent),
+            data_anomaly(AnomalyKind::GNonadjacent),
             "repeatable-read snapshot-isolation",
         );
-        check(data(Base::G2Item), "repeatable-read");
-        check(data(Base::G2), "serializable");
-        check(data(Base::LostUpdate), "cursor-stability ROLA");
+        check(data_anomaly(AnomalyKind::G2Item), "repeatable-read");
+        check(data_anomaly(AnomalyKind::G2), "serializable");
         check(
-            Base::G2Item.with(Needs::Process),
+            data_anomaly(AnomalyKind::LostUpdate),
+            "cursor-stability ROLA",
+        );
+        check(
+            AnomalyKind::G2Item.under(OrderKind::Process),
             "strong-session-serializable",
         );
         check(
-            Base::GSingle.with(Needs::Realtime),
+            AnomalyKind::GSingle.under(OrderKind::Realtime),
             "strong-snapshot-isolation",
         );
-        check(data(Base::Internal), "read-atomic");
+        check(data_anomaly(AnomalyKind::Internal), "read-atomic");
     }
 
     #[test]
     fn snapshot_isolation_allows_write_skew() {
-        let snapshot = find("PL-SI").unwrap();
-        assert!(!snapshot.forbids(Base::G2Item.into()));
-        assert!(snapshot.forbids(Base::GNonadjacent.into()));
-        assert!(!snapshot.forbids(Base::GSingle.with(Needs::Process)));
+        let snapshot = by_name("PL-SI").unwrap();
+        assert!(!snapshot.forbids(AnomalyKind::G2Item.into()));
+        assert!(snapshot.forbids(AnomalyKind::GNonadjacent.into()));
+        assert!(!snapshot.forbids(AnomalyKind::GSingle.under(OrderKind::Process)));
     }
 }

@@ -2,123 +2,131 @@
 
 use std::fmt::Write as _;
 
-use super::anomalies::{Anomaly, Base, Needs};
+use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::levels::LEVELS;
 
 /// The description and literature source of each anomaly.
-const ANOMALIES: &[(Base, &str, &str)] = &[
+const ANOMALIES: &[(AnomalyKind, &str, &str)] = &[
     (
-        Base::DuplicateElements,
+        AnomalyKind::DuplicateElements,
         "an element is in a list more than once, though it was appended once",
         "Elle, VLDB 2020",
     ),
     (
-        Base::CyclicVersions,
+        AnomalyKind::CyclicVersions,
         "the inferred version order of a key has a cycle",
         "Elle, VLDB 2020",
     ),
     (
-        Base::GarbageRead,
+        AnomalyKind::GarbageRead,
         "a read of a value that no transaction wrote",
         "Elle",
     ),
     (
-        Base::IncompatibleOrder,
+        AnomalyKind::IncompatibleOrder,
         "two reads of one list, neither a prefix of the other; or a list that has a transaction's \
          append before or without an earlier one",
         "Elle, VLDB 2020",
     ),
     (
-        Base::G1a,
+        AnomalyKind::G1a,
         "a read of an aborted transaction's write",
         "Adya 1999",
     ),
     (
-        Base::DirtyUpdate,
+        AnomalyKind::DirtyUpdate,
         "a committed write on top of an aborted transaction's write",
         "Elle, VLDB 2020",
     ),
     (
-        Base::G1b,
+        AnomalyKind::G1b,
         "a read of a transaction's intermediate write",
         "Adya 1999",
     ),
     (
-        Base::Internal,
+        AnomalyKind::Internal,
         "a read that contradicts its own transaction's earlier reads or writes",
         "Cerone et al. 2015",
     ),
     (
-        Base::FutureRead,
+        AnomalyKind::FutureRead,
         "a read of a value that its own transaction writes later",
         "Elle",
     ),
-    (Base::G0, "a cycle of ww dependencies", "Adya 1999"),
-    (Base::G1c, "a cycle of ww and wr dependencies", "Adya 1999"),
+    (AnomalyKind::G0, "a cycle of ww dependencies", "Adya 1999"),
     (
-        Base::ObservedVanishes,
+        AnomalyKind::G1c,
+        "a cycle of ww and wr dependencies",
+        "Adya 1999",
+    ),
+    (
+        AnomalyKind::ObservedVanishes,
         "a transaction observes another, then reads a version older than that one's write",
         "Bailis et al. 2013",
     ),
     (
-        Base::FracturedRead,
+        AnomalyKind::FracturedRead,
         "a transaction observes only some of another's writes or, with session order, misses an \
          earlier write of its session",
         "Bailis et al. 2014",
     ),
     (
-        Base::CausalityViolation,
+        AnomalyKind::CausalityViolation,
         "a transaction reads a version overwritten in its causal past",
         "Biswas and Enea 2019",
     ),
     (
-        Base::LostUpdate,
+        AnomalyKind::LostUpdate,
         "a transaction overwrites a version newer than the one it read",
         "G-cursor of Adya 1999, Bailis et al. 2013",
     ),
     (
-        Base::GMonotonic,
+        AnomalyKind::GMonotonic,
         "a transaction reads something older than what its earlier reads and writes depend on",
         "Adya 1999",
     ),
     (
-        Base::GMsr,
+        AnomalyKind::GMsr,
         "no monotonic sequence of per-read snapshots explains the reads",
         "after Adya 1999",
     ),
     (
-        Base::PrefixViolation,
+        AnomalyKind::PrefixViolation,
         "no choice of per-transaction snapshots explains the reads",
         "Burckhardt et al. 2015, Cerone et al. 2015",
     ),
     (
-        Base::NoSnapshotOrder,
+        AnomalyKind::NoSnapshotOrder,
         "no choice of per-transaction snapshots explains the reads without a write-write conflict",
         "Berenson et al. 1995, Cerone et al. 2015",
     ),
     (
-        Base::GSingle,
+        AnomalyKind::GSingle,
         "a cycle with one anti-dependency: a transaction does not see what it depends on",
         "Adya 1999",
     ),
     (
-        Base::GNonadjacent,
+        AnomalyKind::GNonadjacent,
         "a cycle with anti-dependencies, no two of them adjacent",
         "Cerone and Gotsman 2016",
     ),
     (
-        Base::G2Item,
+        AnomalyKind::G2Item,
         "a cycle with anti-dependencies on items",
         "Adya 1999",
     ),
     (
-        Base::GUpdate,
+        AnomalyKind::GUpdate,
         "a cycle with anti-dependencies and at most one read-only transaction",
         "Adya 1999",
     ),
-    (Base::G2, "a cycle with anti-dependencies", "Adya 1999"),
     (
-        Base::NoSerialOrder,
+        AnomalyKind::G2,
+        "a cycle with anti-dependencies",
+        "Adya 1999",
+    ),
+    (
+        AnomalyKind::NoSerialOrder,
         "no serial order of the transactions explains the reads",
         "Papadimitriou 1979",
     ),
@@ -136,7 +144,7 @@ pub fn add(page: &mut String) {
     );
     for level in LEVELS {
         let aliases = level.aliases.iter().map(|alias| format!(", `{alias}`"));
-        let counts = |needs| match level.forbids(Base::G0.with(needs)) {
+        let counts = |needs| match level.forbids(AnomalyKind::G0.under(needs)) {
             true => "yes",
             false => "no",
         };
@@ -146,8 +154,8 @@ pub fn add(page: &mut String) {
             level.name,
             aliases.collect::<String>(),
             code_list(level.implies.iter().copied()),
-            counts(Needs::Process),
-            counts(Needs::Realtime),
+            counts(OrderKind::Process),
+            counts(OrderKind::Realtime),
             code_list(level.forbids.iter()),
         );
     }
@@ -155,9 +163,9 @@ pub fn add(page: &mut String) {
         "\n### Anomalies\n\n| anomaly | description | special case of | source \
          |\n|---|---|---|---|\n",
     );
-    for &(base, what, source) in ANOMALIES {
-        let implied = base.implied().iter().map(|&base| Anomaly::from(base));
-        let name = Anomaly::from(base);
+    for &(kind, what, source) in ANOMALIES {
+        let implied = kind.implied_kinds().iter().map(|&kind| Anomaly::from(kind));
+        let name = Anomaly::from(kind);
         let _ = writeln!(
             page,
             "| `{name}` | {what} | {} | {source} |",
@@ -178,10 +186,12 @@ mod tests {
     /// The table covers every forbidden anomaly and every anomaly that one implies.
     #[test]
     fn every_anomaly_is_explained() {
-        let is_listed = |base: Base| ANOMALIES.iter().any(|&(other, ..)| other == base);
+        let is_listed = |kind: AnomalyKind| ANOMALIES.iter().any(|&(other, ..)| other == kind);
         let forbidden = LEVELS.iter().flat_map(|level| level.forbids);
-        assert!(forbidden.into_iter().all(|anomaly| is_listed(anomaly.base)));
-        let implied = ANOMALIES.iter().flat_map(|&(base, ..)| base.implied());
-        assert!(implied.into_iter().all(|&base| is_listed(base)));
+        assert!(forbidden.into_iter().all(|anomaly| is_listed(anomaly.kind)));
+        let implied = ANOMALIES
+            .iter()
+            .flat_map(|&(kind, ..)| kind.implied_kinds());
+        assert!(implied.into_iter().all(|&kind| is_listed(kind)));
     }
 }

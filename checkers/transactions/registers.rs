@@ -10,10 +10,10 @@ use history::{History, Mop, MopKind, MopValue, Outcome};
 use rustc_hash::FxHashMap;
 use verdict::params::{INITIAL, NIL_READS};
 
-use super::anomalies::Base;
-use super::id::number;
+use super::anomalies::AnomalyKind;
+use super::id::to_id;
 use super::input::{NEVER, Transactions};
-use super::report::{Case, Cases};
+use super::report::{Instance, Instances};
 
 /// The pseudo-transaction that wrote the initial values.
 pub(crate) const INIT: u32 = NEVER;
@@ -24,8 +24,8 @@ pub(crate) struct Read {
     pub(crate) key: u32,
     /// The transaction that wrote the value; [`INIT`] for the initial value.
     pub(crate) writer: u32,
-    /// Whether the transaction had already written the key, so that the read says nothing about the
-    /// previous version.
+    /// Whether the transaction wrote the key before this read, which then does not constrain the
+    /// version order.
     pub(crate) follows_own_write: bool,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Ambiguous {
     pub(crate) reader: u32,
     pub(crate) key: u32,
     pub(crate) mop: Mop,
-    /// The first writer is [`INIT`] if the value is also the initial value.
+    /// The two writers. The first is [`INIT`] if the value is also the initial value.
     pub(crate) writers: (u32, u32),
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Registers {
     /// The previous committed transaction in each transaction's session; [`NEVER`] if there is
     /// none.
     pub(crate) previous: Vec<u32>,
-    pub(crate) cases: BTreeMap<Base, Cases>,
+    pub(crate) cases: BTreeMap<AnomalyKind, Instances>,
     pub(crate) ambiguous: Option<Ambiguous>,
     pub(crate) read_count: u64,
     key_count: usize,
@@ -67,7 +67,7 @@ pub(crate) enum Malformed {
     List(u32),
 }
 
-/// The encoding of `null`; other values are encoded as their words.
+/// The encoding of `null`; other values are encoded by [`history::Word::bits`].
 const NIL: u32 = u32::MAX;
 
 impl Registers {
@@ -76,7 +76,7 @@ impl Registers {
     /// # Errors
     /// If a micro-operation appends to a list or reads one.
     pub(crate) fn of(txns: &Transactions<'_>) -> Result<Registers, Malformed> {
-        let mut scan = Scan::new(txns);
+        let mut scan = ReadMatcher::new(txns);
         for txn in (0..).take(txns.len()) {
             scan.record_writes(txn)?;
         }
@@ -84,7 +84,7 @@ impl Registers {
             if txns.outcome[txn as usize] == Outcome::Ok {
                 scan.check_reads(txn)?;
             }
-            scan.found.read_starts.push(number(scan.found.reads.len()));
+            scan.found.read_starts.push(to_id(scan.found.reads.len()));
         }
         let mut found = scan.found;
         found.previous = session_predecessors(txns, &found.committed);
@@ -114,18 +114,18 @@ impl Registers {
                 writes.dedup();
                 found.writes.append(&mut writes);
             }
-            found.read_starts.push(number(found.reads.len()));
-            found.write_starts.push(number(found.writes.len()));
+            found.read_starts.push(to_id(found.reads.len()));
+            found.write_starts.push(to_id(found.writes.len()));
         }
         found.read_count = found.reads.len() as u64;
         found
     }
 
-    /// Restricts the index to `txns` and renumbers them, dropping reads from other transactions.
-    /// `keys` lists every key that they access, and is renumbered too.
+    /// Keeps only the transactions `txns`, and drops reads of other transactions' writes. `keys`
+    /// lists all keys that they access. Transactions and keys are renumbered.
     pub(crate) fn restrict_to(&self, txns: &[u32], keys: &[u32]) -> Registers {
-        let new_id = |txn: u32| txns.binary_search(&txn).map_or(NEVER, number);
-        let key = |key: u32| number(keys.partition_point(|&other| other < key));
+        let new_id = |txn: u32| txns.binary_search(&txn).map_or(NEVER, to_id);
+        let key = |key: u32| to_id(keys.partition_point(|&other| other < key));
         let mut found = Registers {
             key_count: keys.len(),
             ..Registers::default()
@@ -146,11 +146,11 @@ impl Registers {
                 writer: new_id(read.writer),
                 follows_own_write: read.follows_own_write,
             }));
-            found.read_starts.push(number(found.reads.len()));
+            found.read_starts.push(to_id(found.reads.len()));
             found
                 .writes
                 .extend(self.writes(txn).iter().map(|&written| key(written)));
-            found.write_starts.push(number(found.writes.len()));
+            found.write_starts.push(to_id(found.writes.len()));
         }
         found
     }
@@ -193,7 +193,7 @@ impl Registers {
     /// The version of a key that a transaction wrote.
     pub(crate) fn version(&self, txn: u32, key: u32) -> Option<u32> {
         let index = self.writes(txn).binary_search(&key).ok()?;
-        Some(self.versions(txn).start + number(index))
+        Some(self.versions(txn).start + to_id(index))
     }
 
     pub(crate) fn key_count(&self) -> usize {
@@ -220,31 +220,31 @@ fn session_predecessors(txns: &Transactions<'_>, committed: &[bool]) -> Vec<u32>
     previous.collect()
 }
 
-struct Scan<'a, 'h> {
+struct ReadMatcher<'a, 'h> {
     txns: &'a Transactions<'h>,
-    writers: Writers,
+    writers: WriterTable,
     found: Registers,
     /// The encoded initial value; `None` if it does not occur in the history.
     initial: Option<u32>,
     nil_is_unknown: bool,
     /// The key id of each micro-operation of the current transaction.
     keys: Vec<u32>,
-    /// For each micro-operation, the previous one on the same key.
+    /// For each micro-operation, the index of the previous micro-operation on the same key.
     before: Vec<u32>,
     /// For each micro-operation, whether an earlier one wrote the same key.
     follows_own_write: Vec<bool>,
     latest: FxHashMap<u32, u32>,
 }
 
-/// Transactions with more micro-operations than this are indexed by key.
+/// The largest transaction that is searched linearly for a key; larger ones use a hash map.
 const SHORT: usize = 16;
 
-impl<'a, 'h> Scan<'a, 'h> {
-    fn new(txns: &'a Transactions<'h>) -> Scan<'a, 'h> {
+impl<'a, 'h> ReadMatcher<'a, 'h> {
+    fn new(txns: &'a Transactions<'h>) -> ReadMatcher<'a, 'h> {
         let count = txns.len();
-        let mops = (0..number(count)).flat_map(|txn| txns.mops(txn));
+        let mops = (0..to_id(count)).flat_map(|txn| txns.mops(txn));
         let writes = mops.filter(|mop| mop.kind() == MopKind::Write).count();
-        let reads = (0..number(count)).map(|txn| txns.mops(txn).len());
+        let reads = (0..to_id(count)).map(|txn| txns.mops(txn).len());
         let reads = reads.sum::<usize>() - writes;
         let mut found = Registers {
             committed: Vec::with_capacity(count),
@@ -257,9 +257,9 @@ impl<'a, 'h> Scan<'a, 'h> {
         };
         found.read_starts.push(0);
         found.write_starts.push(0);
-        Scan {
+        ReadMatcher {
             txns,
-            writers: Writers::for_writes(writes),
+            writers: WriterTable::with_capacity(writes),
             found,
             initial: initial_value(txns.history),
             nil_is_unknown: NIL_READS.word(&txns.history.header) == "unknown",
@@ -270,15 +270,15 @@ impl<'a, 'h> Scan<'a, 'h> {
         }
     }
 
-    fn report(&mut self, base: Base, case: Case) {
-        case.record(base, &mut self.found.cases);
+    fn report(&mut self, kind: AnomalyKind, case: Instance) {
+        case.record(kind, &mut self.found.cases);
     }
 
-    /// Fills `keys`, `before` and `follows_own_write` for a transaction, and returns its
+    /// Links each micro-operation of `txn` to the previous one on the same key, and returns the
     /// micro-operations.
-    fn link_same_key(&mut self, txn: u32) -> &'h [Mop] {
+    fn link_mops_by_key(&mut self, txn: u32) -> &'h [Mop] {
         let mops = self.txns.mops(txn);
-        let keys = mops.iter().map(|mop| self.txns.keys.number(mop.key()));
+        let keys = mops.iter().map(|mop| self.txns.keys.id(mop.key()));
         self.keys.clear();
         self.keys.extend(keys);
         self.before.clear();
@@ -287,9 +287,9 @@ impl<'a, 'h> Scan<'a, 'h> {
         for (at, key) in self.keys.iter().enumerate() {
             let before = if mops.len() <= SHORT {
                 let earlier = self.keys[..at].iter().rposition(|other| other == key);
-                earlier.map_or(NEVER, number)
+                earlier.map_or(NEVER, to_id)
             } else {
-                self.latest.insert(*key, number(at)).unwrap_or(NEVER)
+                self.latest.insert(*key, to_id(at)).unwrap_or(NEVER)
             };
             self.before.push(before);
             let earlier = mops.get(before as usize);
@@ -304,7 +304,7 @@ impl<'a, 'h> Scan<'a, 'h> {
     fn record_writes(&mut self, txn: u32) -> Result<(), Malformed> {
         let outcome = self.txns.outcome[txn as usize];
         self.found.committed.push(outcome == Outcome::Ok);
-        let mops = self.link_same_key(txn);
+        let mops = self.link_mops_by_key(txn);
         if mops.iter().any(|mop| mop.kind() == MopKind::Append) {
             return Err(Malformed::Append(self.txns.invoke[txn as usize]));
         }
@@ -330,14 +330,12 @@ impl<'a, 'h> Scan<'a, 'h> {
             self.found.writes.truncate(first);
         }
         self.found.writes[first..].sort_unstable();
-        self.found
-            .write_starts
-            .push(number(self.found.writes.len()));
+        self.found.write_starts.push(to_id(self.found.writes.len()));
         Ok(())
     }
 
     fn check_reads(&mut self, txn: u32) -> Result<(), Malformed> {
-        let mops = self.link_same_key(txn);
+        let mops = self.link_mops_by_key(txn);
         for (at, mop) in mops.iter().enumerate() {
             if mop.kind() == MopKind::Read {
                 self.found.read_count += 1;
@@ -353,13 +351,13 @@ impl<'a, 'h> Scan<'a, 'h> {
             return;
         }
         let (mop, key) = (mops[at], self.keys[at]);
-        let case = |other| Case::new(txn, other, key, single_value(mop));
+        let case = |other| Instance::new(txn, other, key, single_value(mop));
         if let Some(before) = mops.get(self.before[at] as usize) {
             let was_read = before.kind() == MopKind::Read;
             let is_uninformative =
                 was_read && encode_value(*before) == Some(NIL) && self.nil_is_unknown;
             if encode_value(*before) != Some(value) && !is_uninformative {
-                self.report(Base::Internal, case(None));
+                self.report(AnomalyKind::Internal, case(None));
             } else if !was_read {
                 return;
             }
@@ -380,7 +378,7 @@ impl<'a, 'h> Scan<'a, 'h> {
         let is_initial = self.initial == Some(value);
         match writer {
             None if is_initial => self.found.reads.push(read_of(INIT)),
-            None => self.report(Base::GarbageRead, case(None)),
+            None => self.report(AnomalyKind::GarbageRead, case(None)),
             Some(writer) if is_initial && !writer.is_failed() => {
                 let found = ambiguous((INIT, writer.txn()));
                 self.found.ambiguous.get_or_insert(found);
@@ -390,7 +388,9 @@ impl<'a, 'h> Scan<'a, 'h> {
                 let writers = self.writers.twice[&(key, value)];
                 self.found.ambiguous.get_or_insert(ambiguous(writers));
             }
-            Some(writer) if writer.is_failed() => self.report(Base::G1a, case(Some(writer.txn()))),
+            Some(writer) if writer.is_failed() => {
+                self.report(AnomalyKind::G1a, case(Some(writer.txn())))
+            }
             Some(writer) if writer.txn() == txn => {
                 let writes_it = |other: &Mop| {
                     other.kind() == MopKind::Write
@@ -398,13 +398,13 @@ impl<'a, 'h> Scan<'a, 'h> {
                         && other.value() == mop.value()
                 };
                 if !mops[..at].iter().any(writes_it) {
-                    self.report(Base::FutureRead, case(None));
+                    self.report(AnomalyKind::FutureRead, case(None));
                 }
             }
             Some(writer) => {
                 let other = writer.txn();
                 if writer.is_intermediate() {
-                    self.report(Base::G1b, case(Some(other)));
+                    self.report(AnomalyKind::G1b, case(Some(other)));
                 }
                 self.found.committed[other as usize] = true;
                 self.found.reads.push(read_of(other));
@@ -447,9 +447,9 @@ fn initial_value(history: &History) -> Option<u32> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Writer(u32);
 
-/// Two transactions wrote the value, and neither aborted.
+/// Flag: two transactions wrote the value, and neither aborted.
 const TWICE: u32 = 1 << 31;
-/// The transaction wrote the same key again later.
+/// Flag: the transaction wrote the same key again later.
 const INTERMEDIATE: u32 = 1 << 30;
 const FAILED: u32 = 1 << 29;
 const FLAGS: u32 = TWICE | INTERMEDIATE | FAILED;
@@ -481,16 +481,16 @@ impl Writer {
 }
 
 /// An open-addressing hash table from key and value to the writer.
-struct Writers {
+struct WriterTable {
     slots: Vec<(u32, u32, Writer)>,
     shift: u32,
     twice: FxHashMap<(u32, u32), (u32, u32)>,
 }
 
-impl Writers {
-    fn for_writes(writes: usize) -> Writers {
+impl WriterTable {
+    fn with_capacity(writes: usize) -> WriterTable {
         let size = (writes + writes / 2 + 2).next_power_of_two();
-        Writers {
+        WriterTable {
             slots: vec![(0, 0, FREE); size],
             shift: 64 - size.trailing_zeros(),
             twice: FxHashMap::default(),
@@ -498,7 +498,7 @@ impl Writers {
     }
 
     /// The slot that holds a value, or the empty slot where it belongs.
-    fn slot(&self, key: u32, value: u32) -> usize {
+    fn find_slot(&self, key: u32, value: u32) -> usize {
         let hash = (u64::from(key) << 32 | u64::from(value)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut at = (hash >> self.shift) as usize;
         loop {
@@ -511,12 +511,12 @@ impl Writers {
     }
 
     fn find(&self, key: u32, value: u32) -> Option<Writer> {
-        let writer = self.slots[self.slot(key, value)].2;
+        let writer = self.slots[self.find_slot(key, value)].2;
         (writer != FREE).then_some(writer)
     }
 
     fn insert(&mut self, key: u32, value: u32, writer: Writer) {
-        let at = self.slot(key, value);
+        let at = self.find_slot(key, value);
         let old = self.slots[at].2;
         if old == FREE || old.is_failed() && !writer.is_failed() {
             self.slots[at] = (key, value, writer);

@@ -7,14 +7,14 @@ use verdict::Counterexample;
 use verdict::params::{Param, Takes};
 use verdict::{Checked, Count, Exhausted, Metric, Reason};
 
-use super::anomalies::{Anomaly, Base, Needs};
+use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::Cycles;
 use super::input::Transactions;
 use super::levels::{self, LEVEL, Level};
 
 /// An instance of a non-cycle anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Case {
+pub(crate) struct Instance {
     /// The transaction that exhibits the anomaly.
     pub(crate) txn: u32,
     pub(crate) other: Option<u32>,
@@ -23,9 +23,9 @@ pub(crate) struct Case {
     pub(crate) element: Option<Word>,
 }
 
-impl Case {
-    pub(crate) fn new(txn: u32, other: Option<u32>, key: u32, element: Option<Word>) -> Case {
-        Case {
+impl Instance {
+    pub(crate) fn new(txn: u32, other: Option<u32>, key: u32, element: Option<Word>) -> Instance {
+        Instance {
             txn,
             other,
             key,
@@ -33,18 +33,18 @@ impl Case {
         }
     }
 
-    /// Counts this instance of `base`, and keeps it if it is the first.
-    pub(crate) fn record(self, base: Base, all: &mut BTreeMap<Base, Cases>) {
+    /// Counts this instance of the anomaly `kind`, and keeps it as the example if it is the first.
+    pub(crate) fn record(self, kind: AnomalyKind, all: &mut BTreeMap<AnomalyKind, Instances>) {
         let (count, first) = (0, self);
-        all.entry(base).or_insert(Cases { count, first }).count += 1;
+        all.entry(kind).or_insert(Instances { count, first }).count += 1;
     }
 }
 
 /// The number of instances of an anomaly, and the first instance.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Cases {
+pub(crate) struct Instances {
     pub(crate) count: u64,
-    pub(crate) first: Case,
+    pub(crate) first: Instance,
 }
 
 pub(crate) const SESSION_ORDER: Param = Param {
@@ -66,7 +66,7 @@ impl Criterion {
     pub(crate) fn of(header: &Header) -> Criterion {
         let name = LEVEL.word(header);
         Criterion {
-            level: levels::find(name).expect("the parameter takes levels"),
+            level: levels::by_name(name).expect("the parameter takes levels"),
             sessions: SESSION_ORDER.word(header) == "always",
         }
     }
@@ -74,16 +74,16 @@ impl Criterion {
     /// Drops the `-process` suffix of an anomaly if session order always applies.
     fn normalize(self, anomaly: Anomaly) -> Anomaly {
         match anomaly.needs {
-            Needs::Process if self.sessions => anomaly.base.with(Needs::Data),
+            OrderKind::Process if self.sessions => anomaly.kind.under(OrderKind::Data),
             _ => anomaly,
         }
     }
 
-    /// The strongest order that applies.
-    pub(crate) fn needs(self) -> Needs {
-        let orders = Needs::ALL.into_iter().rev();
-        let mut counts = orders.filter(|&needs| self.forbids(Base::G0.with(needs)));
-        counts.next().unwrap_or(Needs::Data)
+    /// The strongest ordering constraint (data, session or real-time) that the level enforces.
+    pub(crate) fn strongest_order(self) -> OrderKind {
+        let orders = OrderKind::ALL.into_iter().rev();
+        let mut counts = orders.filter(|&needs| self.forbids(AnomalyKind::G0.under(needs)));
+        counts.next().unwrap_or(OrderKind::Data)
     }
 
     pub(crate) fn level(self) -> &'static Level {
@@ -132,10 +132,10 @@ impl Report {
         self.exhausted = self.exhausted.or(cycles.exhausted);
     }
 
-    /// Whether an anomaly that matches `kind` was found or is undecided.
-    pub(crate) fn may_have(&self, kind: impl Fn(Anomaly) -> bool) -> bool {
+    /// Whether an anomaly that matches `predicate` was found or is undecided.
+    pub(crate) fn is_found_or_undecided(&self, predicate: impl Fn(Anomaly) -> bool) -> bool {
         let found = self.entries.keys().chain(&self.undecided);
-        found.copied().any(kind)
+        found.copied().any(predicate)
     }
 
     /// Whether a forbidden anomaly was found or the budget is exhausted.
@@ -169,7 +169,7 @@ impl Report {
             }
         }
         let normalized = Vec::from_iter(self.entries.keys().map(|&found| spec.normalize(found)));
-        let out = levels::weakest_ruled_out(&normalized);
+        let out = levels::weakest_violated_levels(&normalized);
         if !out.is_empty() {
             let names: Vec<&str> = out.iter().map(|level| level.name).collect();
             let names = names.join(", not ");
@@ -230,6 +230,6 @@ pub(crate) fn with_counts(
         .count("unanswered", outcomes(Outcome::Info))
         .count("keys", txns.keys.len() as u64)
         .count("reads", reads)
-        .count("values_read", txns.values_read())
+        .count("values_read", txns.count_nonempty_reads())
         .count("dependencies", edges)
 }

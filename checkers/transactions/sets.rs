@@ -11,14 +11,14 @@
 //! ```
 
 use crate::graph::{Dep, Edges};
-use crate::id::number;
+use crate::id::to_id;
 
-/// Set vertices are used if direct edges would exceed both this and four times the number of
-/// readers and writers.
+/// The number of direct reader-to-writer edges up to which auxiliary vertices are never used.
 const PAIRS_MAX: usize = 64;
 
-/// Whether set vertices should replace the direct edges between readers and writers.
-pub(crate) fn are_worthwhile(readers: usize, writers: usize) -> bool {
+/// Whether direct edges from all readers to all writers are too many, so that auxiliary set
+/// vertices should replace them.
+pub(crate) fn need_set_vertices(readers: usize, writers: usize) -> bool {
     readers * writers > PAIRS_MAX.max(4 * (readers + writers))
 }
 
@@ -26,13 +26,14 @@ pub(crate) fn vertex_count(writers: usize) -> usize {
     2 * writers
 }
 
-/// Adds the outgoing edges of the writers' set vertices, which are numbered from `first`.
-pub(crate) fn add_pass_edges(
+/// Adds the edges from the auxiliary set vertices, numbered from `first`, to the writers that they
+/// represent.
+pub(crate) fn add_member_edges(
     writers: impl ExactSizeIterator<Item = u32>,
     first: u32,
     edges: &mut Edges,
 ) {
-    let count = number(writers.len());
+    let count = to_id(writers.len());
     for (at, writer) in (0..).zip(writers) {
         let (onward, back) = (first + at, first + count + at);
         edges.add(onward, writer, Dep::Pass);
@@ -44,8 +45,8 @@ pub(crate) fn add_pass_edges(
     }
 }
 
-/// Adds the rw edges from a reader to the set vertices. `own` is its index among the writers, if it
-/// is one.
+/// Adds rw edges from a reader to the vertices that represent all other writers. `own` is the
+/// reader's index among the writers, if it also wrote.
 pub(crate) fn add_rw_edges(
     reader: u32,
     own: Option<usize>,
@@ -58,9 +59,9 @@ pub(crate) fn add_rw_edges(
         return;
     };
     if own + 1 < writers {
-        edges.add(reader, first + number(own + 1), Dep::Rw);
+        edges.add(reader, first + to_id(own + 1), Dep::Rw);
     }
     if own > 0 {
-        edges.add(reader, first + number(writers + own - 1), Dep::Rw);
+        edges.add(reader, first + to_id(writers + own - 1), Dep::Rw);
     }
 }

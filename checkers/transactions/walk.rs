@@ -3,7 +3,7 @@
 
 use verdict::{Budget, Exhausted};
 
-use super::anomalies::{Base, Needs};
+use super::anomalies::{AnomalyKind, OrderKind};
 use super::graph::{Dep, Deps, Edge, Graph};
 
 /// Marks a missing transaction or index.
@@ -11,7 +11,7 @@ pub(crate) const NONE: u32 = u32::MAX;
 
 /// The number of edges to visit per class before the search is abandoned.
 const VISITS_MAX: u64 = 1 << 26;
-/// The number of edges to visit in search of short cycles before the depth bound is lifted.
+/// The number of edges to visit with a depth limit before the search continues without one.
 const VISITS_SHORT_MAX: u64 = 1 << 22;
 /// The number of edges visited between budget checks.
 const SPEND_EVERY: u64 = 1 << 14;
@@ -24,94 +24,100 @@ pub(crate) struct Cycle {
 
 /// A class of cycles, defined by the edges that they contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Class {
-    /// Write dependencies.
+pub(crate) enum CycleClass {
+    /// Only write dependencies.
     G0,
     /// Write and read dependencies, at least one of them a read dependency.
     G1c,
-    /// One anti-dependency.
+    /// Exactly one anti-dependency.
     GSingle,
     /// At least two anti-dependencies, none of them adjacent.
     GNonadjacent,
     /// Two adjacent anti-dependencies.
     G2Item,
-    /// Any cycle through the anti-dependency of an unobserved update.
+    /// Any cycle through an edge that orders a read-modify-write before other unobserved appends.
     LostUpdate,
-    /// One anti-dependency, in the graph of read, write and commit points.
+    /// Exactly one anti-dependency, in a graph with a vertex for each read, write and commit.
     GMonotonic,
-    /// Any cycle in the graph of per-read and commit points.
+    /// Any cycle in a graph with a vertex for each read and each commit.
     GMsr,
-    /// Any cycle in the graph of snapshot and commit points.
+    /// Any cycle in a graph with a snapshot vertex and a commit vertex for each transaction.
     PrefixViolation,
     /// Any cycle in which only the first transaction may be read-only.
     GUpdate,
 }
 
-impl Class {
-    pub(crate) fn base(self) -> Base {
+impl CycleClass {
+    pub(crate) fn anomaly_kind(self) -> AnomalyKind {
         match self {
-            Class::G0 => Base::G0,
-            Class::G1c => Base::G1c,
-            Class::GSingle => Base::GSingle,
-            Class::GNonadjacent => Base::GNonadjacent,
-            Class::G2Item => Base::G2Item,
-            Class::LostUpdate => Base::LostUpdate,
-            Class::GMonotonic => Base::GMonotonic,
-            Class::GMsr => Base::GMsr,
-            Class::PrefixViolation => Base::PrefixViolation,
-            Class::GUpdate => Base::GUpdate,
+            CycleClass::G0 => AnomalyKind::G0,
+            CycleClass::G1c => AnomalyKind::G1c,
+            CycleClass::GSingle => AnomalyKind::GSingle,
+            CycleClass::GNonadjacent => AnomalyKind::GNonadjacent,
+            CycleClass::G2Item => AnomalyKind::G2Item,
+            CycleClass::LostUpdate => AnomalyKind::LostUpdate,
+            CycleClass::GMonotonic => AnomalyKind::GMonotonic,
+            CycleClass::GMsr => AnomalyKind::GMsr,
+            CycleClass::PrefixViolation => AnomalyKind::PrefixViolation,
+            CycleClass::GUpdate => AnomalyKind::GUpdate,
         }
     }
 
-    /// A dependency that every such cycle has; the search begins with it.
-    fn first_dep(self) -> Dep {
+    /// An edge kind that every cycle of this class contains; the search starts from such edges.
+    fn required_dep(self) -> Dep {
         match self {
-            Class::G0 => Dep::Ww,
-            Class::G1c => Dep::Wr,
+            CycleClass::G0 => Dep::Ww,
+            CycleClass::G1c => Dep::Wr,
             _ => Dep::Rw,
         }
     }
 
     fn min_len(self) -> usize {
-        if self == Class::GNonadjacent { 4 } else { 2 }
+        if self == CycleClass::GNonadjacent {
+            4
+        } else {
+            2
+        }
     }
 
-    /// The number of modes of the automaton that recognizes this class. A walk starts in mode 0.
+    /// The number of states ("modes") of the automaton that recognizes cycles of this class. The
+    /// initial state is 0.
     fn mode_count(self) -> u32 {
         match self {
-            Class::G2Item => 2,
-            Class::GNonadjacent => 4,
+            CycleClass::G2Item => 2,
+            CycleClass::GNonadjacent => 4,
             _ => 1,
         }
     }
 
-    /// The mode after following `dep`; `None` if the class does not allow that edge here.
+    /// The automaton state after an edge of kind `dep`; `None` if the class does not allow that
+    /// edge.
     fn next_mode(self, mode: u32, dep: Dep) -> Option<u32> {
         let anti = dep == Dep::Rw;
         match self {
-            Class::GSingle | Class::GMonotonic => (!anti).then_some(0),
-            Class::G2Item => (mode == 1 || anti).then_some(1),
+            CycleClass::GSingle | CycleClass::GMonotonic => (!anti).then_some(0),
+            CycleClass::G2Item => (mode == 1 || anti).then_some(1),
             // Modes 0 and 2 follow the first and a later anti-dependency; 1 and 3 follow other
             // edges.
-            Class::GNonadjacent if anti => (mode % 2 == 1).then_some(2),
-            Class::GNonadjacent => Some(mode | 1),
+            CycleClass::GNonadjacent if anti => (mode % 2 == 1).then_some(2),
+            CycleClass::GNonadjacent => Some(mode | 1),
             _ => Some(0),
         }
     }
 
-    /// Whether a closed walk that ends in `mode` is a cycle of this class.
-    fn accepts(self, mode: u32) -> bool {
+    /// Whether `mode` is the accepting state of the automaton that recognizes cycles of this class.
+    fn is_accepting_mode(self, mode: u32) -> bool {
         mode + 1 == self.mode_count()
     }
 
     /// Whether these two dependencies and a real-time edge form a cycle of this class.
-    fn has_triangle(self, first: Dep, second: Dep) -> bool {
+    fn forms_cycle_with_realtime(self, first: Dep, second: Dep) -> bool {
         let rws = u8::from(first == Dep::Rw) + u8::from(second == Dep::Rw);
         match self {
-            Class::G0 => true,
-            Class::G1c => first == Dep::Wr || second == Dep::Wr,
-            Class::GSingle => rws == 1,
-            Class::G2Item => rws == 2,
+            CycleClass::G0 => true,
+            CycleClass::G1c => first == Dep::Wr || second == Dep::Wr,
+            CycleClass::GSingle => rws == 1,
+            CycleClass::G2Item => rws == 2,
             _ => false,
         }
     }
@@ -140,7 +146,7 @@ impl<'b> Limits<'b> {
         }
     }
 
-    fn charge(&mut self, edges: usize) -> Result<(), Exhausted> {
+    fn charge_visits(&mut self, edges: usize) -> Result<(), Exhausted> {
         self.visits += edges as u64;
         self.uncharged += edges as u64;
         if self.uncharged >= SPEND_EVERY {
@@ -158,23 +164,23 @@ impl<'b> Limits<'b> {
 /// A strongly connected component, extracted as a graph of its own.
 pub(crate) struct Component<'d> {
     pub(crate) graph: Graph,
-    /// The transaction of each vertex; [`NONE`] for a set vertex.
+    /// The transaction of each vertex; [`NONE`] for an auxiliary vertex.
     pub(crate) txns: Vec<u32>,
     /// For each transaction of the history, its first real-time successor.
     pub(crate) after: &'d [u32],
-    /// Whether each vertex is read-only; used only for [`Class::GUpdate`].
+    /// Whether each vertex is read-only; used only for [`CycleClass::GUpdate`].
     pub(crate) only_reads: Vec<bool>,
 }
 
 impl Component<'_> {
     pub(crate) fn shortest_cycle(
         &self,
-        class: Class,
-        needs: Needs,
+        class: CycleClass,
+        needs: OrderKind,
         limits: &mut Limits<'_>,
     ) -> Result<SearchOutcome, Exhausted> {
-        if needs == Needs::Realtime
-            && let Some(cycle) = self.short_cycle(class, limits)?
+        if needs == OrderKind::Realtime
+            && let Some(cycle) = self.find_short_realtime_cycle(class, limits)?
         {
             return Ok(SearchOutcome::Found {
                 cycle,
@@ -198,20 +204,20 @@ impl Component<'_> {
         })
     }
 
-    fn start_edges(&self, class: Class) -> Vec<(u32, Edge)> {
+    fn start_edges(&self, class: CycleClass) -> Vec<(u32, Edge)> {
         let starts = self
             .edges()
-            .filter(|(_, edge)| edge.dep() == class.first_dep());
+            .filter(|(_, edge)| edge.dep() == class.required_dep());
         match class {
             // A cycle may also leave a read-only transaction by a session edge.
-            Class::GUpdate => {
+            CycleClass::GUpdate => {
                 let begins = |(from, edge): &(u32, Edge)| {
-                    edge.dep() == class.first_dep() || self.only_reads[*from as usize]
+                    edge.dep() == class.required_dep() || self.only_reads[*from as usize]
                 };
                 self.edges().filter(begins).collect()
             }
-            Class::GSingle | Class::GNonadjacent => {
-                let closed = self.nonadjacent_components();
+            CycleClass::GSingle | CycleClass::GNonadjacent => {
+                let closed = self.nonadjacent_rw_components();
                 let within = |&(from, edge): &(u32, Edge)| {
                     closed[2 * from as usize] == closed[2 * edge.target() as usize + 1]
                 };
@@ -224,7 +230,7 @@ impl Component<'_> {
     /// The components of the product graph that forbids adjacent anti-dependencies. Vertex `v` is
     /// split into `2v + 1`, entered by an anti-dependency, and `2v`, entered otherwise. This
     /// decides snapshot isolation in linear time (Cerone and Gotsman 2018, theorem 4.1).
-    fn nonadjacent_components(&self) -> Vec<u32> {
+    fn nonadjacent_rw_components(&self) -> Vec<u32> {
         let product = Graph::build(2 * self.graph.len(), |edges| {
             for from in (0..).take(self.graph.len()) {
                 for edge in self.graph.outgoing(from) {
@@ -249,9 +255,9 @@ impl Component<'_> {
 
     /// Finds a cycle of two or three transactions with one real-time edge. Nearly all real-time
     /// anomalies are this short, and this search avoids traversing the dense real-time order.
-    fn short_cycle(
+    fn find_short_realtime_cycle(
         &self,
-        class: Class,
+        class: CycleClass,
         limits: &mut Limits<'_>,
     ) -> Result<Option<Cycle>, Exhausted> {
         let before = |a: u32, b: u32| {
@@ -261,25 +267,25 @@ impl Component<'_> {
         let is_data = |edge: &Edge| edge.dep() <= Dep::Rw;
         for (a, edge) in self
             .edges()
-            .filter(|(_, edge)| edge.dep() == class.first_dep())
+            .filter(|(_, edge)| edge.dep() == class.required_dep())
         {
-            limits.charge(1)?;
-            if class.accepts(0) && before(edge.target(), a) {
+            limits.charge_visits(1)?;
+            if class.is_accepting_mode(0) && before(edge.target(), a) {
                 let steps = vec![(a, edge.dep()), (edge.target(), Dep::Realtime)];
-                return Ok(Some(self.txn_cycle(steps)));
+                return Ok(Some(self.to_txn_cycle(steps)));
             }
         }
         for (a, first) in self.edges().filter(|(_, edge)| is_data(edge)) {
             let next = self.graph.outgoing(first.target());
-            limits.charge(next.len())?;
+            limits.charge_visits(next.len())?;
             if limits.is_exceeded() {
                 return Ok(None);
             }
             for second in next.iter().filter(|edge| is_data(edge)) {
                 let (b, c) = (first.target(), second.target());
-                if class.has_triangle(first.dep(), second.dep()) && before(c, a) {
+                if class.forms_cycle_with_realtime(first.dep(), second.dep()) && before(c, a) {
                     let steps = vec![(a, first.dep()), (b, second.dep()), (c, Dep::Realtime)];
-                    return Ok(Some(self.txn_cycle(steps)));
+                    return Ok(Some(self.to_txn_cycle(steps)));
                 }
             }
         }
@@ -287,7 +293,7 @@ impl Component<'_> {
     }
 
     /// Converts a cycle of vertices into one of transactions, starting at the earliest.
-    fn txn_cycle(&self, steps: Vec<(u32, Dep)>) -> Cycle {
+    fn to_txn_cycle(&self, steps: Vec<(u32, Dep)>) -> Cycle {
         let txn = |(vertex, dep): (u32, Dep)| (self.txns[vertex as usize], dep);
         let mut steps: Vec<(u32, Dep)> = steps.into_iter().map(txn).collect();
         let earliest = (0..steps.len()).min_by_key(|&at| steps[at].0);
@@ -298,12 +304,14 @@ impl Component<'_> {
 
 struct CycleSearch<'c> {
     component: &'c Component<'c>,
-    class: Class,
-    /// The round in which each state (vertex and mode) was last reached; `from` has the edge used.
+    class: CycleClass,
+    /// The search round in which each state (vertex and mode) was last reached; `from` holds the
+    /// edge that reached it.
     rounds: Vec<u32>,
     from: Vec<Edge>,
     round: u32,
-    /// The states at the current distance; `next` has those one step further.
+    /// The breadth-first search states at the current distance; `next` holds those at the next
+    /// distance.
     frontier: Vec<u32>,
     next: Vec<u32>,
     /// For classes with one anti-dependency: a topological rank that never increases along other
@@ -312,10 +320,10 @@ struct CycleSearch<'c> {
 }
 
 impl<'c> CycleSearch<'c> {
-    fn new(component: &'c Component<'c>, class: Class) -> CycleSearch<'c> {
+    fn new(component: &'c Component<'c>, class: CycleClass) -> CycleSearch<'c> {
         let states = component.graph.len() * class.mode_count() as usize;
         let ranks = match class {
-            Class::GSingle | Class::GMonotonic => {
+            CycleClass::GSingle | CycleClass::GMonotonic => {
                 let others = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Session, Dep::Realtime]);
                 component.graph.components(others).of
             }
@@ -379,7 +387,7 @@ impl<'c> CycleSearch<'c> {
         Ok(match best {
             Some(steps) => SearchOutcome::Found {
                 is_shortest,
-                cycle: self.component.txn_cycle(steps),
+                cycle: self.component.to_txn_cycle(steps),
             },
             None if limits.is_exceeded() => SearchOutcome::GaveUp,
             None => SearchOutcome::None,
@@ -434,14 +442,14 @@ impl<'c> CycleSearch<'c> {
     }
 
     fn may_close_cycle(&self, vertex: u32, begin: u32) -> bool {
-        if self.class == Class::GUpdate && self.component.only_reads[vertex as usize] {
+        if self.class == CycleClass::GUpdate && self.component.only_reads[vertex as usize] {
             return false;
         }
         self.ranks.is_empty() || self.ranks[vertex as usize] >= self.ranks[begin as usize]
     }
 
-    /// Adds the states reached through set vertices, at no cost in distance. Returns the edge that
-    /// reaches `begin`, if any.
+    /// Extends the frontier through auxiliary set vertices, which do not count as steps. Returns
+    /// the edge that reaches `begin`, if any.
     fn expand_set_vertices(
         &mut self,
         (begin, second): (u32, u32),
@@ -456,11 +464,11 @@ impl<'c> CycleSearch<'c> {
                 continue;
             }
             let edges = self.component.graph.outgoing(vertex);
-            limits.charge(edges.len())?;
+            limits.charge_visits(edges.len())?;
             for edge in edges {
                 let target = edge.target();
                 if target == begin {
-                    if self.class.accepts(mode) {
+                    if self.class.is_accepting_mode(mode) {
                         return Ok(Some(Edge::new(state, Dep::Pass)));
                     }
                 } else if target != second && self.may_close_cycle(target, begin) {
@@ -491,14 +499,14 @@ impl<'c> CycleSearch<'c> {
                 continue;
             }
             let edges = component.graph.outgoing(vertex);
-            limits.charge(edges.len())?;
+            limits.charge_visits(edges.len())?;
             for edge in edges {
                 let Some(mode) = self.class.next_mode(mode, edge.dep()) else {
                     continue;
                 };
                 let target = edge.target();
                 if target == begin {
-                    if self.class.accepts(mode) {
+                    if self.class.is_accepting_mode(mode) {
                         return Ok(Some(Edge::new(state, edge.dep())));
                     }
                 } else if target != second && self.may_close_cycle(target, begin) {

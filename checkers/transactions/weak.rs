@@ -26,18 +26,18 @@ mod explain;
 mod query;
 mod ready;
 
-pub(crate) use query::{Order, Visibility, VisibilityQuery};
-pub(crate) use ready::Ready;
+pub(crate) use query::{VersionOrder, Visibility, VisibilityQuery};
+pub(crate) use ready::TopoSort;
 
 use verdict::{Budget, Exhausted};
 
 use self::explain::Explainer;
 use self::query::{Constraint, Step, StepReason};
-use super::anomalies::Needs;
+use super::anomalies::OrderKind;
 use super::cycles;
 use super::dsg::Dsg;
 use super::graph::{Dep, Graph};
-use super::id::number;
+use super::id::to_id;
 use super::input::{NEVER, Transactions};
 use super::registers::{INIT, Registers};
 use super::report::Report;
@@ -48,30 +48,32 @@ pub(crate) enum Outcome {
     /// The history violates the level: each step must commit before the next, and the last before
     /// the first.
     Violated(Vec<Step>),
-    /// Read dependencies and the applicable orders already form a cycle, which is reported as G1c.
+    /// Read dependencies and session or real-time order already form a cycle, which is reported as
+    /// G1c.
     Cyclic,
 }
 
-/// Reports a violation of the level, if there is one other than G1c, under the weakest order that
-/// shows it. Fails if the budget is exhausted.
+/// Reports a violation of the level, other than G1c, with the weakest ordering constraint (data,
+/// session or real-time) that shows it. Fails if the budget is exhausted.
 pub(crate) fn report_violation(
     txns: &Transactions<'_>,
     query: VisibilityQuery<'_>,
     budget: &Budget,
     report: &mut Report,
 ) -> Result<(), Exhausted> {
-    let Outcome::Violated(steps) = check(query, budget)? else {
+    let Outcome::Violated(steps) = check_visibility(query, budget)? else {
         return Ok(());
     };
-    let mut weaker = Needs::ALL.into_iter().filter(|&needs| needs < query.needs);
+    let mut weaker = OrderKind::ALL
+        .into_iter()
+        .filter(|&needs| needs < query.needs);
     // If a weaker check runs out of budget, the violation under the requested order still stands.
-    let weakest =
-        weaker.find_map(
-            |needs| match check(VisibilityQuery { needs, ..query }, budget) {
-                Ok(Outcome::Violated(steps)) => Some((needs, steps)),
-                _ => None,
-            },
-        );
+    let weakest = weaker.find_map(|needs| {
+        match check_visibility(VisibilityQuery { needs, ..query }, budget) {
+            Ok(Outcome::Violated(steps)) => Some((needs, steps)),
+            _ => None,
+        }
+    });
     let (needs, steps) = weakest.unwrap_or((query.needs, steps));
     let explainer = Explainer {
         txns,
@@ -80,16 +82,16 @@ pub(crate) fn report_violation(
         order: query.order,
     };
     let example = explainer.explain_violation(query.sees, needs, &steps);
-    report.add(query.sees.base().with(needs), 1, example);
+    report.add(query.sees.anomaly_kind().under(needs), 1, example);
     Ok(())
 }
 
-/// Checks the history under exactly the order `query.needs`.
-fn check(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
-    if (query.sees, query.needs) == (Visibility::Past, Needs::Data) {
-        return check_sessionless(query, budget);
+/// Checks the visibility axiom with exactly the ordering constraints in `query.needs`.
+fn check_visibility(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
+    if (query.sees, query.needs) == (Visibility::Past, OrderKind::Data) {
+        return check_without_session_order(query, budget);
     }
-    let in_sessions = query.needs > Needs::Data;
+    let in_sessions = query.needs > OrderKind::Data;
     let Some(positions) = ready::topological_positions(query.registers, in_sessions, budget)?
     else {
         return Ok(Outcome::Cyclic);
@@ -104,18 +106,23 @@ fn check(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhaust
     check_constraints(query, &positions, found, budget)
 }
 
-/// Checks causality without session order. Tries the faster check with session order first, because
-/// success there implies success here.
-fn check_sessionless(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
-    let needs = Needs::Process;
+/// Checks causal consistency without session order. Tries the faster check with session order
+/// first, which is stricter.
+fn check_without_session_order(
+    query: VisibilityQuery<'_>,
+    budget: &Budget,
+) -> Result<Outcome, Exhausted> {
+    let needs = OrderKind::Process;
     let keeps_sessions = query.order.is_none_or(|order| order.keeps_sessions);
-    if keeps_sessions && check(VisibilityQuery { needs, ..query }, budget)? == Outcome::Satisfied {
+    if keeps_sessions
+        && check_visibility(VisibilityQuery { needs, ..query }, budget)? == Outcome::Satisfied
+    {
         return Ok(Outcome::Satisfied);
     }
     match ready::topological_positions(query.registers, false, budget)? {
         None => Ok(Outcome::Cyclic),
         Some(positions) => {
-            let found = causal::derive_sessionless(query.registers, budget)?;
+            let found = causal::derive_without_session_order(query.registers, budget)?;
             check_constraints(query, &positions, found, budget)
         }
     }
@@ -149,7 +156,11 @@ fn check_constraints(
 
 /// Finds a constraint that contradicts the known version order, preferring one that comes from a
 /// direct read.
-fn check_version_order(registers: &Registers, order: Order<'_>, found: &[Constraint]) -> Outcome {
+fn check_version_order(
+    registers: &Registers,
+    order: VersionOrder<'_>,
+    found: &[Constraint],
+) -> Outcome {
     let missed = |before: &Constraint| {
         let reads = registers.reads(before.reader).iter();
         let mut reads = reads.filter(|read| read.writer == before.second);
@@ -202,19 +213,19 @@ fn find_constraint_cycle(
                 }
             }
             let previous = registers.previous[txn as usize];
-            if query.needs > Needs::Data && previous != NEVER {
+            if query.needs > OrderKind::Data && previous != NEVER {
                 edges.add(previous, txn, Dep::Session);
             }
         }
     });
-    let nothing_after = number(registers.len());
+    let nothing_after = to_id(registers.len());
     let after = match query.needs {
-        Needs::Realtime => query.after.to_vec(),
+        OrderKind::Realtime => query.after.to_vec(),
         _ => vec![nothing_after; registers.len()],
     };
     let dsg = Dsg { graph, after };
     budget.hold(registers.heap_bytes() + dsg.graph.heap_bytes() + 12 * found.len() as u64)?;
-    let cycles = cycles::find(&dsg, budget);
+    let cycles = cycles::find_all(&dsg, budget);
     let shortest = cycles.found.iter();
     let shortest = shortest.min_by_key(|found| (found.cycle.steps.len(), found.anomaly));
     let Some(shortest) = shortest else {

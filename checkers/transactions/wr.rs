@@ -16,10 +16,10 @@ mod witness;
 
 use history::History;
 
-use crate::anomalies::Needs;
+use crate::anomalies::OrderKind;
 use crate::dsg::Dsg;
 use crate::graph::{Dep, Edges, Graph};
-use crate::id::number;
+use crate::id::to_id;
 use crate::input::{NEVER, Ties, Transactions};
 use crate::registers::{INIT, Malformed, Registers};
 use crate::report::{Criterion, Report, SESSION_ORDER, metrics, with_counts};
@@ -33,8 +33,8 @@ use verdict::{
 
 use explain::Explainer;
 use order::OrderOutcome;
-use points::{OrderQuery, Points};
-use versions::{LINEARIZABLE_KEYS, SEQUENTIAL_KEYS, Sources, Versions, WFR_KEYS};
+use points::{OrderQuery, TxnModel};
+use versions::{Assumptions, LINEARIZABLE_KEYS, SEQUENTIAL_KEYS, Versions, WFR_KEYS};
 
 /// Checks read-write register transactions against an isolation level.
 pub struct Wr;
@@ -115,11 +115,11 @@ impl Checker for Wr {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let txns = match Transactions::non_empty(history) {
+        let txns = match Transactions::of_non_empty(history) {
             Ok(txns) => txns,
             Err(reason) => return Checked::unknown(reason),
         };
-        match check(&txns, budget) {
+        match check_level(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
                 Checked::unknown(Reason::Coverage(malformed.to_string()))
@@ -133,7 +133,7 @@ impl Checker for Wr {
 
     fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
         let txns = Transactions::of(history).ok();
-        let found = txns.and_then(|txns| check(&txns, budget).ok());
+        let found = txns.and_then(|txns| check_level(&txns, budget).ok());
         found.map(|(_, violations)| violations).unwrap_or_default()
     }
 }
@@ -150,7 +150,7 @@ enum CheckError {
 enum Method {
     Cycles,
     Visibility(Visibility),
-    Order(Points),
+    Order(TxnModel),
 }
 
 impl Method {
@@ -165,46 +165,46 @@ impl Method {
             "monotonic-atomic-view" => Method::Visibility(Visibility::Observed),
             "read-atomic" => Method::Visibility(Visibility::Read),
             "causal-cerone" => Method::Visibility(Visibility::Past),
-            "prefix" => Method::Order(Points::Two),
+            "prefix" => Method::Order(TxnModel::Two),
             "update-serializable"
             | "repeatable-read"
             | "serializable"
             | "strong-session-serializable"
-            | "strict-serializable" => Method::Order(Points::One),
-            _ => Method::Order(Points::Disjoint),
+            | "strict-serializable" => Method::Order(TxnModel::One),
+            _ => Method::Order(TxnModel::Disjoint),
         }
     }
 }
 
-struct Check<'a, 'h> {
+struct LevelCheck<'a, 'h> {
     txns: &'a Transactions<'h>,
     registers: &'a Registers,
     after: &'a [u32],
     criterion: Criterion,
-    needs: Needs,
+    needs: OrderKind,
     budget: &'a Budget,
     report: Report,
 }
 
-/// The result, and a counterexample for each forbidden anomaly.
-fn check(
+/// Checks the transactions. Returns the result, and a counterexample for each forbidden anomaly.
+fn check_level(
     txns: &Transactions<'_>,
     budget: &Budget,
 ) -> Result<(Checked, Vec<Counterexample>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let header = &txns.history.header;
-    let (criterion, sources) = (Criterion::of(header), Sources::of(header));
-    let (method, needs) = (Method::of(criterion), criterion.needs());
+    let (criterion, sources) = (Criterion::of(header), Assumptions::of(header));
+    let (method, needs) = (Method::of(criterion), criterion.strongest_order());
     let registers = Registers::of(txns)?;
     let is_order = matches!(method, Method::Order(_));
-    let in_real_time = is_order || needs == Needs::Realtime || sources.linearizable;
+    let in_real_time = is_order || needs == OrderKind::Realtime || sources.linearizable;
     let after = match in_real_time {
         true => txns.realtime_successors(Ties::of(header)),
-        false => vec![number(txns.len()); txns.len()],
+        false => vec![to_id(txns.len()); txns.len()],
     };
-    let after = keep_committed_successors(after, &registers);
-    let mut check = Check {
+    let after = drop_uncommitted_successors(after, &registers);
+    let mut check = LevelCheck {
         txns,
         registers: &registers,
         after: &after,
@@ -235,8 +235,8 @@ fn check(
 }
 
 /// Removes the real-time successors of transactions that are not known to have committed.
-fn keep_committed_successors(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
-    let none = number(after.len());
+fn drop_uncommitted_successors(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
+    let none = to_id(after.len());
     for (after, committed) in after.iter_mut().zip(&registers.committed) {
         if !committed {
             *after = none;
@@ -245,9 +245,9 @@ fn keep_committed_successors(mut after: Vec<u32>, registers: &Registers) -> Vec<
     after
 }
 
-impl Check<'_, '_> {
+impl LevelCheck<'_, '_> {
     /// Reports non-cycle anomalies and dependency cycles. Returns the number of dependencies.
-    fn check_cycles(&mut self, method: Method, sources: Sources) -> Result<u64, Exhausted> {
+    fn check_cycles(&mut self, method: Method, sources: Assumptions) -> Result<u64, Exhausted> {
         let is_needed = matches!(method, Method::Order(_)) || sources.any_declared();
         let versions = is_needed.then(|| {
             let session = &self.txns.session;
@@ -262,19 +262,19 @@ impl Check<'_, '_> {
         self.budget
             .hold(held + dsg.graph.heap_bytes() + 16 * self.txns.len() as u64)?;
         self.budget.spend(dsg.graph.edge_count() as u64)?;
-        let cycles = cycles::find(&dsg, self.budget);
+        let cycles = cycles::find_all(&dsg, self.budget);
         let explainer = Explainer {
             txns: self.txns,
             registers: self.registers,
             versions: versions.as_ref(),
         };
-        for (&base, cases) in &self.registers.cases {
-            let example = explainer.explain_case(base, &cases.first);
-            self.report.add(base.into(), cases.count, example);
+        for (&kind, cases) in &self.registers.cases {
+            let example = explainer.explain_instance(kind, &cases.first);
+            self.report.add(kind.into(), cases.count, example);
         }
         if let Some(versions) = &versions {
-            for (base, count, example) in explainer.version_anomalies(versions, sources) {
-                self.report.add(base.into(), count, example);
+            for (kind, count, example) in explainer.version_anomalies(versions, sources) {
+                self.report.add(kind.into(), count, example);
             }
         }
         let txns = self.txns;
@@ -289,7 +289,10 @@ impl Check<'_, '_> {
     /// Decides a weak level exactly, by its visibility axiom.
     fn check_visibility(&mut self, sees: Visibility) -> Result<(), Exhausted> {
         // Skip the check if the level allows this anomaly under the orders that apply.
-        if !self.criterion.forbids(sees.base().with(self.needs)) {
+        if !self
+            .criterion
+            .forbids(sees.anomaly_kind().under(self.needs))
+        {
             return Ok(());
         }
         let query = weak::VisibilityQuery {
@@ -303,15 +306,16 @@ impl Check<'_, '_> {
         weak::report_violation(self.txns, query, self.budget, &mut self.report)
     }
 
-    /// Searches for a transaction order. Returns the reason if the level remains undecided.
-    fn check_order(&mut self, points: Points) -> Option<Reason> {
+    /// Searches for a transaction order that explains all reads. Returns the reason for `unknown`
+    /// if that does not decide the level.
+    fn check_order(&mut self, points: TxnModel) -> Option<Reason> {
         let query = OrderQuery {
             registers: self.registers,
             points,
             needs: self.needs,
             after: self.after,
         };
-        let found = order::find(query, self.budget);
+        let found = order::find_order(query, self.budget);
         if let OrderOutcome::Order(order) = &found {
             let is_explained = witness::is_valid_order(query, order);
             assert!(is_explained, "an order explains what was read");
@@ -326,14 +330,14 @@ impl Check<'_, '_> {
         if self.report.is_conclusive(self.criterion) {
             return None;
         }
-        let base = points.base();
+        let kind = points.anomaly_kind();
         if let OrderOutcome::None(txns) = &found
-            && self.criterion.forbids(base.with(self.needs))
+            && self.criterion.forbids(kind.under(self.needs))
         {
             let (subset, needs) = witness::minimal_subset(query, txns, self.budget);
-            let query = subset.query(OrderQuery { needs, ..query });
-            let example = explain::explain_no_order(self.txns, &subset, query);
-            self.report.add(base.with(needs), 1, example);
+            let query = subset.restrict_query(OrderQuery { needs, ..query });
+            let example = explain::explain_unorderable_txns(self.txns, &subset, query);
+            self.report.add(kind.under(needs), 1, example);
             return None;
         }
         Some(self.undecided_reason(&found, points, limit))
@@ -343,7 +347,7 @@ impl Check<'_, '_> {
     fn undecided_reason(
         &self,
         found: &OrderOutcome,
-        points: Points,
+        points: TxnModel,
         limit: Option<Exhausted>,
     ) -> Reason {
         let (text, limit) = match found {
@@ -353,9 +357,9 @@ impl Check<'_, '_> {
             ),
             OrderOutcome::None(_) => {
                 let level = match points {
-                    Points::One => "serializable",
-                    Points::Disjoint => "snapshot isolated",
-                    Points::Two => "prefix consistent",
+                    TxnModel::One => "serializable",
+                    TxnModel::Disjoint => "snapshot isolated",
+                    TxnModel::Two => "prefix consistent",
                 };
                 let text =
                     format!("the history is not {level}, which would have implied this level");
@@ -390,7 +394,7 @@ impl Check<'_, '_> {
 }
 
 fn dependency_graph(registers: &Registers, versions: Option<&Versions<'_>>) -> Graph {
-    let (sets, add_versions) = versions.map(Versions::dependencies).unzip();
+    let (sets, add_versions) = versions.map(Versions::dependency_edge_builder).unzip();
     Graph::build(registers.len() + sets.unwrap_or(0), |edges: &mut Edges| {
         for txn in (0..).take(registers.len()) {
             let previous = registers.previous[txn as usize];

@@ -27,7 +27,7 @@ impl Format for Awdit {
     fn recognises(&self, begin: &[u8]) -> bool {
         let mut lines = begin.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
         let first = lines.find(|line| !line.is_empty());
-        first.is_some_and(|line| matches!(parse(line), Ok(Some(_))))
+        first.is_some_and(|line| matches!(parse_line(line), Ok(Some(_))))
     }
 }
 
@@ -37,7 +37,7 @@ enum ParsedLine {
     EndOfSession,
 }
 
-fn parse(line: &[u8]) -> Result<Option<ParsedLine>, (usize, &'static str)> {
+fn parse_line(line: &[u8]) -> Result<Option<ParsedLine>, (usize, &'static str)> {
     let all = |mark: u8| line.len() >= 3 && line.iter().all(|&byte| byte == mark);
     let kind = match line.first() {
         None => return Ok(None),
@@ -61,13 +61,13 @@ impl Reader for Awdit {
     fn read(&self, source: &mut Source<'_>, _: &Options) -> Result<History, Error> {
         let mut builder = HistoryBuilder::new(Header::new(TXN, &[]));
         let (mut session, mut start) = (0, 0);
-        while let Some(line) = source.line()? {
+        while let Some(line) = source.peek_line()? {
             source.check_memory(builder.heap_bytes())?;
-            let text = source.text()[..line.len].trim_ascii_end();
-            match parse(text) {
+            let text = source.buffered()[..line.len].trim_ascii_end();
+            match parse_line(text) {
                 Ok(None) => {}
                 Ok(Some(ParsedLine::Mop(kind, key, value))) => {
-                    push(builder.values(), kind, key, value)
+                    push_mop(builder.values(), kind, key, value)
                 }
                 Ok(Some(end)) => {
                     commit_txn(&mut builder, session, &mut start)?;
@@ -75,19 +75,21 @@ impl Reader for Awdit {
                 }
                 Err((at, expected)) => {
                     let found = crate::syntax::excerpt(&text[at..]);
-                    return Err(source.malformed(at, format!("expected {expected}, found {found}")));
+                    return Err(
+                        source.syntax_error(at, format!("expected {expected}, found {found}"))
+                    );
                 }
             }
-            source.take(line.len_with_newline());
+            source.consume(line.len_with_newline());
         }
         commit_txn(&mut builder, session, &mut start)?;
         let mut history = builder.finish();
-        history.declare_no_real_time();
+        history.disable_realtime_order();
         Ok(history)
     }
 }
 
-pub(super) fn push(values: &mut Values, kind: MopKind, key: i64, value: i64) {
+pub(super) fn push_mop(values: &mut Values, kind: MopKind, key: i64, value: i64) {
     let mut word = |number: i64| {
         let packed = values.pack_integer(i128::from(number));
         values.word_of_packed(packed)
@@ -100,8 +102,8 @@ pub(super) fn push(values: &mut Values, kind: MopKind, key: i64, value: i64) {
 fn commit_txn(builder: &mut HistoryBuilder, session: u64, start: &mut usize) -> Result<(), Error> {
     if builder.values().mops_len() > *start {
         let txn = builder.values().end_txn(*start);
-        let process = builder.process_id(&Process::Number(session));
-        builder.append_completed(process, Kind::Ok, txn)?;
+        let process = builder.intern_process(&Process::Number(session));
+        builder.append_completion_only_txn(process, Kind::Ok, txn)?;
         *start = builder.values().mops_len();
     }
     Ok(())

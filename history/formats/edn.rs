@@ -27,6 +27,6 @@ impl Format for Edn {
 
 impl Reader for Edn {
     fn read(&self, source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
-        ops::read(source, Dialect::Edn, options)
+        ops::read_history(source, Dialect::Edn, options)
     }
 }

@@ -45,12 +45,12 @@ impl Reader for Etcd {
     }
 }
 
-pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read, Error> {
+pub(super) fn read_client_files(files: &[PathBuf], options: &Options) -> Result<Read, Error> {
     let mut operations = Operations::default();
     let mut damage = None;
     for file in files {
         let mut source = Source::open(file)?;
-        source.limit(options.bytes_max);
+        source.set_memory_limit(options.bytes_max);
         operations.read(&mut source).map_err(|error| {
             let mut parts = file.iter().rev().map(|part| part.display().to_string());
             let name = parts.next().unwrap_or_default();
@@ -60,7 +60,7 @@ pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read,
                 error: Box::new(error),
             }
         })?;
-        damage = damage.or(source.damage());
+        damage = damage.or(source.take_damage());
     }
     Ok(Read::new(
         build_history(operations.all)?,
@@ -109,9 +109,9 @@ struct Txn {
     #[serde(default)]
     conditions: Option<Vec<Condition>>,
     #[serde(default)]
-    operations_on_success: Option<Vec<Part>>,
+    operations_on_success: Option<Vec<TxnOp>>,
     #[serde(default)]
-    operations_on_failure: Option<Vec<Part>>,
+    operations_on_failure: Option<Vec<TxnOp>>,
 }
 
 #[derive(Deserialize, Default)]
@@ -124,7 +124,7 @@ struct Condition {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Part {
+struct TxnOp {
     r#type: String,
     #[serde(default)]
     range: Range,
@@ -138,7 +138,7 @@ struct Part {
 #[serde(rename_all = "PascalCase", default)]
 struct Put {
     key: String,
-    value: Datum,
+    value: ValueOrHash,
     #[serde(rename = "LeaseID")]
     lease: i64,
 }
@@ -158,16 +158,16 @@ struct Lease {
 /// A value, or the hash of a long one. Puts in transactions record long values in full.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct Datum {
+struct ValueOrHash {
     value: String,
     hash: u64,
 }
 
-impl Datum {
-    fn json(&self) -> Value {
+impl ValueOrHash {
+    fn to_json(&self) -> Value {
         match self.hash {
             0 if self.value.len() < HASHED_FROM_LEN => json!(self.value),
-            0 => json!(fnv(self.value.as_bytes())),
+            0 => json!(fnv1a_hash(self.value.as_bytes())),
             hash => json!(hash),
         }
     }
@@ -176,7 +176,7 @@ impl Datum {
 /// The length in bytes from which values are hashed.
 const HASHED_FROM_LEN: usize = 20;
 
-fn fnv(bytes: &[u8]) -> u64 {
+fn fnv1a_hash(bytes: &[u8]) -> u64 {
     let hash = bytes.iter().fold(0x811c_9dc5u32, |hash, &byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
@@ -211,7 +211,7 @@ struct OpResult {
 #[serde(rename_all = "PascalCase", default)]
 struct Entry {
     key: String,
-    value: Datum,
+    value: ValueOrHash,
     mod_revision: i64,
     version: i64,
 }
@@ -223,7 +223,7 @@ struct TxnResult {
     results: Option<Vec<OpResult>>,
 }
 
-/// An operation's function, argument and result, if known.
+/// An etcd request, converted to a function, an argument, and a result or error.
 struct ImportedOp {
     time: (u64, u64),
     client: u64,
@@ -248,7 +248,7 @@ impl Operations {
         while let Some(operation) = operations.next() {
             let operation =
                 operation.map_err(|error| Error::from_json(error.line().max(1), &error))?;
-            let imported = operation.convert().map_err(|message| {
+            let imported = operation.into_imported_op().map_err(|message| {
                 let end = &text[..operations.byte_offset()];
                 let line = memchr::memchr_iter(b'\n', end).count() + 1;
                 Error::Malformed {
@@ -265,7 +265,7 @@ impl Operations {
 }
 
 impl Range {
-    fn json(&self) -> Value {
+    fn to_json(&self) -> Value {
         let mut map = json!({"key": self.start});
         let optional = [
             ("end", json!(self.end), !self.end.is_empty()),
@@ -282,13 +282,12 @@ impl Range {
     }
 }
 
-impl Part {
-    /// Converts the operation to a function name and an argument.
-    fn convert(&self) -> Result<(&'static str, Value), String> {
+impl TxnOp {
+    fn function_and_argument(&self) -> Result<(&'static str, Value), String> {
         Ok(match self.r#type.as_str() {
-            "range-operation" => ("get", self.range.json()),
+            "range-operation" => ("get", self.range.to_json()),
             "put-operation" => {
-                let mut put = json!({"key": self.put.key, "value": self.put.value.json()});
+                let mut put = json!({"key": self.put.key, "value": self.put.value.to_json()});
                 if self.put.lease != 0 {
                     put["lease"] = json!(self.put.lease);
                 }
@@ -301,16 +300,16 @@ impl Part {
 }
 
 impl Txn {
-    fn convert(&self) -> Result<(&'static str, Value), String> {
+    fn function_and_argument(&self) -> Result<(&'static str, Value), String> {
         let conditions = self.conditions.as_deref().unwrap_or_default();
         let success = self.operations_on_success.as_deref().unwrap_or_default();
         let failure = self.operations_on_failure.as_deref().unwrap_or_default();
         if let ([], [only], []) = (conditions, success, failure) {
-            return only.convert();
+            return only.function_and_argument();
         }
-        let parts = |parts: &[Part]| {
+        let parts = |parts: &[TxnOp]| {
             let parts = parts.iter().map(|part| {
-                let (f, input) = part.convert()?;
+                let (f, input) = part.function_and_argument()?;
                 Ok(json!({ f: input }))
             });
             parts.collect::<Result<Vec<Value>, String>>()
@@ -331,12 +330,16 @@ impl Txn {
 }
 
 impl Request {
-    fn convert(&self) -> Result<(&'static str, Value), String> {
+    fn function_and_argument(&self) -> Result<(&'static str, Value), String> {
         let kind = self.r#type.as_str();
         let missing = || format!("a request of type `{kind}` has no body of that type");
         match kind {
-            "range" => Ok(("get", self.range.as_ref().ok_or_else(missing)?.json())),
-            "txn" => self.txn.as_ref().ok_or_else(missing)?.convert(),
+            "range" => Ok(("get", self.range.as_ref().ok_or_else(missing)?.to_json())),
+            "txn" => self
+                .txn
+                .as_ref()
+                .ok_or_else(missing)?
+                .function_and_argument(),
             "leaseGrant" => {
                 let lease = self.lease_grant.as_ref().ok_or_else(missing)?;
                 Ok(("grant", json!({"lease": lease.id})))
@@ -353,11 +356,11 @@ impl Request {
 }
 
 impl OpResult {
-    fn json(&self, f: &str) -> Value {
+    fn to_json(&self, f: &str) -> Value {
         let entry = |entry: &Entry| {
             json!({
                 "key": entry.key,
-                "value": entry.value.json(),
+                "value": entry.value.to_json(),
                 "revision": entry.mod_revision,
                 "version": entry.version,
             })
@@ -374,12 +377,12 @@ impl OpResult {
 }
 
 impl Operation {
-    fn convert(self) -> Result<ImportedOp, String> {
-        let (f, input) = self.input.convert()?;
+    fn into_imported_op(self) -> Result<ImportedOp, String> {
+        let (f, input) = self.input.function_and_argument()?;
         let result = self.output;
         let is_known = !result.persisted && !result.partial_response && result.error.is_empty();
         let result = match (is_known, result.client_error.as_str()) {
-            (true, "") => Ok(result.json(f, &input)),
+            (true, "") => Ok(result.to_json(f, &input)),
             (true, error) => Err(error.to_owned()),
             (false, _) => Err(result.error),
         };
@@ -394,11 +397,11 @@ impl Operation {
 }
 
 impl Response {
-    fn json(&self, f: &str, input: &Value) -> Value {
+    fn to_json(&self, f: &str, input: &Value) -> Value {
         let results = self.txn.as_ref().and_then(|txn| txn.results.as_deref());
         let results = results.unwrap_or_default();
         let mut result = match (f, &self.range, &self.txn) {
-            ("get", Some(range), _) => range.json(f),
+            ("get", Some(range), _) => range.to_json(f),
             ("txn", _, Some(txn)) => {
                 let invoked = &input[if txn.failure { "failure" } else { "success" }];
                 let invoked = invoked.as_array().into_iter().flatten();
@@ -408,12 +411,12 @@ impl Response {
                 };
                 let results = invoked
                     .zip(results)
-                    .map(|(part, found)| found.json(&f_of(part)));
+                    .map(|(part, found)| found.to_json(&f_of(part)));
                 json!({"succeeded": !txn.failure, "results": results.collect::<Vec<Value>>()})
             }
             _ => results
                 .first()
-                .map_or_else(|| json!({}), |found| found.json(f)),
+                .map_or_else(|| json!({}), |found| found.to_json(f)),
         };
         if self.revision > 0 {
             result["revision"] = json!(self.revision);
@@ -465,7 +468,7 @@ mod tests {
     use super::*;
     use crate::formats::{read_bytes, read_path};
 
-    fn operation(client: u64, call: u64, input: &str, output: &str) -> String {
+    fn operation_json(client: u64, call: u64, input: &str, output: &str) -> String {
         format!(
             r#"{{
   "ClientId": {client}, "Input": {{{input}}}, "Call": {call}, "Output": {{{output}}}, "Return": {}
@@ -489,10 +492,10 @@ mod tests {
             "OperationsOnFailure": [{"Type": "range-operation", "Range": {"Start": "a", "End": "b"}}]}"#;
         let deleted = r#""Txn": {"Results": [{"Deleted": 1}]}, "Revision": 3"#;
         let text = [
-            operation(1, 10, PUT, done),
-            operation(2, 11, GET, found),
-            operation(1, 20, changes, deleted),
-            operation(3, 21, PUT, r#""Error": "timeout""#),
+            operation_json(1, 10, PUT, done),
+            operation_json(2, 11, GET, found),
+            operation_json(1, 20, changes, deleted),
+            operation_json(3, 21, PUT, r#""Error": "timeout""#),
         ];
         let read = read_bytes(text.join("\n").as_bytes()).unwrap();
         assert_eq!((read.format, read.history.len()), ("etcd", 8));
@@ -524,17 +527,17 @@ mod tests {
 
     #[test]
     fn long_values_hash_equally_in_puts_and_reads() {
-        let long = Datum {
+        let long = ValueOrHash {
             value: "foobar".repeat(4),
             hash: 0,
         };
         // The value that Go's hash/fnv computes.
-        assert_eq!(fnv(b"foobar"), 0xbf9c_f968);
-        let hashed = Datum {
+        assert_eq!(fnv1a_hash(b"foobar"), 0xbf9c_f968);
+        let hashed = ValueOrHash {
             value: String::new(),
-            hash: fnv(long.value.as_bytes()),
+            hash: fnv1a_hash(long.value.as_bytes()),
         };
-        assert_eq!(long.json(), hashed.json());
+        assert_eq!(long.to_json(), hashed.to_json());
     }
 
     #[test]
@@ -544,9 +547,9 @@ mod tests {
             std::fs::create_dir_all(directory.join(client)).unwrap();
             std::fs::write(directory.join(client).join("operations.json"), text).unwrap();
         };
-        write("client-1", &operation(1, 10, PUT, r#""Revision": 2"#));
+        write("client-1", &operation_json(1, 10, PUT, r#""Revision": 2"#));
         let not_found = r#""Range": {"Count": 0}, "Revision": 1"#;
-        write("client-2", &operation(2, 8, GET, not_found));
+        write("client-2", &operation_json(2, 8, GET, not_found));
         let history = read_path(&directory).unwrap().history;
         let functions: Vec<&str> = history.events().map(|event| event.f()).collect();
         assert_eq!(functions, ["get", "put", "get", "put"]);

@@ -6,16 +6,16 @@
 
 use rustc_hash::FxHashSet;
 
-use crate::blocks::{BlockKind, Blocks, MAGIC, byte_error, decode_error, integer};
+use crate::blocks::{BlockKind, Blocks, MAGIC, byte_error, convert_decode_error, read_big_endian};
 use crate::damage::Damage;
 use crate::error::Error;
 use crate::event::Kind;
 use crate::format::{Format, Options, Reader};
 use crate::fressian::{DecodeError, Decoded, Fressian};
 use crate::history::History;
-use crate::import::{Draft, Importer, ProcessLabel};
+use crate::import::{Importer, ProcessLabel, RawEvent};
 use crate::source::Source;
-use crate::values::{Mark, Packed, ValueRef};
+use crate::values::{Checkpoint, Packed, ValueRef};
 
 /// The Fressian tag of an operation record.
 const OP: &str = "jepsen.history.Op";
@@ -44,7 +44,7 @@ impl Reader for Jepsen {
             importer: Importer::new(&source.field_names),
             source,
         };
-        let damage = reader.read_all()?;
+        let damage = reader.read_all_ops()?;
         let importer = reader.importer;
         if let Some(damage) = damage {
             source.record_damage(damage);
@@ -63,8 +63,9 @@ struct OpReader<'t, 's, 'r> {
 }
 
 impl<'t> OpReader<'t, '_, '_> {
-    /// Reads all operations of the file. Returns the damage if some are missing.
-    fn read_all(&mut self) -> Result<Option<Damage>, Error> {
+    /// Reads all operations of the file. Returns a description of the truncation if some are
+    /// missing.
+    fn read_all_ops(&mut self) -> Result<Option<Damage>, Error> {
         let blocks = Blocks::of(self.text)?;
         let mut missing = 0;
         if let Some(history) = blocks.history_block()? {
@@ -88,10 +89,10 @@ impl<'t> OpReader<'t, '_, '_> {
     /// Reads the blocks written after the last index, and returns whether there are any. The last
     /// one may be truncated, and has neither a length nor a checksum.
     fn read_unindexed_blocks(&mut self, blocks: &Blocks<'t>) -> Result<bool, Error> {
-        let mut at = blocks.end()?;
+        let mut at = blocks.end_offset()?;
         let is_any = at < self.text.len();
         while at + blocks.header_len < self.text.len() {
-            if integer(self.text, at, 8)? == 0 {
+            if read_big_endian(self.text, at, 8)? == 0 {
                 self.read_stream(self.text, at + blocks.header_len)?;
                 break;
             }
@@ -116,14 +117,14 @@ impl<'t> OpReader<'t, '_, '_> {
             }
             BlockKind::Values => {
                 let stopped = self.read_stream(text, block.start)?;
-                stopped.map_or(Ok(0), |at| Err(decode_error(at)))
+                stopped.map_or(Ok(0), |at| Err(convert_decode_error(at)))
             }
             BlockKind::List => {
-                let count = integer(text, block.start, 8)?;
+                let count = read_big_endian(text, block.start, 8)?;
                 let mut at = block.start + 8;
                 let mut known = FxHashSet::default();
                 while at < block.end {
-                    let part = integer(text, at + 8, 4)? as u32;
+                    let part = read_big_endian(text, at + 8, 4)? as u32;
                     let of_part = blocks.get(part)?;
                     if !matches!(of_part.kind, BlockKind::Value | BlockKind::Values) {
                         return Err(byte_error(
@@ -152,8 +153,10 @@ impl<'t> OpReader<'t, '_, '_> {
     /// Reads a list of operations; `nil` is an empty list.
     fn read_list(&mut self, text: &[u8], start: usize) -> Result<(), Error> {
         let mut data = Fressian::new(text, start);
-        let Some(length) = data.list().map_err(decode_error)? else {
-            let value = data.value(self.importer.values()).map_err(decode_error)?;
+        let Some(length) = data.read_list_start().map_err(convert_decode_error)? else {
+            let value = data
+                .read_value(self.importer.values())
+                .map_err(convert_decode_error)?;
             return match value.is_null() {
                 true => Ok(()),
                 false => Err(byte_error(start, "expected a list of operations")),
@@ -162,7 +165,7 @@ impl<'t> OpReader<'t, '_, '_> {
         let mut done = 0;
         while data.has_next_item(&length, done) {
             self.check_memory(&data)?;
-            self.read_op(&mut data).map_err(decode_error)?;
+            self.read_op(&mut data).map_err(convert_decode_error)?;
             done += 1;
         }
         Ok(())
@@ -188,17 +191,17 @@ impl<'t> OpReader<'t, '_, '_> {
 
     fn read_op(&mut self, data: &mut Fressian<'_>) -> Decoded<()> {
         data.begin_event();
-        let start = data.at();
+        let start = data.offset();
         let index = self.importer.len();
-        let before = self.importer.values().mark();
-        let Some(tag) = data.tag(self.importer.values())? else {
-            return data.fail(start, "expected an operation");
+        let before = self.importer.values().checkpoint();
+        let Some(tag) = data.read_tag(self.importer.values())? else {
+            return data.error_at(start, "expected an operation");
         };
         let parsed = match (tag.name.as_str(), tag.fields) {
             (OP, 7) => self.read_record(data)?,
             ("map", 1) => self.read_map(data)?,
             (other, _) => {
-                return data.fail(start, format!("expected an operation, found `{other}`"));
+                return data.error_at(start, format!("expected an operation, found `{other}`"));
             }
         };
         let value = parsed.value.map(|value| {
@@ -206,10 +209,10 @@ impl<'t> OpReader<'t, '_, '_> {
             txn.unwrap_or(value)
         });
         let pushed = self
-            .build_draft(&parsed, value)
+            .build_raw_event(&parsed, value)
             .and_then(|draft| self.importer.push(&draft));
         if let Err(message) = pushed {
-            return data.fail(start, format!("operation {index}: {message}"));
+            return data.error_at(start, format!("operation {index}: {message}"));
         }
         // Free the temporary lists; if the value is itself in the arena, only those after it.
         let is_free = value.is_none_or(|value| value.is_txn() || value.is_scalar());
@@ -222,38 +225,38 @@ impl<'t> OpReader<'t, '_, '_> {
     /// Reads an operation record, which newer versions write with its fields in a fixed order.
     fn read_record(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
         let values = self.importer.values();
-        data.integer()?;
+        data.read_integer()?;
         let mut parsed = OpFields {
-            time: Some(data.integer()?),
-            kind: Some(data.value(values)?),
-            process: Some(data.value(values)?),
-            function: Some(data.value(values)?),
-            value: Some(data.value(values)?),
-            after: Some(values.mark()),
+            time: Some(data.read_integer()?),
+            kind: Some(data.read_value(values)?),
+            process: Some(data.read_value(values)?),
+            function: Some(data.read_value(values)?),
+            value: Some(data.read_value(values)?),
+            after: Some(values.checkpoint()),
             ..OpFields::default()
         };
-        let rest = data.value(values)?;
+        let rest = data.read_value(values)?;
         let rest = values.view(rest);
         parsed.error = rest.get("error").map(|error| error.packed());
         parsed.is_final = rest.get("final?").and_then(ValueRef::as_bool) == Some(true);
         let entries = rest.as_map().into_iter().flatten();
         parsed
             .fields
-            .extend(entries.filter_map(|(name, value)| kept_field(self.source, name, value)));
+            .extend(entries.filter_map(|(name, value)| retained_field(self.source, name, value)));
         Ok(parsed)
     }
 
     fn read_map(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
-        let start = data.at();
-        let Some(length) = data.list()? else {
-            return data.fail(start, "expected the entries of a map");
+        let start = data.offset();
+        let Some(length) = data.read_list_start()? else {
+            return data.error_at(start, "expected the entries of a map");
         };
         let values = self.importer.values();
         let mut parsed = OpFields::default();
         let mut done = 0;
         while data.has_next_item(&length, done) {
-            let key = data.value(values)?;
-            let value = Some(data.value(values)?);
+            let key = data.read_value(values)?;
+            let value = Some(data.read_value(values)?);
             match values.view(key).as_str() {
                 Some("time") => parsed.time = value.and_then(Packed::as_int),
                 Some("type") => parsed.kind = value,
@@ -266,8 +269,8 @@ impl<'t> OpReader<'t, '_, '_> {
                     parsed.is_final = value == Some(true);
                 }
                 Some(name) => {
-                    let field =
-                        value.and_then(|value| kept_field(self.source, name, values.view(value)));
+                    let field = value
+                        .and_then(|value| retained_field(self.source, name, values.view(value)));
                     parsed.fields.extend(field);
                 }
                 None => {}
@@ -277,7 +280,11 @@ impl<'t> OpReader<'t, '_, '_> {
         Ok(parsed)
     }
 
-    fn build_draft(&mut self, parsed: &OpFields, value: Option<Packed>) -> Result<Draft, String> {
+    fn build_raw_event(
+        &mut self,
+        parsed: &OpFields,
+        value: Option<Packed>,
+    ) -> Result<RawEvent, String> {
         let values = self.importer.values();
         let text = |part: Option<Packed>| {
             let part = values.view(part?);
@@ -294,20 +301,20 @@ impl<'t> OpReader<'t, '_, '_> {
             .ok_or_else(|| format!("unknown type `{kind}`; expected invoke, ok, fail or info"))?;
         let process = match (number.map(u64::try_from), process) {
             (Some(Ok(number)), _) => Some(ProcessLabel::Number(number)),
-            (_, Some(name)) => Some(self.importer.process_label(&name)),
+            (_, Some(name)) => Some(self.importer.intern_process_label(&name)),
             (_, None) => None,
         };
         let builder = self.importer.builder();
-        Ok(Draft {
+        Ok(RawEvent {
             time: parsed.time,
             process,
             kind: Some(kind),
-            function: function.map(|function| builder.function(&function)),
-            error: error.map(|error| builder.error(&error)),
+            function: function.map(|function| builder.intern_function(&function)),
+            error: error.map(|error| builder.intern_error(&error)),
             value,
             is_final: parsed.is_final,
             fields: parsed.fields.clone(),
-            ..Draft::default()
+            ..RawEvent::default()
         })
     }
 }
@@ -319,15 +326,16 @@ struct OpFields {
     process: Option<Packed>,
     function: Option<Packed>,
     value: Option<Packed>,
-    /// The arena mark just after the value; set only for records.
-    after: Option<Mark>,
+    /// The checkpoint of the value arena just after the operation's value; set only for Fressian
+    /// records.
+    after: Option<Checkpoint>,
     error: Option<Packed>,
     is_final: bool,
     fields: Vec<(usize, serde_json::Value)>,
 }
 
-/// The name index and value of a field, if it is to be kept.
-fn kept_field(
+/// The index and value of an extra field; `None` if the field is not retained.
+fn retained_field(
     source: &Source<'_>,
     name: &str,
     value: ValueRef<'_>,
@@ -362,7 +370,8 @@ mod tests {
         [&[0xca, 0xf7][..], &encode_text(name)].concat()
     }
 
-    /// Encodes an operation, defining its tag as the first one in a block does.
+    /// Encodes an operation in Fressian with an inline tag definition, like the first operation of
+    /// a block.
     fn encode_op(index: u8, kind: &str, process: u8, f: &str, value: &[u8]) -> Vec<u8> {
         let begin = [&[0xef][..], &encode_text(OP), &[7, index, index]].concat();
 
@@ -395,12 +404,12 @@ mod tests {
         file
     }
 
-    fn test_block(history: u8) -> Vec<u8> {
+    fn encode_test_map(history: u8) -> Vec<u8> {
         let reference = [&[0xef][..], &encode_text("block-ref"), &[1, history]].concat();
         [&[0xc0, 0xe6][..], &encode_keyword("history"), &reference].concat()
     }
 
-    fn write_ops() -> Vec<u8> {
+    fn encode_write_ops() -> Vec<u8> {
         [
             encode_op(0, "invoke", 3, "write", &[0xe6, 1, 2]),
             encode_op(1, "ok", 3, "write", &[0xe6, 1, 2]),
@@ -408,7 +417,7 @@ mod tests {
         .concat()
     }
 
-    fn complete_file(header_len: usize) -> Vec<u8> {
+    fn encode_sample_file(header_len: usize) -> Vec<u8> {
         let read = [
             encode_op(2, "invoke", 3, "read", &[0xf7]),
             encode_op(3, "info", 3, "read", &[0xf7]),
@@ -421,19 +430,19 @@ mod tests {
             &2u64.to_be_bytes(),
             &2u32.to_be_bytes(),
         ];
-        let (list, test) = (list.concat(), test_block(3));
-        let blocks = [(4, write_ops()), (4, read), (5, list), (2, test)];
+        let (list, test) = (list.concat(), encode_test_map(3));
+        let blocks = [(4, encode_write_ops()), (4, read), (5, list), (2, test)];
         encode_file(header_len, &blocks)
     }
 
-    fn read(file: &[u8]) -> Read {
+    fn read_file(file: &[u8]) -> Read {
         read_bytes(file).unwrap_or_else(|error| panic!("{error}"))
     }
 
     #[test]
     fn operations_are_read_from_their_blocks() {
         for header_len in [28, 14] {
-            let read = read(&complete_file(header_len));
+            let read = read_file(&encode_sample_file(header_len));
             assert_eq!((read.format, read.history.len()), ("jepsen", 4));
             let first = read.history.event(1).to_event();
             assert_eq!((first.time, first.f.as_str()), (1, "write"));
@@ -443,7 +452,7 @@ mod tests {
         }
     }
 
-    /// Before version 1 the history was one list of maps.
+    /// Before format version 1, Jepsen stored the history as one list of maps.
     #[test]
     fn operations_may_be_maps_in_one_list() {
         let map = |kind: &str, value: &[u8]| {
@@ -461,7 +470,7 @@ mod tests {
         };
         let append = [&[0xe5, 0xe7][..], &encode_keyword("append"), &[5, 6]].concat();
         let list = [&[0xe6][..], &map("invoke", &append), &map("ok", &append)].concat();
-        let read = read(&encode_file(28, &[(2, list), (2, test_block(1))]));
+        let read = read_file(&encode_file(28, &[(2, list), (2, encode_test_map(1))]));
         let op = read.history.ops().next().unwrap();
         assert_eq!(op.output().unwrap().to_json(), json!([["append", 5, 6]]));
         assert!(op.output().unwrap().as_txn().is_some());
@@ -470,12 +479,12 @@ mod tests {
     #[test]
     fn killed_run_is_read_up_to_its_last_complete_operation() {
         let nothing = vec![0xf7];
-        let mut killed = encode_file(28, &[(2, nothing), (2, test_block(1))]);
+        let mut killed = encode_file(28, &[(2, nothing), (2, encode_test_map(1))]);
         killed.extend([0; 28]);
-        killed.extend(write_ops());
+        killed.extend(encode_write_ops());
         let torn = encode_op(2, "invoke", 3, "read", &[0xf7]);
         killed.extend(&torn[..torn.len() - 3]);
-        let read = read(&killed);
+        let read = read_file(&killed);
         assert_eq!(read.history.len(), 2);
         assert_eq!(
             read.warnings,
@@ -484,8 +493,8 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_rejected_with_its_offset() {
-        let file_bytes = complete_file(28);
+    fn corrupt_file_is_rejected_with_its_offset() {
+        let file_bytes = encode_sample_file(28);
         for cut in [3, 12, 40, file_bytes.len() - 1] {
             assert!(read_bytes(&file_bytes[..cut]).is_err(), "{cut}");
         }
@@ -495,7 +504,10 @@ mod tests {
             let error = read_bytes(&flipped).expect_err("damage");
             assert!(matches!(error, Error::Binary { .. }), "{at}: {error}");
         }
-        let other = encode_file(28, &[(2, encode_text("no history")), (2, test_block(1))]);
+        let other = encode_file(
+            28,
+            &[(2, encode_text("no history")), (2, encode_test_map(1))],
+        );
         let error = read_bytes(&other).unwrap_err().to_string();
         assert_eq!(error, "byte 46: expected a list of operations");
     }

@@ -1,4 +1,4 @@
-//! Operations as JSON maps, as elle-cli takes them.
+//! Operations as JSON maps, the input format of elle-cli.
 
 use crate::error::Error;
 use crate::format::{Format, Options, Reader};
@@ -25,6 +25,6 @@ impl Format for Json {
 
 impl Reader for Json {
     fn read(&self, source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
-        ops::read(source, Dialect::Json, options)
+        ops::read_history(source, Dialect::Json, options)
     }
 }

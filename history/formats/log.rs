@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::event::Kind;
 use crate::format::{Format, Options, Reader};
 use crate::history::History;
-use crate::import::{Draft, Importer, ProcessLabel};
+use crate::import::{Importer, ProcessLabel, RawEvent};
 use crate::ops;
 use crate::source::Source;
 use crate::syntax::{Cursor, Dialect, Parsed, SyntaxError, ValueReader};
@@ -53,67 +53,69 @@ impl Reader for Log {
     fn read(&self, source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
         let mut importer = Importer::new(&source.field_names);
         let mut values = ValueReader::default();
-        while let Some(line) = source.line()? {
+        while let Some(line) = source.peek_line()? {
             source.check_memory(importer.heap_bytes())?;
-            let text = &source.text()[..line.len];
+            let text = &source.buffered()[..line.len];
             if let Some(start) = operation_start(text) {
                 // The newline terminates the last token.
                 let whole = [&text[start..], b"\n"].concat();
                 let mut cursor = Cursor::new(&whole, Dialect::Edn);
-                let read = parse_draft(&mut cursor, &mut importer, &mut values);
+                let read = parse_raw_event(&mut cursor, &mut importer, &mut values);
                 match read.and_then(|draft| importer.push_parsed(&draft, 0)) {
                     Ok(()) => {}
                     Err(SyntaxError::Invalid(invalid)) => {
-                        return Err(source.malformed(start + invalid.0, invalid.1));
+                        return Err(source.syntax_error(start + invalid.0, invalid.1));
                     }
                     Err(SyntaxError::Incomplete(expected)) => {
                         let message = format!("unexpected end of line; expected {expected}");
-                        return Err(source.malformed(line.len, message));
+                        return Err(source.syntax_error(line.len, message));
                     }
                 }
             }
-            source.take(line.len_with_newline());
+            source.consume(line.len_with_newline());
         }
         importer
             .finish(options.independent)
-            .map_err(|message| source.malformed(0, message))
+            .map_err(|message| source.syntax_error(0, message))
     }
 }
 
-fn parse_draft(
+fn parse_raw_event(
     cursor: &mut Cursor<'_>,
     importer: &mut Importer,
     values: &mut ValueReader,
-) -> Parsed<Draft> {
+) -> Parsed<RawEvent> {
     let process = match cursor.peek("a process")? {
-        b':' => importer.process_label(&cursor.name("a process")?),
-        _ => match cursor.integer_or_nil("a process")?.map(u64::try_from) {
+        b':' => importer.intern_process_label(&cursor.parse_name("a process")?),
+        _ => match cursor.parse_integer_or_nil("a process")?.map(u64::try_from) {
             Some(Ok(number)) => ProcessLabel::Number(number),
             _ => return Err(cursor.error_at(0, "a process")),
         },
     };
-    let kind = Kind::parse(&cursor.name("a type")?).unwrap_or(Kind::Info);
+    let kind = Kind::parse(&cursor.parse_name("a type")?).unwrap_or(Kind::Info);
     cursor.peek("a function")?;
-    let function = importer.builder().function(&cursor.name("a function")?);
-    let mut draft = Draft {
+    let function = importer
+        .builder()
+        .intern_function(&cursor.parse_name("a function")?);
+    let mut draft = RawEvent {
         process: Some(process),
         kind: Some(kind),
         function: Some(function),
-        ..Draft::default()
+        ..RawEvent::default()
     };
     let mut error = None;
     if let Ok(byte) = cursor.peek("a value") {
         // On a `fail` or `info`, a keyword in place of the value is the error.
         if byte == b':' && matches!(kind, Kind::Fail | Kind::Info) {
-            error = Some(cursor.name("an error")?.into_owned());
+            error = Some(cursor.parse_name("an error")?.into_owned());
         } else {
             draft.value = Some(ops::parse_value(cursor, importer.values(), values)?);
         }
     }
     if error.is_none() && cursor.peek("an error").is_ok() {
-        error = Some(cursor.rest());
+        error = Some(cursor.remaining_text());
     }
-    draft.error = error.map(|error| importer.builder().error(&error));
+    draft.error = error.map(|error| importer.builder().intern_error(&error));
     Ok(draft)
 }
 

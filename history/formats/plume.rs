@@ -4,7 +4,7 @@
 //! Sessions have no real-time order, so all events get the same timestamp. A value of 0 that no
 //! transaction writes is the initial value.
 
-use super::awdit::push;
+use super::awdit::push_mop;
 use crate::builder::{HistoryBuilder, TXN};
 use crate::error::Error;
 use crate::event::{Kind, Process};
@@ -29,14 +29,14 @@ impl Format for Plume {
     fn recognises(&self, begin: &[u8]) -> bool {
         let mut lines = begin.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
         let first = lines.find(|line| !line.is_empty());
-        first.is_some_and(|line| parse(line).is_ok())
+        first.is_some_and(|line| parse_line(line).is_ok())
     }
 }
 
 /// A line: the micro-operation's kind, then key, value, session and transaction.
 type ParsedLine = (MopKind, [i64; 4]);
 
-fn parse(line: &[u8]) -> Result<ParsedLine, (usize, &'static str)> {
+fn parse_line(line: &[u8]) -> Result<ParsedLine, (usize, &'static str)> {
     let kind = match line {
         [b'r', b'(', ..] => MopKind::Read,
         [b'w', b'(', ..] => MopKind::Write,
@@ -59,8 +59,8 @@ fn parse(line: &[u8]) -> Result<ParsedLine, (usize, &'static str)> {
     }
 }
 
-/// A run of consecutive micro-operations of one transaction.
-struct Run {
+/// Consecutive lines of the file that belong to one transaction.
+struct TxnFragment {
     session: i64,
     txn: i64,
     start: usize,
@@ -69,41 +69,41 @@ struct Run {
 impl Reader for Plume {
     fn read(&self, source: &mut Source<'_>, _: &Options) -> Result<History, Error> {
         let mut builder = HistoryBuilder::new(Header::new(TXN, &[]));
-        let mut runs: Vec<Run> = Vec::new();
+        let mut runs: Vec<TxnFragment> = Vec::new();
         let mut writes_zero = false;
-        while let Some(line) = source.line()? {
+        while let Some(line) = source.peek_line()? {
             source.check_memory(builder.heap_bytes())?;
-            let text = source.text()[..line.len].trim_ascii_end();
+            let text = source.buffered()[..line.len].trim_ascii_end();
             if !text.is_empty() {
                 let (kind, [key, value, session, txn]) =
-                    parse(text).map_err(|(at, expected)| {
+                    parse_line(text).map_err(|(at, expected)| {
                         let found = crate::syntax::excerpt(&text[at.min(text.len())..]);
-                        source.malformed(at, format!("expected {expected}, found {found}"))
+                        source.syntax_error(at, format!("expected {expected}, found {found}"))
                     })?;
-                let continues = |run: &Run| run.session == session && run.txn == txn;
+                let continues = |run: &TxnFragment| run.session == session && run.txn == txn;
                 if !runs.last().is_some_and(continues) {
                     let start = builder.values().mops_len();
-                    runs.push(Run {
+                    runs.push(TxnFragment {
                         session,
                         txn,
                         start,
                     });
                 }
                 writes_zero |= kind == MopKind::Write && value == 0;
-                push(builder.values(), kind, key, value);
+                push_mop(builder.values(), kind, key, value);
             }
-            source.take(line.len_with_newline());
+            source.consume(line.len_with_newline());
         }
-        for (session, txn) in transactions(&mut builder, &runs) {
+        for (session, txn) in assemble_txns(&mut builder, &runs) {
             let process = match u64::try_from(session) {
                 Ok(number) => Process::Number(number),
                 Err(_) => Process::Name(session.to_string()),
             };
-            let process = builder.process_id(&process);
-            builder.append_completed(process, Kind::Ok, txn)?;
+            let process = builder.intern_process(&process);
+            builder.append_completion_only_txn(process, Kind::Ok, txn)?;
         }
         let mut history = builder.finish();
-        history.declare_no_real_time();
+        history.disable_realtime_order();
         if !writes_zero {
             history.header.params.insert("initial".to_owned(), 0.into());
         }
@@ -111,9 +111,9 @@ impl Reader for Plume {
     }
 }
 
-/// The transactions with their sessions, in order of first appearance. Joins the runs of an
-/// interleaved transaction.
-fn transactions(builder: &mut HistoryBuilder, runs: &[Run]) -> Vec<(i64, Packed)> {
+/// The transactions with their sessions, in order of first appearance. Reassembles transactions
+/// whose lines are interleaved.
+fn assemble_txns(builder: &mut HistoryBuilder, runs: &[TxnFragment]) -> Vec<(i64, Packed)> {
     let values = builder.values();
     let all = values.mops_len();
     let end_of = |at: usize| runs.get(at + 1).map_or(all, |next| next.start);
@@ -129,7 +129,7 @@ fn transactions(builder: &mut HistoryBuilder, runs: &[Run]) -> Vec<(i64, Packed)
             parts => {
                 let start = values.mops_len();
                 for &part in parts {
-                    values.repeat_mops(packed(part));
+                    values.copy_mops(packed(part));
                 }
                 values.end_txn(start)
             }

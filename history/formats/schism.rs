@@ -62,20 +62,20 @@ struct Line {
 
 impl Reader for Schism {
     fn read(&self, source: &mut Source<'_>, _: &Options) -> Result<History, Error> {
-        let Some(line) = source.line()? else {
+        let Some(line) = source.peek_line()? else {
             return Err(Error::Header(
                 "the file is empty; expected a header".to_owned(),
             ));
         };
-        let header = parse_header(&source.text()[..line.len])?;
-        source.take(line.len_with_newline());
+        let header = parse_header(&source.buffered()[..line.len])?;
+        source.consume(line.len_with_newline());
         let mut builder = HistoryBuilder::new(header);
         let mut lines = LineReader::default();
         let mut index = 0;
         loop {
-            read_fast_lines(source, &mut lines, &mut index, &mut builder)?;
+            read_lines_fast(source, &mut lines, &mut index, &mut builder)?;
             source.check_memory(builder.heap_bytes())?;
-            let Some(line) = source.line()? else {
+            let Some(line) = source.peek_line()? else {
                 let history = builder.finish();
                 if !has_required_end_marker(&history) {
                     let why = "the history has no end marker: the recorder was killed, or events are missing";
@@ -83,10 +83,10 @@ impl Reader for Schism {
                 }
                 return Ok(history);
             };
-            if read_general_line(source, line, index, &mut builder)? {
+            if read_line_with_serde(source, line, index, &mut builder)? {
                 index += 1;
             }
-            source.take(line.len_with_newline());
+            source.consume(line.len_with_newline());
         }
     }
 }
@@ -98,8 +98,9 @@ fn has_required_end_marker(history: &History) -> bool {
     !is_marked || last.is_some_and(|last| last.is_observer() && last.f() == END)
 }
 
-/// Reads lines with the fast parser until one is incomplete or not in the writer's exact layout.
-fn read_fast_lines(
+/// Reads lines with the fast parser until a line is incomplete or deviates from the writer's exact
+/// layout.
+fn read_lines_fast(
     source: &mut Source<'_>,
     lines: &mut LineReader,
     index: &mut u64,
@@ -107,7 +108,7 @@ fn read_fast_lines(
 ) -> Result<(), Error> {
     let mut taken = 0;
     let mut result = Ok(());
-    while let Some(scanned) = lines.read(&source.text()[taken..], builder) {
+    while let Some(scanned) = lines.read(&source.buffered()[taken..], builder) {
         result = check_index(Some(scanned.index), *index)
             .and_then(|()| builder.append(scanned.row).map_err(Error::into_message));
         if result.is_err() {
@@ -116,25 +117,26 @@ fn read_fast_lines(
         taken += scanned.taken;
         *index += 1;
     }
-    source.take(taken);
-    result.map_err(|message| inconsistent_event(source, message))
+    source.consume(taken);
+    result.map_err(|message| inconsistent_event_error(source, message))
 }
 
 /// Reads one line with `serde_json`. Returns whether it held an event.
-fn read_general_line(
+fn read_line_with_serde(
     source: &mut Source<'_>,
     line: TextLine,
     index: u64,
     builder: &mut HistoryBuilder,
 ) -> Result<bool, Error> {
-    let text = &source.text()[..line.len];
+    let text = &source.buffered()[..line.len];
     if text.trim_ascii().is_empty() {
         return Ok(false);
     }
     let parsed: Line = match serde_json::from_slice(text) {
         Ok(parsed) => parsed,
         Err(error)
-            if (error.is_eof() || !line.ended) && ends_after(source, line.len_with_newline())? =>
+            if (error.is_eof() || !line.ended)
+                && input_ends_after(source, line.len_with_newline())? =>
         {
             let number = source.line_at(0);
             let torn = format!("line {number} is torn and was dropped ({} bytes)", line.len);
@@ -149,7 +151,7 @@ fn read_general_line(
                 .push(&into_event(parsed))
                 .map_err(Error::into_message)
         })
-        .map_err(|message| inconsistent_event(source, message))?;
+        .map_err(|message| inconsistent_event_error(source, message))?;
     Ok(true)
 }
 
@@ -161,7 +163,7 @@ fn check_index(given: Option<u64>, index: u64) -> Result<(), String> {
 }
 
 /// The error for a well-formed event that contradicts earlier ones.
-fn inconsistent_event(source: &Source<'_>, message: String) -> Error {
+fn inconsistent_event_error(source: &Source<'_>, message: String) -> Error {
     Error::Malformed {
         line: source.line_at(0),
         column: 0,
@@ -170,11 +172,11 @@ fn inconsistent_event(source: &Source<'_>, message: String) -> Error {
 }
 
 /// Whether the input ends after the next `count` bytes.
-fn ends_after(source: &mut Source<'_>, count: usize) -> Result<bool, Error> {
-    if source.text().len() == count && !source.is_at_end() {
+fn input_ends_after(source: &mut Source<'_>, count: usize) -> Result<bool, Error> {
+    if source.buffered().len() == count && !source.is_at_end() {
         source.read_more()?;
     }
-    Ok(source.text().len() == count)
+    Ok(source.buffered().len() == count)
 }
 
 fn parse_header(text: &[u8]) -> Result<Header, Error> {
@@ -234,7 +236,7 @@ mod tests {
         }
     }
 
-    fn sample() -> (Header, Vec<Event>) {
+    fn sample_history() -> (Header, Vec<Event>) {
         let header = Header::new("lock", &["stale-writes"]);
         let acquire = |time, kind, value| {
             Event::new(time, Process::Number(1), kind, "acquire", value).with_key("L")
@@ -250,7 +252,7 @@ mod tests {
     }
 
     fn sample_bytes() -> Vec<u8> {
-        let (header, events) = sample();
+        let (header, events) = sample_history();
         let mut writer = HistoryWriter::new(Vec::new(), &header).unwrap();
         for event in &events {
             writer.append(event).unwrap();
@@ -260,7 +262,7 @@ mod tests {
 
     #[test]
     fn written_history_round_trips() {
-        let (header, events) = sample();
+        let (header, events) = sample_history();
         let read = read_bytes(&sample_bytes()).unwrap();
         assert_eq!(read.history.header, header);
         assert!(read.warnings.is_empty());
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_in_the_middle_is_refused_with_its_line() {
+    fn malformed_event_is_reported_with_its_line_number() {
         let text = format!(
             "{}\n{}\n{}\n",
             r#"{"i":0,"t":0,"p":1,"type":"invoke","f":"read","value":null}"#,
@@ -361,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_and_versions_are_refused() {
+    fn unknown_formats_and_versions_are_rejected() {
         for text in ["", "hello\n"] {
             let read = read_bytes(text.as_bytes());
             assert!(matches!(read, Err(Error::Unrecognised(_))));
@@ -401,7 +403,7 @@ mod tests {
     fn writer_recovers_from_a_full_disk_without_loss() {
         let disk = Disk::default();
         disk.0.borrow_mut().0 = 300;
-        let (header, events) = sample();
+        let (header, events) = sample_history();
         let mut writer = HistoryWriter::new(disk.clone(), &header).unwrap();
         for event in &events {
             writer.append(event).unwrap();

@@ -6,16 +6,16 @@ use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
 use super::{FieldRule, IGNORE, LEADER, Mapping, MappingError, PUT_IF_ABSENT, claims, locks};
-use crate::columns::Sparse;
+use crate::columns::IdColumn;
 use crate::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, Process, classify};
 
-/// State that spans operations while field rules are applied.
+/// The new key and node columns, built while field rules are applied.
 #[derive(Default)]
-struct Columns {
+struct MappedColumns {
     keys: Vec<Option<u32>>,
     key_ids: FxHashMap<String, u32>,
     nodes: Vec<Option<u32>>,
-    /// The latest owner that each process named.
+    /// The lock owner that each process most recently specified.
     owners: FxHashMap<u32, Value>,
 }
 
@@ -30,32 +30,32 @@ impl Mapping {
         }
         let warnings = self.validate(history)?;
         let invocations: Vec<usize> = history.ops().map(|op| op.invoke.index()).collect();
-        locks::mark_refusals(history, self);
+        locks::mark_refusals_as_failed(history, self);
         if !self.fields.is_empty() {
-            self.move_fields(history, &invocations)?;
+            self.apply_field_rules(history, &invocations)?;
         }
         let mut claims = Vec::new();
         for invoke in invocations {
-            match self.target(history.event(invoke).f()) {
+            match self.mapped_function(history.event(invoke).f()) {
                 None => {}
                 Some(IGNORE) => ignore_operation(history, invoke),
-                Some(LEADER) => to_leader_observation(history, invoke)?,
+                Some(LEADER) => convert_to_leader_observation(history, invoke)?,
                 Some(PUT_IF_ABSENT) => claims.push(invoke),
-                Some(name) => history.rename(invoke, name),
+                Some(name) => history.rename_function(invoke, name),
             }
         }
         let unsolicited = history.events().filter(|event| event.is_unasked());
         let renamed =
-            unsolicited.filter_map(|event| Some((event.index(), self.target(event.f())?)));
+            unsolicited.filter_map(|event| Some((event.index(), self.mapped_function(event.f())?)));
         for (event, name) in renamed.collect::<Vec<_>>() {
-            history.rename(event, name);
+            history.rename_function(event, name);
         }
-        claims::rewrite(history, &claims);
+        claims::rewrite_as_cas(history, &claims);
         let paths = self.fields.iter().map(|rule| rule.path.clone());
         history.fields.mapped.extend(paths);
         // The reader of etcd's reports names its workload itself.
         if history.is_imported && history.header.workload != "etcd" {
-            history.header.workload = classify::workload(history).to_owned();
+            history.header.workload = classify::infer_workload(history).to_owned();
         }
         classify::rename_final_reads(history);
         Ok(warnings)
@@ -63,12 +63,12 @@ impl Mapping {
 
     /// The meaning of an operation's function after renaming.
     pub(super) fn meaning(&self, op: Op<'_>) -> Meaning {
-        let name = self.target(op.f()).unwrap_or(op.f());
+        let name = self.mapped_function(op.f()).unwrap_or(op.f());
         op.invoke.history().header.meaning(name)
     }
 
-    fn covers(&self, rule: &FieldRule, op: Op<'_>) -> bool {
-        let target = self.target(op.f());
+    fn rule_applies_to(&self, rule: &FieldRule, op: Op<'_>) -> bool {
+        let target = self.mapped_function(op.f());
         let names = [Some(""), Some(op.f()), target];
         target != Some(IGNORE) && names.contains(&Some(&rule.function))
     }
@@ -85,7 +85,10 @@ impl Mapping {
             )
         };
         for rule in &self.fields {
-            let mut ops = history.ops().filter(|op| self.covers(rule, *op)).peekable();
+            let mut ops = history
+                .ops()
+                .filter(|op| self.rule_applies_to(rule, *op))
+                .peekable();
             if ops.peek().is_none() && !rule.function.is_empty() {
                 return Err(rule.error(format!(
                     "{}; a rule for all functions starts with a dot",
@@ -109,24 +112,27 @@ impl Mapping {
             .collect())
     }
 
-    fn move_fields(
+    fn apply_field_rules(
         &self,
         history: &mut History,
         invocations: &[usize],
     ) -> Result<(), MappingError> {
         let ids = 0..history.key_count() as u32;
-        let mut columns = Columns {
+        let mut columns = MappedColumns {
             keys: history.events().map(EventRef::key_id).collect(),
             key_ids: ids
                 .map(|id| (history.key_value(id).to_json().to_string(), id))
                 .collect(),
             nodes: (0..history.len()).map(|at| history.nodes.get(at)).collect(),
-            ..Columns::default()
+            ..MappedColumns::default()
         };
         for &invoke in invocations {
             let op = history.event(invoke).op();
             let meaning = self.meaning(op);
-            let rules = self.fields.iter().filter(|rule| self.covers(rule, op));
+            let rules = self
+                .fields
+                .iter()
+                .filter(|rule| self.rule_applies_to(rule, op));
             // All paths refer to the operation as it was recorded.
             let mut moves: Vec<_> = rules.map(|rule| (rule, field_values(op, rule))).collect();
             moves.sort_by_key(|(rule, _)| rule.role != "value");
@@ -134,13 +140,13 @@ impl Mapping {
                 remove_field(history, invoke, rule, found);
             }
             for (rule, found) in &moves {
-                columns.assign(history, invoke, meaning, rule, found)?;
+                columns.assign_field(history, invoke, meaning, rule, found)?;
             }
             let op = history.event(invoke).op();
             if let Some(rule) = self.fields.iter().find(|rule| rule.role == "key")
                 && columns.keys[invoke].is_none()
                 && op.outcome() != Outcome::Fail
-                && self.target(op.f()) != Some(IGNORE)
+                && self.mapped_function(op.f()) != Some(IGNORE)
             {
                 return Err(rule.error(format!(
                     "`{0}` of event {invoke} has no key; name its field with `{0}.PATH=key`",
@@ -148,8 +154,8 @@ impl Mapping {
                 )));
             }
         }
-        history.keys = Sparse::collect(columns.keys);
-        history.nodes = Sparse::collect(columns.nodes);
+        history.keys = IdColumn::collect(columns.keys);
+        history.nodes = IdColumn::collect(columns.nodes);
         Ok(())
     }
 }
@@ -161,9 +167,9 @@ fn field_values(op: Op<'_>, rule: &FieldRule) -> FieldValues {
     [Some(op.invoke), op.completion].map(|event| event?.field(&rule.path))
 }
 
-/// Takes a mapped field out of the value, so that it is not read in two roles.
+/// Removes a mapped field from the operation's values, so that it is not interpreted twice.
 fn remove_field(history: &mut History, invoke: usize, rule: &FieldRule, found: &FieldValues) {
-    for (event, own) in history.with_partner(invoke).zip(found) {
+    for (event, own) in history.event_and_partner(invoke).zip(found) {
         // A result may replace the key or owner that the invocation had at the same path.
         let is_result =
             matches!(rule.role, "key" | "owner") && found[0].is_some() && *own != found[0];
@@ -190,8 +196,8 @@ fn remove_field(history: &mut History, invoke: usize, rule: &FieldRule, found: &
     }
 }
 
-impl Columns {
-    fn assign(
+impl MappedColumns {
+    fn assign_field(
         &mut self,
         history: &mut History,
         invoke: usize,
@@ -199,7 +205,7 @@ impl Columns {
         rule: &FieldRule,
         found: &FieldValues,
     ) -> Result<(), MappingError> {
-        let events = history.with_partner(invoke);
+        let events = history.event_and_partner(invoke);
         let first = found.iter().flatten().next();
         match (rule.role, first) {
             ("value", _) => {
@@ -219,7 +225,7 @@ impl Columns {
                 if let Some(named) = first {
                     owner.clone_from(named);
                 }
-                history.set_entry(invoke, "owner", owner.clone());
+                history.set_value_entry(invoke, "owner", owner.clone());
             }
             (IGNORE, _) | (_, None) => {}
             ("key", Some(key)) => {
@@ -250,12 +256,12 @@ impl Columns {
                 let is_ok = history.event(invoke).op().is_ok();
                 for (event, value) in events.zip([argument, found[1].as_ref().filter(|_| is_ok)]) {
                     let Some(value) = value else { continue };
-                    let (name, value) = role_entry(role, value).ok_or_else(|| {
+                    let (name, value) = value_entry_for_role(role, value).ok_or_else(|| {
                         rule.error(format!(
                             "the operation of event {invoke} has {value}; expected an integer"
                         ))
                     })?;
-                    history.set_entry(event, name, value);
+                    history.set_value_entry(event, name, value);
                 }
             }
         }
@@ -263,8 +269,8 @@ impl Columns {
     }
 }
 
-/// The map entry that stores a role's value; `None` if the value has the wrong type.
-fn role_entry(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
+/// The name and value under which a mapped field is stored; `None` if the value has the wrong type.
+fn value_entry_for_role(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
     if role == "leader" {
         return Some((role, value.clone()));
     }
@@ -283,15 +289,15 @@ fn role_entry(role: &'static str, value: &Value) -> Option<(&'static str, Value)
 
 /// Turns an operation into standalone events that no checker reads.
 fn ignore_operation(history: &mut History, invoke: usize) {
-    history.rename(invoke, "ignored");
-    for event in history.with_partner(invoke) {
+    history.rename_function(invoke, "ignored");
+    for event in history.event_and_partner(invoke) {
         history.kinds[event] = Kind::Info;
         history.partners[event] = NONE;
     }
 }
 
 /// Turns the result of an operation into a `leader` event of the observer.
-fn to_leader_observation(history: &mut History, invoke: usize) -> Result<(), MappingError> {
+fn convert_to_leader_observation(history: &mut History, invoke: usize) -> Result<(), MappingError> {
     let op = history.event(invoke).op();
     let Some(result) = op.completion.filter(|_| op.is_ok()) else {
         ignore_operation(history, invoke);
@@ -325,7 +331,7 @@ fn to_leader_observation(history: &mut History, invoke: usize) -> Result<(), Map
         history.process_names.len() - 1
     });
     ignore_operation(history, invoke);
-    history.rename(event, LEADER);
+    history.rename_function(event, LEADER);
     history.processes.set(event, process as u64);
     history.set_value(event, &view);
     Ok(())
@@ -333,15 +339,15 @@ fn to_leader_observation(history: &mut History, invoke: usize) -> Result<(), Map
 
 impl History {
     /// An event, followed by its partner if it has one.
-    pub(super) fn with_partner(&self, event: usize) -> impl Iterator<Item = usize> + use<> {
+    pub(super) fn event_and_partner(&self, event: usize) -> impl Iterator<Item = usize> + use<> {
         let partner = self.event(event).partner().map(EventRef::index);
         std::iter::once(event).chain(partner)
     }
 
     /// Sets the function of an event and of its partner.
-    pub(crate) fn rename(&mut self, event: usize, function: &str) {
+    pub(crate) fn rename_function(&mut self, event: usize, function: &str) {
         let id = self.function_names.intern(function);
-        for event in self.with_partner(event) {
+        for event in self.event_and_partner(event) {
             self.fs.set(event, id.into());
         }
     }
@@ -354,7 +360,7 @@ impl History {
     }
 
     /// Adds an entry to the value of an event. A value that is not a map becomes the entry `v`.
-    pub(super) fn set_entry(&mut self, event: usize, name: &str, entry: Value) {
+    pub(super) fn set_value_entry(&mut self, event: usize, name: &str, entry: Value) {
         let mut value = match self.event(event).value().to_json() {
             value @ (Value::Null | Value::Object(_)) => value,
             other => json!({ "v": other }),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{History, Kind, Op, Outcome, is_grant};
 
-pub(super) fn rewrite(history: &mut History, claims: &[usize]) {
+pub(super) fn rewrite_as_cas(history: &mut History, claims: &[usize]) {
     if claims.is_empty() {
         return;
     }
@@ -26,14 +26,15 @@ pub(super) fn rewrite(history: &mut History, claims: &[usize]) {
         if is_refused && let Some(event) = op.completion.map(|event| event.index()) {
             history.kinds[event] = Kind::Fail;
         }
-        history.rename(invoke, "cas");
-        for event in history.with_partner(invoke) {
+        history.rename_function(invoke, "cas");
+        for event in history.event_and_partner(invoke) {
             history.set_value(event, &json!([null, value]));
         }
     }
 }
 
-/// The value that an operation tried to write. Clients that choose it record it in the completion.
+/// The value that an operation tried to write, taken from the invocation or else from the
+/// completion.
 fn proposed_value(op: Op<'_>) -> Option<Value> {
     op.invoke.field(".value").or_else(|| {
         let completion = op.completion?;

@@ -1,13 +1,13 @@
-//! Conventions of other tools for lock operations: where the token is, and how a refusal looks.
+//! Interprets lock operations from other tools: finds their fencing tokens and detects refusals.
 
 use super::Mapping;
 use crate::{History, Kind, Meaning, Op, is_grant};
 
-/// Fields that hold a token by convention, without a mapping rule.
+/// The fields that are assumed to hold a fencing token without a mapping rule.
 const TOKENS: &[&str] = &[".token", ".fencing-token", ".value.fencing-token", ".fence"];
 
-/// Copies integer tokens into the values of a lock history, where checkers look for them.
-pub(crate) fn adopt_tokens(history: &mut History) {
+/// Copies integer fencing tokens from well-known fields to the `token` entry that checkers read.
+pub(crate) fn copy_fencing_tokens(history: &mut History) {
     let meanings = history.meanings();
     if !history.is_imported || !meanings.contains(&Meaning::Acquire) {
         return;
@@ -33,13 +33,13 @@ pub(crate) fn adopt_tokens(history: &mut History) {
         tokens.extend(token.map(|token| (target.index(), token)));
     }
     for (event, token) in tokens {
-        history.set_entry(event, "token", token);
+        history.set_value_entry(event, "token", token);
     }
 }
 
-/// Turns `ok` into `fail` where the result says that a lock operation was refused: `false`, or no
-/// handle from a service whose grants return one.
-pub(super) fn mark_refusals(history: &mut History, mapping: &Mapping) {
+/// Turns `ok` into `fail` if the result shows that a lock operation was refused: it is `false`, or
+/// it is empty although other acquires return a lock handle.
+pub(super) fn mark_refusals_as_failed(history: &mut History, mapping: &Mapping) {
     let returns_handle = |op: Op<'_>| {
         let handle = op.output().filter(|result| *result != op.input());
         let handle = handle.and_then(|result| result.as_str());

@@ -4,14 +4,14 @@ use crate::formats::{Options, read_bytes, read_bytes_with};
 use crate::{Error, History};
 use serde_json::{Value, json};
 
-fn read(text: &str) -> History {
+fn read_history(text: &str) -> History {
     let read = read_bytes(text.as_bytes());
     read.unwrap_or_else(|error| panic!("{text}: {error}"))
         .history
 }
 
-fn value(text: &str) -> Value {
-    let history = read(&format!(
+fn parse_edn_value(text: &str) -> Value {
+    let history = read_history(&format!(
         "{{:type :invoke, :process 0, :f :x, :value {text}}}"
     ));
     history.event(0).value().to_json()
@@ -75,7 +75,7 @@ fn edn_values_map_to_their_closest_json_equivalent() {
             json!([["r", "x", null], ["w", "y", [1, 2]]]),
         ),
     ] {
-        assert_eq!(value(text), expected, "{text}");
+        assert_eq!(parse_edn_value(text), expected, "{text}");
     }
 }
 
@@ -89,17 +89,20 @@ fn operations_may_be_in_a_list_or_at_top_level() {
         format!("({ops}) ; the end"),
         format!("[{tagged}]"),
     ] {
-        assert!(read(&text).ops().next().unwrap().is_ok(), "{text}");
+        assert!(read_history(&text).ops().next().unwrap().is_ok(), "{text}");
     }
     let json = r#"{"type":"invoke","f":"read","process":0}{"type":"ok","f":"read","process":0}"#;
-    assert_eq!(read(json).len(), 2);
-    assert_eq!(read(&format!("[{}]", json.replace("}{", "},\n{"))).len(), 2);
-    assert_eq!(read("[]").len(), 0);
+    assert_eq!(read_history(json).len(), 2);
+    assert_eq!(
+        read_history(&format!("[{}]", json.replace("}{", "},\n{"))).len(),
+        2
+    );
+    assert_eq!(read_history("[]").len(), 0);
 }
 
 #[test]
 fn omitted_fields_are_taken_from_the_invocation() {
-    let history = read(
+    let history = read_history(
         "{:type :invoke :f :cas :value [1 2] :process 0 :time 7}
          {:type :info :f :cas :value :timed-out :error [:net \"down\"] :process 0 :time 5}
          {:type :invoke :f :write :value 3 :process 0}
@@ -119,7 +122,7 @@ fn omitted_fields_are_taken_from_the_invocation() {
 
 #[test]
 fn an_operation_without_a_process_has_a_session_of_its_own() {
-    let history = read(
+    let history = read_history(
         "{:type :invoke :value [[:append 1 1] [:r 2 nil]]}
          {:type :invoke :value [[:append 1 2] [:r 2 nil]]}
          {:type :ok :value [[:append 1 1] [:r 2 [5]]]}
@@ -143,7 +146,7 @@ fn jepsen_independent_pairs_are_split_into_key_and_value() {
         {:type :ok :f :read :value [:x 3] :process 0}
         {:type :info :f :kill :value nil :process :nemesis}
         {:type :invoke :f :cas :value [:y [1 2]] :process 1}";
-    let history = read(text);
+    let history = read_history(text);
     let event = history.event(3);
     assert_eq!(event.key().unwrap().as_str(), Some("y"));
     assert_eq!(event.value().to_json(), json!([1, 2]));
@@ -157,7 +160,7 @@ fn jepsen_independent_pairs_are_split_into_key_and_value() {
     };
     assert!(keyed(false).unwrap().history.event(1).key().is_none());
     let other = text.replace("[:y [1 2]]", "7");
-    assert!(read(&other).event(1).key().is_none());
+    assert!(read_history(&other).event(1).key().is_none());
 }
 
 fn error_message(text: &str) -> String {
@@ -165,7 +168,7 @@ fn error_message(text: &str) -> String {
 }
 
 #[test]
-fn errors_give_position_and_expectation() {
+fn syntax_errors_state_position_and_expected_token() {
     for (text, expected) in [
         (
             "{:type :okay}",
@@ -210,7 +213,7 @@ fn errors_give_position_and_expectation() {
         "[".repeat(100_000),
         "]".repeat(100_000)
     );
-    assert_eq!(read(&skipped).len(), 1);
+    assert_eq!(read_history(&skipped).len(), 1);
     assert!(matches!(
         read_bytes(b"{:type :ok :f :\xff :process 1}"),
         Err(Error::Malformed { .. })
@@ -229,7 +232,7 @@ fn input_spanning_many_chunks_is_read_correctly() {
         );
     }
     text += "]";
-    let history = read(&text);
+    let history = read_history(&text);
     assert_eq!(history.len(), 40_000);
     for (i, op) in history.ops().enumerate() {
         let txn = op.output().unwrap().as_txn().unwrap();

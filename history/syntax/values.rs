@@ -1,6 +1,6 @@
 //! Values of EDN and JSON, read straight into packed values.
 
-use super::{Cursor, Dialect, Parsed, ends_atom};
+use super::{Cursor, Dialect, Parsed, is_delimiter};
 use crate::values::{Packed, Values};
 
 const DEPTH_MAX: usize = 128;
@@ -28,20 +28,20 @@ impl ValueReader {
         let byte = cursor.peek("a value")?;
         let is_edn = cursor.dialect == Dialect::Edn;
         match byte {
-            b'"' => Ok(values.pack_str(&cursor.string()?)),
+            b'"' => Ok(values.pack_str(&cursor.parse_string()?)),
             b'[' => self.parse_list(cursor, values, depth, b']'),
             b'{' => self.parse_map(cursor, values, depth),
             b'(' if is_edn => self.parse_list(cursor, values, depth, b')'),
-            b':' if is_edn => Ok(values.pack_str(&cursor.name("a keyword")?)),
-            b'\\' if is_edn => Ok(values.pack_str(&cursor.character()?)),
-            b'#' if is_edn => self.dispatched_value(cursor, values, depth),
+            b':' if is_edn => Ok(values.pack_str(&cursor.parse_name("a keyword")?)),
+            b'\\' if is_edn => Ok(values.pack_str(&cursor.parse_character()?)),
+            b'#' if is_edn => self.parse_hash_form(cursor, values, depth),
             b'^' if is_edn => {
-                cursor.take();
+                cursor.advance();
                 cursor.skip_value()?;
                 self.parse_value(cursor, values, depth + 1)
             }
             b'0'..=b'9' | b'-' | b'+' => parse_number(cursor, values),
-            _ if ends_atom(byte) => Err(cursor.syntax_error("a value")),
+            _ if is_delimiter(byte) => Err(cursor.syntax_error("a value")),
             _ => parse_symbol(cursor, values),
         }
     }
@@ -54,12 +54,12 @@ impl ValueReader {
         end: u8,
     ) -> Parsed<Packed> {
         let base = self.items.len();
-        cursor.take();
+        cursor.advance();
         while cursor.peek("a value or the end of a list")? != end {
             let item = self.parse_value(cursor, values, depth + 1)?;
             self.items.push(item);
         }
-        cursor.take();
+        cursor.advance();
         let list = values.pack_list(&self.items[base..]);
         self.items.truncate(base);
         Ok(list)
@@ -72,7 +72,7 @@ impl ValueReader {
         depth: usize,
     ) -> Parsed<Packed> {
         let base = self.items.len();
-        cursor.take();
+        cursor.advance();
         while cursor.peek("a key or the end of a map")? != b'}' {
             let key = self.parse_key(cursor, values)?;
             self.items.push(key);
@@ -80,7 +80,7 @@ impl ValueReader {
             let item = self.parse_value(cursor, values, depth + 1)?;
             self.items.push(item);
         }
-        cursor.take();
+        cursor.advance();
         let map = values.pack_map(&self.items[base..]);
         self.items.truncate(base);
         Ok(map)
@@ -90,33 +90,33 @@ impl ValueReader {
     fn parse_key(&mut self, cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
         let byte = cursor.peek("a key")?;
         if byte == b'"' || byte == b':' && cursor.dialect == Dialect::Edn {
-            return Ok(values.pack_str(&cursor.name("a key")?));
+            return Ok(values.pack_str(&cursor.parse_name("a key")?));
         }
         if cursor.dialect == Dialect::Json {
             return Err(cursor.syntax_error("a key in quotes"));
         }
-        let start = cursor.at();
+        let start = cursor.offset();
         cursor.skip_value()?;
-        let text = String::from_utf8_lossy(&cursor.text[start..cursor.at()]);
+        let text = String::from_utf8_lossy(&cursor.text[start..cursor.offset()]);
         Ok(values.pack_str(&text))
     }
 
     /// Parses a value that starts with `#`: a set, a tagged value, or a symbolic number (`##NaN`).
-    fn dispatched_value(
+    fn parse_hash_form(
         &mut self,
         cursor: &mut Cursor<'_>,
         values: &mut Values,
         depth: usize,
     ) -> Parsed<Packed> {
-        cursor.take();
-        match cursor.byte("a value")? {
+        cursor.advance();
+        match cursor.current_byte("a value")? {
             b'{' => self.parse_list(cursor, values, depth, b'}'),
             b'#' => {
-                cursor.take();
-                Ok(values.pack_str(&cursor.word("NaN, Inf or -Inf")?))
+                cursor.advance();
+                Ok(values.pack_str(&cursor.parse_identifier("NaN, Inf or -Inf")?))
             }
             _ => {
-                cursor.word("a tag")?;
+                cursor.parse_identifier("a tag")?;
                 self.parse_value(cursor, values, depth + 1)
             }
         }
@@ -125,8 +125,8 @@ impl ValueReader {
 
 /// Parses `nil`, `true`, `false`, or a symbol as a string.
 fn parse_symbol(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
-    let start = cursor.at();
-    let word = cursor.word("a value")?;
+    let start = cursor.offset();
+    let word = cursor.parse_identifier("a value")?;
     match &*word {
         "true" => Ok(Packed::bool(true)),
         "false" => Ok(Packed::bool(false)),
@@ -138,11 +138,11 @@ fn parse_symbol(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> 
 
 /// Parses a number or, in EDN, a symbol that begins with a sign.
 fn parse_number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
-    if let Some(small) = cursor.small_integer() {
+    if let Some(small) = cursor.parse_small_integer() {
         return Ok(Packed::int(i64::from(small)));
     }
-    let start = cursor.at();
-    let atom = cursor.word("a number")?;
+    let start = cursor.offset();
+    let atom = cursor.parse_identifier("a number")?;
     let is_edn = cursor.dialect == Dialect::Edn;
     let sign = usize::from(atom.starts_with(['+', '-']));
     let digits = &atom[sign..];
@@ -168,7 +168,7 @@ fn parse_number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> 
             Ok(_) => Ok(values.pack_str(&atom)),
             Err(_) => Err(invalid()),
         },
-        rest if is_fraction(rest, is_edn) => {
+        rest if is_float_suffix(rest, is_edn) => {
             let float: f64 = atom.parse().map_err(|_| invalid())?;
             let number = serde_json::Number::from_f64(float).ok_or_else(invalid)?;
             Ok(values.pack_number(&number))
@@ -178,7 +178,7 @@ fn parse_number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> 
 }
 
 /// Whether the text after a number's integer part is a fraction, an exponent, or both.
-fn is_fraction(rest: &str, is_edn: bool) -> bool {
+fn is_float_suffix(rest: &str, is_edn: bool) -> bool {
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let mut rest = rest;
     if let Some(after) = rest.strip_prefix('.') {

@@ -17,21 +17,21 @@ use history::{MopKind, MopValue, Outcome};
 use rustc_hash::FxHashMap;
 
 use super::lists::Lists;
-use super::reads::Incompatible;
+use super::reads::IncompatibleRead;
 use crate::graph::{Dep, Edges, Graph};
-use crate::id::number;
+use crate::id::to_id;
 use crate::input::{NEVER, Transactions};
 use crate::sets;
 
 pub(crate) fn dependency_graph(
     txns: &Transactions<'_>,
     lists: &Lists,
-    incompatible: &[Incompatible],
+    incompatible: &[IncompatibleRead],
 ) -> Graph {
     let rw_edges = UnobservedEdges::of(txns, lists, incompatible, txns.len());
     Graph::build(txns.len() + rw_edges.sets, |edges| {
         add_ww_edges(lists, edges);
-        rw_edges.add_pass_edges(lists, edges);
+        rw_edges.add_member_edges(lists, edges);
         add_session_edges(txns, lists, edges);
         for read in incompatible {
             if let Some(writer) = read.last {
@@ -62,7 +62,7 @@ pub(super) fn lost_update_graph(graph: &Graph, lists: &Lists) -> Graph {
             }
         }
         for &(key, txn) in &lists.updates {
-            for &(_, writer) in lists.unobserved(key) {
+            for &(_, writer) in lists.unobserved_appends(key) {
                 edges.add(txn, writer, Dep::Rw);
             }
         }
@@ -73,7 +73,7 @@ pub(super) fn lost_update_graph(graph: &Graph, lists: &Lists) -> Graph {
 /// read.
 pub(super) fn for_each_prefix_read(
     txns: &Transactions<'_>,
-    incompatible: &[Incompatible],
+    incompatible: &[IncompatibleRead],
     mut each: impl FnMut(u32, u32, u32),
 ) {
     let mut others = incompatible.iter().peekable();
@@ -96,7 +96,7 @@ pub(super) fn for_each_prefix_read(
                 MopValue::List { len, .. } => len,
                 _ => 0,
             };
-            each(txn, txns.keys.number(mop.key()), len);
+            each(txn, txns.keys.id(mop.key()), len);
         }
     }
 }
@@ -118,7 +118,7 @@ pub(super) fn for_each_ww(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
     for key in (0..).take(lists.len()) {
         let writers = lists.writers(key).iter();
         let mut last: Option<u32> = None;
-        for writer in writers.filter_map(|writer| writer.committed()) {
+        for writer in writers.filter_map(|writer| writer.committed_txn()) {
             if let Some(last) = last {
                 each(key, last, writer);
             }
@@ -126,7 +126,7 @@ pub(super) fn for_each_ww(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
         }
     }
     let mut before = None;
-    for &(key, writer) in lists.all_unobserved() {
+    for &(key, writer) in lists.all_unobserved_appends() {
         let same = before.filter(|&(other, _)| lists.has_order && other == key);
         let last = match same {
             Some((_, before)) => Some(before),
@@ -143,7 +143,7 @@ pub(super) fn for_each_ww(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
 fn add_session_edges(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) {
     let mut last = vec![NEVER; txns.session_count as usize];
     for txn in (0..).take(txns.len()) {
-        if lists.committed(txns, txn) {
+        if lists.is_committed(txns, txn) {
             let last = &mut last[txns.session[txn as usize] as usize];
             if *last != NEVER {
                 edges.add(*last, txn, Dep::Session);
@@ -157,20 +157,25 @@ fn add_session_edges(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) 
 /// direct edges or set vertices.
 pub(super) struct UnobservedEdges {
     first_set: FxHashMap<u32, Option<u32>>,
-    /// The number of set vertices.
+    /// The number of auxiliary vertices that represent sets of writers.
     pub(super) sets: usize,
 }
 
 impl UnobservedEdges {
-    /// Chooses the encoding of each key, and numbers the set vertices from `first`.
+    /// Chooses direct edges or set vertices for each key, and numbers the set vertices from
+    /// `first`.
     pub(super) fn of(
         txns: &Transactions<'_>,
         lists: &Lists,
-        incompatible: &[Incompatible],
+        incompatible: &[IncompatibleRead],
         first: usize,
     ) -> UnobservedEdges {
         let mut readers: FxHashMap<u32, usize> = FxHashMap::default();
-        let mut keys: Vec<u32> = lists.all_unobserved().iter().map(|&(key, _)| key).collect();
+        let mut keys: Vec<u32> = lists
+            .all_unobserved_appends()
+            .iter()
+            .map(|&(key, _)| key)
+            .collect();
         keys.dedup();
         readers.extend(keys.iter().map(|&key| (key, 0)));
         if !keys.is_empty() {
@@ -187,10 +192,10 @@ impl UnobservedEdges {
             sets: 0,
         };
         for key in keys {
-            let (after, before) = (lists.unobserved(key).len(), readers[&key]);
+            let (after, before) = (lists.unobserved_appends(key).len(), readers[&key]);
             // Ordered appends form a chain, so readers need only an edge to the first.
-            let is_large = !lists.has_order && sets::are_worthwhile(before, after);
-            let set = is_large.then(|| number(first + rw_edges.sets));
+            let is_large = !lists.has_order && sets::need_set_vertices(before, after);
+            let set = is_large.then(|| to_id(first + rw_edges.sets));
             rw_edges.first_set.insert(key, set);
             if is_large {
                 rw_edges.sets += sets::vertex_count(after);
@@ -199,8 +204,8 @@ impl UnobservedEdges {
         rw_edges
     }
 
-    /// Adds the outgoing edges of the set vertices.
-    pub(super) fn add_pass_edges(&self, lists: &Lists, edges: &mut Edges) {
+    /// Adds the edges from each auxiliary set vertex to the writers that it represents.
+    pub(super) fn add_member_edges(&self, lists: &Lists, edges: &mut Edges) {
         let mut keys: Vec<(u32, u32)> = self
             .first_set
             .iter()
@@ -208,8 +213,8 @@ impl UnobservedEdges {
             .collect();
         keys.sort_unstable();
         for (key, first) in keys {
-            let unobserved = lists.unobserved(key);
-            sets::add_pass_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
+            let unobserved = lists.unobserved_appends(key);
+            sets::add_member_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
         }
     }
 
@@ -224,7 +229,7 @@ impl UnobservedEdges {
         let Some(&first) = self.first_set.get(&key) else {
             return;
         };
-        let unobserved = lists.unobserved(key);
+        let unobserved = lists.unobserved_appends(key);
         let Some(first) = first else {
             let count = if lists.has_order { 1 } else { usize::MAX };
             let others = unobserved.iter().filter(|&&(_, writer)| writer != txn);

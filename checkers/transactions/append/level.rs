@@ -7,40 +7,40 @@ use super::explain::Explainer;
 use super::lists::Lists;
 use super::register_view::RegisterView;
 use super::{edges, orders, snapshots};
-use crate::anomalies::{Base, Needs};
+use crate::anomalies::{AnomalyKind, OrderKind};
 use crate::cycles::{self, Cycles};
 use crate::dsg::Dsg;
 use crate::explain;
 use crate::graph::{Dep, Deps};
-use crate::id::number;
+use crate::id::to_id;
 use crate::input::Transactions;
 use crate::report::{Criterion, Report};
-use crate::walk::Class;
+use crate::walk::CycleClass;
 use crate::weak::{self, Visibility};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Requirement {
     /// No read misses a write that is visible to its transaction.
     Visibility(Visibility),
-    /// No update is lost, even if only other dependencies reveal the loss.
+    /// There is no lost update, including those that only a dependency cycle reveals.
     Updates,
     /// There is no cycle of this class.
-    Cycles(Class),
+    Cycles(CycleClass),
 }
 
 /// The additional requirements of a level; empty if the general checks decide it.
 fn requirements(level: &str) -> &'static [Requirement] {
     match level {
-        "monotonic-view" => &[Requirement::Cycles(Class::GMonotonic)],
-        "monotonic-snapshot-read" => &[Requirement::Cycles(Class::GMsr)],
+        "monotonic-view" => &[Requirement::Cycles(CycleClass::GMonotonic)],
+        "monotonic-snapshot-read" => &[Requirement::Cycles(CycleClass::GMsr)],
         "monotonic-atomic-view" => &[Requirement::Visibility(Visibility::Observed)],
         "cursor-stability" => &[Requirement::Updates],
         "consistent-view" | "forward-consistent-view" | "parallel-snapshot-isolation" => {
-            &[Requirement::Cycles(Class::GSingle)]
+            &[Requirement::Cycles(CycleClass::GSingle)]
         }
         "update-serializable" => &[
-            Requirement::Cycles(Class::GSingle),
-            Requirement::Cycles(Class::GUpdate),
+            Requirement::Cycles(CycleClass::GSingle),
+            Requirement::Cycles(CycleClass::GUpdate),
         ],
         "read-atomic" => &[Requirement::Visibility(Visibility::Read)],
         "causal-cerone" => &[Requirement::Visibility(Visibility::Past)],
@@ -48,15 +48,15 @@ fn requirements(level: &str) -> &'static [Requirement] {
             Requirement::Visibility(Visibility::Read),
             Requirement::Updates,
         ],
-        "prefix" => &[Requirement::Cycles(Class::PrefixViolation)],
+        "prefix" => &[Requirement::Cycles(CycleClass::PrefixViolation)],
         "snapshot-isolation"
         | "strong-session-snapshot-isolation"
-        | "strong-snapshot-isolation" => &[Requirement::Cycles(Class::GNonadjacent)],
+        | "strong-snapshot-isolation" => &[Requirement::Cycles(CycleClass::GNonadjacent)],
         _ => &[],
     }
 }
 
-pub(super) struct Check<'a, 'h> {
+pub(super) struct LevelCheck<'a, 'h> {
     pub(super) txns: &'a Transactions<'h>,
     pub(super) lists: &'a Lists,
     pub(super) dsg: &'a Dsg,
@@ -65,7 +65,7 @@ pub(super) struct Check<'a, 'h> {
     pub(super) report: Report,
 }
 
-impl Check<'_, '_> {
+impl LevelCheck<'_, '_> {
     pub(super) fn report_cycles(&mut self, cycles: &Cycles) {
         let (txns, lists) = (self.txns, self.lists);
         let explainer = Explainer { txns, lists };
@@ -79,8 +79,11 @@ impl Check<'_, '_> {
     /// Checks the level-specific requirements. Every violation of them implies a cycle with an
     /// anti-dependency, so they are skipped if there is no such cycle.
     pub(super) fn check_requirements(&mut self) -> Result<(), Exhausted> {
-        let cycle = Base::G2.with(self.criterion.needs());
-        if !self.report.may_have(|anomaly| anomaly.implies(cycle)) {
+        let cycle = AnomalyKind::G2.under(self.criterion.strongest_order());
+        if !self
+            .report
+            .is_found_or_undecided(|anomaly| anomaly.implies(cycle))
+        {
             return Ok(());
         }
         for &requirement in requirements(self.criterion.level().name) {
@@ -96,26 +99,26 @@ impl Check<'_, '_> {
         Ok(())
     }
 
-    /// The orders that apply at this level, weakest first.
-    fn applicable_orders(&self) -> impl Iterator<Item = Needs> + use<> {
-        let strongest = self.criterion.needs();
-        let all = Needs::ALL.into_iter();
+    /// The ordering constraints (data, session, real-time) that apply at this level, weakest first.
+    fn applicable_orders(&self) -> impl Iterator<Item = OrderKind> + use<> {
+        let strongest = self.criterion.strongest_order();
+        let all = OrderKind::ALL.into_iter();
         all.filter(move |&needs| needs <= strongest)
     }
 
     fn check_visibility(&mut self, sees: Visibility) -> Result<(), Exhausted> {
         let view = RegisterView::of(self.txns, self.lists);
-        let order = Some(weak::Order {
+        let order = Some(weak::VersionOrder {
             positions: &view.positions,
-            keeps_sessions: !self
-                .report
-                .may_have(|anomaly| anomaly.implies(Base::G1c.with(Needs::Process))),
+            keeps_sessions: !self.report.is_found_or_undecided(|anomaly| {
+                anomaly.implies(AnomalyKind::G1c.under(OrderKind::Process))
+            }),
         });
-        let after = vec![number(self.txns.len()); self.txns.len()];
+        let after = vec![to_id(self.txns.len()); self.txns.len()];
         let query = weak::VisibilityQuery {
             registers: &view.registers,
             sees,
-            needs: self.criterion.needs(),
+            needs: self.criterion.strongest_order(),
             session: &self.txns.session,
             after: &after,
             order,
@@ -130,12 +133,12 @@ impl Check<'_, '_> {
     fn check_lost_updates(&mut self) {
         let dsg = Dsg {
             graph: edges::lost_update_graph(&self.dsg.graph, self.lists),
-            after: vec![number(self.txns.len()); self.txns.len()],
+            after: vec![to_id(self.txns.len()); self.txns.len()],
         };
         for needs in self.applicable_orders() {
-            let sought = [(cycles::deps(needs), &[Class::LostUpdate][..])];
-            let anomaly = Base::LostUpdate.with(needs);
-            let found = cycles::find_classes(&dsg, &sought, anomaly, |_| false, self.budget);
+            let sought = [(cycles::edge_kinds(needs), &[CycleClass::LostUpdate][..])];
+            let anomaly = AnomalyKind::LostUpdate.under(needs);
+            let found = cycles::find_by_class(&dsg, &sought, anomaly, |_| false, self.budget);
             self.report_cycles(&found);
             if self.report.is_conclusive(self.criterion) {
                 break;
@@ -143,11 +146,11 @@ impl Check<'_, '_> {
         }
     }
 
-    fn check_cycles(&mut self, class: Class) -> Result<(), Exhausted> {
+    fn check_cycles(&mut self, class: CycleClass) -> Result<(), Exhausted> {
         let once = self.lists.heap_bytes() + self.dsg.graph.heap_bytes();
         self.budget.hold(self.txns.heap_bytes() + 2 * once)?;
         // The general search has already found these two classes.
-        if !matches!(class, Class::GSingle | Class::GNonadjacent) {
+        if !matches!(class, CycleClass::GSingle | CycleClass::GNonadjacent) {
             for needs in self.applicable_orders() {
                 self.report_cycles(&self.find_cycles(self.dsg, self.lists, (class, needs)));
                 if self.report.is_conclusive(self.criterion) {
@@ -156,8 +159,8 @@ impl Check<'_, '_> {
             }
         }
         // These classes use prefixes of the commit order, so they need no total version order.
-        if !matches!(class, Class::GMsr | Class::PrefixViolation) {
-            let strongest = self.criterion.needs();
+        if !matches!(class, CycleClass::GMsr | CycleClass::PrefixViolation) {
+            let strongest = self.criterion.strongest_order();
             let mut cycles = self.cycles_in_every_order(class, strongest);
             if !cycles.found.is_empty() {
                 let weaker = self.applicable_orders().filter(|&needs| needs < strongest);
@@ -170,8 +173,8 @@ impl Check<'_, '_> {
         Ok(())
     }
 
-    /// Returns cycles if every order of the unobserved appends has one.
-    fn cycles_in_every_order(&self, class: Class, needs: Needs) -> Cycles {
+    /// Returns cycles of `class` if every order of the unobserved appends has such a cycle.
+    fn cycles_in_every_order(&self, class: CycleClass, needs: OrderKind) -> Cycles {
         let find = |lists: &Lists| {
             let dsg = Dsg {
                 graph: edges::dependency_graph(self.txns, lists, &[]),
@@ -179,36 +182,43 @@ impl Check<'_, '_> {
             };
             self.find_cycles(&dsg, lists, (class, needs))
         };
-        orders::refute(self.txns, self.lists, find)
+        orders::find_unavoidable_cycles(self.txns, self.lists, find)
     }
 
     /// Finds cycles of a class under the version order of `lists`. A cycle of only ww and wr edges
     /// shows that a candidate order is impossible.
-    fn find_cycles(&self, dsg: &Dsg, lists: &Lists, (class, needs): (Class, Needs)) -> Cycles {
-        let anomaly = class.base().with(needs);
-        let circular = Deps::of(&[Dep::Ww, Dep::Wr]).union(cycles::order_deps(needs));
+    fn find_cycles(
+        &self,
+        dsg: &Dsg,
+        lists: &Lists,
+        (class, needs): (CycleClass, OrderKind),
+    ) -> Cycles {
+        let anomaly = class.anomaly_kind().under(needs);
+        let circular = Deps::of(&[Dep::Ww, Dep::Wr]).union(cycles::order_edge_kinds(needs));
         let mut sought = Vec::new();
         if lists.has_order {
-            sought.push((circular, &[Class::G0][..]));
+            sought.push((circular, &[CycleClass::G0][..]));
         }
-        let among = cycles::deps(needs);
+        let among = cycles::edge_kinds(needs);
         match class {
-            Class::GSingle => sought.push((among, &[Class::GSingle])),
-            Class::GNonadjacent => sought.push((among, &[Class::GSingle, Class::GNonadjacent])),
-            Class::GUpdate => sought.push((among, &[Class::GUpdate])),
+            CycleClass::GSingle => sought.push((among, &[CycleClass::GSingle])),
+            CycleClass::GNonadjacent => {
+                sought.push((among, &[CycleClass::GSingle, CycleClass::GNonadjacent]))
+            }
+            CycleClass::GUpdate => sought.push((among, &[CycleClass::GUpdate])),
             _ => {}
         }
         let only_reads = |txn: u32| {
             let mut mops = self.txns.mops(txn).iter();
-            class == Class::GUpdate && !mops.any(|mop| mop.kind() == MopKind::Append)
+            class == CycleClass::GUpdate && !mops.any(|mop| mop.kind() == MopKind::Append)
         };
-        let found = cycles::find_classes(dsg, &sought, anomaly, only_reads, self.budget);
+        let found = cycles::find_by_class(dsg, &sought, anomaly, only_reads, self.budget);
         let has_points = matches!(
             class,
-            Class::GMonotonic | Class::GMsr | Class::PrefixViolation
+            CycleClass::GMonotonic | CycleClass::GMsr | CycleClass::PrefixViolation
         );
         if has_points && found.is_empty() {
-            return snapshots::find(self.txns, lists, (class, needs), self.budget);
+            return snapshots::find_cycles(self.txns, lists, (class, needs), self.budget);
         }
         found
     }

@@ -18,7 +18,7 @@ use crate::input::Transactions;
 pub(crate) struct Writer(u32);
 
 impl Writer {
-    /// Marks a garbage or duplicate element.
+    /// The writer of an element that no transaction appended, or that is a duplicate.
     pub(crate) const NONE: Writer = Writer(u32::MAX);
 
     fn new(txn: u32, is_intermediate: bool, is_failed: bool) -> Writer {
@@ -29,8 +29,8 @@ impl Writer {
         (self != Writer::NONE).then_some(self.0 >> 2)
     }
 
-    /// The transaction, unless it aborted.
-    pub(crate) fn committed(self) -> Option<u32> {
+    /// The writing transaction, unless it aborted.
+    pub(crate) fn committed_txn(self) -> Option<u32> {
         self.txn().filter(|_| !self.is_failed())
     }
 
@@ -53,10 +53,10 @@ pub(crate) struct Lists {
     writers: Vec<Writer>,
     /// Key and transaction of each unobserved append of a committed transaction, sorted.
     unobserved: Vec<(u32, u32)>,
-    /// Whether `unobserved` is a candidate version order for each key, rather than a set.
+    /// Whether the order of `unobserved` is taken as the version order; otherwise it is unknown.
     pub(crate) has_order: bool,
-    /// Key and transaction of each unobserved append whose transaction was the only one to read the
-    /// whole list and append to it.
+    /// Key and transaction of each unobserved append that is the only read-modify-write of its
+    /// list's longest version.
     pub(crate) updates: Vec<(u32, u32)>,
     /// Indeterminate transactions that are known to have committed, sorted.
     pub(crate) committed_info: Vec<u32>,
@@ -64,22 +64,22 @@ pub(crate) struct Lists {
     pub(crate) garbage: Vec<(u32, u32)>,
     /// Key and position of each duplicate element.
     pub(crate) repeated: Vec<(u32, u32)>,
-    /// Appends, by key, whose element is missing or follows a later append of the same transaction,
-    /// although that later append was observed.
+    /// Key and append of each element that is missing or out of order, although a later append of
+    /// the same transaction was read.
     pub(crate) reordered: Vec<(u32, Append)>,
 }
 
 /// Two transactions whose unobserved appends to a key are adjacent in the candidate order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Pair {
+pub(crate) struct AppendPair {
     key: u32,
     first: u32,
     second: u32,
 }
 
-impl Pair {
-    pub(crate) fn reversed(self) -> Pair {
-        Pair {
+impl AppendPair {
+    pub(crate) fn reversed(self) -> AppendPair {
+        AppendPair {
             first: self.second,
             second: self.first,
             ..self
@@ -87,7 +87,7 @@ impl Pair {
     }
 }
 
-/// Input that prevents a verdict.
+/// An invalid list-append history, which cannot be checked.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
     /// A micro-operation that is not valid on a list.
@@ -112,7 +112,7 @@ impl Lists {
     /// If a micro-operation is not valid on a list, or an element is appended twice.
     pub(crate) fn of(txns: &Transactions<'_>) -> Result<Lists, Malformed> {
         assert!(txns.len() < VERTICES_MAX, "{} transactions", txns.len());
-        let (longest, mut ends) = scan_keys(txns)?;
+        let (longest, mut ends) = collect_key_stats(txns)?;
         let appends = appends_by_key(txns, &mut ends);
         let mut starts = Vec::with_capacity(longest.len() + 1);
         let mut total = 0;
@@ -143,8 +143,9 @@ impl Lists {
         Ok(lists)
     }
 
-    /// Marks indeterminate transactions as committed if a longest read has one of their elements,
-    /// or if they are in `others`. Drops the appends of the rest, which may never take effect.
+    /// Marks an indeterminate transaction as committed if a longest read contains one of its
+    /// elements, or if it is in `others`. Drops the appends of all other indeterminate
+    /// transactions.
     pub(crate) fn resolve_indeterminate(&mut self, txns: &Transactions<'_>, others: &[u32]) {
         self.committed_info.extend_from_slice(others);
         self.committed_info.sort_unstable();
@@ -165,7 +166,7 @@ impl Lists {
         index: &mut AppendIndex,
     ) -> Result<(), Malformed> {
         index
-            .fill(appends)
+            .rebuild(appends)
             .map_err(|(first, second)| Malformed::Twice {
                 first: txns.invoke[first as usize],
                 second: txns.invoke[second as usize],
@@ -209,7 +210,7 @@ impl Lists {
         Ok(())
     }
 
-    pub(crate) fn committed(&self, txns: &Transactions<'_>, txn: u32) -> bool {
+    pub(crate) fn is_committed(&self, txns: &Transactions<'_>, txn: u32) -> bool {
         match txns.outcome[txn as usize] {
             Outcome::Ok => true,
             Outcome::Fail => false,
@@ -217,8 +218,9 @@ impl Lists {
         }
     }
 
-    /// The length of the first `len` elements without the trailing appends of `txn`.
-    pub(crate) fn external_len(&self, key: u32, len: u32, txn: u32) -> u32 {
+    /// The length of the list's first `len` elements, not counting trailing appends by `txn`
+    /// itself.
+    pub(crate) fn len_without_own_appends(&self, key: u32, len: u32, txn: u32) -> u32 {
         let before = self.writers(key)[..len as usize].iter().rev();
         let own = (0..len)
             .zip(before)
@@ -245,27 +247,30 @@ impl Lists {
     /// The last committed writer among the first `len` elements.
     pub(crate) fn last_writer(&self, key: u32, len: u32) -> Option<u32> {
         let before = &self.writers(key)[..len as usize];
-        before.iter().rev().find_map(|writer| writer.committed())
+        before
+            .iter()
+            .rev()
+            .find_map(|writer| writer.committed_txn())
     }
 
     /// The first committed writer after the first `len` elements.
     pub(crate) fn next_writer(&self, key: u32, len: u32) -> Option<u32> {
         let after = &self.writers(key)[len as usize..];
-        after.iter().find_map(|writer| writer.committed())
+        after.iter().find_map(|writer| writer.committed_txn())
     }
 
     /// The unobserved appends to `key`, as key and transaction.
-    pub(crate) fn unobserved(&self, key: u32) -> &[(u32, u32)] {
+    pub(crate) fn unobserved_appends(&self, key: u32) -> &[(u32, u32)] {
         let start = self.unobserved.partition_point(|&(other, _)| other < key);
         let len = self.unobserved[start..].partition_point(|&(other, _)| other == key);
         &self.unobserved[start..start + len]
     }
 
-    pub(crate) fn all_unobserved(&self) -> &[(u32, u32)] {
+    pub(crate) fn all_unobserved_appends(&self) -> &[(u32, u32)] {
         &self.unobserved
     }
 
-    /// A copy with a candidate order of the unobserved appends: [`Lists::updates`] first, then by
+    /// A copy that orders each key's unobserved appends: read-modify-writes first, then by
     /// completion.
     pub(crate) fn with_candidate_order(&self, txns: &Transactions<'_>) -> Lists {
         let mut lists = self.clone();
@@ -283,22 +288,22 @@ impl Lists {
         txns: &Transactions<'_>,
         first: u32,
         second: u32,
-    ) -> Option<Pair> {
+    ) -> Option<AppendPair> {
         let appends = txns.mops(first).iter();
         let appends = appends.filter(|mop| mop.kind() == MopKind::Append);
-        let mut keys = appends.map(|mop| txns.keys.number(mop.key()));
+        let mut keys = appends.map(|mop| txns.keys.id(mop.key()));
         let key = keys.find(|&key| {
-            let mut pairs = self.unobserved(key).windows(2);
+            let mut pairs = self.unobserved_appends(key).windows(2);
             pairs.any(|pair| (pair[0].1, pair[1].1) == (first, second))
         });
-        key.map(|key| Pair { key, first, second })
+        key.map(|key| AppendPair { key, first, second })
     }
 
     /// Swaps two adjacent unobserved appends.
-    pub(crate) fn swap_pair(&mut self, Pair { key, first, .. }: Pair) {
+    pub(crate) fn swap_pair(&mut self, AppendPair { key, first, .. }: AppendPair) {
         let start = self.unobserved.partition_point(|&(other, _)| other < key);
         let index = self
-            .unobserved(key)
+            .unobserved_appends(key)
             .iter()
             .position(|&(_, txn)| txn == first);
         let index = start + index.expect("the pair is among the unobserved appends");
@@ -315,13 +320,13 @@ impl Lists {
 /// The longest read of each key, and the number of appends to each key.
 type KeyStats = (Vec<(u32, u32)>, Vec<u32>);
 
-fn scan_keys(txns: &Transactions<'_>) -> Result<KeyStats, Malformed> {
+fn collect_key_stats(txns: &Transactions<'_>) -> Result<KeyStats, Malformed> {
     let mut longest = vec![(0, 0); txns.keys.len()];
     let mut counts = vec![0; txns.keys.len()];
     for txn in (0..).take(txns.len()) {
         let is_ok = txns.outcome[txn as usize] == Outcome::Ok;
         for mop in txns.mops(txn) {
-            let key = txns.keys.number(mop.key()) as usize;
+            let key = txns.keys.id(mop.key()) as usize;
             match (mop.kind(), mop.value()) {
                 (MopKind::Append, MopValue::One(_)) => counts[key] += 1,
                 (MopKind::Read, MopValue::List { start, len }) if is_ok => {
@@ -357,7 +362,7 @@ fn appends_by_key(txns: &Transactions<'_>, counts: &mut [u32]) -> Vec<Append> {
                 if appends.is_empty() {
                     appends = vec![(word, 0); total as usize];
                 }
-                let cursor = &mut counts[txns.keys.number(mop.key()) as usize];
+                let cursor = &mut counts[txns.keys.id(mop.key()) as usize];
                 appends[*cursor as usize] = (word, txn);
                 *cursor += 1;
             }
@@ -385,14 +390,14 @@ enum Lookup {
 
 impl AppendIndex {
     /// Indexes the appends. Fails with both transactions if an element is appended twice.
-    fn fill(&mut self, appends: &[Append]) -> Result<(), (u32, u32)> {
+    fn rebuild(&mut self, appends: &[Append]) -> Result<(), (u32, u32)> {
         self.table.clear();
         self.table
             .resize((2 * appends.len()).next_power_of_two(), 0);
         self.positions.clear();
         self.positions.resize(appends.len(), UNOBSERVED);
         for (index, &(word, txn)) in (1..).zip(appends) {
-            let slot = self.slot(appends, word);
+            let slot = self.find_slot(appends, word);
             let found = &mut self.table[slot];
             if *found != 0 {
                 return Err((appends[*found as usize - 1].1, txn));
@@ -403,7 +408,7 @@ impl AppendIndex {
     }
 
     /// The slot that holds `word`, or the empty slot where it belongs.
-    fn slot(&self, appends: &[Append], word: Word) -> usize {
+    fn find_slot(&self, appends: &[Append], word: Word) -> usize {
         let mask = self.table.len() - 1;
         // Fibonacci hashing spreads consecutive integers as well as arbitrary ones.
         let hash = u64::from(word.bits()).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
@@ -415,7 +420,7 @@ impl AppendIndex {
     }
 
     fn mark_observed(&mut self, appends: &[Append], word: Word, at: u32) -> Lookup {
-        match self.table[self.slot(appends, word)] {
+        match self.table[self.find_slot(appends, word)] {
             0 => Lookup::Garbage,
             found => {
                 let index = found as usize - 1;

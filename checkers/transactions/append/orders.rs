@@ -14,7 +14,7 @@
 //! failure does not depend on the reversed pair, the other pairs are skipped. The worst case is
 //! exponential.
 
-use super::lists::{Lists, Pair};
+use super::lists::{AppendPair, Lists};
 use crate::cycles::Cycles;
 use crate::graph::Dep;
 use crate::input::Transactions;
@@ -27,12 +27,12 @@ const ROUNDS_MAX: usize = 1 << 6;
 
 /// Returns the first cycles found if every order of the unobserved appends has a cycle, and none
 /// otherwise. `find` searches one order for cycles.
-pub(super) fn refute(
+pub(super) fn find_unavoidable_cycles(
     txns: &Transactions<'_>,
     lists: &Lists,
     find: impl Fn(&Lists) -> Cycles,
 ) -> Cycles {
-    let mut search = Search {
+    let mut search = OrderSearch {
         txns,
         lists: lists.with_candidate_order(txns),
         find,
@@ -45,31 +45,31 @@ pub(super) fn refute(
         if cycles.found.is_empty() {
             return cycles;
         }
-        if !search.reverse_greedily(&cycles) {
+        if !search.swap_pairs_greedily(&cycles) {
             break;
         }
     }
     search.reversed.clear();
-    match search.refute() {
+    match search.find_unavoidable_cycles() {
         Ok(Some(_)) => search.first.unwrap_or_default(),
         Ok(None) => Cycles::default(),
         Err(unknown) => unknown,
     }
 }
 
-struct Search<'a, 'h, F> {
+struct OrderSearch<'a, 'h, F> {
     txns: &'a Transactions<'h>,
     lists: Lists,
     find: F,
-    /// Pairs that were reversed and must stay reversed.
-    reversed: Vec<Pair>,
+    /// Pairs of appends that were swapped and must not be swapped back.
+    reversed: Vec<AppendPair>,
     tried: usize,
     first: Option<Cycles>,
 }
 
-impl<F: Fn(&Lists) -> Cycles> Search<'_, '_, F> {
-    /// Reverses one not yet reversed pair in each cycle. Returns whether any was reversed.
-    fn reverse_greedily(&mut self, cycles: &Cycles) -> bool {
+impl<F: Fn(&Lists) -> Cycles> OrderSearch<'_, '_, F> {
+    /// Swaps one pair of appends in each cycle, but no pair twice. Returns whether any was swapped.
+    fn swap_pairs_greedily(&mut self, cycles: &Cycles) -> bool {
         let before = self.reversed.len();
         for cycle in &cycles.each {
             let pairs = self.adjacent_pairs(cycle);
@@ -81,9 +81,9 @@ impl<F: Fn(&Lists) -> Cycles> Search<'_, '_, F> {
         self.reversed.len() > before
     }
 
-    /// Returns the reversed pairs under which every order has a cycle, or `None` if some order is
-    /// acyclic. Fails with the undecided anomalies if the search is abandoned.
-    fn refute(&mut self) -> Result<Option<Vec<Pair>>, Cycles> {
+    /// Searches the orders of unobserved appends exhaustively. Returns `None` if one is acyclic,
+    /// and otherwise the swapped pairs that the cycles depend on. Fails if the search is abandoned.
+    fn find_unavoidable_cycles(&mut self) -> Result<Option<Vec<AppendPair>>, Cycles> {
         self.tried += 1;
         let cycles = (self.find)(&self.lists);
         let Some(found) = cycles.found.first() else {
@@ -113,7 +113,7 @@ impl<F: Fn(&Lists) -> Cycles> Search<'_, '_, F> {
             let reversed = pair.reversed();
             self.reversed.push(reversed);
             self.lists.swap_pair(pair);
-            let refuted = self.refute()?;
+            let refuted = self.find_unavoidable_cycles()?;
             self.lists.swap_pair(reversed);
             self.reversed.pop();
             let Some(mut others) = refuted else {
@@ -129,7 +129,7 @@ impl<F: Fn(&Lists) -> Cycles> Search<'_, '_, F> {
     }
 
     /// The pairs of adjacent unobserved appends that a cycle depends on.
-    fn adjacent_pairs(&self, cycle: &Cycle) -> Vec<Pair> {
+    fn adjacent_pairs(&self, cycle: &Cycle) -> Vec<AppendPair> {
         let steps = &cycle.steps;
         let next = |at: usize| steps[(at + 1) % steps.len()].0;
         let writes = (0..steps.len()).filter(|&at| steps[at].1 == Dep::Ww);
@@ -143,9 +143,20 @@ mod tests {
     use testing::script;
     use verdict::{Budget, Checked, Checker, Verdict};
 
-    fn check_at(level: &str, text: &str) -> Checked {
+    fn check_at_level(level: &str, text: &str) -> Checked {
         let text = format!("param level \"{level}\"\n{text}");
         super::super::Append.check(&script::history("append", &text), &Budget::unlimited())
+    }
+
+    #[track_caller]
+    fn assert_valid(level: &str, text: &str) {
+        let verdict = check_at_level(level, text).verdict;
+        assert_eq!(verdict, Verdict::Valid, "{level}");
+    }
+
+    fn violation_summary(level: &str, text: &str) -> String {
+        let example = check_at_level(level, text).counterexample;
+        example.expect("a counterexample").summary
     }
 
     /// C sees B's appends but not A's, D sees A's but not B's, and `x` is never read.
@@ -156,7 +167,7 @@ mod tests {
         0-9 D txn - [["r","u",null],["r","v",null]] -> [["r","u",[1]],["r","v",[]]]"#;
 
     /// Gives each operation without a result its argument as the result.
-    fn with_echoed_results(text: &str) -> String {
+    fn with_arguments_as_results(text: &str) -> String {
         let line = |line: &str| match line.split_once(" - ") {
             Some((_, argument)) if !line.contains("->") => format!("{line} -> {argument}\n"),
             _ => format!("{line}\n"),
@@ -166,7 +177,7 @@ mod tests {
 
     #[test]
     fn unobserved_appends_must_have_some_order() {
-        let both = with_echoed_results(OPPOSITE_VIEWS);
+        let both = with_arguments_as_results(OPPOSITE_VIEWS);
         let apart = both.replace(r#""x",2"#, r#""w",2"#);
         for (level, name) in [
             ("monotonic-view", "G-monotonic"),
@@ -174,30 +185,29 @@ mod tests {
             ("parallel-snapshot-isolation", "G-single"),
             ("update-serializable", "G-single"),
         ] {
-            let found = check_at(level, &both);
-            let summary = found.counterexample.expect("a counterexample").summary;
+            let summary = violation_summary(level, &both);
             assert!(summary.starts_with(name), "{level}: {summary}");
-            assert_eq!(check_at(level, &apart).verdict, Verdict::Valid, "{level}");
+            assert_valid(level, &apart);
             // Either reader alone is consistent with one order of A and B.
             for reader in ["C txn", "D txn"] {
                 let lines = both.lines().filter(|line| !line.contains(reader));
                 let one: String = lines.map(|line| format!("{line}\n")).collect();
-                assert_eq!(check_at(level, &one).verdict, Verdict::Valid, "{level}");
+                assert_valid(level, &one);
             }
         }
-        assert_eq!(check_at("causal-cerone", &both).verdict, Verdict::Valid);
+        assert_valid("causal-cerone", &both);
     }
 
-    /// An update is lost if another constraint, here session order, puts another append first.
+    /// A lost update is reported if session order puts an unobserved append between a read and its
+    /// write.
     #[test]
     fn unobserved_append_can_cause_a_lost_update() {
         let text = r#"
             0-1 A txn - [["append","x",1]] -> [["append","x",1]]
             2-3 A txn - [["r","x",null],["append","x",2]] -> [["r","x",[]],["append","x",2]]"#;
-        assert_eq!(check_at("cursor-stability", text).verdict, Verdict::Valid);
+        assert_valid("cursor-stability", text);
         let counting = format!("param session_order \"always\"\n{text}");
-        let found = check_at("cursor-stability", &counting);
-        let summary = found.counterexample.expect("a counterexample").summary;
+        let summary = violation_summary("cursor-stability", &counting);
         assert!(summary.starts_with("lost-update-process"), "{summary}");
     }
 }

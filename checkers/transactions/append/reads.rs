@@ -7,30 +7,31 @@ use history::{Mop, MopKind, MopValue, Outcome, Word};
 use rustc_hash::FxHashMap;
 
 use super::lists::{Lists, Writer};
-use crate::anomalies::Base;
-use crate::id::number;
+use crate::anomalies::AnomalyKind;
+use crate::id::to_id;
 use crate::input::{NEVER, Transactions};
-use crate::report::{Case, Cases};
+use crate::report::{Instance, Instances};
 
 /// A read that is not a prefix of the longest read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Incompatible {
+pub(crate) struct IncompatibleRead {
     pub(crate) txn: u32,
     /// The index of the micro-operation in its transaction.
     pub(crate) at: u32,
     pub(crate) key: u32,
-    /// The writer of the last element, unless it aborted.
+    /// The transaction that appended the last element read, unless it aborted.
     pub(crate) last: Option<u32>,
 }
 
 /// The anomalies and constraints derived from reads alone.
 #[derive(Default)]
 pub(crate) struct ReadFindings {
-    pub(crate) cases: BTreeMap<Base, Cases>,
-    /// Sorted by transaction and micro-operation.
-    pub(crate) incompatible: Vec<Incompatible>,
-    /// Key and transaction of each unobserved append whose transaction was the only one to read the
-    /// whole list and append to it, sorted. It must be the next append, or an update is lost.
+    pub(crate) cases: BTreeMap<AnomalyKind, Instances>,
+    /// The reads that are not a prefix of the longest read, sorted by transaction and
+    /// micro-operation.
+    pub(crate) incompatible: Vec<IncompatibleRead>,
+    /// Key and transaction of each unobserved append that is the only read-modify-write of its
+    /// list's longest version, sorted. Unless it is the next append, there is a lost update.
     pub(crate) updates: Vec<(u32, u32)>,
     /// Indeterminate transactions whose elements appear in incompatible reads.
     pub(crate) committed_info: Vec<u32>,
@@ -38,7 +39,7 @@ pub(crate) struct ReadFindings {
 }
 
 pub(crate) fn scan_reads(txns: &Transactions<'_>, lists: &Lists) -> ReadFindings {
-    let mut scan = Scan {
+    let mut scan = ReadChecker {
         txns,
         lists,
         findings: ReadFindings::default(),
@@ -60,7 +61,7 @@ pub(crate) fn scan_reads(txns: &Transactions<'_>, lists: &Lists) -> ReadFindings
     scan.findings
 }
 
-struct Scan<'a, 'h> {
+struct ReadChecker<'a, 'h> {
     txns: &'a Transactions<'h>,
     lists: &'a Lists,
     findings: ReadFindings,
@@ -68,25 +69,25 @@ struct Scan<'a, 'h> {
     failed: FxHashMap<u32, u32>,
     /// For each key, the first position with an element that no transaction appended.
     garbage: FxHashMap<u32, u32>,
-    /// For each micro-operation of the current transaction, the previous one on the same key.
+    /// For each micro-operation of the current transaction, the index of the previous
+    /// micro-operation on its key.
     before: Vec<u32>,
     /// For each micro-operation, whether an earlier one appended to the same key.
     has_appended: Vec<bool>,
     latest: FxHashMap<u32, u32>,
-    /// Key, length read and transaction of each append that is not known to directly follow the
-    /// version that its transaction read.
+    /// Key, length read and transaction of each read-modify-write that may be a lost update.
     updates: Vec<(u32, u32, u32)>,
 }
 
-/// Transactions with more micro-operations than this are indexed by key.
+/// The largest transaction that is searched linearly for a key; larger ones use a hash map.
 const SHORT: usize = 16;
 
-impl<'h> Scan<'_, 'h> {
-    fn report(&mut self, base: Base, case: Case) {
-        case.record(base, &mut self.findings.cases);
+impl<'h> ReadChecker<'_, 'h> {
+    fn report(&mut self, kind: AnomalyKind, case: Instance) {
+        case.record(kind, &mut self.findings.cases);
     }
 
-    fn longest(&self, key: u32) -> &'h [Word] {
+    fn longest_read(&self, key: u32) -> &'h [Word] {
         let (start, len) = self.lists.longest_read(key);
         self.txns.list(start, len)
     }
@@ -97,14 +98,14 @@ impl<'h> Scan<'_, 'h> {
             self.garbage.entry(key).or_insert(at);
         }
         for &(key, at) in &self.lists.repeated {
-            let element = self.longest(key)[at as usize];
-            let txn = self.reader_of_longest(key);
-            let case = Case::new(txn, None, key, Some(element));
-            self.report(Base::DuplicateElements, case);
+            let element = self.longest_read(key)[at as usize];
+            let txn = self.reader_of_longest_list(key);
+            let case = Instance::new(txn, None, key, Some(element));
+            self.report(AnomalyKind::DuplicateElements, case);
         }
         for &(key, (element, txn)) in &self.lists.reordered {
-            let case = Case::new(txn, None, key, Some(element));
-            self.report(Base::IncompatibleOrder, case);
+            let case = Instance::new(txn, None, key, Some(element));
+            self.report(AnomalyKind::IncompatibleOrder, case);
         }
         for key in (0..).take(self.lists.len()) {
             let mut aborted: Option<(u32, Writer)> = None;
@@ -115,16 +116,16 @@ impl<'h> Scan<'_, 'h> {
                 } else if let (Some(txn), Some((position, dirty))) = (writer.txn(), aborted)
                     && self.txns.outcome[txn as usize] == Outcome::Ok
                 {
-                    let element = self.longest(key)[position as usize];
-                    let case = Case::new(txn, dirty.txn(), key, Some(element));
-                    self.report(Base::DirtyUpdate, case);
+                    let element = self.longest_read(key)[position as usize];
+                    let case = Instance::new(txn, dirty.txn(), key, Some(element));
+                    self.report(AnomalyKind::DirtyUpdate, case);
                     aborted = None;
                 }
             }
         }
     }
 
-    fn reader_of_longest(&self, key: u32) -> u32 {
+    fn reader_of_longest_list(&self, key: u32) -> u32 {
         let (start, len) = self.lists.longest_read(key);
         let reads = |mop: &Mop| mop.value() == MopValue::List { start, len };
         (0..)
@@ -135,9 +136,9 @@ impl<'h> Scan<'_, 'h> {
 
     fn check_transaction(&mut self, txn: u32) {
         let mops = self.txns.mops(txn);
-        self.link_same_key(mops);
+        self.link_mops_by_key(mops);
         for (at, &mop) in mops.iter().enumerate() {
-            let key = self.txns.keys.number(mop.key());
+            let key = self.txns.keys.id(mop.key());
             if mop.kind() == MopKind::Append {
                 self.check_append(txn, mops, at, key);
             } else {
@@ -146,18 +147,18 @@ impl<'h> Scan<'_, 'h> {
         }
     }
 
-    /// Fills `before` and `has_appended` for the micro-operations of one transaction.
-    fn link_same_key(&mut self, mops: &[Mop]) {
+    /// Links each micro-operation of a transaction to the previous micro-operation on the same key.
+    fn link_mops_by_key(&mut self, mops: &[Mop]) {
         self.before.clear();
         self.has_appended.clear();
         self.latest.clear();
         for (at, mop) in mops.iter().enumerate() {
             let before = if mops.len() <= SHORT {
                 let same = |before: &usize| mops[*before].key() == mop.key();
-                (0..at).rev().find(same).map_or(NEVER, number)
+                (0..at).rev().find(same).map_or(NEVER, to_id)
             } else {
                 let key = mop.key().bits();
-                self.latest.insert(key, number(at)).unwrap_or(NEVER)
+                self.latest.insert(key, to_id(at)).unwrap_or(NEVER)
             };
             self.before.push(before);
             let before = before as usize;
@@ -168,7 +169,7 @@ impl<'h> Scan<'_, 'h> {
         }
     }
 
-    fn previous_on_key<'m>(&self, mops: &'m [Mop], at: usize) -> Option<(usize, &'m Mop)> {
+    fn previous_mop_on_key<'m>(&self, mops: &'m [Mop], at: usize) -> Option<(usize, &'m Mop)> {
         let before = self.before[at] as usize;
         mops.get(before).map(|mop| (before, mop))
     }
@@ -179,11 +180,13 @@ impl<'h> Scan<'_, 'h> {
             return;
         }
         let mut position = at;
-        while let Some((before, read)) = self.previous_on_key(mops, position) {
+        while let Some((before, read)) = self.previous_mop_on_key(mops, position) {
             let list = self.txns.list_read(*read);
-            if self.longest(key).starts_with(list) {
-                let others = self.lists.external_len(key, number(list.len()), txn);
-                self.record_update(txn, key, others);
+            if self.longest_read(key).starts_with(list) {
+                let others = self
+                    .lists
+                    .len_without_own_appends(key, to_id(list.len()), txn);
+                self.record_read_modify_write(txn, key, others);
             }
             position = before;
         }
@@ -191,7 +194,7 @@ impl<'h> Scan<'_, 'h> {
 
     /// Records that `txn` read `len` elements of a list and appended to it, unless it was the next
     /// writer.
-    fn record_update(&mut self, txn: u32, key: u32, len: u32) {
+    fn record_read_modify_write(&mut self, txn: u32, key: u32, len: u32) {
         if self.lists.next_writer(key, len) != Some(txn) {
             self.updates.push((key, len, txn));
         }
@@ -200,46 +203,55 @@ impl<'h> Scan<'_, 'h> {
     fn check_read(&mut self, txn: u32, mops: &[Mop], at: usize, key: u32) {
         self.findings.reads += 1;
         let list = self.txns.list_read(mops[at]);
-        let case = |other, element| Case::new(txn, other, key, element);
+        let case = |other, element| Instance::new(txn, other, key, element);
         if self.is_internally_inconsistent(mops, at, list) {
-            self.report(Base::Internal, case(None, list.last().copied()));
+            self.report(AnomalyKind::Internal, case(None, list.last().copied()));
         }
-        if !self.longest(key).starts_with(list) {
-            self.findings.incompatible.push(Incompatible {
+        if !self.longest_read(key).starts_with(list) {
+            self.findings.incompatible.push(IncompatibleRead {
                 txn,
-                at: number(at),
+                at: to_id(at),
                 key,
                 last: None,
             });
             return;
         }
-        let len = number(list.len());
+        let len = to_id(list.len());
         if self.has_appended[at] {
-            let others = self.lists.external_len(key, len, txn);
+            let others = self.lists.len_without_own_appends(key, len, txn);
             let seen = &self.lists.writers(key)[..others as usize];
             if seen.iter().all(|writer| writer.txn() != Some(txn)) {
-                self.record_update(txn, key, others);
+                self.record_read_modify_write(txn, key, others);
             }
         }
         if !self.failed.is_empty()
             && let Some(&position) = self.failed.get(&key).filter(|&&position| position < len)
         {
             let writer = self.lists.writers(key)[position as usize].txn();
-            self.report(Base::G1a, case(writer, Some(list[position as usize])));
+            let element = Some(list[position as usize]);
+            self.report(AnomalyKind::G1a, case(writer, element));
         }
         if !self.garbage.is_empty()
             && let Some(&position) = self.garbage.get(&key).filter(|&&position| position < len)
         {
-            self.report(Base::GarbageRead, case(None, Some(list[position as usize])));
+            let element = Some(list[position as usize]);
+            self.report(AnomalyKind::GarbageRead, case(None, element));
         }
         if let Some(&last) = list.last() {
             let writer = self.lists.writers(key)[list.len() - 1];
-            self.check_tail(txn, mops, at, case(writer.txn(), Some(last)), writer);
+            self.check_last_element(txn, mops, at, case(writer.txn(), Some(last)), writer);
         }
     }
 
     /// Checks the last element of a read for future reads and intermediate reads (G1b).
-    fn check_tail(&mut self, txn: u32, mops: &[Mop], at: usize, case: Case, writer: Writer) {
+    fn check_last_element(
+        &mut self,
+        txn: u32,
+        mops: &[Mop],
+        at: usize,
+        case: Instance,
+        writer: Writer,
+    ) {
         if writer.txn() == Some(txn) {
             let append = case.element.map(MopValue::One);
             let appends_it = |mop: &Mop| {
@@ -248,21 +260,22 @@ impl<'h> Scan<'_, 'h> {
                     && Some(mop.value()) == append
             };
             // Usually the previous micro-operation appended the element, which saves the scan.
-            let before = self.previous_on_key(mops, at);
+            let before = self.previous_mop_on_key(mops, at);
             if !before.is_some_and(|(_, mop)| appends_it(mop)) && mops[at..].iter().any(appends_it)
             {
-                self.report(Base::FutureRead, case);
+                self.report(AnomalyKind::FutureRead, case);
             }
         } else if writer.is_intermediate() && !writer.is_failed() {
-            self.report(Base::G1b, case);
+            self.report(AnomalyKind::G1b, case);
         }
     }
 
-    /// Whether a read differs from its transaction's previous read followed by its appends since.
+    /// Whether a read differs from the transaction's previous read of the key plus its own later
+    /// appends.
     fn is_internally_inconsistent(&self, mops: &[Mop], at: usize, list: &[Word]) -> bool {
         let mut rest = list;
         let mut position = at;
-        while let Some((before, mop)) = self.previous_on_key(mops, position) {
+        while let Some((before, mop)) = self.previous_mop_on_key(mops, position) {
             if mop.kind() == MopKind::Read {
                 return self.txns.list_read(*mop) != rest;
             }
@@ -288,9 +301,11 @@ impl<'h> Scan<'_, 'h> {
                 self.findings.updates.push((key, txn));
                 continue;
             };
-            let element = len.checked_sub(1).map(|at| self.longest(key)[at as usize]);
-            let case = Case::new(txn, Some(other), key, element);
-            self.report(Base::LostUpdate, case);
+            let element = len
+                .checked_sub(1)
+                .map(|at| self.longest_read(key)[at as usize]);
+            let case = Instance::new(txn, Some(other), key, element);
+            self.report(AnomalyKind::LostUpdate, case);
         }
     }
 
@@ -300,24 +315,27 @@ impl<'h> Scan<'_, 'h> {
             return;
         }
         let mut reads = std::mem::take(&mut self.findings.incompatible);
-        let writers = self.writers_of(&reads);
+        let writers = self.element_writers(&reads);
         for read in &mut reads {
             let list = self
                 .txns
                 .list_read(self.txns.mops(read.txn)[read.at as usize]);
-            let case = |other, element| Case::new(read.txn, other, read.key, element);
-            let longest = self.reader_of_longest(read.key);
-            let differ = self.longest(read.key).iter().zip(list);
+            let case = |other, element| Instance::new(read.txn, other, read.key, element);
+            let longest = self.reader_of_longest_list(read.key);
+            let differ = self.longest_read(read.key).iter().zip(list);
             let differing = differ.into_iter().find(|(a, b)| a != b).map(|(_, b)| *b);
-            self.report(Base::IncompatibleOrder, case(Some(longest), differing));
+            self.report(
+                AnomalyKind::IncompatibleOrder,
+                case(Some(longest), differing),
+            );
             let mut sorted = list.to_vec();
             sorted.sort_unstable();
             if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-                self.report(Base::DuplicateElements, case(None, Some(twice[0])));
+                self.report(AnomalyKind::DuplicateElements, case(None, Some(twice[0])));
             }
             let writer = |word: &Word| writers.get(&(read.key, *word)).copied();
             if let Some(element) = list.iter().find(|word| writer(word).is_none()) {
-                self.report(Base::GarbageRead, case(None, Some(*element)));
+                self.report(AnomalyKind::GarbageRead, case(None, Some(*element)));
             }
             let outcome = |txn: u32| self.txns.outcome[txn as usize];
             let seen = list.iter().filter_map(writer).map(|(txn, _)| txn);
@@ -328,7 +346,7 @@ impl<'h> Scan<'_, 'h> {
                 (self.txns.outcome[txn as usize] == Outcome::Fail).then_some((txn, *word))
             };
             if let Some((txn, word)) = list.iter().find_map(aborted) {
-                self.report(Base::G1a, case(Some(txn), Some(word)));
+                self.report(AnomalyKind::G1a, case(Some(txn), Some(word)));
             }
             let last = list.last().and_then(|word| Some((writer(word)?, *word)));
             let Some(((txn, is_intermediate), word)) = last else {
@@ -338,7 +356,7 @@ impl<'h> Scan<'_, 'h> {
                 read.last = Some(txn);
                 let is_repeated = list[..list.len() - 1].contains(&word);
                 if is_intermediate && txn != read.txn && !is_repeated {
-                    self.report(Base::G1b, case(Some(txn), Some(word)));
+                    self.report(AnomalyKind::G1b, case(Some(txn), Some(word)));
                 }
             }
         }
@@ -347,7 +365,7 @@ impl<'h> Scan<'_, 'h> {
 
     /// Maps each element of the keys of `reads` to its writer, and to whether the append was
     /// intermediate.
-    fn writers_of(&self, reads: &[Incompatible]) -> FxHashMap<(u32, Word), (u32, bool)> {
+    fn element_writers(&self, reads: &[IncompatibleRead]) -> FxHashMap<(u32, Word), (u32, bool)> {
         let mut is_needed = vec![false; self.lists.len()];
         for read in reads {
             is_needed[read.key as usize] = true;
@@ -356,7 +374,7 @@ impl<'h> Scan<'_, 'h> {
         for txn in (0..).take(self.txns.len()) {
             let mut last: FxHashMap<u32, Word> = FxHashMap::default();
             for mop in self.txns.mops(txn) {
-                let key = self.txns.keys.number(mop.key());
+                let key = self.txns.keys.id(mop.key());
                 if let (true, MopKind::Append, MopValue::One(word)) =
                     (is_needed[key as usize], mop.kind(), mop.value())
                 {

@@ -14,16 +14,16 @@ pub(super) struct RegisterView {
     pub(super) positions: Vec<u32>,
 }
 
-/// The position of unobserved appends: after all observed ones.
+/// The list position given to appends that were never read, which follow all others.
 const LAST: u32 = u32::MAX;
 
 impl RegisterView {
     pub(super) fn of(txns: &Transactions<'_>, lists: &Lists) -> RegisterView {
         let committed = (0..).take(txns.len());
-        let committed = committed.map(|txn| lists.committed(txns, txn)).collect();
+        let committed = committed.map(|txn| lists.is_committed(txns, txn)).collect();
         let registers = Registers::from_accesses(txns, committed, |txn, reads, writes| {
             for mop in txns.mops(txn) {
-                let key = txns.keys.number(mop.key());
+                let key = txns.keys.id(mop.key());
                 let len = match (mop.kind(), mop.value()) {
                     (MopKind::Append, _) => {
                         writes.push(key);
@@ -33,7 +33,7 @@ impl RegisterView {
                     (_, MopValue::List { len, .. }) => len,
                     _ => 0,
                 };
-                let writer = lists.last_writer(key, lists.external_len(key, len, txn));
+                let writer = lists.last_writer(key, lists.len_without_own_appends(key, len, txn));
                 let writer = writer.unwrap_or(INIT);
                 reads.push(Read {
                     key,
@@ -50,12 +50,12 @@ impl RegisterView {
         };
         for key in (0..).take(lists.len()) {
             for (position, writer) in (0..).zip(lists.writers(key)) {
-                if let Some(txn) = writer.committed() {
+                if let Some(txn) = writer.committed_txn() {
                     put(txn, key, position);
                 }
             }
         }
-        for &(key, txn) in lists.all_unobserved() {
+        for &(key, txn) in lists.all_unobserved_appends() {
             put(txn, key, LAST);
         }
         RegisterView {

@@ -17,61 +17,64 @@ use verdict::Budget;
 
 use super::edges::{self, UnobservedEdges};
 use super::lists::Lists;
-use crate::anomalies::Needs;
+use crate::anomalies::OrderKind;
 use crate::cycles::{self, Cycles};
 use crate::dsg::Dsg;
 use crate::graph::{Dep, Edges, Graph};
-use crate::id::number;
+use crate::id::to_id;
 use crate::input::{NEVER, Transactions};
-use crate::walk::{Class, Cycle};
+use crate::walk::{Cycle, CycleClass};
 
-pub(super) fn find(
+pub(super) fn find_cycles(
     txns: &Transactions<'_>,
     lists: &Lists,
-    (class, needs): (Class, Needs),
+    (class, needs): (CycleClass, OrderKind),
     budget: &Budget,
 ) -> Cycles {
-    let points = Points::of(txns, lists, class);
-    let dsg = points.dsg(needs);
-    let (sought, anomaly) = ([(cycles::ALL, &[class][..])], class.base().with(needs));
-    let mut found = cycles::find_classes(&dsg, &sought, anomaly, |_| false, budget);
+    let points = PointGraph::of(txns, lists, class);
+    let dsg = points.build_dsg(needs);
+    let (sought, anomaly) = (
+        [(cycles::ALL, &[class][..])],
+        class.anomaly_kind().under(needs),
+    );
+    let mut found = cycles::find_by_class(&dsg, &sought, anomaly, |_| false, budget);
     let all = found.found.iter_mut().map(|found| &mut found.cycle);
     for cycle in all.chain(&mut found.each) {
-        points.to_txn_cycle(cycle);
+        points.merge_points_into_txns(cycle);
     }
     found
 }
 
-/// The read and write points of transactions. Their vertices follow the transactions' own vertices,
-/// which represent commits.
-struct Points<'a, 'h> {
+/// A transaction graph with extra vertices ("points") for reads and writes. Each transaction's own
+/// vertex represents its commit.
+struct PointGraph<'a, 'h> {
     txns: &'a Transactions<'h>,
     lists: &'a Lists,
-    class: Class,
-    /// The transaction of each point, sorted.
+    class: CycleClass,
+    /// The transaction that each read or write vertex belongs to, sorted.
     of: Vec<u32>,
     /// Writer, key and previous writer of each append, sorted; filled only for G-monotonic.
     overwritten: Vec<(u32, u32, u32)>,
 }
 
-impl<'a, 'h> Points<'a, 'h> {
-    fn of(txns: &'a Transactions<'h>, lists: &'a Lists, class: Class) -> Points<'a, 'h> {
-        let mut points = Points {
+impl<'a, 'h> PointGraph<'a, 'h> {
+    fn of(txns: &'a Transactions<'h>, lists: &'a Lists, class: CycleClass) -> PointGraph<'a, 'h> {
+        let mut points = PointGraph {
             txns,
             lists,
             class,
             of: Vec::new(),
             overwritten: Vec::new(),
         };
-        if class == Class::GMonotonic {
+        if class == CycleClass::GMonotonic {
             let add = |key, before, writer| points.overwritten.push((writer, key, before));
             edges::for_each_ww(lists, add);
             points.overwritten.sort_unstable();
         }
         for txn in (0..).take(txns.len()) {
-            let count = points.mops_with_points(txn).count();
+            let count = points.mops_with_vertices(txn).count();
             let count = match class {
-                Class::PrefixViolation => count.min(1),
+                CycleClass::PrefixViolation => count.min(1),
                 _ => count,
             };
             points.of.extend((0..count).map(|_| txn));
@@ -79,38 +82,38 @@ impl<'a, 'h> Points<'a, 'h> {
         points
     }
 
-    /// The micro-operations of `txn` that have or share a point.
-    fn mops_with_points(&self, txn: u32) -> impl Iterator<Item = Mop> {
-        let committed = self.lists.committed(self.txns, txn);
+    /// The micro-operations of `txn` that are represented by a read or write vertex.
+    fn mops_with_vertices(&self, txn: u32) -> impl Iterator<Item = Mop> {
+        let committed = self.lists.is_committed(self.txns, txn);
         let mops = self.txns.mops(txn).iter().copied();
         let is_ok = self.txns.outcome[txn as usize] == history::Outcome::Ok;
         let has_point = move |mop: &Mop| match mop.kind() {
             MopKind::Read => is_ok,
-            _ => self.class == Class::GMonotonic,
+            _ => self.class == CycleClass::GMonotonic,
         };
         mops.filter(move |mop| committed && has_point(mop))
     }
 
-    fn dsg(&self, needs: Needs) -> Dsg {
+    fn build_dsg(&self, needs: OrderKind) -> Dsg {
         let vertices = self.txns.len() + self.of.len();
         let rw_edges = UnobservedEdges::of(self.txns, self.lists, &[], vertices);
         let graph = Graph::build(vertices + rw_edges.sets, |edges| {
             edges::add_ww_edges(self.lists, edges);
-            rw_edges.add_pass_edges(self.lists, edges);
+            rw_edges.add_member_edges(self.lists, edges);
             let mut last = vec![NEVER; self.txns.session_count as usize];
-            let mut next = number(self.txns.len());
+            let mut next = to_id(self.txns.len());
             for txn in (0..).take(self.txns.len()) {
-                if !self.lists.committed(self.txns, txn) {
+                if !self.lists.is_committed(self.txns, txn) {
                     continue;
                 }
                 let session = &mut last[self.txns.session[txn as usize] as usize];
                 let mut before = std::mem::replace(session, txn);
-                if needs == Needs::Data {
+                if needs == OrderKind::Data {
                     before = NEVER;
                 }
                 let first = next;
-                for mop in self.mops_with_points(txn) {
-                    if next == first || self.class != Class::PrefixViolation {
+                for mop in self.mops_with_vertices(txn) {
+                    if next == first || self.class != CycleClass::PrefixViolation {
                         if before != NEVER {
                             edges.add(before, next, Dep::Session);
                         }
@@ -124,11 +127,11 @@ impl<'a, 'h> Points<'a, 'h> {
                 }
             }
         });
-        let after = vec![number(vertices); vertices];
+        let after = vec![to_id(vertices); vertices];
         Dsg { graph, after }
     }
 
-    /// Adds the dependency edges of a micro-operation at its point.
+    /// Adds the dependency edges of a micro-operation to its vertex `point`.
     fn add_edges(
         &self,
         (txn, point): (u32, u32),
@@ -137,7 +140,7 @@ impl<'a, 'h> Points<'a, 'h> {
         edges: &mut Edges,
     ) {
         let lists = self.lists;
-        let key = self.txns.keys.number(mop.key());
+        let key = self.txns.keys.id(mop.key());
         if mop.kind() == MopKind::Append {
             let is_earlier = |other: &(u32, u32, u32)| (other.0, other.1) < (txn, key);
             let first = self.overwritten.partition_point(is_earlier);
@@ -148,7 +151,7 @@ impl<'a, 'h> Points<'a, 'h> {
             return;
         }
         let len = match mop.value() {
-            MopValue::List { len, .. } => lists.external_len(key, len, txn),
+            MopValue::List { len, .. } => lists.len_without_own_appends(key, len, txn),
             _ => 0,
         };
         if let Some(writer) = lists.last_writer(key, len) {
@@ -161,7 +164,7 @@ impl<'a, 'h> Points<'a, 'h> {
         }
     }
 
-    fn to_txn_cycle(&self, cycle: &mut Cycle) {
+    fn merge_points_into_txns(&self, cycle: &mut Cycle) {
         let first = self.txns.len();
         let txn = |vertex: u32| match (vertex as usize).checked_sub(first) {
             Some(at) => self.of[at],

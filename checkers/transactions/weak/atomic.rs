@@ -7,7 +7,7 @@ use verdict::{Budget, Exhausted};
 
 use super::query::{Constraint, Visibility, VisibilityQuery};
 use super::ready::SPEND_EVERY;
-use crate::anomalies::Needs;
+use crate::anomalies::OrderKind;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read, Registers};
 
@@ -16,7 +16,7 @@ pub(super) fn derive_constraints(
     budget: &Budget,
 ) -> Result<Vec<Constraint>, Exhausted> {
     let registers = query.registers;
-    let mut scan = Scan {
+    let mut scan = ConstraintFinder {
         registers,
         reader: 0,
         by_key: Vec::new(),
@@ -32,13 +32,13 @@ pub(super) fn derive_constraints(
             steps = 0;
         }
     }
-    if query.sees == Visibility::Read && query.needs > Needs::Data {
+    if query.sees == Visibility::Read && query.needs > OrderKind::Data {
         scan.add_session_constraints(query.session);
     }
     Ok(scan.found)
 }
 
-struct Scan<'r> {
+struct ConstraintFinder<'r> {
     registers: &'r Registers,
     reader: u32,
     /// Key and index of each read of the current transaction, sorted.
@@ -48,8 +48,9 @@ struct Scan<'r> {
     found: Vec<Constraint>,
 }
 
-impl Scan<'_> {
-    /// Derives the constraints from one transaction's reads. Returns the number of steps to charge.
+impl ConstraintFinder<'_> {
+    /// Derives commit-order constraints from one transaction's reads. Returns the budget steps
+    /// used.
     fn scan_transaction(&mut self, txn: u32, sees: Visibility) -> u64 {
         let reads = self.registers.reads(txn);
         if reads.len() < 2 {
@@ -75,29 +76,29 @@ impl Scan<'_> {
             } else {
                 0
             };
-            steps += self.constrain_writer(reads, other, since);
+            steps += self.add_writer_constraints(reads, other, since);
         }
         // Two versions of one key must be ordered as they were read.
         for pair in 1..self.by_key.len() {
             let ((key, first), (other, second)) = (self.by_key[pair - 1], self.by_key[pair]);
             let first = reads[first as usize].writer;
             if key == other && first != INIT {
-                self.add(first, reads[second as usize].writer);
+                self.add_constraint(first, reads[second as usize].writer);
             }
         }
         steps
     }
 
-    /// Orders `other` before the writers of the reads, from index `since` on, of keys that it also
-    /// wrote. Returns the number of steps to charge.
-    fn constrain_writer(&mut self, reads: &[Read], other: u32, since: u32) -> u64 {
+    /// For each read from index `since` on of a key that `other` wrote, orders `other` before the
+    /// read's writer. Returns the budget steps used.
+    fn add_writer_constraints(&mut self, reads: &[Read], other: u32, since: u32) -> u64 {
         let registers = self.registers;
         let writes = registers.writes(other);
         if writes.len() <= self.by_key.len() {
             for &key in writes {
                 let position = self.by_key.partition_point(|&read| read < (key, since));
                 if let Some(&(_, at)) = self.by_key.get(position).filter(|read| read.0 == key) {
-                    self.add(other, reads[at as usize].writer);
+                    self.add_constraint(other, reads[at as usize].writer);
                 }
             }
             return writes.len() as u64;
@@ -105,13 +106,13 @@ impl Scan<'_> {
         for at in 0..self.by_key.len() {
             let (key, position) = self.by_key[at];
             if position >= since && writes.binary_search(&key).is_ok() {
-                self.add(other, reads[position as usize].writer);
+                self.add_constraint(other, reads[position as usize].writer);
             }
         }
         self.by_key.len() as u64
     }
 
-    fn add(&mut self, first: u32, second: u32) {
+    fn add_constraint(&mut self, first: u32, second: u32) {
         if first != second && first != self.reader {
             self.found.push(Constraint {
                 first,
@@ -136,7 +137,7 @@ impl Scan<'_> {
             for read in registers.reads(txn) {
                 let (of, writer) = last[read.key as usize];
                 if of == session {
-                    self.add(writer, read.writer);
+                    self.add_constraint(writer, read.writer);
                 }
             }
             for &key in registers.writes(txn) {

@@ -10,15 +10,15 @@
 //! ```
 //!
 //! Sessions and reads form chains of at most k sessions. Without session order there are no such
-//! chains, so [`derive_sessionless`] searches backwards from each reader. That is superlinear,
-//! but needed only if the history is not causal with session order.
+//! chains, so [`derive_without_session_order`] searches backwards from each reader. That is
+//! superlinear, but needed only if the history is not causal with session order.
 
 use verdict::{Budget, Exhausted};
 
 use super::query::{Constraint, VisibilityQuery};
-use super::ready::{Ready, SPEND_EVERY};
-use crate::anomalies::Needs;
-use crate::id::number;
+use super::ready::{SPEND_EVERY, TopoSort};
+use crate::anomalies::OrderKind;
+use crate::id::to_id;
 use crate::input::NEVER;
 use crate::registers::{INIT, Registers};
 
@@ -30,16 +30,16 @@ pub(super) fn derive_constraints(
 ) -> Result<Option<Vec<Constraint>>, Exhausted> {
     let mut sweep = ClockSweep::new(query, budget)?;
     let mut ends: Vec<u32> = Vec::new();
-    if query.needs == Needs::Realtime {
+    if query.needs == OrderKind::Realtime {
         let committed = &query.registers.committed;
         let ended = |&txn: &u32| {
             committed[txn as usize] && (query.after[txn as usize] as usize) < committed.len()
         };
-        ends.extend((0..number(committed.len())).filter(ended));
+        ends.extend((0..to_id(committed.len())).filter(ended));
         ends.sort_by_key(|&txn| query.after[txn as usize]);
-        sweep.clocks.retain_for(&ends);
+        sweep.clocks.add_references(&ends);
     }
-    let mut ready = Ready::new(query.registers, true);
+    let mut ready = TopoSort::new(query.registers, true);
     let mut ends = ends.into_iter().peekable();
     for txn in (0..).take(query.registers.len()) {
         if txn % SPEND_EVERY == 0 {
@@ -49,9 +49,9 @@ pub(super) fn derive_constraints(
             if !ready.is_emitted(end) {
                 return Ok(None);
             }
-            sweep.join_completed(end);
+            sweep.join_completed_txn_clock(end);
         }
-        if query.registers.committed[txn as usize] && !ready.offer(txn) {
+        if query.registers.committed[txn as usize] && !ready.add_txn(txn) {
             sweep.save_realtime_clock(txn);
         }
         while let Some(txn) = ready.pop_ready() {
@@ -98,38 +98,39 @@ impl<'a> ClockSweep<'a> {
         budget.hold(self.query.registers.heap_bytes() + clocks + found)
     }
 
-    fn join_completed(&mut self, txn: u32) {
-        join(&mut self.ended, self.clocks.of(txn));
+    fn join_completed_txn_clock(&mut self, txn: u32) {
+        join_clocks(&mut self.ended, self.clocks.clock_of(txn));
         self.clocks.release(txn);
     }
 
-    /// Saves the real-time clock of a transaction that is not ready yet.
+    /// Saves the vector clock of the real-time predecessors of a transaction that still waits for a
+    /// dependency.
     fn save_realtime_clock(&mut self, txn: u32) {
-        if self.query.needs == Needs::Realtime {
+        if self.query.needs == OrderKind::Realtime {
             self.clocks.set(txn, &self.ended);
         }
     }
 
     fn process_txn(&mut self, txn: u32) {
         let registers = self.query.registers;
-        if self.clocks.has(txn) {
-            self.clock.copy_from_slice(self.clocks.of(txn));
+        if self.clocks.has_clock(txn) {
+            self.clock.copy_from_slice(self.clocks.clock_of(txn));
         } else {
             self.clock.copy_from_slice(&self.ended);
         }
         let previous = registers.previous[txn as usize];
         if previous != NEVER {
-            join(&mut self.clock, self.clocks.of(previous));
+            join_clocks(&mut self.clock, self.clocks.clock_of(previous));
         }
         let reads = registers.reads(txn);
         let writers = reads.iter().map(|read| read.writer);
         let others = || writers.clone().filter(|&writer| writer != INIT);
         for writer in others() {
-            join(&mut self.clock, self.clocks.of(writer));
+            join_clocks(&mut self.clock, self.clocks.clock_of(writer));
         }
         self.steps += (self.clock.len() * (reads.len() + 1)) as u64;
         for read in reads {
-            self.constrain_read(txn, read.key, read.writer);
+            self.add_read_constraints(txn, read.key, read.writer);
         }
         if previous != NEVER {
             self.clocks.release(previous);
@@ -145,8 +146,8 @@ impl<'a> ClockSweep<'a> {
 
     /// Adds a constraint for each session with a write of `key` that is visible to `reader` but not
     /// to `writer`.
-    fn constrain_read(&mut self, reader: u32, key: u32, writer: u32) {
-        let known = (writer != INIT).then(|| self.clocks.of(writer));
+    fn add_read_constraints(&mut self, reader: u32, key: u32, writer: u32) {
+        let known = (writer != INIT).then(|| self.clocks.clock_of(writer));
         self.steps += 1;
         for block in self.writes.blocks_of(key) {
             let block = &mut self.writes.blocks[block];
@@ -157,7 +158,7 @@ impl<'a> ClockSweep<'a> {
             }
             let positions = &self.writes.positions[block.start as usize..block.end as usize];
             let Some(position) = block
-                .last_before(positions, upto)
+                .last_write_before(positions, upto)
                 .filter(|&position| position >= from)
             else {
                 continue;
@@ -171,7 +172,7 @@ impl<'a> ClockSweep<'a> {
     }
 }
 
-fn join(clock: &mut [u32], other: &[u32]) {
+fn join_clocks(clock: &mut [u32], other: &[u32]) {
     for (mine, theirs) in clock.iter_mut().zip(other) {
         *mine = (*mine).max(*theirs);
     }
@@ -224,17 +225,18 @@ impl Sessions {
 }
 
 /// The writes of one key in one session.
-struct Block {
+struct SessionWrites {
     session: u32,
     start: u32,
     end: u32,
-    /// The index at which the last search ended.
+    /// The index at which the previous search ended, where the next one starts.
     hint: u32,
 }
 
-impl Block {
-    /// The last position below `limit`, searching from the hint.
-    fn last_before(&mut self, positions: &[u32], limit: u32) -> Option<u32> {
+impl SessionWrites {
+    /// The greatest of the sorted `positions` below `limit`, by exponential search from the
+    /// previous result.
+    fn last_write_before(&mut self, positions: &[u32], limit: u32) -> Option<u32> {
         let at = self.hint as usize;
         let count = if positions[at] < limit {
             let mut step = 1;
@@ -246,16 +248,16 @@ impl Block {
         } else {
             positions[..at].partition_point(|&position| position < limit)
         };
-        self.hint = number(count.saturating_sub(1));
+        self.hint = to_id(count.saturating_sub(1));
         count.checked_sub(1).map(|at| positions[at])
     }
 }
 
 /// The writers of each key, grouped by session and in session order.
 struct Writes {
-    /// The first block of each key.
+    /// For each key, the index of its first entry in `blocks`.
     starts: Vec<u32>,
-    blocks: Vec<Block>,
+    blocks: Vec<SessionWrites>,
     positions: Vec<u32>,
 }
 
@@ -289,15 +291,15 @@ impl Writes {
         for end in ends.iter().take(keys) {
             let mut from = start;
             for block in written[start as usize..*end as usize].chunk_by(|a, b| a.0 == b.0) {
-                writes.blocks.push(Block {
+                writes.blocks.push(SessionWrites {
                     session: block[0].0,
                     start: from,
-                    end: from + number(block.len()),
+                    end: from + to_id(block.len()),
                     hint: 0,
                 });
-                from += number(block.len());
+                from += to_id(block.len());
             }
-            writes.starts.push(number(writes.blocks.len()));
+            writes.starts.push(to_id(writes.blocks.len()));
             start = *end;
         }
         writes
@@ -337,17 +339,17 @@ impl Clocks {
         }
     }
 
-    fn retain_for(&mut self, txns: &[u32]) {
+    fn add_references(&mut self, txns: &[u32]) {
         for &txn in txns {
             self.uses[txn as usize] += 1;
         }
     }
 
-    fn has(&self, txn: u32) -> bool {
+    fn has_clock(&self, txn: u32) -> bool {
         self.row[txn as usize] != NEVER
     }
 
-    fn of(&self, txn: u32) -> &[u32] {
+    fn clock_of(&self, txn: u32) -> &[u32] {
         let start = self.row[txn as usize] as usize * self.width;
         &self.numbers[start..start + self.width]
     }
@@ -356,7 +358,7 @@ impl Clocks {
         let row = &mut self.row[txn as usize];
         if *row == NEVER {
             *row = self.free.pop().unwrap_or_else(|| {
-                let next = number(self.numbers.len() / self.width);
+                let next = to_id(self.numbers.len() / self.width);
                 self.numbers.resize(self.numbers.len() + self.width, 0);
                 next
             });
@@ -382,7 +384,7 @@ impl Clocks {
 const STEPS_MAX: u64 = 1 << 30;
 
 /// Derives the constraints without session order, by searching backwards from each reader.
-pub(super) fn derive_sessionless(
+pub(super) fn derive_without_session_order(
     registers: &Registers,
     budget: &Budget,
 ) -> Result<Vec<Constraint>, Exhausted> {

@@ -3,9 +3,9 @@
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
-use super::query::{Order, Step, StepReason, Visibility};
-use crate::anomalies::Needs;
-use crate::explain::{Names, cycle_text, write_text};
+use super::query::{Step, StepReason, VersionOrder, Visibility};
+use crate::anomalies::OrderKind;
+use crate::explain::{TxnNames, cycle_text, describe_write};
 use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, Registers};
@@ -15,7 +15,7 @@ pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
     pub(crate) registers: &'a Registers,
     pub(crate) after: &'a [u32],
-    pub(crate) order: Option<Order<'a>>,
+    pub(crate) order: Option<VersionOrder<'a>>,
 }
 
 /// The maximum number of intermediate transactions to name on a causal path.
@@ -25,28 +25,28 @@ impl Explainer<'_, '_> {
     pub(crate) fn explain_violation(
         self,
         sees: Visibility,
-        needs: Needs,
+        needs: OrderKind,
         steps: &[Step],
     ) -> Counterexample {
-        let anomaly = sees.base().with(needs);
-        let mut names = Names::default();
+        let anomaly = sees.anomaly_kind().under(needs);
+        let mut names = TxnNames::default();
         let mut story = Story::default();
         if let [step] = steps {
             let StepReason::VisibleTo(reader) = step.why else {
                 unreachable!("only a read of the initial value needs no other transaction");
             };
-            let text = self.explain_read(&mut names, needs, step.txn, INIT, reader);
+            let text = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
             self.add_row(&mut story, &mut names, step.txn, "wrote first");
             let note = self.add_row(&mut story, &mut names, reader, &text);
             return story.finish(format!("{anomaly}: {note}"));
         }
-        let order: Vec<String> = steps.iter().map(|step| names.of(step.txn)).collect();
+        let order: Vec<String> = steps.iter().map(|step| names.name_of(step.txn)).collect();
         for (at, step) in steps.iter().enumerate() {
             let next = steps[(at + 1) % steps.len()].txn;
-            let (a, b) = (names.of(step.txn), names.of(next));
+            let (a, b) = (names.name_of(step.txn), names.name_of(next));
             let (txn, text) = match step.why {
                 StepReason::VisibleTo(reader) => {
-                    let text = self.explain_read(&mut names, needs, step.txn, next, reader);
+                    let text = self.explain_stale_read(&mut names, needs, step.txn, next, reader);
                     (reader, format!("{text}, so {a} commits before {b}"))
                 }
                 StepReason::Dep(dep) => (step.txn, self.explain_edge(dep, &a, &b, step.txn, next)),
@@ -65,9 +65,9 @@ impl Explainer<'_, '_> {
     }
 
     /// Adds a row that describes `txn`, and returns its text.
-    fn add_row(self, story: &mut Story, names: &mut Names, txn: u32, text: &str) -> String {
+    fn add_row(self, story: &mut Story, names: &mut TxnNames, txn: u32, text: &str) -> String {
         let event = self.txns.event(txn);
-        let note = format!("{} ({}) {text}", names.of(txn), words::who(event));
+        let note = format!("{} ({}) {text}", names.name_of(txn), words::who(event));
         story.add(event, note.clone());
         note
     }
@@ -79,7 +79,7 @@ impl Explainer<'_, '_> {
             _ => {
                 let mut reads = self.registers.reads(to).iter();
                 let key = reads.find(|read| read.writer == from).map(|read| read.key);
-                let what = key.map_or_else(String::new, |key| write_text(self.txns, from, key));
+                let what = key.map_or_else(String::new, |key| describe_write(self.txns, from, key));
                 format!("wrote {what}, which {b} read, so {a} < {b}")
             }
         }
@@ -87,18 +87,18 @@ impl Explainer<'_, '_> {
 
     fn explain_ww(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
         let (first, second) = (
-            write_text(self.txns, from, key),
-            write_text(self.txns, to, key),
+            describe_write(self.txns, from, key),
+            describe_write(self.txns, to, key),
         );
         format!("wrote {first}, which precedes {second} of {b}, so {a} commits before {b}")
     }
 
     /// Explains that `reader` read a key from `second` although it saw `first`, which also wrote
     /// that key.
-    fn explain_read(
+    fn explain_stale_read(
         self,
-        names: &mut Names,
-        needs: Needs,
+        names: &mut TxnNames,
+        needs: OrderKind,
         first: u32,
         second: u32,
         reader: u32,
@@ -113,33 +113,39 @@ impl Explainer<'_, '_> {
             .rfind(|read| read.writer == second && is_stale(read))
             .expect("a key that one wrote and the other read");
         let what = match second {
-            INIT if self.order.is_some() => format!("nothing in {}", self.txns.key(read.key)),
-            INIT => format!("the initial value of {}", self.txns.key(read.key)),
+            INIT if self.order.is_some() => format!("nothing in {}", self.txns.key_text(read.key)),
+            INIT => format!("the initial value of {}", self.txns.key_text(read.key)),
             _ => format!(
                 "{} of {}",
-                write_text(self.txns, second, read.key),
-                names.of(second)
+                describe_write(self.txns, second, read.key),
+                names.name_of(second)
             ),
         };
-        let visibility = self.explain_path(names, needs, first, reader);
+        let visibility = self.explain_visibility(names, needs, first, reader);
         format!(
             "read {what}, though {visibility} {}, which wrote {}",
-            names.of(first),
-            write_text(self.txns, first, read.key)
+            names.name_of(first),
+            describe_write(self.txns, first, read.key)
         )
     }
 
     /// Explains why `first` is visible to `reader`.
-    fn explain_path(self, names: &mut Names, needs: Needs, first: u32, reader: u32) -> String {
+    fn explain_visibility(
+        self,
+        names: &mut TxnNames,
+        needs: OrderKind,
+        first: u32,
+        reader: u32,
+    ) -> String {
         let mut reads = self.registers.reads(reader).iter();
         if let Some(read) = reads.find(|read| read.writer == first) {
-            return format!("it read {} of", write_text(self.txns, first, read.key));
+            return format!("it read {} of", describe_write(self.txns, first, read.key));
         }
         let path = self.causal_path(needs, first, reader);
         match path.as_deref() {
             Some([]) => "in session or real-time order it follows".to_owned(),
             Some(between) if between.len() <= BETWEEN_MAX => {
-                let between: Vec<String> = between.iter().map(|&txn| names.of(txn)).collect();
+                let between: Vec<String> = between.iter().map(|&txn| names.name_of(txn)).collect();
                 format!("through {} it follows", between.join(", "))
             }
             _ => "it follows".to_owned(),
@@ -148,11 +154,11 @@ impl Explainer<'_, '_> {
 
     /// The intermediate transactions on a shortest path from `first` to `reader`, through reads,
     /// session order and at most one real-time edge.
-    fn causal_path(self, needs: Needs, first: u32, reader: u32) -> Option<Vec<u32>> {
+    fn causal_path(self, needs: OrderKind, first: u32, reader: u32) -> Option<Vec<u32>> {
         let mut later = vec![NEVER; self.registers.len()];
         let mut open = std::collections::VecDeque::from([reader]);
         while let Some(txn) = open.pop_front() {
-            let ended = needs == Needs::Realtime && self.after[first as usize] <= txn;
+            let ended = needs == OrderKind::Realtime && self.after[first as usize] <= txn;
             if ended || txn == first {
                 let mut between = Vec::new();
                 let mut at = if txn == first {
@@ -167,7 +173,7 @@ impl Explainer<'_, '_> {
                 return Some(between);
             }
             let previous = self.registers.previous[txn as usize];
-            let previous = Some(previous).filter(|_| needs > Needs::Data);
+            let previous = Some(previous).filter(|_| needs > OrderKind::Data);
             let writers = self.registers.reads(txn).iter().map(|read| read.writer);
             for other in writers.chain(previous) {
                 if other != NEVER && other != reader && later[other as usize] == NEVER {

@@ -1,6 +1,6 @@
 //! The input of a visibility check, and the commit-order constraints that it derives.
 
-use crate::anomalies::{Base, Needs};
+use crate::anomalies::{AnomalyKind, OrderKind};
 use crate::graph::Dep;
 use crate::registers::{INIT, Read, Registers};
 
@@ -16,11 +16,11 @@ pub(crate) enum Visibility {
 }
 
 impl Visibility {
-    pub(crate) fn base(self) -> Base {
+    pub(crate) fn anomaly_kind(self) -> AnomalyKind {
         match self {
-            Visibility::Observed => Base::ObservedVanishes,
-            Visibility::Read => Base::FracturedRead,
-            Visibility::Past => Base::CausalityViolation,
+            Visibility::Observed => AnomalyKind::ObservedVanishes,
+            Visibility::Read => AnomalyKind::FracturedRead,
+            Visibility::Past => AnomalyKind::CausalityViolation,
         }
     }
 }
@@ -29,25 +29,25 @@ impl Visibility {
 pub(crate) struct VisibilityQuery<'a> {
     pub(crate) registers: &'a Registers,
     pub(crate) sees: Visibility,
-    /// The orders that apply. Real-time order affects only [`Visibility::Past`].
-    pub(crate) needs: Needs,
+    /// The ordering constraints that apply. Real-time order affects only [`Visibility::Past`].
+    pub(crate) needs: OrderKind,
     pub(crate) session: &'a [u32],
     /// For each transaction, its first real-time successor.
     pub(crate) after: &'a [u32],
     /// The version order, if it is known.
-    pub(crate) order: Option<Order<'a>>,
+    pub(crate) order: Option<VersionOrder<'a>>,
 }
 
 /// The order in which the versions of each key were written.
 #[derive(Clone, Copy)]
-pub(crate) struct Order<'a> {
+pub(crate) struct VersionOrder<'a> {
     /// The position of each version. Unobserved versions share the last position.
     pub(crate) positions: &'a [u32],
     /// Whether the version order is consistent with read dependencies and session order.
     pub(crate) keeps_sessions: bool,
 }
 
-impl Order<'_> {
+impl VersionOrder<'_> {
     /// Whether `txn` wrote a later version of the key than the one that `read` returned.
     pub(crate) fn wrote_later_version(self, registers: &Registers, txn: u32, read: Read) -> bool {
         let Some(version) = registers.version(txn, read.key) else {
@@ -65,7 +65,8 @@ impl Order<'_> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Constraint {
     pub(crate) first: u32,
-    /// [`INIT`] if `reader` read the initial value, which is a violation by itself.
+    /// The writer of the value read; [`INIT`] for the initial value, which is a violation by
+    /// itself.
     pub(crate) second: u32,
     pub(crate) reader: u32,
 }
@@ -80,7 +81,8 @@ pub(crate) struct Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StepReason {
     Dep(Dep),
-    /// The given reader saw the first transaction, but read the second one's write.
+    /// The first transaction is visible to this reader, which nevertheless read the second
+    /// transaction's write.
     VisibleTo(u32),
     /// The first transaction precedes the second in the version order of the given key.
     Earlier(u32),

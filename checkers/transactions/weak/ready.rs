@@ -10,20 +10,20 @@ pub(super) const SPEND_EVERY: u32 = 1 << 14;
 
 /// An incremental topological sort. Transactions are offered in invocation order, and each is
 /// emitted after its read dependencies and session predecessor.
-pub(crate) struct Ready<'r> {
+pub(crate) struct TopoSort<'r> {
     registers: &'r Registers,
     in_sessions: bool,
     emitted: Vec<bool>,
-    /// For each transaction, the head of the linked list of those waiting for it; see
+    /// For each transaction, the head of the list of transactions that wait for it, linked through
     /// `next_waiter`.
     waiting: Vec<u32>,
     next_waiter: Vec<u32>,
     ready: Vec<u32>,
 }
 
-impl<'r> Ready<'r> {
-    pub(crate) fn new(registers: &'r Registers, in_sessions: bool) -> Ready<'r> {
-        Ready {
+impl<'r> TopoSort<'r> {
+    pub(crate) fn new(registers: &'r Registers, in_sessions: bool) -> TopoSort<'r> {
+        TopoSort {
             registers,
             in_sessions,
             emitted: vec![false; registers.len()],
@@ -34,7 +34,7 @@ impl<'r> Ready<'r> {
     }
 
     /// Adds a transaction. Returns whether it is ready immediately.
-    pub(crate) fn offer(&mut self, txn: u32) -> bool {
+    pub(crate) fn add_txn(&mut self, txn: u32) -> bool {
         match self.unmet_dependency(txn) {
             None => {
                 self.ready.push(txn);
@@ -48,14 +48,14 @@ impl<'r> Ready<'r> {
         }
     }
 
-    /// Emits the next ready transaction, and wakes those that wait for it.
+    /// Emits the next ready transaction, and re-examines the transactions that were waiting for it.
     pub(crate) fn pop_ready(&mut self) -> Option<u32> {
         let txn = self.ready.pop()?;
         self.emitted[txn as usize] = true;
         let mut waiting = std::mem::replace(&mut self.waiting[txn as usize], NEVER);
         while waiting != NEVER {
             let next = self.next_waiter[waiting as usize];
-            self.offer(waiting);
+            self.add_txn(waiting);
             waiting = next;
         }
         Some(txn)
@@ -81,7 +81,7 @@ pub(super) fn topological_positions(
     budget: &Budget,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     const { assert!(INIT == NEVER) };
-    let mut ready = Ready::new(registers, in_sessions);
+    let mut ready = TopoSort::new(registers, in_sessions);
     let mut positions = vec![NEVER; registers.len()];
     let (mut emitted, mut offered) = (0, 0);
     for txn in (0..).take(registers.len()) {
@@ -92,7 +92,7 @@ pub(super) fn topological_positions(
             continue;
         }
         offered += 1;
-        ready.offer(txn);
+        ready.add_txn(txn);
         while let Some(txn) = ready.pop_ready() {
             positions[txn as usize] = emitted;
             emitted += 1;

@@ -6,16 +6,16 @@ use history::MopKind;
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
-use super::points::{OrderQuery, Points};
+use super::points::{OrderQuery, TxnModel};
 use super::proof::{self, Proof, Step, StepReason};
-use super::versions::{Sources, Versions};
+use super::versions::{Assumptions, Versions};
 use super::witness::Subset;
-use crate::anomalies::{Anomaly, Base, Needs};
-use crate::explain::{Names, case_example, write_text};
+use crate::anomalies::{Anomaly, AnomalyKind, OrderKind};
+use crate::explain::{TxnNames, describe_write, instance_counterexample};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{Ambiguous, INIT, Registers};
-use crate::report::Case;
+use crate::report::Instance;
 
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a, 'h> {
@@ -25,30 +25,35 @@ pub(super) struct Explainer<'a, 'h> {
 }
 
 impl Explainer<'_, '_> {
-    pub(super) fn explain_case(self, base: Base, case: &Case) -> Counterexample {
-        let mut names = Names::default();
-        let (txn, other) = (names.of(case.txn), case.other.map(|other| names.of(other)));
+    pub(super) fn explain_instance(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
+        let mut names = TxnNames::default();
+        let (txn, other) = (
+            names.name_of(case.txn),
+            case.other.map(|other| names.name_of(other)),
+        );
         let other = other.unwrap_or_else(|| "nobody".to_owned());
-        let key = self.txns.key(case.key);
+        let key = self.txns.key_text(case.key);
         let value = case
             .element
-            .map_or_else(|| "null".to_owned(), |word| self.txns.value(word));
-        let detail = match base {
-            Base::GarbageRead => "which no transaction wrote".to_owned(),
-            Base::G1a => format!("written by the failed transaction {other}"),
-            Base::G1b => format!("after which {other} wrote {key} again"),
+            .map_or_else(|| "null".to_owned(), |word| self.txns.value_text(word));
+        let detail = match kind {
+            AnomalyKind::GarbageRead => "which no transaction wrote".to_owned(),
+            AnomalyKind::G1a => format!("written by the failed transaction {other}"),
+            AnomalyKind::G1b => format!("after which {other} wrote {key} again"),
             _ => "contradicting its own earlier reads or writes".to_owned(),
         };
-        let action = match base {
-            Base::FutureRead => format!("read {key} = {value} before writing it"),
+        let action = match kind {
+            AnomalyKind::FutureRead => format!("read {key} = {value} before writing it"),
             _ => format!("read {key} = {value}, {detail}"),
         };
-        let other_action = match base {
-            Base::G1a => format!("failed, and {txn} read its {key} = {value}"),
-            Base::G1b => format!("wrote {key} again after {key} = {value}, which {txn} read"),
+        let other_action = match kind {
+            AnomalyKind::G1a => format!("failed, and {txn} read its {key} = {value}"),
+            AnomalyKind::G1b => {
+                format!("wrote {key} again after {key} = {value}, which {txn} read")
+            }
             _ => String::new(),
         };
-        case_example(self.txns, base, case, &action, &other_action)
+        instance_counterexample(self.txns, kind, case, &action, &other_action)
     }
 
     /// Finds lost updates and, if a version order was declared, cyclic versions. Returns each
@@ -56,36 +61,40 @@ impl Explainer<'_, '_> {
     pub(super) fn version_anomalies(
         self,
         versions: &Versions<'_>,
-        sources: Sources,
-    ) -> Vec<(Base, u64, Counterexample)> {
+        sources: Assumptions,
+    ) -> Vec<(AnomalyKind, u64, Counterexample)> {
         let mut found = Vec::new();
         let updates = versions.updates.chunk_by(|a, b| a.0 == b.0);
         let mut lost = updates.filter(|group| group.len() > 1);
         if let Some(group) = lost.next() {
-            let rendered = self.explain_lost_update(versions.key(group[0].0), group);
-            found.push((Base::LostUpdate, 1 + lost.count() as u64, rendered));
+            let rendered = self.explain_lost_update(versions.key_of(group[0].0), group);
+            found.push((AnomalyKind::LostUpdate, 1 + lost.count() as u64, rendered));
         }
         let shortest = versions.cycles.iter().min_by_key(|cycle| cycle.len());
         if let Some(cycle) = shortest.filter(|_| sources.any_declared()) {
             let rendered = self.explain_cyclic_versions(versions, cycle, sources);
-            found.push((Base::CyclicVersions, versions.cycles.len() as u64, rendered));
+            found.push((
+                AnomalyKind::CyclicVersions,
+                versions.cycles.len() as u64,
+                rendered,
+            ));
         }
         found
     }
 
     fn explain_lost_update(self, key: u32, group: &[(u32, u32)]) -> Counterexample {
         let (first, second) = (group[0].1, group[1].1);
-        let mut names = Names::default();
+        let mut names = TxnNames::default();
         let mut story = Story::default();
-        let (a, b) = (names.of(first), names.of(second));
+        let (a, b) = (names.name_of(first), names.name_of(second));
         let mut reads = self.registers.reads(first).iter();
         let what = match reads.find(|read| read.key == key) {
-            Some(read) if read.writer != INIT => write_text(self.txns, read.writer, key),
-            _ => format!("the initial value of {}", self.txns.key(key)),
+            Some(read) if read.writer != INIT => describe_write(self.txns, read.writer, key),
+            _ => format!("the initial value of {}", self.txns.key_text(key)),
         };
         for (txn, name, other) in [(first, &a, &b), (second, &b, &a)] {
             let event = self.txns.event(txn);
-            let wrote = write_text(self.txns, txn, key);
+            let wrote = describe_write(self.txns, txn, key);
             let who = words::who(event);
             let description =
                 format!("{name} ({who}) read {what}, as {other} did, and wrote {wrote}");
@@ -93,7 +102,7 @@ impl Explainer<'_, '_> {
         }
         story.finish(format!(
             "{}: {a} and {b} both read {what} and wrote to it",
-            Anomaly::from(Base::LostUpdate)
+            Anomaly::from(AnomalyKind::LostUpdate)
         ))
     }
 
@@ -101,18 +110,18 @@ impl Explainer<'_, '_> {
         self,
         versions: &Versions<'_>,
         cycle: &[u32],
-        sources: Sources,
+        sources: Assumptions,
     ) -> Counterexample {
         let mut story = Story::default();
         let mut rendered = Vec::new();
         for &version in cycle.iter().take(ROWS_MAX) {
-            let key = versions.key(version);
+            let key = versions.key_of(version);
             let Some(writer) = versions.writer(version) else {
-                rendered.push(format!("the initial value of {}", self.txns.key(key)));
+                rendered.push(format!("the initial value of {}", self.txns.key_text(key)));
                 continue;
             };
             let event = self.txns.event(writer);
-            let wrote = write_text(self.txns, writer, key);
+            let wrote = describe_write(self.txns, writer, key);
             story.add(event, format!("{} wrote {wrote}", words::who(event)));
             rendered.push(wrote);
         }
@@ -123,42 +132,42 @@ impl Explainer<'_, '_> {
         };
         story.finish(format!(
             "{}: {of} order {} in a cycle",
-            Anomaly::from(Base::CyclicVersions),
+            Anomaly::from(AnomalyKind::CyclicVersions),
             rendered.join(" and ")
         ))
     }
 
-    pub(super) fn explain_edge(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
-        let (a, b) = (names.of(from), names.of(to));
+    pub(super) fn explain_edge(self, names: &mut TxnNames, from: u32, to: u32, dep: Dep) -> String {
+        let (a, b) = (names.name_of(from), names.name_of(to));
         match dep {
             Dep::Wr => {
                 let mut reads = self.registers.reads(to).iter();
                 match reads.find(|read| read.writer == from) {
                     Some(read) => format!(
                         "{a} wrote {}, which {b} read",
-                        write_text(self.txns, from, read.key)
+                        describe_write(self.txns, from, read.key)
                     ),
                     None => format!("{b} read what {a} wrote"),
                 }
             }
-            Dep::Ww => match self.find_ww(from, to) {
+            Dep::Ww => match self.find_ww_evidence(from, to) {
                 Some(key) => format!(
                     "{a} wrote {}, {b} wrote {} after it",
-                    write_text(self.txns, from, key),
-                    write_text(self.txns, to, key)
+                    describe_write(self.txns, from, key),
+                    describe_write(self.txns, to, key)
                 ),
                 None => format!("{b} overwrote what {a} wrote"),
             },
-            _ => match self.find_rw(from, to) {
+            _ => match self.find_rw_evidence(from, to) {
                 Some((key, INIT)) => format!(
                     "{a} read the initial value of {}, not {} of {b}",
-                    self.txns.key(key),
-                    write_text(self.txns, to, key)
+                    self.txns.key_text(key),
+                    describe_write(self.txns, to, key)
                 ),
                 Some((key, writer)) => format!(
                     "{a} read {}, which {b} overwrote with {}",
-                    write_text(self.txns, writer, key),
-                    write_text(self.txns, to, key)
+                    describe_write(self.txns, writer, key),
+                    describe_write(self.txns, to, key)
                 ),
                 None => format!("{b} overwrote what {a} read"),
             },
@@ -176,12 +185,12 @@ impl Explainer<'_, '_> {
         })
     }
 
-    fn find_ww(self, from: u32, to: u32) -> Option<u32> {
+    fn find_ww_evidence(self, from: u32, to: u32) -> Option<u32> {
         let mut keys = self.registers.writes(from).iter().copied();
         keys.find(|&key| self.version_precedes(key, from, to))
     }
 
-    fn find_rw(self, from: u32, to: u32) -> Option<(u32, u32)> {
+    fn find_rw_evidence(self, from: u32, to: u32) -> Option<(u32, u32)> {
         let mut reads = self.registers.reads(from).iter();
         let missed = reads.find(|read| self.version_precedes(read.key, read.writer, to));
         missed.map(|read| (read.key, read.writer))
@@ -190,13 +199,13 @@ impl Explainer<'_, '_> {
 
 /// Explains why these transactions have no valid order: with a proof if there is a short one,
 /// otherwise by listing their micro-operations.
-pub(super) fn explain_no_order(
+pub(super) fn explain_unorderable_txns(
     txns: &Transactions<'_>,
     subset: &Subset,
     query: OrderQuery<'_>,
 ) -> Counterexample {
-    let anomaly = query.points.base().with(query.needs);
-    if let Some(proof) = proof::find(query) {
+    let anomaly = query.points.anomaly_kind().under(query.needs);
+    if let Some(proof) = proof::find_proof(query) {
         let explainer = ProofExplainer {
             txns,
             subset,
@@ -211,13 +220,13 @@ pub(super) fn explain_no_order(
         story.add(event, format!("{}: {}", words::who(event), mops.join(", ")));
     }
     let kept = match query.needs {
-        Needs::Data => "",
-        Needs::Process => " consistent with session order",
-        Needs::Realtime => " consistent with real-time order",
+        OrderKind::Data => "",
+        OrderKind::Process => " consistent with session order",
+        OrderKind::Realtime => " consistent with real-time order",
     };
     let what = match query.points {
-        Points::One => "the latest write",
-        Points::Disjoint | Points::Two => "from one snapshot",
+        TxnModel::One => "the latest write",
+        TxnModel::Disjoint | TxnModel::Two => "from one snapshot",
     };
     story.finish(format!(
         "{anomaly}: these {} transactions have no order{kept} in which each reads {what}",
@@ -229,10 +238,10 @@ fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
     let value = txns.mop_value_text(mop);
     let is_read = mop.kind() == MopKind::Read;
     let did = if is_read { "read" } else { "wrote" };
-    format!("{did} {} = {value}", txns.value(mop.key()))
+    format!("{did} {} = {value}", txns.value_text(mop.key()))
 }
 
-/// Renders a proof. A transaction with two points reads at the first and writes at the second.
+/// Renders a proof that no valid transaction order exists.
 struct ProofExplainer<'a, 'h> {
     txns: &'a Transactions<'h>,
     subset: &'a Subset,
@@ -241,7 +250,7 @@ struct ProofExplainer<'a, 'h> {
 
 impl ProofExplainer<'_, '_> {
     fn explain(&self, proof: &Proof) -> Counterexample {
-        let mut names = Names::default();
+        let mut names = TxnNames::default();
         let cycle = proof.cycle.iter();
         let mut cycle: Vec<String> = cycle.map(|&at| self.point_name(&mut names, at)).collect();
         let mut rows: BTreeMap<u32, Vec<String>> = BTreeMap::new();
@@ -263,16 +272,16 @@ impl ProofExplainer<'_, '_> {
         cycle.push(cycle[0].clone());
         story.finish(format!(
             "{}: each would have to be before the next: {}",
-            self.query.points.base().with(self.query.needs),
+            self.query.points.anomaly_kind().under(self.query.needs),
             cycle.join(" < ")
         ))
     }
 
-    fn txn_name(&self, names: &mut Names, txn: u32) -> String {
-        names.of(self.subset.txns[txn as usize])
+    fn txn_name(&self, names: &mut TxnNames, txn: u32) -> String {
+        names.name_of(self.subset.txns[txn as usize])
     }
 
-    fn point_name(&self, names: &mut Names, point: u32) -> String {
+    fn point_name(&self, names: &mut TxnNames, point: u32) -> String {
         let (txn, reads, commits) = self.query.decode_point(point);
         let name = self.txn_name(names, txn);
         match (reads, commits) {
@@ -282,11 +291,11 @@ impl ProofExplainer<'_, '_> {
         }
     }
 
-    /// Returns the transaction that justifies a step, and a description of its action.
-    fn describe_step(&self, names: &mut Names, step: &Step) -> (u32, String) {
+    /// Returns the transaction that justifies a proof step, and a description of what it did.
+    fn describe_step(&self, names: &mut TxnNames, step: &Step) -> (u32, String) {
         let key = |key: u32| self.subset.keys[key as usize];
         let wrote = |txn: u32, written_key: u32| {
-            write_text(self.txns, self.subset.txns[txn as usize], key(written_key))
+            describe_write(self.txns, self.subset.txns[txn as usize], key(written_key))
         };
         let ends = [step.pair.0, step.pair.1].map(|point| self.query.decode_point(point).0);
         let [from, to] = ends;
@@ -317,7 +326,7 @@ impl ProofExplainer<'_, '_> {
                 let other_name = self.txn_name(names, other);
                 let missed = format!("{} of {other_name}", wrote(other, read.key));
                 let action = if read.writer == INIT {
-                    let key = self.txns.key(key(read.key));
+                    let key = self.txns.key_text(key(read.key));
                     format!("read the initial value of {key}, not {missed}")
                 } else {
                     let value = wrote(read.writer, read.key);
@@ -333,7 +342,7 @@ impl ProofExplainer<'_, '_> {
 
 pub(super) fn explain_ambiguity(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
     let value = txns.mop_value_text(ambiguous.mop);
-    let key = txns.key(ambiguous.key);
+    let key = txns.key_text(ambiguous.key);
     let event = |txn: u32| txns.event(txn).index();
     let (first, second) = ambiguous.writers;
     let first = match first {

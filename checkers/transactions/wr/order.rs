@@ -7,30 +7,30 @@
 //! w1 ... w2 ... r reads w1        r is before w2, or w2 is before w1
 //! ```
 //!
-//! The search picks one, repairs the order ([`Schedule::link`]) and resumes where it changed. If
-//! neither is possible, it reverses the latest choice that caused the conflict; if none remains, no
-//! order exists. Transactions take effect close to their invocation, so steps are short and the
-//! total is usually O(n k) for k concurrent transactions. For this reason real-time order is kept
-//! even if the level does not require it, except for transactions where that proves impossible. The
-//! general problem is NP-complete (Papadimitriou 1979), so the search is bounded.
+//! The search picks one, repairs the order ([`Schedule::add_precedence`]) and resumes where it
+//! changed. If neither is possible, it reverses the latest choice that caused the conflict; if none
+//! remains, no order exists. Transactions take effect close to their invocation, so steps are short
+//! and the total is usually O(n k) for k concurrent transactions. For this reason real-time order
+//! is kept even if the level does not require it, except for transactions where that proves
+//! impossible. The general problem is NP-complete (Papadimitriou 1979), so the search is bounded.
 //!
 //! For snapshot isolation, each transaction has a separate read point, and two writers of the same
 //! key must not overlap: one must begin after the other commits.
 
 use verdict::{Budget, Exhausted};
 
-use super::points::{Alternatives, OrderQuery, Pair, Points};
+use super::points::{Alternatives, OrderQuery, Precedence, TxnModel};
 use super::schedule::{Premises, Schedule};
-use crate::anomalies::Needs;
+use crate::anomalies::OrderKind;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
-use crate::weak::Ready;
+use crate::weak::TopoSort;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OrderOutcome {
-    /// A valid order of the points, numbered as in [`Schedule`].
+    /// A valid order of all read and commit points, numbered as in [`Schedule`].
     Order(Vec<u32>),
-    /// No order exists, even for this subset of the transactions.
+    /// No valid order exists; this subset of the transactions already has none.
     None(Vec<u32>),
     /// The search was abandoned after ordering `ordered` transactions.
     GaveUp {
@@ -40,14 +40,14 @@ pub(super) enum OrderOutcome {
     },
 }
 
-/// The number of points to visit before the search is abandoned.
+/// The number of read and commit points to visit before the search is abandoned.
 const VISITS_MAX: u64 = 1 << 26;
 const SPEND_EVERY: u64 = 1 << 14;
 
 /// The number of conflicts before the first restart; it grows by half after each restart.
 const RESTART_AFTER: u64 = 100;
 
-pub(super) fn find(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
+pub(super) fn find_order(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
     let registers = query.registers;
     let members = (0..).take(registers.len());
     let members = members.filter(|&txn| registers.committed[txn as usize]);
@@ -57,7 +57,7 @@ pub(super) fn find(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
     };
     let schedule = Schedule::new(query, &txns, after);
     let held = budget.hold(registers.heap_bytes() + schedule.heap_bytes());
-    let search = Search {
+    let search = OrderSearch {
         query,
         schedule,
         done: 0,
@@ -70,27 +70,27 @@ pub(super) fn find(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
     };
     match held.and_then(|()| budget.spend(txns.len() as u64)) {
         Ok(()) => search.run(budget),
-        Err(limit) => search.give_up(Some(limit)),
+        Err(limit) => search.abandoned_outcome(Some(limit)),
     }
 }
 
-/// Sorts the transactions by invocation, delaying each until its dependencies; `None` if they are
-/// cyclic.
+/// Sorts the transactions topologically, as close to invocation order as possible; `None` if their
+/// dependencies are cyclic.
 fn initial_order(
     query: OrderQuery<'_>,
     members: impl Iterator<Item = u32>,
     after: &mut [u32],
 ) -> Option<Vec<u32>> {
-    let mut ready = Ready::new(query.registers, query.needs > Needs::Data);
+    let mut ready = TopoSort::new(query.registers, query.needs > OrderKind::Data);
     let mut txns = Vec::with_capacity(query.registers.len());
     let (mut count, mut last_begun) = (0, 0);
     for txn in members {
         count += 1;
-        ready.offer(txn);
+        ready.add_txn(txn);
         while let Some(txn) = ready.pop_ready() {
             // The transaction depends on one of its real-time successors.
             if after[txn as usize] <= last_begun {
-                if query.needs == Needs::Realtime {
+                if query.needs == OrderKind::Realtime {
                     return None;
                 }
                 after[txn as usize] = NEVER;
@@ -102,11 +102,11 @@ fn initial_order(
     (txns.len() == count).then_some(txns)
 }
 
-struct Search<'a> {
+struct OrderSearch<'a> {
     query: OrderQuery<'a>,
     schedule: Schedule<'a>,
-    /// The number of points applied. `committed` counts their commits, and `committed_max` is its
-    /// maximum.
+    /// The number of read and commit points replayed so far. `committed` counts the commits among
+    /// them, and `committed_max` is its maximum.
     done: usize,
     committed: usize,
     committed_max: usize,
@@ -118,7 +118,7 @@ struct Search<'a> {
     restart_after: u64,
 }
 
-impl Search<'_> {
+impl OrderSearch<'_> {
     fn run(mut self, budget: &Budget) -> OrderOutcome {
         let mut charged = 0;
         while let Some(&point) = self.schedule.order.get(self.done) {
@@ -133,14 +133,14 @@ impl Search<'_> {
                 let spent = budget.spend(self.schedule.visits - charged);
                 charged = self.schedule.visits;
                 if spent.is_err() || charged > VISITS_MAX {
-                    return self.give_up(spent.err());
+                    return self.abandoned_outcome(spent.err());
                 }
             }
         }
         OrderOutcome::Order(self.schedule.order)
     }
 
-    fn give_up(&self, limit: Option<Exhausted>) -> OrderOutcome {
+    fn abandoned_outcome(&self, limit: Option<Exhausted>) -> OrderOutcome {
         OrderOutcome::GaveUp {
             ordered: self.committed_max,
             limit,
@@ -161,7 +161,7 @@ impl Search<'_> {
         }
     }
 
-    /// Undoes the points from `position` on.
+    /// Undoes the replayed reads and commits from `position` on.
     fn rewind_to(&mut self, position: usize) {
         while self.done > position {
             self.done -= 1;
@@ -176,8 +176,8 @@ impl Search<'_> {
         }
     }
 
-    /// If the next point has a stale read or a write conflict, returns the alternatives that
-    /// resolve it.
+    /// If the transaction has a stale read or write conflict at `point`, returns the two orderings
+    /// that would resolve it.
     fn find_conflict(&self, point: u32) -> Option<Alternatives> {
         let registers = self.query.registers;
         let (txn, reads, _) = self.query.decode_point(point);
@@ -185,9 +185,9 @@ impl Search<'_> {
             let is_stale = |read: &&Read| self.current[read.key as usize] != read.writer;
             let read = registers.reads(txn).iter().find(is_stale)?;
             let missed = self.next_writer(*read);
-            return Some(self.query.read_alternatives(txn, *read, missed));
+            return Some(self.query.read_write_orderings(txn, *read, missed));
         }
-        if self.query.points != Points::Disjoint {
+        if self.query.points != TxnModel::Disjoint {
             return None;
         }
         let begin = self.query.read_point(txn);
@@ -197,7 +197,7 @@ impl Search<'_> {
             other != INIT && self.schedule.position(other) > self.schedule.position(begin)
         };
         let other = others.find(overlaps)?;
-        Some(self.query.write_alternatives(other, txn))
+        Some(self.query.write_write_orderings(other, txn))
     }
 
     /// The first transaction that overwrote the version that `read` returned.
@@ -213,11 +213,11 @@ impl Search<'_> {
         }
     }
 
-    /// Applies one alternative, backtracking if needed. Fails with a set of transactions that has
-    /// no order if no choice remains.
+    /// Enforces one of two alternative orderings, backtracking if needed. If no choice remains,
+    /// fails with a set of transactions that has no valid order.
     fn resolve_conflict(&mut self, alternatives: Alternatives) -> Result<(), Vec<u32>> {
         let Alternatives { one, mut other } = alternatives;
-        let Err(mut conflict) = self.link(one, Premises::default(), other) else {
+        let Err(mut conflict) = self.add_precedence(one, Premises::default(), other) else {
             return Ok(());
         };
         self.conflicts += 1;
@@ -229,13 +229,13 @@ impl Search<'_> {
         }
         loop {
             if let Some(pair) = other {
-                match self.link(pair, conflict.clone(), None) {
+                match self.add_precedence(pair, conflict.clone(), None) {
                     Ok(()) => return Ok(()),
                     Err(more) => conflict.extend(more),
                 }
             }
             let Some(last) = conflict.links.pop_last() else {
-                if self.query.needs < Needs::Realtime && !conflict.began.is_empty() {
+                if self.query.needs < OrderKind::Realtime && !conflict.began.is_empty() {
                     self.schedule.relax_realtime(&conflict.began);
                     return Ok(());
                 }
@@ -247,16 +247,16 @@ impl Search<'_> {
         }
     }
 
-    fn link(
+    fn add_precedence(
         &mut self,
-        pair: Pair,
+        pair: Precedence,
         premises: Premises,
-        other: Option<Pair>,
+        other: Option<Precedence>,
     ) -> Result<(), Premises> {
         let to = self.schedule.position(pair.1);
         if to < self.schedule.position(pair.0) {
             self.rewind_to(to);
         }
-        self.schedule.link(pair, premises, other)
+        self.schedule.add_precedence(pair, premises, other)
     }
 }

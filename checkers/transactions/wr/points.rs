@@ -1,15 +1,16 @@
 //! The read and commit points of transactions, and their ordering constraints.
 
-use crate::anomalies::{Base, Needs};
-use crate::id::number;
+use crate::anomalies::{AnomalyKind, OrderKind};
+use crate::id::to_id;
 use crate::registers::{INIT, Read, Registers};
 
-/// A constraint that the first point precedes the second.
-pub(super) type Pair = (u32, u32);
+/// A constraint that the first read or commit point precedes the second.
+pub(super) type Precedence = (u32, u32);
 
-/// The points at which transactions read and write.
+/// How a transaction is modelled: as one atomic step, or as separate read and commit steps
+/// ("points").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Points {
+pub(super) enum TxnModel {
     /// One point for reads and writes: serializability.
     One,
     /// A read point and a later commit point, with no conflicting write between them: snapshot
@@ -19,12 +20,12 @@ pub(super) enum Points {
     Two,
 }
 
-impl Points {
-    pub(super) fn base(self) -> Base {
+impl TxnModel {
+    pub(super) fn anomaly_kind(self) -> AnomalyKind {
         match self {
-            Points::One => Base::NoSerialOrder,
-            Points::Disjoint => Base::NoSnapshotOrder,
-            Points::Two => Base::PrefixViolation,
+            TxnModel::One => AnomalyKind::NoSerialOrder,
+            TxnModel::Disjoint => AnomalyKind::NoSnapshotOrder,
+            TxnModel::Two => AnomalyKind::PrefixViolation,
         }
     }
 }
@@ -33,39 +34,41 @@ impl Points {
 #[derive(Clone, Copy)]
 pub(super) struct OrderQuery<'a> {
     pub(super) registers: &'a Registers,
-    pub(super) points: Points,
-    pub(super) needs: Needs,
+    pub(super) points: TxnModel,
+    pub(super) needs: OrderKind,
     /// For each transaction, its first real-time successor.
     pub(super) after: &'a [u32],
 }
 
 impl OrderQuery<'_> {
-    /// Whether a transaction needs two points. A read-only or write-only one needs only one.
-    fn is_split(self, txn: u32) -> bool {
+    /// Whether a transaction has separate read and commit points. Read-only and write-only
+    /// transactions never do.
+    fn has_separate_read_point(self, txn: u32) -> bool {
         let (reads, writes) = (self.registers.reads(txn), self.registers.writes(txn));
-        self.points != Points::One && !reads.is_empty() && !writes.is_empty()
+        self.points != TxnModel::One && !reads.is_empty() && !writes.is_empty()
     }
 
-    /// The point at which a transaction reads. Its commit point has the transaction's index.
+    /// The id of a transaction's read point. The id of its commit point is the transaction's index.
     pub(super) fn read_point(self, txn: u32) -> u32 {
-        match self.is_split(txn) {
-            true => txn + number(self.registers.len()),
+        match self.has_separate_read_point(txn) {
+            true => txn + to_id(self.registers.len()),
             false => txn,
         }
     }
 
-    /// The transaction of a point, whether it reads there, and whether it commits there.
+    /// Returns a point's transaction, whether it is that transaction's read point, and whether it
+    /// is its commit point.
     pub(super) fn decode_point(self, point: u32) -> (u32, bool, bool) {
-        match point.checked_sub(number(self.registers.len())) {
+        match point.checked_sub(to_id(self.registers.len())) {
             Some(txn) => (txn, true, false),
-            None => (point, !self.is_split(point), true),
+            None => (point, !self.has_separate_read_point(point), true),
         }
     }
 
-    /// The alternatives if `other` also wrote the key of `read`: the read precedes that write, or
-    /// that write precedes the version read.
-    pub(super) fn read_alternatives(self, reader: u32, read: Read, other: u32) -> Alternatives {
-        let is_disjoint = self.points == Points::Disjoint;
+    /// The two possible orderings if `other` also wrote the key of `read`: the read precedes that
+    /// write, or that write precedes the version read.
+    pub(super) fn read_write_orderings(self, reader: u32, read: Read, other: u32) -> Alternatives {
+        let is_disjoint = self.points == TxnModel::Disjoint;
         // Writers of the same key must not overlap.
         let one = match is_disjoint && self.registers.version(reader, read.key).is_some() {
             true => (reader, self.read_point(other)),
@@ -78,8 +81,9 @@ impl OrderQuery<'_> {
         Alternatives { one, other }
     }
 
-    /// The alternatives for two writers of one key: either must commit before the other begins.
-    pub(super) fn write_alternatives(self, first: u32, second: u32) -> Alternatives {
+    /// The two possible orderings of two writers of one key: one must commit before the other
+    /// begins.
+    pub(super) fn write_write_orderings(self, first: u32, second: u32) -> Alternatives {
         Alternatives {
             one: (first, self.read_point(second)),
             other: Some((second, self.read_point(first))),
@@ -90,6 +94,6 @@ impl OrderQuery<'_> {
 /// Two ordering constraints, of which one must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Alternatives {
-    pub(super) one: Pair,
-    pub(super) other: Option<Pair>,
+    pub(super) one: Precedence,
+    pub(super) other: Option<Precedence>,
 }

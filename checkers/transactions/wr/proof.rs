@@ -9,8 +9,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 use verdict::words::ROWS_MAX;
 
-use super::points::{Alternatives, OrderQuery, Pair, Points};
-use crate::anomalies::Needs;
+use super::points::{Alternatives, OrderQuery, Precedence, TxnModel};
+use crate::anomalies::OrderKind;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
 
@@ -22,7 +22,7 @@ pub(super) enum StepReason {
     Read(u32),
     Session,
     Realtime,
-    /// `reader` made `read`, and so missed the write of `other` to the same key.
+    /// `reader` performed `read`, which did not return the write of `other` to the same key.
     Missed {
         reader: u32,
         read: Read,
@@ -32,31 +32,31 @@ pub(super) enum StepReason {
     Written(u32),
 }
 
-/// A derived constraint that one point precedes another.
+/// A proof step: one read or commit point precedes another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Step {
-    pub(super) pair: Pair,
+    pub(super) pair: Precedence,
     pub(super) why: StepReason,
-    /// The steps that rule out the other alternative.
+    /// The indices of the proof steps that rule out the alternative ordering.
     because: Vec<usize>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Proof {
     pub(super) steps: Vec<Step>,
-    /// Points of which each must precede the next, and the last the first.
+    /// The read and commit points that the proof orders in a cycle.
     pub(super) cycle: Vec<u32>,
 }
 
-/// A proof about more transactions would be too long to read.
+/// The maximum number of transactions in a proof, to keep it readable.
 const TXNS_MAX: usize = ROWS_MAX;
 
-/// A short proof that these transactions have no order, if there is one.
-pub(super) fn find(query: OrderQuery<'_>) -> Option<Proof> {
+/// Finds a short proof that the transactions have no valid order.
+pub(super) fn find_proof(query: OrderQuery<'_>) -> Option<Proof> {
     if query.registers.len() > TXNS_MAX {
         return None;
     }
-    let (mut steps, choices) = (initial_steps(query), all_alternatives(query));
+    let (mut steps, choices) = (initial_steps(query), all_ordering_choices(query));
     let mut known = 0;
     loop {
         let cycle = |index: usize| {
@@ -84,7 +84,7 @@ pub(super) fn find(query: OrderQuery<'_>) -> Option<Proof> {
     }
 }
 
-/// The alternatives that must hold because the other one is ruled out.
+/// The proof steps for each of two alternative orderings whose counterpart would create a cycle.
 fn forced_steps(
     steps: &[Step],
     (alternatives, why): (Alternatives, StepReason),
@@ -102,7 +102,7 @@ fn forced_steps(
     })
 }
 
-/// The initial constraints: read dependencies and the applicable orders.
+/// The premises of a proof: read dependencies, and session and real-time order if they apply.
 fn initial_steps(query: OrderQuery<'_>) -> Vec<Step> {
     let registers = query.registers;
     let mut steps: Vec<Step> = Vec::new();
@@ -122,10 +122,10 @@ fn initial_steps(query: OrderQuery<'_>) -> Vec<Step> {
         let of_others = reads.filter(|read| read.writer != INIT);
         of_others.for_each(|read| add(read.writer, begin, StepReason::Read(read.key)));
         let previous = registers.previous[txn as usize];
-        if query.needs > Needs::Data && previous != NEVER {
+        if query.needs > OrderKind::Data && previous != NEVER {
             add(previous, begin, StepReason::Session);
         }
-        if query.needs == Needs::Realtime {
+        if query.needs == OrderKind::Realtime {
             let ended = (0..txn).filter(|&other| query.after[other as usize] <= txn);
             ended.for_each(|other| add(other, begin, StepReason::Realtime));
         }
@@ -133,8 +133,9 @@ fn initial_steps(query: OrderQuery<'_>) -> Vec<Step> {
     steps
 }
 
-/// The alternatives of every read and every pair of conflicting writes.
-fn all_alternatives(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
+/// The two possible orderings for each read and competing write, and for each pair of conflicting
+/// writes.
+fn all_ordering_choices(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
     let registers = query.registers;
     let writers = |key: u32| {
         let txns = (0..).take(registers.len());
@@ -149,14 +150,14 @@ fn all_alternatives(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
                     read: *read,
                     other,
                 };
-                alternatives.push((query.read_alternatives(txn, *read, other), why));
+                alternatives.push((query.read_write_orderings(txn, *read, other), why));
             }
         }
-        if query.points == Points::Disjoint {
+        if query.points == TxnModel::Disjoint {
             for &key in registers.writes(txn) {
                 for other in writers(key).filter(|&other| other < txn) {
                     let why = StepReason::Written(key);
-                    alternatives.push((query.write_alternatives(other, txn), why));
+                    alternatives.push((query.write_write_orderings(other, txn), why));
                 }
             }
         }

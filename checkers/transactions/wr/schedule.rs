@@ -3,8 +3,8 @@
 //! A transaction's commit point has the transaction's index. It reads at the same point or, if
 //! split, at an earlier one, indexed after all commit points. The transactions it reads from commit
 //! first, as do its session and real-time predecessors if those orders apply. Links add further
-//! constraints. The order always satisfies all of them: [`Schedule::link`] moves a point earlier
-//! together with its predecessors, or reports the conflict.
+//! constraints. The order always satisfies all of them: [`Schedule::add_precedence`] moves a point
+//! earlier together with its predecessors, or reports the conflict.
 //!
 //! ```text
 //! w1 w2 r a b        link r before w2:        w1 r w2 a b
@@ -12,16 +12,16 @@
 
 use std::collections::BTreeSet;
 
-use super::points::{OrderQuery, Pair, Points};
-use crate::anomalies::Needs;
-use crate::id::number;
+use super::points::{OrderQuery, Precedence, TxnModel};
+use crate::anomalies::OrderKind;
+use crate::id::to_id;
 use crate::input::NEVER;
 use crate::registers::INIT;
 
-/// The premises from which a constraint or conflict follows.
+/// The search decisions and transactions from which a constraint or conflict was derived.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Premises {
-    /// The indices of the links involved.
+    /// The indices of the precedence constraints involved.
     pub(super) links: BTreeSet<u32>,
     pub(super) txns: BTreeSet<u32>,
     /// The transactions whose real-time predecessors are involved.
@@ -38,33 +38,33 @@ impl Premises {
 
 /// A precedence constraint, chosen from two alternatives.
 struct Link {
-    pair: Pair,
-    /// The previous link with the same target point.
+    pair: Precedence,
+    /// The index of the previous precedence constraint with the same target.
     older: u32,
-    /// The premises that ruled out the other alternative.
+    /// The premises that ruled out the alternative ordering.
     premises: Premises,
-    /// The other alternative, if it has not been tried.
-    other: Option<Pair>,
+    /// The alternative ordering, unless it has been tried.
+    other: Option<Precedence>,
 }
 
 const NONE: u32 = u32::MAX;
-/// Marks a real-time edge in place of a link.
+/// The constraint index that denotes a real-time edge.
 const TIME: u32 = u32::MAX - 1;
 
 /// A total order of all points that satisfies the current constraints.
 pub(super) struct Schedule<'a> {
     query: OrderQuery<'a>,
-    /// The real-time order still enforced: each transaction's first successor. `began` has its own
-    /// start, which is its index, or 0 once relaxed.
+    /// The first real-time successor of each transaction. `began` holds each transaction's own
+    /// index, or 0 if its real-time predecessors are no longer enforced.
     pub(super) after: Vec<u32>,
     pub(super) began: Vec<u32>,
     pub(super) order: Vec<u32>,
     positions: Vec<u32>,
     links: Vec<Link>,
-    /// The last link that targets each point.
+    /// For each point, the index of the latest precedence constraint that targets it.
     latest: Vec<u32>,
-    /// The round in which each point was last marked; `by` has the successor and link that marked
-    /// it.
+    /// The search round in which each point was last marked; `by` holds the successor and
+    /// constraint that caused the mark.
     rounds: Vec<u32>,
     by: Vec<(u32, u32)>,
     round: u32,
@@ -73,11 +73,11 @@ pub(super) struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    /// Creates a schedule from `txns`, which must respect read dependencies and the applicable
-    /// orders.
+    /// Creates a schedule in the order of `txns`, which must respect read dependencies and any
+    /// enforced session or real-time order.
     pub(super) fn new(query: OrderQuery<'a>, txns: &[u32], after: Vec<u32>) -> Schedule<'a> {
         let points = match query.points {
-            Points::One => query.registers.len(),
+            TxnModel::One => query.registers.len(),
             _ => 2 * query.registers.len(),
         };
         let mut schedule = Schedule {
@@ -98,7 +98,7 @@ impl<'a> Schedule<'a> {
             let begin = query.read_point(txn);
             for point in [begin, txn] {
                 if schedule.positions[point as usize] == NEVER {
-                    schedule.positions[point as usize] = number(schedule.order.len());
+                    schedule.positions[point as usize] = to_id(schedule.order.len());
                     schedule.order.push(point);
                 }
             }
@@ -116,25 +116,25 @@ impl<'a> Schedule<'a> {
 
     /// Adds the constraint that `pair.0` precedes `pair.1`. Fails with the conflicting premises if
     /// that creates a cycle.
-    pub(super) fn link(
+    pub(super) fn add_precedence(
         &mut self,
-        pair: Pair,
+        pair: Precedence,
         premises: Premises,
-        other: Option<Pair>,
+        other: Option<Precedence>,
     ) -> Result<(), Premises> {
         if self.position(pair.0) > self.position(pair.1) {
             if self.creates_cycle(pair) {
-                return Err(self.marked_path_premises(pair));
+                return Err(self.cycle_premises(pair));
             }
-            self.move_marked_forward(pair);
+            self.move_predecessors_earlier(pair);
         }
-        self.add(pair, premises, other);
+        self.push_link(pair, premises, other);
         Ok(())
     }
 
-    fn add(&mut self, pair: Pair, premises: Premises, other: Option<Pair>) {
+    fn push_link(&mut self, pair: Precedence, premises: Premises, other: Option<Precedence>) {
         let latest = &mut self.latest[pair.1 as usize];
-        let older = std::mem::replace(latest, number(self.links.len()));
+        let older = std::mem::replace(latest, to_id(self.links.len()));
         self.links.push(Link {
             pair,
             older,
@@ -143,7 +143,8 @@ impl<'a> Schedule<'a> {
         });
     }
 
-    /// Drops the real-time predecessors of `txns`, and all links, which may depend on them.
+    /// Stops enforcing the real-time predecessors of `txns`, and drops all added constraints, which
+    /// may depend on them.
     pub(super) fn relax_realtime(&mut self, txns: &BTreeSet<u32>) {
         for &txn in txns {
             self.began[txn as usize] = 0;
@@ -153,7 +154,7 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// Removes all links that depend on a choice.
+    /// Removes all precedence constraints that depend on a search decision.
     pub(super) fn restart(&mut self) {
         let links = std::mem::take(&mut self.links);
         for link in &links {
@@ -161,13 +162,14 @@ impl<'a> Schedule<'a> {
         }
         for link in links {
             if link.other.is_none() && link.premises.links.is_empty() {
-                self.add(link.pair, link.premises, None);
+                self.push_link(link.pair, link.premises, None);
             }
         }
     }
 
-    /// Removes a link and all later ones. Returns its premises and its untried alternative.
-    pub(super) fn backtrack_to(&mut self, link: u32) -> (Premises, Option<Pair>) {
+    /// Removes a precedence constraint and all later ones. Returns its premises and its untried
+    /// alternative.
+    pub(super) fn backtrack_to(&mut self, link: u32) -> (Premises, Option<Precedence>) {
         loop {
             let last = self.links.pop().expect("a link that was added");
             self.latest[last.pair.1 as usize] = last.older;
@@ -177,9 +179,9 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// Marks the points between `to` and `from` that must precede `from`. Returns whether `to` is
-    /// marked.
-    fn creates_cycle(&mut self, (from, to): Pair) -> bool {
+    /// Whether ordering `from` before `to` creates a cycle. Marks the points between them that must
+    /// precede `from`.
+    fn creates_cycle(&mut self, (from, to): Precedence) -> bool {
         let (low, high) = (self.position(to), self.position(from));
         self.visits += (high - low) as u64;
         self.round += 1;
@@ -192,7 +194,7 @@ impl<'a> Schedule<'a> {
             if self.rounds[point as usize] != self.round {
                 let ended = |&(begun, _): &(u32, u32)| self.after[txn as usize] <= begun;
                 match last_begun.filter(ended) {
-                    Some((_, later)) if commits => self.mark(point, (later, TIME)),
+                    Some((_, later)) if commits => self.mark_predecessor(point, (later, TIME)),
                     _ => continue,
                 }
             }
@@ -206,12 +208,12 @@ impl<'a> Schedule<'a> {
                     last_begun = Some((began, point));
                 }
             } else {
-                self.mark(self.query.read_point(txn), (point, NONE));
+                self.mark_predecessor(self.query.read_point(txn), (point, NONE));
             }
             let mut link = self.latest[point as usize];
             while link != NONE {
                 let Link { pair, older, .. } = self.links[link as usize];
-                self.mark(pair.0, (point, link));
+                self.mark_predecessor(pair.0, (point, link));
                 link = older;
             }
         }
@@ -222,16 +224,16 @@ impl<'a> Schedule<'a> {
         let registers = self.query.registers;
         for read in registers.reads(txn) {
             if read.writer != INIT {
-                self.mark(read.writer, (point, NONE));
+                self.mark_predecessor(read.writer, (point, NONE));
             }
         }
         let previous = registers.previous[txn as usize];
-        if self.query.needs > Needs::Data && previous != NEVER {
-            self.mark(previous, (point, NONE));
+        if self.query.needs > OrderKind::Data && previous != NEVER {
+            self.mark_predecessor(previous, (point, NONE));
         }
     }
 
-    fn mark(&mut self, point: u32, by: (u32, u32)) {
+    fn mark_predecessor(&mut self, point: u32, by: (u32, u32)) {
         let at = point as usize;
         if self.rounds[at] != self.round {
             self.rounds[at] = self.round;
@@ -239,8 +241,8 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// The premises of the marked path from `to` to `from`.
-    fn marked_path_premises(&self, (from, to): Pair) -> Premises {
+    /// The premises of the path from `to` to `from` that [`Schedule::creates_cycle`] marked.
+    fn cycle_premises(&self, (from, to): Precedence) -> Premises {
         let mut premises = Premises::default();
         let mut point = to;
         loop {
@@ -258,8 +260,8 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// Moves the marked points before the unmarked ones, keeping their relative order.
-    fn move_marked_forward(&mut self, (from, to): Pair) {
+    /// Moves `from` and its marked predecessors before `to`, keeping their relative order.
+    fn move_predecessors_earlier(&mut self, (from, to): Precedence) {
         let (low, high) = (self.position(to), self.position(from));
         let mut next = low;
         self.rest.clear();
@@ -274,7 +276,7 @@ impl<'a> Schedule<'a> {
         }
         self.order[next..=high].copy_from_slice(&self.rest);
         for position in low..=high {
-            self.positions[self.order[position] as usize] = number(position);
+            self.positions[self.order[position] as usize] = to_id(position);
         }
     }
 }

@@ -19,12 +19,12 @@ use history::Header;
 use verdict::params::{Param, Takes};
 
 use crate::graph::{Dep, Deps, Edges, Graph};
-use crate::id::number;
+use crate::id::to_id;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read, Registers};
 use crate::sets;
 
-const fn flag(name: &'static str, about: &'static str) -> Param {
+const fn flag_param(name: &'static str, about: &'static str) -> Param {
     Param {
         name,
         takes: Takes::Flag,
@@ -33,35 +33,35 @@ const fn flag(name: &'static str, about: &'static str) -> Param {
     }
 }
 
-pub(super) const WFR_KEYS: Param = flag(
+pub(super) const WFR_KEYS: Param = flag_param(
     "wfr_keys",
     "assume that writes follow reads: the version that a transaction reads precedes the one it \
      writes, even below read committed",
 );
 
-pub(super) const SEQUENTIAL_KEYS: Param = flag(
+pub(super) const SEQUENTIAL_KEYS: Param = flag_param(
     "sequential_keys",
     "assume that each key is sequentially consistent: every session observes its versions in \
      order",
 );
 
-pub(super) const LINEARIZABLE_KEYS: Param = flag(
+pub(super) const LINEARIZABLE_KEYS: Param = flag_param(
     "linearizable_keys",
     "assume that each key is linearizable: transactions observe its versions in real-time order",
 );
 
 /// The declared assumptions from which version order may be inferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Sources {
+pub(super) struct Assumptions {
     pub(super) wfr: bool,
     pub(super) sequential: bool,
     pub(super) linearizable: bool,
 }
 
-impl Sources {
-    pub(super) fn of(header: &Header) -> Sources {
+impl Assumptions {
+    pub(super) fn of(header: &Header) -> Assumptions {
         let is_set = |param: Param| header.params.get(param.name) == Some(&true.into());
-        Sources {
+        Assumptions {
             wfr: is_set(WFR_KEYS),
             sequential: is_set(SEQUENTIAL_KEYS),
             linearizable: is_set(LINEARIZABLE_KEYS),
@@ -93,7 +93,7 @@ pub(super) struct Versions<'r> {
 impl<'r> Versions<'r> {
     pub(super) fn of(
         registers: &'r Registers,
-        sources: Sources,
+        sources: Assumptions,
         after: &[u32],
         session: &[u32],
     ) -> Versions<'r> {
@@ -112,9 +112,9 @@ impl<'r> Versions<'r> {
             has_ww: sources.any_declared(),
             updates: Vec::new(),
         };
-        versions.find_readers();
+        versions.index_readers();
         let mut pairs = Vec::new();
-        versions.order_by_updates(&mut pairs);
+        versions.order_by_read_modify_writes(&mut pairs);
         if sources.sequential {
             versions.order_by_sessions(session, &mut pairs);
         }
@@ -133,7 +133,7 @@ impl<'r> Versions<'r> {
     /// The version of `key` that `writer` wrote, or the initial version for [`INIT`].
     pub(super) fn version_of(&self, key: u32, writer: u32) -> Option<u32> {
         match writer {
-            INIT => Some(number(self.writers.len()) + key),
+            INIT => Some(to_id(self.writers.len()) + key),
             _ => self.registers.version(writer, key),
         }
     }
@@ -149,7 +149,7 @@ impl<'r> Versions<'r> {
         &self.readers[range.start as usize..range.end as usize]
     }
 
-    fn find_readers(&mut self) {
+    fn index_readers(&mut self) {
         let registers = self.registers;
         let txns = (0..).take(registers.len());
         let reads = txns.flat_map(|txn| registers.reads(txn).iter().map(move |read| (txn, *read)));
@@ -202,7 +202,7 @@ impl<'r> Versions<'r> {
         }
     }
 
-    fn order_by_updates(&mut self, pairs: &mut Vec<(u32, u32)>) {
+    fn order_by_read_modify_writes(&mut self, pairs: &mut Vec<(u32, u32)>) {
         for txn in (0..).take(self.registers.len()) {
             for (key, version) in self.registers.written_versions(txn) {
                 let read = self.reads_before_write(txn).find(|read| read.key == key);
@@ -279,12 +279,12 @@ impl<'r> Versions<'r> {
                 edges.add(from, to, Dep::Ww);
             }
         });
-        self.cycles = all.components(Deps::of(&[Dep::Ww])).cyclic();
+        self.cycles = all.components(Deps::of(&[Dep::Ww])).cyclic_members();
         let mut is_cyclic = vec![false; self.registers.key_count()];
         for &version in self.cycles.iter().flatten() {
-            is_cyclic[self.key(version) as usize] = true;
+            is_cyclic[self.key_of(version) as usize] = true;
         }
-        let kept = |version: u32| !is_cyclic[self.key(version) as usize];
+        let kept = |version: u32| !is_cyclic[self.key_of(version) as usize];
         let mut has_earlier = vec![false; self.len()];
         for edge in all.all_edges() {
             has_earlier[edge.target() as usize] = true;
@@ -298,17 +298,17 @@ impl<'r> Versions<'r> {
             for (version, &writer) in (0..).zip(&self.writers) {
                 let is_first = !has_earlier[version as usize] && kept(version);
                 if is_first && self.registers.committed[writer as usize] {
-                    let initial = number(self.writers.len()) + self.key(version);
+                    let initial = to_id(self.writers.len()) + self.key_of(version);
                     edges.add(initial, version, Dep::Ww);
                 }
             }
         });
-        self.order = order.without_parallels();
+        self.order = order.without_parallel_edges();
     }
 
-    pub(super) fn key(&self, version: u32) -> u32 {
+    pub(super) fn key_of(&self, version: u32) -> u32 {
         match self.writer(version) {
-            None => version - number(self.writers.len()),
+            None => version - to_id(self.writers.len()),
             Some(writer) => {
                 let position = version - self.registers.versions(writer).start;
                 self.registers.writes(writer)[position as usize]
@@ -316,25 +316,26 @@ impl<'r> Versions<'r> {
         }
     }
 
-    /// The versions that need set vertices, each with its first one, and the number of set
-    /// vertices.
-    fn set_vertices(&self) -> (Vec<(u32, u32)>, usize) {
+    /// The versions whose rw edges need auxiliary set vertices, each with the id of its first such
+    /// vertex; and the total number of these vertices.
+    fn allocate_set_vertices(&self) -> (Vec<(u32, u32)>, usize) {
         let mut first_set = Vec::new();
         let mut count = 0;
         for version in (0..).take(self.len()) {
             let before = self.readers(version).len();
             let after = self.order.outgoing(version).len();
-            if sets::are_worthwhile(before, after) {
-                first_set.push((version, number(self.registers.len() + count)));
+            if sets::need_set_vertices(before, after) {
+                first_set.push((version, to_id(self.registers.len() + count)));
                 count += sets::vertex_count(after);
             }
         }
         (first_set, count)
     }
 
-    /// Returns the number of set vertices, and a function that adds the ww and rw edges.
-    pub(super) fn dependencies(&self) -> (usize, impl Fn(&mut Edges)) {
-        let (first_set, count) = self.set_vertices();
+    /// Returns the number of auxiliary vertices needed, and a function that adds the ww and rw
+    /// edges.
+    pub(super) fn dependency_edge_builder(&self) -> (usize, impl Fn(&mut Edges)) {
+        let (first_set, count) = self.allocate_set_vertices();
         (count, move |edges: &mut Edges| {
             let mut large = first_set.iter().peekable();
             for version in (0..).take(self.len()) {
@@ -347,7 +348,7 @@ impl<'r> Versions<'r> {
                     Some(&(_, first)) => {
                         let mut later: Vec<u32> = later().collect();
                         later.sort_unstable();
-                        sets::add_pass_edges(later.iter().copied(), first, edges);
+                        sets::add_member_edges(later.iter().copied(), first, edges);
                         for &reader in self.readers(version) {
                             let own = later.binary_search(&reader).ok();
                             sets::add_rw_edges(reader, own, later.len(), first, edges);

@@ -4,9 +4,9 @@
 use verdict::{Budget, shrink};
 
 use super::order::{self, OrderOutcome};
-use super::points::{OrderQuery, Points};
-use crate::anomalies::Needs;
-use crate::id::number;
+use super::points::{OrderQuery, TxnModel};
+use crate::anomalies::OrderKind;
+use crate::id::to_id;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read, Registers};
 
@@ -18,7 +18,8 @@ enum State {
     Committed,
 }
 
-/// Whether an order of points explains all reads and respects the applicable orders.
+/// Whether an order of read and commit points explains all reads, and respects session and
+/// real-time order if they apply.
 pub(super) fn is_valid_order(query: OrderQuery<'_>, order: &[u32]) -> bool {
     let registers = query.registers;
     let mut states = vec![State::New; registers.len()];
@@ -30,7 +31,7 @@ pub(super) fn is_valid_order(query: OrderQuery<'_>, order: &[u32]) -> bool {
         let (txn, reads, commits) = query.decode_point(point);
         if reads {
             let previous = registers.previous[txn as usize];
-            let in_session = query.needs == Needs::Data
+            let in_session = query.needs == OrderKind::Data
                 || previous == NEVER
                 || states[previous as usize] == State::Committed;
             let is_current = |read: &Read| current[read.key as usize].0 == read.writer;
@@ -43,10 +44,11 @@ pub(super) fn is_valid_order(query: OrderQuery<'_>, order: &[u32]) -> bool {
             last_begun = last_begun.max(txn);
         }
         if commits {
-            let is_late = query.needs == Needs::Realtime && query.after[txn as usize] <= last_begun;
+            let is_late =
+                query.needs == OrderKind::Realtime && query.after[txn as usize] <= last_begun;
             let overlaps = |&key: &u32| current[key as usize].1 > begun_at[txn as usize];
             let is_alone =
-                query.points != Points::Disjoint || !registers.writes(txn).iter().any(overlaps);
+                query.points != TxnModel::Disjoint || !registers.writes(txn).iter().any(overlaps);
             if states[txn as usize] != State::Begun || is_late || !is_alone {
                 return false;
             }
@@ -73,7 +75,7 @@ impl Subset {
     pub(super) fn of(query: OrderQuery<'_>, txns: &[u32]) -> Subset {
         let after = |&txn: &u32| {
             let first = query.after[txn as usize];
-            number(txns.partition_point(|&other| other < first))
+            to_id(txns.partition_point(|&other| other < first))
         };
         let keys = txns.iter().flat_map(|&txn| {
             let read = query.registers.reads(txn).iter().map(|read| read.key);
@@ -90,7 +92,7 @@ impl Subset {
         }
     }
 
-    pub(super) fn query<'a>(&'a self, query: OrderQuery<'_>) -> OrderQuery<'a> {
+    pub(super) fn restrict_query<'a>(&'a self, query: OrderQuery<'_>) -> OrderQuery<'a> {
         OrderQuery {
             registers: &self.registers,
             after: &self.after,
@@ -100,19 +102,19 @@ impl Subset {
     }
 }
 
-/// Shrinks `txns`, which have no valid order, to a small subset that has none either. Also returns
-/// the weakest order that this depends on. The subset is minimal unless a limit is reached.
+/// Shrinks `txns`, which have no valid order, to a small subset that has none either; it is minimal
+/// unless a limit is reached. Also returns the weakest ordering constraint that the conflict needs.
 pub(super) fn minimal_subset(
     query: OrderQuery<'_>,
     txns: &[u32],
     budget: &Budget,
-) -> (Subset, Needs) {
+) -> (Subset, OrderKind) {
     const TESTS_MAX: usize = 500;
     let all = Subset::of(query, txns);
     let without_order = |needs, positions: &[u32]| {
-        let subset = Subset::of(all.query(query), positions);
-        let query = subset.query(OrderQuery { needs, ..query });
-        match order::find(query, budget) {
+        let subset = Subset::of(all.restrict_query(query), positions);
+        let query = subset.restrict_query(OrderQuery { needs, ..query });
+        match order::find_order(query, budget) {
             OrderOutcome::None(left) => {
                 Some(left.iter().map(|&at| positions[at as usize]).collect())
             }
@@ -123,7 +125,9 @@ pub(super) fn minimal_subset(
     let positions = shrink::ddmin(positions, TESTS_MAX, |positions| {
         without_order(query.needs, positions)
     });
-    let mut weaker = Needs::ALL.into_iter().filter(|&needs| needs < query.needs);
+    let mut weaker = OrderKind::ALL
+        .into_iter()
+        .filter(|&needs| needs < query.needs);
     let needs = weaker.find(|&needs| without_order(needs, &positions).is_some());
     let txns: Vec<u32> = positions.iter().map(|&at| txns[at as usize]).collect();
     (Subset::of(query, &txns), needs.unwrap_or(query.needs))

@@ -7,27 +7,32 @@ use serde_json::{Value, json};
 use verdict::{Budget, Checked, Verdict};
 
 use crate::made::{build, cases, header};
-use crate::oracles::appends::at_level;
+use crate::oracles::appends::with_level;
 use crate::simulator::Database::{
     LostAppends, ReadUncommitted, SnapshotIsolation, StaleReads, StrictSerializable,
 };
 use crate::simulator::{self, Database, Load};
-use crate::{events, find};
+use crate::{checker_named, events};
 
-fn check(history: &History, level: &str) -> Checked {
-    let checker = find("append").expect("the checker");
-    verdict::run(checker, &at_level(history, level), &Budget::unlimited())
+fn check_at_level(history: &History, level: &str) -> Checked {
+    let checker = checker_named("append").expect("the checker");
+    verdict::run(checker, &with_level(history, level), &Budget::unlimited())
 }
 
 /// Checks that a simulated database satisfies the level `satisfied` and violates `violated` with
 /// `anomalies`.
-fn assert_levels(database: Database, satisfied: Option<&str>, violated: &str, anomalies: &[&str]) {
+fn assert_isolation_levels(
+    database: Database,
+    satisfied: Option<&str>,
+    violated: &str,
+    anomalies: &[&str],
+) {
     let history = simulator::history(Load::of(database, 5_000));
     if let Some(satisfied) = satisfied {
-        let found = check(&history, satisfied);
+        let found = check_at_level(&history, satisfied);
         assert_eq!(found.verdict, Verdict::Valid, "{database:?} {found:?}");
     }
-    let found = check(&history, violated);
+    let found = check_at_level(&history, violated);
     assert_eq!(found.verdict, Verdict::Invalid, "{database:?} {violated}");
     for anomaly in anomalies {
         let count = found.counted_of(anomaly, "anomalies");
@@ -41,7 +46,7 @@ fn assert_levels(database: Database, satisfied: Option<&str>, violated: &str, an
 fn a_correct_database_is_valid() {
     for (seed, clients) in [(1, 1), (2, 3), (3, 10), (4, 50)] {
         let load = Load::of(StrictSerializable, 3_000);
-        let found = check(
+        let found = check_at_level(
             &simulator::history(Load {
                 seed,
                 clients,
@@ -57,17 +62,17 @@ fn a_correct_database_is_valid() {
 #[test]
 fn snapshot_isolation_is_not_serializable() {
     let satisfied = Some("strong-snapshot-isolation");
-    assert_levels(SnapshotIsolation, satisfied, "serializable", &["G2-item"]);
+    assert_isolation_levels(SnapshotIsolation, satisfied, "serializable", &["G2-item"]);
 }
 
 #[test]
 fn stale_reads_violate_strict_serializability() {
-    assert_levels(StaleReads, None, "strict-serializable", &["G-single"]);
+    assert_isolation_levels(StaleReads, None, "strict-serializable", &["G-single"]);
 }
 
 #[test]
 fn lost_appends_are_not_serializable() {
-    assert_levels(LostAppends, None, "serializable", &["G-single"]);
+    assert_isolation_levels(LostAppends, None, "serializable", &["G-single"]);
 }
 
 #[test]
@@ -81,7 +86,7 @@ fn dirty_reads_violate_read_committed() {
         "dirty-update",
         "lost-update",
     ];
-    assert_levels(ReadUncommitted, None, "read-committed", &anomalies);
+    assert_isolation_levels(ReadUncommitted, None, "read-committed", &anomalies);
 }
 
 pub(crate) const DATABASES: [Database; 5] = [
@@ -113,19 +118,19 @@ fn any_load() -> impl Strategy<Value = Load> {
     )
 }
 
-fn append_history(events: Vec<Event>) -> History {
+fn list_append_history(events: Vec<Event>) -> History {
     build(header("append", Value::Null), events)
 }
 
 fn is_invalid(history: &History, level: &str) -> bool {
-    check(history, level).verdict == Verdict::Invalid
+    check_at_level(history, level).verdict == Verdict::Invalid
 }
 
 /// Renames a key or element by adding a prefix.
-fn renamed(value: &Value, name: &str) -> Value {
+fn prefixed(value: &Value, name: &str) -> Value {
     match value {
         Value::Number(number) => json!(format!("{name}{number}")),
-        Value::Array(items) => items.iter().map(|item| renamed(item, name)).collect(),
+        Value::Array(items) => items.iter().map(|item| prefixed(item, name)).collect(),
         other => other.clone(),
     }
 }
@@ -135,7 +140,7 @@ fn rename_event(mut event: Event) -> Event {
         event.process = Process::Number(number * 7 + 3);
     }
     let mops = event.value.as_array().into_iter().flatten();
-    let mops = mops.map(|mop| json!([mop[0], renamed(&mop[1], "key "), renamed(&mop[2], "")]));
+    let mops = mops.map(|mop| json!([mop[0], prefixed(&mop[1], "key "), prefixed(&mop[2], "")]));
     event.value = mops.collect();
     event
 }
@@ -146,9 +151,9 @@ proptest! {
     #[test]
     fn renaming_does_not_change_the_result(load in any_load()) {
         let simulated = simulator::history(load);
-        let other = append_history(events(&simulated).into_iter().map(rename_event).collect());
+        let other = list_append_history(events(&simulated).into_iter().map(rename_event).collect());
         for level in LEVELS {
-            let (one, two) = (check(&simulated, level), check(&other, level));
+            let (one, two) = (check_at_level(&simulated, level), check_at_level(&other, level));
             prop_assert_eq!(one.verdict, two.verdict);
             prop_assert_eq!(one.counts, two.counts);
         }
@@ -164,7 +169,7 @@ proptest! {
         let event = Event::new(more[at].time, Process::Number(999), Kind::Invoke, "txn", value);
         more.insert(at, event);
         for level in LEVELS {
-            prop_assert_eq!(is_invalid(&simulated, level), is_invalid(&append_history(more.clone()), level), "{}", level);
+            prop_assert_eq!(is_invalid(&simulated, level), is_invalid(&list_append_history(more.clone()), level), "{}", level);
         }
     }
 
@@ -184,7 +189,7 @@ proptest! {
         moved.time = before[to].time;
         after.insert(to, moved);
         for level in LEVELS {
-            let (was, is) = (is_invalid(&simulated, level), is_invalid(&append_history(after.clone()), level));
+            let (was, is) = (is_invalid(&simulated, level), is_invalid(&list_append_history(after.clone()), level));
             prop_assert!(was || !is, "{}", level);
         }
     }
@@ -214,7 +219,7 @@ proptest! {
     #[test]
     fn concurrent_checks_give_identical_results(load in any_load()) {
         let simulated = simulator::history(load);
-        let result_json = |history: &History| serde_json::to_string(&check(history, "strict-serializable")).expect("JSON");
+        let result_json = |history: &History| serde_json::to_string(&check_at_level(history, "strict-serializable")).expect("JSON");
         let alone = result_json(&simulated);
         let at_once: Vec<String> = std::thread::scope(|scope| {
             let running: Vec<_> = (0..4).map(|_| scope.spawn(|| result_json(&simulated))).collect();
@@ -245,8 +250,8 @@ fn unobserved_appends_need_linearly_many_edges() {
         let append = json!([["append", "x", element]]);
         commit(append.clone(), append);
     }
-    let simulated = append_history(events);
-    let found = check(&simulated, "strict-serializable");
+    let simulated = list_append_history(events);
+    let found = check_at_level(&simulated, "strict-serializable");
     assert!(found.counted("dependencies").expect("a count") < 20 * count);
     assert_eq!(found.verdict, Verdict::Invalid);
     // All transactions on y updated the same version; those on x are in session order.

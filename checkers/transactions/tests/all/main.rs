@@ -12,7 +12,7 @@ use testing::{made, script, simulator};
 use transactions::{Append, Wr};
 use verdict::Checker;
 
-fn find(name: &str) -> Option<&'static dyn Checker> {
+fn checker_named(name: &str) -> Option<&'static dyn Checker> {
     let checkers: [&dyn Checker; 2] = [&Append, &Wr];
     checkers.into_iter().find(|checker| checker.name() == name)
 }

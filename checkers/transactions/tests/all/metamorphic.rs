@@ -7,7 +7,7 @@ use verdict::Verdict;
 
 use crate::events;
 use crate::made::{build, cases, may_come_later};
-use crate::oracles::appends::{at_level, history_of, txn_specs};
+use crate::oracles::appends::{build_history, txn_specs, with_level};
 use crate::oracles::check;
 
 const LEVELS: [&str; 8] = [
@@ -26,7 +26,7 @@ fn any_level() -> impl Strategy<Value = &'static str> {
 }
 
 fn verdict(history: &History, level: &str) -> Verdict {
-    check("append", &at_level(history, level)).verdict
+    check("append", &with_level(history, level)).verdict
 }
 
 fn with_events(history: &History, events: Vec<Event>) -> History {
@@ -47,17 +47,17 @@ proptest! {
     /// Renaming processes, keys and elements does not change the verdict.
     #[test]
     fn renaming_does_not_change_the_verdict(input in txn_specs(), level in any_level()) {
-        fn renamed(element: &Value) -> Value {
+        fn rename_element(element: &Value) -> Value {
             match element {
                 Value::Number(number) => json!(format!("v{}", 200 - number.as_i64().unwrap_or(0))),
-                Value::Array(list) => list.iter().map(renamed).collect(),
+                Value::Array(list) => list.iter().map(rename_element).collect(),
                 other => other.clone(),
             }
         }
-        let history = history_of(&input);
+        let history = build_history(&input);
         let mop = |mop: &Value| {
             let key = 7 - mop[1].as_i64().unwrap_or(0);
-            Some(json!([mop[0], format!("k{key}"), renamed(&mop[2])]))
+            Some(json!([mop[0], format!("k{key}"), rename_element(&mop[2])]))
         };
         let mut others = events(&history);
         for event in &mut others {
@@ -77,7 +77,7 @@ proptest! {
         level in any_level(),
         pick in any::<prop::sample::Index>(),
     ) {
-        let history = history_of(&input);
+        let history = build_history(&input);
         let indeterminate = history.ops().filter(|op| op.outcome() == history::Outcome::Info);
         let indeterminate: Vec<usize> = indeterminate.map(|op| op.invoke.index()).collect();
         if indeterminate.is_empty() || history.ops().count() == 1 {
@@ -107,7 +107,7 @@ proptest! {
     /// Delaying a completion preserves strict serializability.
     #[test]
     fn delayed_completion_preserves_strict_serializability(input in txn_specs(), pick in any::<prop::sample::Index>()) {
-        let history = history_of(&input);
+        let history = build_history(&input);
         let mut all = events(&history);
         let indices = may_come_later(&all);
         if indices.is_empty() || verdict(&history, "strict-serializable") != Verdict::Valid {
@@ -125,7 +125,7 @@ proptest! {
     /// holds too, even with real-time order (locality; Herlihy and Wing 1990).
     #[test]
     fn verdict_is_local_to_keys(input in txn_specs(), level in any_level(), is_single_key in any::<bool>()) {
-        let mut history = history_of(&input);
+        let mut history = build_history(&input);
         let on_key = |value: &Value, key: &Value| {
             map_mops(value, |mop| (mop[1] == *key).then(|| mop.clone()))
         };

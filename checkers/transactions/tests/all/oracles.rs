@@ -11,12 +11,12 @@ use history::{EventRef, History, Op};
 use serde_json::Value;
 use verdict::{Budget, Checked};
 
-use crate::find;
+use crate::checker_named;
 use crate::made::{Answer, Step};
 
 /// Runs the named checker without a budget.
 pub fn check(name: &str, history: &History) -> Checked {
-    let checker = find(name).expect("a checker of this name");
+    let checker = checker_named(name).expect("a checker of this name");
     checker.check(history, &Budget::unlimited())
 }
 

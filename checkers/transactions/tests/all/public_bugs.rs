@@ -2,23 +2,28 @@
 
 use verdict::{Budget, Checked, Reason, Verdict};
 
-use crate::oracles::appends::at_level;
+use crate::oracles::appends::with_level;
 use crate::{Append, script};
 
-fn check(level: &str, text: &str) -> Checked {
+fn check_at_level(level: &str, text: &str) -> Checked {
     let text = format!("param level \"{level}\"\n{text}");
     let history = script::history("append", &text);
     verdict::run(&Append, &history, &Budget::unlimited())
 }
 
+#[track_caller]
+fn assert_verdict(level: &str, text: &str, expected: Verdict) {
+    assert_eq!(check_at_level(level, text).verdict, expected, "{level}");
+}
+
 fn assert_malformed(text: &str, expected: &str) {
-    match check("strict-serializable", text).verdict {
+    match check_at_level("strict-serializable", text).verdict {
         Verdict::Unknown(Reason::Coverage(why)) => assert!(why.contains(expected), "{why}"),
         other => panic!("expected unknown, got {other:?}"),
     }
 }
 
-/// elle#21: a cycle through session order is a violation only if that order applies.
+/// elle#21: a cycle with a session edge is a violation only at levels that enforce session order.
 #[test]
 fn session_order_applies_only_where_required() {
     let text = r#"
@@ -32,11 +37,11 @@ fn session_order_applies_only_where_required() {
         ("strong-session-serializable", Verdict::Invalid),
         ("strict-serializable", Verdict::Invalid),
     ] {
-        assert_eq!(check(level, text).verdict, verdict, "{level}");
+        assert_verdict(level, text, verdict);
     }
     for level in ["read-committed", "read-atomic", "causal-cerone"] {
         let counting = format!("param session_order \"always\"\n{text}");
-        assert_eq!(check(level, &counting).verdict, Verdict::Invalid, "{level}");
+        assert_verdict(level, &counting, Verdict::Invalid);
     }
 }
 
@@ -49,14 +54,14 @@ fn transactions_without_a_process_have_separate_sessions() {
         {:type :ok, :f :txn, :value [[:r :x []]]}";
     let verdict = |level: &str| {
         let read = history::read_bytes(text.as_bytes()).expect("a history");
-        let history = at_level(&read.history, level);
+        let history = with_level(&read.history, level);
         verdict::run(&Append, &history, &Budget::unlimited()).verdict
     };
     assert_eq!(verdict("strong-session-serializable"), Verdict::Valid);
     assert_eq!(verdict("strict-serializable"), Verdict::Invalid);
 }
 
-/// elle-cli#47, with lists: serializable, but not in session order.
+/// elle-cli#47, adapted to lists: a history can be serializable but violate session order.
 #[test]
 fn serializable_history_may_violate_session_order() {
     let text = r#"
@@ -64,9 +69,9 @@ fn serializable_history_may_violate_session_order() {
         2-3 P2 txn - [["append","x",2]] -> [["append","x",2]]
         4-5 P1 txn - [["r","x",null]] -> [["r","x",[2]]]
         6-7 P2 txn - [["r","x",null]] -> [["r","x",[2,1]]]"#;
-    assert_eq!(check("serializable", text).verdict, Verdict::Valid);
+    assert_verdict("serializable", text, Verdict::Valid);
     for level in ["strong-session-serializable", "strict-serializable"] {
-        assert_eq!(check(level, text).verdict, Verdict::Invalid, "{level}");
+        assert_verdict(level, text, Verdict::Invalid);
     }
 }
 
@@ -76,8 +81,8 @@ fn garbage_read_is_reported() {
     let text = r#"
         0-1 A txn - [["append","x",1]] -> [["append","x",1]]
         2-3 A txn - [["r","x",null]] -> [["r","x",[1,2]]]"#;
-    assert_eq!(check("read-committed", text).verdict, Verdict::Invalid);
-    let found = check("strict-serializable", text);
+    assert_verdict("read-committed", text, Verdict::Invalid);
+    let found = check_at_level("strict-serializable", text);
     let summary = found.counterexample.expect("a counterexample").summary;
     assert!(
         summary.contains("which no transaction appended"),
@@ -96,9 +101,9 @@ fn completion_with_missing_micro_operations_is_rejected() {
 #[test]
 fn own_appends_are_read_in_program_order() {
     let text = r#"0-1 A txn - [["r","x",null],["append","x",1],["append","x",2],["r","x",null]] -> [["r","x",null],["append","x",1],["append","x",2],["r","x",[1,2]]]"#;
-    assert_eq!(check("strict-serializable", text).verdict, Verdict::Valid);
+    assert_verdict("strict-serializable", text, Verdict::Valid);
     let reversed = text.replace("[1,2]", "[2,1]");
-    assert_eq!(check("read-atomic", &reversed).verdict, Verdict::Invalid);
+    assert_verdict("read-atomic", &reversed, Verdict::Invalid);
 }
 
 /// dbcop: a transaction may append again after reading its own append.
@@ -116,7 +121,7 @@ fn append_after_reading_own_append_is_valid() {
         "snapshot-isolation",
         "strict-serializable",
     ] {
-        assert_eq!(check(level, text).verdict, Verdict::Valid, "{level}");
+        assert_verdict(level, text, Verdict::Valid);
     }
 }
 
@@ -133,7 +138,7 @@ fn elements_must_be_distinct() {
         "[[\"append\",\"x\",1]] -> [[\"append\",\"x\",1]]\n        4",
         "[] -> []\n        4",
     );
-    let found = check("read-uncommitted", &once);
+    let found = check_at_level("read-uncommitted", &once);
     assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(found.counted_of("duplicate-elements", "anomalies"), Some(1));
 }

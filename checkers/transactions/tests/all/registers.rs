@@ -5,16 +5,16 @@ use history::History;
 use proptest::prelude::*;
 use verdict::{Budget, Checked, Reason, Verdict};
 
+use crate::checker_named;
 use crate::databases::DATABASES;
-use crate::find;
 use crate::made::cases;
-use crate::oracles::appends::at_level;
+use crate::oracles::appends::with_level;
 use crate::script;
 use crate::simulator::{self, Database, Load};
 
-fn check(history: &History, level: &str) -> Checked {
-    let checker = find("wr").expect("the checker");
-    verdict::run(checker, &at_level(history, level), &Budget::unlimited())
+fn check_at_level(history: &History, level: &str) -> Checked {
+    let checker = checker_named("wr").expect("the checker");
+    verdict::run(checker, &with_level(history, level), &Budget::unlimited())
 }
 
 const SERIALIZABLE: [&str; 4] = [
@@ -33,7 +33,7 @@ const SNAPSHOTS: [&str; 5] = [
 ];
 
 /// Checks that a simulated database satisfies the levels in `satisfied` but none in `violated`.
-fn assert_levels(database: Database, satisfied: &[&str], violated: &[&str]) {
+fn assert_isolation_levels(database: Database, satisfied: &[&str], violated: &[&str]) {
     for (seed, clients) in [(1, 2), (2, 10), (3, 30)] {
         let load = Load {
             seed,
@@ -42,11 +42,11 @@ fn assert_levels(database: Database, satisfied: &[&str], violated: &[&str]) {
         };
         let simulated = simulator::registers(load);
         for level in satisfied {
-            let found = check(&simulated, level);
+            let found = check_at_level(&simulated, level);
             assert_eq!(found.verdict, Verdict::Valid, "{load:?} {level} {found:?}");
         }
         for level in violated {
-            let found = check(&simulated, level);
+            let found = check_at_level(&simulated, level);
             assert_eq!(
                 found.verdict,
                 Verdict::Invalid,
@@ -60,32 +60,32 @@ fn assert_levels(database: Database, satisfied: &[&str], violated: &[&str]) {
 
 #[test]
 fn a_correct_database_is_valid() {
-    assert_levels(Database::StrictSerializable, &SERIALIZABLE, &[]);
-    assert_levels(Database::StrictSerializable, &SNAPSHOTS, &[]);
+    assert_isolation_levels(Database::StrictSerializable, &SERIALIZABLE, &[]);
+    assert_isolation_levels(Database::StrictSerializable, &SNAPSHOTS, &[]);
 }
 
 #[test]
 fn snapshot_isolation_is_not_serializable() {
-    assert_levels(Database::SnapshotIsolation, &SNAPSHOTS, &SERIALIZABLE);
+    assert_isolation_levels(Database::SnapshotIsolation, &SNAPSHOTS, &SERIALIZABLE);
 }
 
 /// Read-only transactions may read an old snapshot unless real-time order applies.
 #[test]
 fn stale_reads_violate_strict_serializability() {
     let violated = ["strict-serializable", "strong-snapshot-isolation"];
-    assert_levels(Database::StaleReads, &["read-uncommitted"], &violated);
+    assert_isolation_levels(Database::StaleReads, &["read-uncommitted"], &violated);
 }
 
 /// An unobserved write can be ordered before the others unless real-time order applies.
 #[test]
 fn lost_writes_violate_strict_serializability() {
     let violated = ["strict-serializable", "strong-snapshot-isolation"];
-    assert_levels(Database::LostAppends, &[], &violated);
+    assert_isolation_levels(Database::LostAppends, &[], &violated);
 }
 
 #[test]
 fn dirty_reads_violate_read_committed() {
-    assert_levels(
+    assert_isolation_levels(
         Database::ReadUncommitted,
         &["read-uncommitted"],
         &["read-committed"],
@@ -94,7 +94,7 @@ fn dirty_reads_violate_read_committed() {
 
 /// Two readers see the writes in different orders, and only the reads reveal the version order.
 #[test]
-fn missing_order_is_explained_step_by_step() {
+fn counterexample_proves_that_no_order_exists() {
     let text = r#"
         0-9 A txn - [["w","x",1],["w","y",1]] -> [["w","x",1],["w","y",1]]
         0-9 B txn - [["w","x",2]] -> [["w","x",2]]
@@ -107,7 +107,7 @@ fn missing_order_is_explained_step_by_step() {
         ("serializable", "no-serial-order"),
         ("strict-serializable", "no-serial-order"),
     ] {
-        let found = check(&script::history("wr", text), level);
+        let found = check_at_level(&script::history("wr", text), level);
         let example = found.counterexample.expect("a counterexample");
         let cycle = "each would have to be before the next: T1 < T2 < T3 < T4 < T1";
         assert_eq!(example.summary, format!("{anomaly}: {cycle}"), "{level}");
@@ -123,7 +123,7 @@ fn missing_order_is_explained_step_by_step() {
         ];
         assert_eq!(notes, steps, "{level}");
     }
-    let causal = check(&script::history("wr", text), "causal-cerone");
+    let causal = check_at_level(&script::history("wr", text), "causal-cerone");
     assert_eq!(causal.verdict, Verdict::Valid);
 }
 
@@ -135,7 +135,7 @@ fn exhausted_budget_stops_the_order_search() {
         ..Load::of(Database::StrictSerializable, 20_000)
     };
     let simulated = simulator::registers(load);
-    let checker = find("wr").expect("the checker");
+    let checker = checker_named("wr").expect("the checker");
     let checked = |steps| {
         let budget = Budget::new(steps, Budget::DEFAULT_BYTES);
         verdict::run(checker, &simulated, &budget).verdict
@@ -168,7 +168,7 @@ proptest! {
         let database = DATABASES[database];
         let simulated = simulator::registers(Load { database, txns, clients, appends_per_key, seed });
         for levels in [&SERIALIZABLE[1..], &SNAPSHOTS[1..], &["snapshot-isolation", "serializable"][..]] {
-            let verdicts = levels.iter().map(|level| check(&simulated, level).verdict);
+            let verdicts = levels.iter().map(|level| check_at_level(&simulated, level).verdict);
             let verdicts: Vec<Verdict> = verdicts.collect();
             let is_decided = |verdict: &Verdict| !matches!(verdict, Verdict::Unknown(_));
             prop_assert!(verdicts.iter().all(is_decided), "{:?}", verdicts);

@@ -24,7 +24,7 @@ pub(super) struct Txn {
     pub(super) mops: Vec<Mop>,
 }
 
-pub(super) fn txns(history: &History) -> Vec<Txn> {
+pub(super) fn parse_txns(history: &History) -> Vec<Txn> {
     let number = |value: &Value| value.as_u64().expect("a number");
     let mop = |mop: &Value| match mop[0].as_str() {
         Some("append") => Mop::Append(number(&mop[1]), number(&mop[2])),
@@ -84,14 +84,14 @@ impl<'t> Lists<'t> {
         self.writers.get(&(key, element)).copied()
     }
 
-    pub(super) fn longest(&self, key: u64) -> &[u64] {
+    pub(super) fn longest_read(&self, key: u64) -> &[u64] {
         self.longest.get(&key).map_or(&[], Vec::as_slice)
     }
 
     /// The writer and element of each version in the longest read, without duplicates and aborted
     /// appends.
     fn versions(&self, key: u64) -> Vec<(usize, u64)> {
-        let list = self.longest(key);
+        let list = self.longest_read(key);
         let committed = |(at, element): (usize, &u64)| {
             let writer = *self.writers.get(&(key, *element))?;
             let is_first = !list[..at].contains(element);
@@ -100,7 +100,7 @@ impl<'t> Lists<'t> {
         list.iter().enumerate().filter_map(committed).collect()
     }
 
-    pub(super) fn committed(&self, txn: usize) -> bool {
+    pub(super) fn is_committed(&self, txn: usize) -> bool {
         match self.txns[txn].outcome {
             Outcome::Ok => true,
             Outcome::Fail => false,
@@ -139,7 +139,7 @@ impl<'t> Lists<'t> {
     }
 
     /// A list that `txn` read, without its own trailing appends.
-    pub(super) fn external_prefix<'l>(
+    pub(super) fn without_own_appends<'l>(
         &self,
         txn: usize,
         (key, list): (u64, &'l [u64]),
@@ -149,21 +149,21 @@ impl<'t> Lists<'t> {
         &list[..last.map_or(0, |at| at + 1)]
     }
 
-    /// Whether `b` appended an element directly after one of `a`.
-    fn ww(&self, a: usize, b: usize) -> bool {
+    /// Whether `b` appended an element directly after an element of `a`.
+    fn has_ww_edge(&self, a: usize, b: usize) -> bool {
         self.appends(b).into_iter().any(|(key, element)| {
             let versions = self.versions(key);
             let position = versions.iter().position(|&(_, other)| other == element);
-            let is_garbled = position.is_none() && self.longest(key).contains(&element);
+            let is_garbled = position.is_none() && self.longest_read(key).contains(&element);
             let position = position.unwrap_or(versions.len());
             !is_garbled && position > 0 && versions[position - 1].0 == a
         })
     }
 
-    /// Whether `b` read a list up to an element of `a`.
-    fn wr(&self, a: usize, b: usize) -> bool {
+    /// Whether `b` read a list whose last element `a` appended.
+    fn has_wr_edge(&self, a: usize, b: usize) -> bool {
         self.reads(b).into_iter().any(|(key, list)| {
-            if self.longest(key).starts_with(list) {
+            if self.longest_read(key).starts_with(list) {
                 let versions = self.versions(key);
                 let seen = versions.iter().rfind(|(_, element)| list.contains(element));
                 return seen.is_some_and(|&(writer, _)| writer == a);
@@ -173,10 +173,10 @@ impl<'t> Lists<'t> {
         })
     }
 
-    /// Whether `a` read a list up to the element before one of `b`.
-    fn rw(&self, a: usize, b: usize) -> bool {
+    /// Whether `a` read a list whose next element `b` appended.
+    fn has_rw_edge(&self, a: usize, b: usize) -> bool {
         self.reads(a).into_iter().any(|(key, list)| {
-            if !self.longest(key).starts_with(list) {
+            if !self.longest_read(key).starts_with(list) {
                 return false;
             }
             let versions = self.versions(key);
@@ -185,7 +185,7 @@ impl<'t> Lists<'t> {
                 Some(&(writer, _)) => writer == b,
                 None => {
                     let mut elements = self.elements_appended(b, key).into_iter();
-                    elements.any(|element| !self.longest(key).contains(&element))
+                    elements.any(|element| !self.longest_read(key).contains(&element))
                 }
             }
         })
@@ -194,14 +194,14 @@ impl<'t> Lists<'t> {
     /// The edges from `a` to `b` as letters: the first of ww (`w`), wr (`r`) and rw (`a`) that
     /// holds, then session (`s`) and real-time (`t`) order.
     fn edge_kinds(&self, a: usize, b: usize) -> Vec<char> {
-        if a == b || !self.committed(a) || !self.committed(b) {
+        if a == b || !self.is_committed(a) || !self.is_committed(b) {
             return Vec::new();
         }
 
         let data = [
-            (self.ww(a, b), 'w'),
-            (self.wr(a, b), 'r'),
-            (self.rw(a, b), 'a'),
+            (self.has_ww_edge(a, b), 'w'),
+            (self.has_wr_edge(a, b), 'r'),
+            (self.has_rw_edge(a, b), 'a'),
         ];
         let strongest = data.into_iter().find(|(is, _)| *is);
         let mut found: Vec<char> = strongest.into_iter().map(|(_, letter)| letter).collect();
@@ -211,10 +211,11 @@ impl<'t> Lists<'t> {
     }
 }
 
-/// For each anomaly kind: the weakest order that it depends on, and its shortest cycle's length.
+/// For each anomaly kind: the weakest order that shows it (0 data, 1 session, 2 real-time), and the
+/// length of its shortest cycle.
 pub(super) type Anomalies = BTreeMap<&'static str, (u32, usize)>;
 
-/// The anomaly kind of a cycle, and the order that it depends on.
+/// The anomaly kind of a cycle, and the order that it needs (0 data, 1 session, 2 real-time).
 fn classify_cycle(steps: &[char]) -> (&'static str, u32) {
     let count = |letter| steps.iter().filter(|&&step| step == letter).count();
     let needs = match (count('t'), count('s')) {
@@ -286,13 +287,13 @@ pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
                 Mop::Read(key, list) => {
                     check_read(lists, at, position, (*key, list), &mut found);
                     let own = lists.elements_appended(at, *key);
-                    let others = lists.external_prefix(at, (*key, list));
+                    let others = lists.without_own_appends(at, (*key, list));
                     // An own element amid others counts only if it is read before the first append.
                     let appends = |mop: &Mop| matches!(mop, Mop::Append(other, _) if other == key);
                     let is_first = !txn.mops[..position].iter().any(appends);
                     if !own.is_empty()
                         && (is_first || others.iter().all(|element| !own.contains(element)))
-                        && lists.longest(*key).starts_with(list)
+                        && lists.longest_read(*key).starts_with(list)
                     {
                         updates
                             .entry((*key, others.to_vec()))
@@ -356,7 +357,7 @@ fn check_read(
     (key, list): (u64, &[u64]),
     found: &mut BTreeSet<&'static str>,
 ) {
-    if !lists.longest(key).starts_with(list) {
+    if !lists.longest_read(key).starts_with(list) {
         found.insert("incompatible-order");
     }
     for (at, element) in list.iter().enumerate() {
@@ -381,7 +382,7 @@ fn check_read(
     let is_later = later
         .iter()
         .any(|mop| matches!(mop, Mop::Append(k, e) if (k, e) == (&key, last)));
-    if writer == txn && is_later && lists.longest(key).starts_with(list) {
+    if writer == txn && is_later && lists.longest_read(key).starts_with(list) {
         found.insert("future-read");
     }
 }
@@ -475,8 +476,8 @@ fn extend_serial_order(
         }
         let before = state.clone();
         done[at] = true;
-        let fits =
-            apply(&txns[at], state) && extend_serial_order(txns, sessions, realtime, done, state);
+        let fits = apply_txn(&txns[at], state)
+            && extend_serial_order(txns, sessions, realtime, done, state);
         done[at] = false;
         *state = before;
         fits
@@ -484,7 +485,7 @@ fn extend_serial_order(
 }
 
 /// Applies a transaction to `state`. Returns false if one of its reads does not match.
-pub(super) fn apply(txn: &Txn, state: &mut State) -> bool {
+pub(super) fn apply_txn(txn: &Txn, state: &mut State) -> bool {
     txn.mops.iter().all(|mop| match mop {
         Mop::Append(key, element) => {
             state.entry(*key).or_default().push(*element);
@@ -496,8 +497,8 @@ pub(super) fn apply(txn: &Txn, state: &mut State) -> bool {
     })
 }
 
-/// A generated transaction: process, gap, duration, micro-operations (key, is a read, random roll)
-/// and outcome.
+/// A generated transaction: process, delay before it, duration, micro-operations (key, whether it
+/// is a read, random number) and outcome.
 pub(crate) type TxnSpec = (u64, u64, u64, Vec<(u64, bool, u64)>, u32);
 
 pub(crate) fn txn_specs() -> impl Strategy<Value = (Vec<TxnSpec>, u32, bool)> {
@@ -507,7 +508,7 @@ pub(crate) fn txn_specs() -> impl Strategy<Value = (Vec<TxnSpec>, u32, bool)> {
 }
 
 /// Builds a history in which each read is correct or, at random, slightly wrong.
-pub(crate) fn history_of((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)) -> History {
+pub(crate) fn build_history((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)) -> History {
     let mut state: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let mut next = 0;
     let mut steps = Vec::new();
@@ -563,7 +564,7 @@ pub(crate) fn history_of((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)
     history(header("append", Value::Null), &steps)
 }
 
-pub(crate) fn at_level(history: &History, level: &str) -> History {
+pub(crate) fn with_level(history: &History, level: &str) -> History {
     let mut other = history.clone();
     let params = &mut other.header.params;
     params.insert("level".to_owned(), Value::from(level));
@@ -583,8 +584,8 @@ proptest! {
 
     #[test]
     fn anomalies_match_the_definitions(input in txn_specs()) {
-        let history = history_of(&input);
-        let txns = txns(&history);
+        let history = build_history(&input);
+        let txns = parse_txns(&history);
         let lists = Lists::of(&txns);
         let mut expected = all_cycles(&lists);
         expected.extend(non_cycle_anomalies(&lists).into_iter().map(|base| (base, (0, 0))));
@@ -603,14 +604,14 @@ proptest! {
 
     #[test]
     fn serializable_iff_a_serial_order_exists(input in txn_specs()) {
-        let history = history_of(&input);
-        let txns = txns(&history);
+        let history = build_history(&input);
+        let txns = parse_txns(&history);
         for (level, sessions, realtime) in [
             ("serializable", false, false),
             ("strong-session-serializable", true, false),
             ("strict-serializable", true, true),
         ] {
-            let found = check("append", &at_level(&history, level));
+            let found = check("append", &with_level(&history, level));
             let reported = found.verdict == verdict::Verdict::Invalid;
             prop_assert_eq!(reported, !has_serial_order(&txns, sessions, realtime), "{} {:?} {}", level, found, events_text(&history));
         }

@@ -8,8 +8,8 @@ use serde_json::json;
 use verdict::Verdict;
 
 use super::appends::{
-    Lists, Mop, Txn, TxnSpec, all_cycles, at_level, events_text, history_of, non_cycle_anomalies,
-    precedes, txn_specs, txns,
+    Lists, Mop, Txn, TxnSpec, all_cycles, build_history, events_text, non_cycle_anomalies,
+    parse_txns, precedes, txn_specs, with_level,
 };
 use super::check;
 use crate::made::cases;
@@ -38,9 +38,9 @@ const LEVELS: [&str; 21] = [
     "strict-serializable",
 ];
 
-type Orders = (bool, bool);
+type EnforcedOrders = (bool, bool);
 
-fn orders_of(level: &str, sessions: bool) -> Orders {
+fn enforced_orders(level: &str, sessions: bool) -> EnforcedOrders {
     let is_strict = ["strong-snapshot-isolation", "strict-serializable"].contains(&level);
     let in_sessions = is_strict || level.starts_with("strong-session-");
     (sessions || in_sessions, is_strict)
@@ -54,11 +54,11 @@ struct Read {
 }
 
 /// A history with a commit order of its committed transactions.
-struct Ordered<'a> {
+struct Execution<'a> {
     txns: &'a [Txn],
     lists: &'a Lists<'a>,
     reads: &'a [Vec<Read>],
-    orders: Orders,
+    orders: EnforcedOrders,
     order: &'a [usize],
     /// The position of each transaction in `order`.
     position: Vec<usize>,
@@ -71,7 +71,7 @@ fn external_reads(txns: &[Txn], lists: &Lists<'_>, txn: usize) -> Vec<Read> {
     }
     for (position, mop) in txns[txn].mops.iter().enumerate() {
         if let Mop::Read(key, list) = mop {
-            let last = lists.external_prefix(txn, (*key, list)).last();
+            let last = lists.without_own_appends(txn, (*key, list)).last();
             let writer = last.and_then(|element| lists.writer(*key, *element));
             found.push(Read {
                 position,
@@ -88,12 +88,14 @@ fn commit_orders(
     lists: &Lists<'_>,
     reads: &[Vec<Read>],
     txns: &[Txn],
-    (sessions, realtime): Orders,
+    (sessions, realtime): EnforcedOrders,
 ) -> Vec<Vec<usize>> {
-    let committed: Vec<usize> = (0..txns.len()).filter(|&at| lists.committed(at)).collect();
+    let committed: Vec<usize> = (0..txns.len())
+        .filter(|&at| lists.is_committed(at))
+        .collect();
     let first = |a: usize, b: usize| {
         let by_list = lists.appends(b).into_iter().any(|(key, element)| {
-            let longest = lists.longest(key);
+            let longest = lists.longest_read(key);
             let position = longest.iter().position(|&other| other == element);
             let before = &longest[..position.unwrap_or(longest.len())];
             let of_a = |other: &u64| lists.writer(key, *other) == Some(a);
@@ -104,11 +106,11 @@ fn commit_orders(
     };
     let mut found = Vec::new();
     let mut order = Vec::new();
-    extend_orders(&committed, &first, &mut order, &mut found);
+    extend_commit_orders(&committed, &first, &mut order, &mut found);
     found
 }
 
-fn extend_orders(
+fn extend_commit_orders(
     committed: &[usize],
     first: &impl Fn(usize, usize) -> bool,
     order: &mut Vec<usize>,
@@ -123,14 +125,14 @@ fn extend_orders(
     for &at in &left {
         if left.iter().all(|&other| other == at || !first(other, at)) {
             order.push(at);
-            extend_orders(committed, first, order, found);
+            extend_commit_orders(committed, first, order, found);
             order.pop();
         }
     }
 }
 
-impl Ordered<'_> {
-    fn writes(&self, txn: usize, key: u64) -> bool {
+impl Execution<'_> {
+    fn writes_key(&self, txn: usize, key: u64) -> bool {
         !self.lists.elements_appended(txn, key).is_empty()
     }
 
@@ -140,7 +142,7 @@ impl Ordered<'_> {
             let later = read
                 .writer
                 .is_none_or(|writer| self.position[other] > self.position[writer]);
-            other != txn && Some(other) != read.writer && self.writes(other, read.key) && later
+            other != txn && Some(other) != read.writer && self.writes_key(other, read.key) && later
         };
         self.order.iter().copied().filter(is_later).collect()
     }
@@ -153,7 +155,7 @@ impl Ordered<'_> {
         self.order.iter().copied().filter(predecessors).collect()
     }
 
-    /// The transactions in `from`, and all that reach one of them through `step`.
+    /// The transactions in `from`, and their transitive predecessors under the relation `step`.
     fn ancestors(&self, from: Vec<usize>, step: impl Fn(usize, usize) -> bool) -> BTreeSet<usize> {
         let mut seen: BTreeSet<usize> = from.iter().copied().collect();
         let mut open = from;
@@ -172,19 +174,19 @@ impl Ordered<'_> {
     }
 
     fn overwrites(&self, a: usize, b: usize) -> bool {
-        let both = |&(key, _): &(u64, u64)| self.writes(a, key);
+        let both = |&(key, _): &(u64, u64)| self.writes_key(a, key);
         self.position[a] < self.position[b] && self.lists.appends(b).iter().any(both)
     }
 
-    fn is_earlier(&self, a: usize, b: usize) -> bool {
+    fn must_precede(&self, a: usize, b: usize) -> bool {
         self.predecessors(b).contains(&a)
     }
 
-    fn depends(&self, a: usize, b: usize) -> bool {
-        self.reads_from(a, b) || self.overwrites(a, b) || self.is_earlier(a, b)
+    fn has_dependency(&self, a: usize, b: usize) -> bool {
+        self.reads_from(a, b) || self.overwrites(a, b) || self.must_precede(a, b)
     }
 
-    fn anti_depends(&self, a: usize, b: usize) -> bool {
+    fn has_anti_dependency(&self, a: usize, b: usize) -> bool {
         self.reads[a]
             .iter()
             .any(|read| self.later_writers(a, read).contains(&b))
@@ -200,7 +202,7 @@ impl Ordered<'_> {
         })
     }
 
-    fn monotonic_atomic_view(&self) -> bool {
+    fn is_monotonic_atomic_view(&self) -> bool {
         self.respects_visibility(|txn, read| {
             let before = self.reads[txn]
                 .iter()
@@ -209,20 +211,20 @@ impl Ordered<'_> {
         })
     }
 
-    fn read_atomic(&self) -> bool {
+    fn is_read_atomic(&self) -> bool {
         self.respects_visibility(|txn, _| {
             let read = self.reads[txn].iter().filter_map(|other| other.writer);
             read.chain(self.predecessors(txn)).collect()
         })
     }
 
-    fn causal(&self) -> bool {
-        let step = |a, b| self.reads_from(a, b) || self.is_earlier(a, b);
+    fn is_causal(&self) -> bool {
+        let step = |a, b| self.reads_from(a, b) || self.must_precede(a, b);
         self.respects_visibility(|txn, _| self.ancestors(vec![txn], step))
     }
 
-    fn monotonic_view(&self) -> bool {
-        let depends = |a, b| self.depends(a, b);
+    fn is_monotonic_view(&self) -> bool {
+        let depends = |a, b| self.has_dependency(a, b);
         self.respects_visibility(|txn, read| {
             let mut from = self.predecessors(txn);
             for (position, mop) in self.txns[txn].mops[..read.position].iter().enumerate() {
@@ -236,7 +238,8 @@ impl Ordered<'_> {
                     Mop::Append(key, _) => {
                         let others = self.order.iter().copied();
                         let before = |&other: &usize| {
-                            self.position[other] < self.position[txn] && self.writes(other, *key)
+                            self.position[other] < self.position[txn]
+                                && self.writes_key(other, *key)
                         };
                         from.extend(others.filter(before));
                     }
@@ -246,8 +249,8 @@ impl Ordered<'_> {
         })
     }
 
-    /// The snapshots, as numbers of commits, that explain a read.
-    fn snapshots(&self, txn: usize, read: &Read) -> std::ops::RangeInclusive<usize> {
+    /// The range of snapshots, each given as a number of commits, that are consistent with a read.
+    fn possible_snapshots(&self, txn: usize, read: &Read) -> std::ops::RangeInclusive<usize> {
         let least = read.writer.map_or(0, |writer| self.position[writer] + 1);
         let later_writers = self.later_writers(txn, read).into_iter();
         let most = later_writers.map(|other| self.position[other]).min();
@@ -260,11 +263,11 @@ impl Ordered<'_> {
         ends.max().unwrap_or(0)
     }
 
-    fn monotonic_snapshot_read(&self) -> bool {
+    fn is_monotonic_snapshot_read(&self) -> bool {
         self.order.iter().all(|&txn| {
             let mut at = self.snapshot_including(self.predecessors(txn));
             self.reads[txn].iter().all(|read| {
-                let range = self.snapshots(txn, read);
+                let range = self.possible_snapshots(txn, read);
                 at = at.max(*range.start());
                 at <= *range.end()
             })
@@ -273,26 +276,26 @@ impl Ordered<'_> {
 
     /// Whether each transaction has one snapshot, of at least `after(txn)` commits, that explains
     /// its reads.
-    fn has_single_snapshots(&self, after: impl Fn(usize) -> usize) -> bool {
+    fn has_one_snapshot_per_txn(&self, after: impl Fn(usize) -> usize) -> bool {
         self.order.iter().all(|&txn| {
             let mut least = self
                 .snapshot_including(self.predecessors(txn))
                 .max(after(txn));
             let mut most = self.position[txn];
             for read in &self.reads[txn] {
-                let range = self.snapshots(txn, read);
+                let range = self.possible_snapshots(txn, read);
                 (least, most) = (least.max(*range.start()), most.min(*range.end()));
             }
             least <= most
         })
     }
 
-    fn prefix(&self) -> bool {
-        self.has_single_snapshots(|_| 0)
+    fn is_prefix_consistent(&self) -> bool {
+        self.has_one_snapshot_per_txn(|_| 0)
     }
 
-    fn snapshot_isolation(&self) -> bool {
-        self.has_single_snapshots(|txn| {
+    fn is_snapshot_isolated(&self) -> bool {
+        self.has_one_snapshot_per_txn(|txn| {
             let all = self.order.iter().copied();
             self.snapshot_including(all.filter(|&other| self.overwrites(other, txn)))
         })
@@ -302,14 +305,14 @@ impl Ordered<'_> {
         self.order.iter().all(|&txn| {
             let updated = self.reads[txn]
                 .iter()
-                .filter(|read| self.writes(txn, read.key));
+                .filter(|read| self.writes_key(txn, read.key));
             let mut later_writers = updated.flat_map(|read| self.later_writers(txn, read));
             !later_writers.any(|other| self.position[other] < self.position[txn])
         })
     }
 
-    fn consistent_view(&self) -> bool {
-        let depends = |a, b| self.depends(a, b);
+    fn is_consistent_view(&self) -> bool {
+        let depends = |a, b| self.has_dependency(a, b);
         self.respects_visibility(|txn, _| self.ancestors(vec![txn], depends))
     }
 
@@ -324,35 +327,35 @@ impl Ordered<'_> {
         !left.is_empty()
     }
 
-    fn update_serializable(&self) -> bool {
+    fn is_update_serializable(&self) -> bool {
         let only_reads = |&txn: &usize| self.lists.appends(txn).is_empty();
         let (readers, updates): (Vec<_>, Vec<_>) = self.order.iter().copied().partition(only_reads);
-        let by = |a, b| self.depends(a, b) || self.anti_depends(a, b);
+        let by = |a, b| self.has_dependency(a, b) || self.has_anti_dependency(a, b);
         let is_acyclic_with = |&txn: &usize| !self.has_cycle(&[&updates[..], &[txn]].concat(), by);
         !self.has_cycle(&updates, by) && readers.iter().all(is_acyclic_with)
     }
 
-    fn repeatable_read(&self) -> bool {
-        let by = |a, b| self.depends(a, b) || self.anti_depends(a, b);
+    fn is_repeatable_read(&self) -> bool {
+        let by = |a, b| self.has_dependency(a, b) || self.has_anti_dependency(a, b);
         !self.has_cycle(self.order, by)
     }
 
-    fn holds(&self, level: &str) -> bool {
+    fn satisfies_level(&self, level: &str) -> bool {
         match level {
             "read-committed" | "strong-session-read-committed" => true,
-            "monotonic-view" => self.monotonic_view(),
-            "monotonic-snapshot-read" => self.monotonic_snapshot_read(),
-            "monotonic-atomic-view" => self.monotonic_atomic_view(),
+            "monotonic-view" => self.is_monotonic_view(),
+            "monotonic-snapshot-read" => self.is_monotonic_snapshot_read(),
+            "monotonic-atomic-view" => self.is_monotonic_atomic_view(),
             "cursor-stability" => self.has_no_lost_update(),
-            "consistent-view" | "forward-consistent-view" => self.consistent_view(),
-            "update-serializable" => self.update_serializable() && self.consistent_view(),
-            "read-atomic" => self.read_atomic(),
-            "causal-cerone" => self.causal(),
-            "ROLA" => self.read_atomic() && self.has_no_lost_update(),
-            "parallel-snapshot-isolation" => self.consistent_view(),
-            "prefix" => self.prefix(),
-            _ if level.ends_with("snapshot-isolation") => self.snapshot_isolation(),
-            _ => self.repeatable_read(),
+            "consistent-view" | "forward-consistent-view" => self.is_consistent_view(),
+            "update-serializable" => self.is_update_serializable() && self.is_consistent_view(),
+            "read-atomic" => self.is_read_atomic(),
+            "causal-cerone" => self.is_causal(),
+            "ROLA" => self.is_read_atomic() && self.has_no_lost_update(),
+            "parallel-snapshot-isolation" => self.is_consistent_view(),
+            "prefix" => self.is_prefix_consistent(),
+            _ if level.ends_with("snapshot-isolation") => self.is_snapshot_isolated(),
+            _ => self.is_repeatable_read(),
         }
     }
 }
@@ -384,7 +387,7 @@ fn candidate_commit_orders(
     lists: &Lists<'_>,
     reads: &[Vec<Read>],
     txns: &[Txn],
-    counted: Orders,
+    counted: EnforcedOrders,
 ) -> Vec<Vec<usize>> {
     let needs = match counted {
         (false, _) => 0,
@@ -412,28 +415,28 @@ proptest! {
         input in prop_oneof![txn_specs(), sparse_txn_specs()],
         sessions in any::<bool>(),
     ) {
-        let mut history = history_of(&input);
+        let mut history = build_history(&input);
         let order = if sessions { "always" } else { "level" };
         history.header.params.insert("session_order".to_owned(), json!(order));
-        let txns = txns(&history);
+        let txns = parse_txns(&history);
         let lists = Lists::of(&txns);
         let contradicts = non_cycle_anomalies(&lists).contains("internal");
         let reads: Vec<Vec<Read>> = (0..txns.len()).map(|txn| external_reads(&txns, &lists, txn)).collect();
-        let mut known: BTreeMap<Orders, Vec<Vec<usize>>> = BTreeMap::new();
+        let mut known: BTreeMap<EnforcedOrders, Vec<Vec<usize>>> = BTreeMap::new();
         for level in LEVELS {
-            let orders = orders_of(level, sessions);
+            let orders = enforced_orders(level, sessions);
             let all = known.entry(orders).or_insert_with(|| candidate_commit_orders(&lists, &reads, &txns, orders));
             let holds = |order: &Vec<usize>| {
                 let mut position = vec![usize::MAX; txns.len()];
                 for (at, &txn) in order.iter().enumerate() {
                     position[txn] = at;
                 }
-                let ordered = Ordered { txns: &txns, lists: &lists, reads: &reads, orders, order, position };
-                ordered.holds(level)
+                let ordered = Execution { txns: &txns, lists: &lists, reads: &reads, orders, order, position };
+                ordered.satisfies_level(level)
             };
             let may_contradict = INTERNALLY_INCONSISTENT.contains(&level);
             let expected = (may_contradict || !contradicts) && all.iter().any(holds);
-            let found = check("append", &at_level(&history, level));
+            let found = check("append", &with_level(&history, level));
             let verdict = if expected { Verdict::Valid } else { Verdict::Invalid };
             prop_assert_eq!(&found.verdict, &verdict, "{} {:?} {}", level, found, events_text(&history));
         }

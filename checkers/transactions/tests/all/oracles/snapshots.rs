@@ -13,13 +13,14 @@ use proptest::prelude::*;
 use verdict::Verdict;
 
 use super::appends::{
-    Lists, Mop, Txn, apply, at_level, events_text, history_of, precedes, txn_specs, txns,
+    Lists, Mop, Txn, apply_txn, build_history, events_text, parse_txns, precedes, txn_specs,
+    with_level,
 };
 use super::check;
 use crate::made::cases;
 
 #[derive(Clone, Copy)]
-struct Orders {
+struct EnforcedOrders {
     sessions: bool,
     realtime: bool,
 }
@@ -46,10 +47,10 @@ fn snapshot_explains_reads(txns: &[Txn], committed: &[usize], txn: usize) -> boo
             }
         }
     }
-    apply(&txns[txn], &mut state)
+    apply_txn(&txns[txn], &mut state)
 }
 
-fn has_snapshot_order(txns: &[Txn], committed: &mut Vec<usize>, orders: Orders) -> bool {
+fn has_snapshot_order(txns: &[Txn], committed: &mut Vec<usize>, orders: EnforcedOrders) -> bool {
     let left = |at: &usize| txns[*at].outcome != Outcome::Fail && !committed.contains(at);
     let left: Vec<usize> = (0..txns.len()).filter(left).collect();
     if left.iter().all(|&at| txns[at].outcome == Outcome::Info) {
@@ -86,22 +87,22 @@ proptest! {
 
     #[test]
     fn snapshot_isolated_iff_snapshots_exist(input in txn_specs()) {
-        let history = history_of(&input);
-        let txns = txns(&history);
+        let history = build_history(&input);
+        let txns = parse_txns(&history);
         let lists = Lists::of(&txns);
         // The order of unobserved appends is unknown, and the checker must not guess it.
-        let is_known = (0..txns.len()).filter(|&txn| lists.committed(txn)).all(|txn| {
+        let is_known = (0..txns.len()).filter(|&txn| lists.is_committed(txn)).all(|txn| {
             let appends = lists.appends(txn);
-            appends.into_iter().all(|(key, element)| lists.longest(key).contains(&element))
+            appends.into_iter().all(|(key, element)| lists.longest_read(key).contains(&element))
         });
         for (level, sessions, realtime) in [
             ("snapshot-isolation", false, false),
             ("strong-session-snapshot-isolation", true, false),
             ("strong-snapshot-isolation", true, true),
         ] {
-            let found = check("append", &at_level(&history, level));
+            let found = check("append", &with_level(&history, level));
             let reported = found.verdict == Verdict::Invalid;
-            let possible = has_snapshot_order(&txns, &mut Vec::new(), Orders { sessions, realtime });
+            let possible = has_snapshot_order(&txns, &mut Vec::new(), EnforcedOrders { sessions, realtime });
             prop_assert!(!(reported && possible), "{} {:?} {}", level, found, events_text(&history));
             prop_assert!(reported || possible || !is_known, "{} {:?} {}", level, found, events_text(&history));
         }

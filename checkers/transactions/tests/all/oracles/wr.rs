@@ -30,7 +30,7 @@ struct Txn {
     mops: Vec<Mop>,
 }
 
-fn txns(history: &History) -> Vec<Txn> {
+fn parse_txns(history: &History) -> Vec<Txn> {
     let mop = |mop: &Value| Mop {
         is_read: mop[0] == "r",
         key: mop[1].as_u64().expect("a key"),
@@ -51,8 +51,9 @@ fn txns(history: &History) -> Vec<Txn> {
 }
 
 impl Txn {
-    /// The previous micro-operation on the same key, whose value a read must repeat.
-    fn previous_on_key(&self, at: usize) -> Option<Mop> {
+    /// The previous micro-operation on the same key; internal consistency requires a read to return
+    /// its value.
+    fn previous_mop_on_key(&self, at: usize) -> Option<Mop> {
         let mut before = self.mops[..at].iter();
         before.rfind(|mop| mop.key == self.mops[at].key).copied()
     }
@@ -68,7 +69,7 @@ impl Txn {
         let is_ok = self.outcome == Outcome::Ok;
         let reads = (0..self.mops.len()).filter(|&at| is_ok && self.mops[at].is_read);
         let explained = |at: usize| {
-            self.previous_on_key(at)
+            self.previous_mop_on_key(at)
                 .is_some_and(|own| !own.is_read && own.value == self.mops[at].value)
         };
         reads.filter(|&at| !explained(at)).collect()
@@ -76,10 +77,10 @@ impl Txn {
 }
 
 /// For each transaction, a map from the index of a read to its writer; `None` is the initial value.
-type Sources = Vec<BTreeMap<usize, Option<usize>>>;
+type ReadsFrom = Vec<BTreeMap<usize, Option<usize>>>;
 
 /// All assignments of reads to non-aborted writers; empty if some read has no writer.
-fn all_sources(txns: &[Txn]) -> Vec<Sources> {
+fn all_reads_from_relations(txns: &[Txn]) -> Vec<ReadsFrom> {
     let mut all = vec![vec![BTreeMap::new(); txns.len()]];
     for (reader, txn) in txns.iter().enumerate() {
         for at in txn.unexplained_reads() {
@@ -108,15 +109,15 @@ fn all_sources(txns: &[Txn]) -> Vec<Sources> {
 }
 
 /// A history with one assignment of reads to writers, and the orders that apply.
-struct Case<'t> {
+struct Execution<'t> {
     txns: &'t [Txn],
-    sources: &'t Sources,
+    sources: &'t ReadsFrom,
     sessions: bool,
     realtime: bool,
 }
 
-impl Case<'_> {
-    fn committed(&self, txn: usize) -> bool {
+impl Execution<'_> {
+    fn is_committed(&self, txn: usize) -> bool {
         let mut read = self.sources.iter().enumerate();
         match self.txns[txn].outcome {
             Outcome::Ok => true,
@@ -129,11 +130,11 @@ impl Case<'_> {
 
     fn committed_txns(&self) -> Vec<usize> {
         (0..self.txns.len())
-            .filter(|&txn| self.committed(txn))
+            .filter(|&txn| self.is_committed(txn))
             .collect()
     }
 
-    fn in_session(&self, a: usize, b: usize) -> bool {
+    fn precedes_in_session(&self, a: usize, b: usize) -> bool {
         let process = self.txns[a].process;
         let mut between = self.txns[a..b.max(a)]
             .iter()
@@ -144,7 +145,7 @@ impl Case<'_> {
     /// Whether session or real-time order, where it applies, puts `a` before `b`.
     fn must_precede(&self, a: usize, b: usize) -> bool {
         let ended = self.txns[a].outcome == Outcome::Ok && self.txns[a].end < self.txns[b].begin;
-        self.sessions && self.in_session(a, b) || self.realtime && ended
+        self.sessions && self.precedes_in_session(a, b) || self.realtime && ended
     }
 
     /// The external reads of a transaction, in order: index, key and writer.
@@ -173,12 +174,12 @@ impl Case<'_> {
         })
     }
 
-    fn is_internal_consistent(&self) -> bool {
+    fn is_internally_consistent(&self) -> bool {
         let mut committed = self.txns.iter().filter(|txn| txn.outcome == Outcome::Ok);
         committed.all(|txn| {
             let mut reads = txn.mops.iter().enumerate().filter(|(_, mop)| mop.is_read);
             reads.all(|(at, read)| {
-                txn.previous_on_key(at)
+                txn.previous_mop_on_key(at)
                     .is_none_or(|own| own.value == read.value)
             })
         })
@@ -191,7 +192,7 @@ impl Case<'_> {
         for &b in &members {
             let writers = self.external_reads(b).into_iter().filter_map(|read| read.2);
             let earlier = members.iter().copied();
-            let earlier = earlier.filter(|&a| self.sessions && self.in_session(a, b));
+            let earlier = earlier.filter(|&a| self.sessions && self.precedes_in_session(a, b));
             causal_pairs.extend(writers.chain(earlier).map(|a| (a, b)));
         }
         for &by in &members {
@@ -206,8 +207,9 @@ impl Case<'_> {
         causal_pairs
     }
 
-    /// Whether `good` accepts some order that respects read dependencies and the applicable orders.
-    fn any_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
+    /// Whether `good` accepts some commit order that respects read dependencies, and session and
+    /// real-time order if enabled.
+    fn any_commit_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
         let members = self.committed_txns();
         let is_ready = |order: &[usize], next: usize| {
             let mut predecessors = members.iter().filter(|&&a| self.must_precede(a, next));
@@ -251,26 +253,28 @@ impl Case<'_> {
         match level {
             Level::Uncommitted => true,
             _ if !self.has_no_intermediate_or_future_reads() => false,
-            Level::Committed => self.any_order(|_| true),
-            Level::AtomicView => self.any_order(|order| self.respects_visibility(order, read_of)),
-            _ if !self.is_internal_consistent() => false,
-            Level::Atomic => self.any_order(|order| {
+            Level::Committed => self.any_commit_order(|_| true),
+            Level::AtomicView => {
+                self.any_commit_order(|order| self.respects_visibility(order, read_of))
+            }
+            _ if !self.is_internally_consistent() => false,
+            Level::Atomic => self.any_commit_order(|order| {
                 self.respects_visibility(order, |other, reader, _| {
                     read_of(other, reader, usize::MAX)
-                        || self.sessions && self.in_session(other, reader)
+                        || self.sessions && self.precedes_in_session(other, reader)
                 })
             }),
             Level::Causal => {
                 let causal_pairs = self.causal_pairs();
-                self.any_order(|order| {
+                self.any_commit_order(|order| {
                     self.respects_visibility(order, |other, reader, _| {
                         causal_pairs.contains(&(other, reader))
                     })
                 })
             }
-            Level::Serializable => self.any_order(|order| self.is_serial(order)),
-            Level::Prefix => self.has_snapshots(false, &mut Vec::new()),
-            Level::Snapshot => self.has_snapshots(true, &mut Vec::new()),
+            Level::Serializable => self.any_commit_order(|order| self.is_serial(order)),
+            Level::Prefix => self.has_snapshot_interleaving(false, &mut Vec::new()),
+            Level::Snapshot => self.has_snapshot_interleaving(true, &mut Vec::new()),
         }
     }
 
@@ -287,10 +291,10 @@ impl Case<'_> {
         })
     }
 
-    /// Whether some interleaving of begins and commits lets each transaction read the state at its
-    /// begin. With `apart`, writers of one key must not overlap. `events` lists each transaction
-    /// twice.
-    fn has_snapshots(&self, apart: bool, events: &mut Vec<usize>) -> bool {
+    /// Whether some interleaving of start and commit events lets each transaction read the snapshot
+    /// at its start. With `apart`, writers of one key must not overlap. `events` is the
+    /// interleaving so far.
+    fn has_snapshot_interleaving(&self, apart: bool, events: &mut Vec<usize>) -> bool {
         let members = self.committed_txns();
         if events.len() == 2 * members.len() {
             return true;
@@ -331,7 +335,7 @@ impl Case<'_> {
                 return false;
             }
             events.push(txn);
-            let found = self.has_snapshots(apart, events);
+            let found = self.has_snapshot_interleaving(apart, events);
             events.pop();
             found
         })
@@ -392,7 +396,8 @@ const LEVELS: [(&str, Level); 18] = [
     ("strict-serializable", Level::Serializable),
 ];
 
-/// Levels that the checker cannot always decide, each with the weakest stronger level that it can.
+/// Levels for which the checker may return `unknown`, each with the weakest stronger level that it
+/// decides.
 const UNDECIDED_LEVELS: [(&str, Level); 7] = [
     ("monotonic-view", Level::Snapshot),
     ("cursor-stability", Level::Snapshot),
@@ -406,8 +411,8 @@ const UNDECIDED_LEVELS: [(&str, Level); 7] = [
 /// The largest number of transactions for which all interleavings are tried.
 const INTERLEAVED_MAX: usize = 4;
 
-fn at_level(history: &History, level: &str) -> History {
-    let mut other = super::appends::at_level(history, level.trim_end_matches(" always"));
+fn with_level(history: &History, level: &str) -> History {
+    let mut other = super::appends::with_level(history, level.trim_end_matches(" always"));
     if level.ends_with(" always") {
         let params = &mut other.header.params;
         params.insert("session_order".to_owned(), Value::from("always"));
@@ -425,7 +430,7 @@ fn txn_specs(txns: usize) -> impl Strategy<Value = Vec<TxnSpec>> {
 }
 
 /// Builds a history of a register store that sometimes returns stale, future or garbage values.
-fn history_of(specs: &[TxnSpec], values: u64) -> History {
+fn build_history(specs: &[TxnSpec], values: u64) -> History {
     let mut written: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let mut next = 0;
     let mut steps = Vec::new();
@@ -463,8 +468,8 @@ fn history_of(specs: &[TxnSpec], values: u64) -> History {
 }
 
 fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCaseError> {
-    let txns = txns(history);
-    let all = all_sources(&txns);
+    let txns = parse_txns(history);
+    let all = all_reads_from_relations(&txns);
     if all.len() > 64 {
         return Ok(());
     }
@@ -476,7 +481,7 @@ fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCas
         if is_split && txns.len() > INTERLEAVED_MAX {
             continue;
         }
-        let case = |sources| Case {
+        let case = |sources| Execution {
             txns: &txns,
             sources,
             sessions,
@@ -484,7 +489,7 @@ fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCas
         };
         let expected =
             level == Level::Uncommitted || all.iter().any(|sources| case(sources).satisfies(level));
-        let found = check("wr", &at_level(history, name));
+        let found = check("wr", &with_level(history, name));
         let fits = match found.verdict {
             Verdict::Valid => expected,
             Verdict::Invalid => !expected,
@@ -496,13 +501,13 @@ fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCas
         if above == Level::Snapshot && txns.len() > INTERLEAVED_MAX {
             continue;
         }
-        let case = |sources| Case {
+        let case = |sources| Execution {
             txns: &txns,
             sources,
             sessions: false,
             realtime: false,
         };
-        let found = check("wr", &at_level(history, name));
+        let found = check("wr", &with_level(history, name));
         let is_above = all.iter().any(|sources| case(sources).satisfies(above));
         let fits = match found.verdict {
             Verdict::Valid => is_above,
@@ -510,7 +515,7 @@ fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCas
             // Without predicates, an internally consistent repeatable-read history is serializable.
             Verdict::Unknown(_) if name == "repeatable-read" && is_unique => !all
                 .iter()
-                .all(|sources| case(sources).is_internal_consistent()),
+                .all(|sources| case(sources).is_internally_consistent()),
             Verdict::Unknown(_) => true,
         };
         prop_assert!(fits, "{name} {found:?} {}", events_text(history));
@@ -523,11 +528,11 @@ proptest! {
 
     #[test]
     fn verdicts_match_the_axioms(input in txn_specs(5)) {
-        compare_with_oracle(&history_of(&input, u64::MAX), true)?;
+        compare_with_oracle(&build_history(&input, u64::MAX), true)?;
     }
 
     #[test]
-    fn values_that_were_written_twice_are_never_guessed(input in txn_specs(4)) {
-        compare_with_oracle(&history_of(&input, 3), false)?;
+    fn duplicate_writes_never_cause_a_wrong_verdict(input in txn_specs(4)) {
+        compare_with_oracle(&build_history(&input, 3), false)?;
     }
 }
