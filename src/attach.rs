@@ -31,7 +31,7 @@ impl Cell {
             .is_some_and(|attach| attach.services.contains_key(node))
     }
 
-    /// The nodes for which [`Cell::is_attached`] holds.
+    /// The nodes whose services were already running before the cell began.
     pub fn attached_nodes(&self) -> Vec<String> {
         self.attach
             .iter()
@@ -45,7 +45,7 @@ impl Cell {
 ///
 /// # Errors
 /// The exit code, after the reasons have been printed.
-pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
+pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
     let invalid = |error: SpecError| {
         suite::print_error(&error);
         Exit::Usage
@@ -55,7 +55,7 @@ pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<
     let hosts = servers_and_client_hosts(file.servers(&listed).map_err(invalid)?, &listed);
     let mut is_refused = false;
     for cell in &mut suite.cells {
-        let mut refusals = safety::refusals(cell, &file).map_err(invalid)?;
+        let mut refusals = safety::rejection_reasons(cell, &file).map_err(invalid)?;
         match machines::assign(&hosts, &cell.roster_with_spares()) {
             Ok(assigned) => cell.backend = Backend::Machines(assigned),
             Err(why) if refusals.is_empty() => refusals.push(why),
@@ -67,7 +67,7 @@ pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<
         }
     }
     if is_refused {
-        output::remark("hint: `--cell` selects cells; `schism docs attach` lists what can run");
+        output::eprintln("hint: `--cell` selects cells; `schism docs attach` lists what can run");
         return Err(Exit::Usage);
     }
     let Some(first) = suite.cells.first() else {
@@ -101,7 +101,7 @@ fn servers_and_client_hosts(mut servers: Vec<Machine>, listed: &[Machine]) -> Ve
 }
 
 /// Prints what a suite would do to the cluster.
-pub fn dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
+pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
     let seed = seed.unwrap_or_else(suite::fresh_seed);
     if let Some(attach) = suite.cells.first().and_then(|cell| cell.attach.as_ref()) {
         for (node, services) in &attach.services {

@@ -29,7 +29,7 @@ pub fn by_name(name: &str, image: Option<&str>, system: &System) -> Option<Backe
         LOCAL => return Some(Backend::Local),
         SSH => return Some(Backend::Machines(Vec::new())),
         VM => {
-            let own = || guest_image_of(system);
+            let own = || default_vm_image(system);
             let image = image.map_or_else(own, |folder| GuestImage {
                 folder: folder.into(),
             });
@@ -39,12 +39,12 @@ pub fn by_name(name: &str, image: Option<&str>, system: &System) -> Option<Backe
     }
     Some(Backend::Containers(Engine {
         command: (*name).to_owned(),
-        image: image.map_or_else(|| image_of(system), str::to_owned),
+        image: image.map_or_else(|| default_image_name(system), str::to_owned),
     }))
 }
 
 /// The backend that an image implies: `vm` for a directory path, otherwise `docker`.
-pub fn for_image(image: &str) -> &'static str {
+pub fn implied_by_image(image: &str) -> &'static str {
     if image.starts_with(['/', '.']) {
         VM
     } else {
@@ -61,19 +61,19 @@ pub fn uses_image(name: &str) -> bool {
 pub const IMAGE_PREFIX: &str = "schism/";
 
 /// The name of the image that `schism image build` builds for a system.
-pub fn image_of(system: &System) -> String {
+pub fn default_image_name(system: &System) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
     let name: String = system.name().chars().map(plain).collect();
     format!("{IMAGE_PREFIX}{}", name.to_ascii_lowercase())
 }
 
 /// The directory in which `schism image build` stores the disk and kernel of a system's VMs.
-pub fn guest_image_of(system: &System) -> GuestImage {
+pub fn default_vm_image(system: &System) -> GuestImage {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let home = || std::env::home_dir().unwrap_or_default().join(".cache");
     let cache = cache.filter(|path| path.is_absolute()).unwrap_or_else(home);
     GuestImage {
-        folder: cache.join(image_of(system)),
+        folder: cache.join(default_image_name(system)),
     }
 }
 

@@ -102,22 +102,23 @@ pub async fn run(
     let job_factory = JobFactory {
         options,
         dir: &batch.dir,
-        power: MutationScores::of_suite(&options.results, &suite.name),
+        power: MutationScores::load_for_suite(&options.results, &suite.name),
         cancel,
         events,
     };
     let rounds = (1..=options.repeat).flat_map(|round| own.iter().map(move |cell| (round, *cell)));
-    let first = rounds.map(|(round, cell)| job_factory.job(cell, round, options.repeat, None));
+    let first =
+        rounds.map(|(round, cell)| job_factory.create_job(cell, round, options.repeat, None));
     let runs = runner.run(first.collect()).await;
     let name = batch.dir.file_name().unwrap_or_default();
     let name = name.to_string_lossy().into_owned();
     let mut night = Night::of(name, planned, runs, Vec::new());
     for round in options.repeat + 1..=CONTROL_RUNS {
-        let missed = control_reruns(&night, &own, &job_factory, round);
+        let missed = reruns_for_missed_violations(&night, &own, &job_factory, round);
         night.extend(runner.run(missed).await);
     }
     let follow_up = options.follow_up.unwrap_or(suite.follow_up);
-    let reruns = violation_reruns(&night, &own, &job_factory, follow_up);
+    let reruns = reruns_for_new_violations(&night, &own, &job_factory, follow_up);
     night.extend(runner.run(reruns).await);
     night.require_runs(options.repeat);
     // A violation outranks an interruption, which outranks everything else.
@@ -143,11 +144,12 @@ fn suite_plan(suite: &Suite, options: &Options, within: Duration) -> SuitePlan {
     }
 }
 
-/// The number of runs in which an expected violation must occur once; a race may need several.
+/// The maximum number of runs of a cell whose expected violation has not occurred; a race may need
+/// several.
 const CONTROL_RUNS: usize = 3;
 
 /// Jobs that rerun the cells whose expected violation did not occur.
-fn control_reruns(
+fn reruns_for_missed_violations(
     night: &Night,
     cells: &[&Cell],
     job_factory: &JobFactory<'_>,
@@ -159,7 +161,7 @@ fn control_reruns(
     let missed = (night.runs.iter()).filter(|run| run.result.missed_its_violation());
     let cells = missed.filter_map(|run| cells.iter().find(|cell| cell.id == run.result.cell));
     cells
-        .map(|cell| job_factory.job(cell, round, CONTROL_RUNS, None))
+        .map(|cell| job_factory.create_job(cell, round, CONTROL_RUNS, None))
         .collect()
 }
 
@@ -168,7 +170,7 @@ const RERUNS_MAX: u64 = 9;
 
 /// Jobs that rerun the plans with new violations, as often as fits in half of `follow_up`. The
 /// other half is for shrinking.
-fn violation_reruns(
+fn reruns_for_new_violations(
     night: &Night,
     cells: &[&Cell],
     job_factory: &JobFactory<'_>,
@@ -186,7 +188,7 @@ fn violation_reruns(
         let last = first + times - 1;
         let seed = Some(run.result.seed);
         cell.into_iter().flat_map(move |cell| {
-            (first..=last).map(move |round| job_factory.job(cell, round, last, seed))
+            (first..=last).map(move |round| job_factory.create_job(cell, round, last, seed))
         })
     });
     jobs.collect()
@@ -267,7 +269,7 @@ struct JobFactory<'n> {
 
 impl JobFactory<'_> {
     /// One run of a cell, with its directory relative to the suite run.
-    fn job(
+    fn create_job(
         &self,
         cell: &Cell,
         round: usize,

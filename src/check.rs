@@ -55,7 +55,7 @@ pub fn select(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChec
     names.iter().map(find).collect()
 }
 
-/// Like [`select`], but skips the names of the header's custom checkers.
+/// Looks up built-in checkers by name or alias, skipping the names of the header's custom checkers.
 pub fn select_built_in(
     names: &[String],
     header: &Header,
@@ -65,7 +65,7 @@ pub fn select_built_in(
     select(&names.cloned().collect::<Vec<_>>())
 }
 
-/// Judges a stored run again, from fresh results of its checkers.
+/// Recomputes the outcome of a stored run from new checker results.
 pub fn rejudge(history: &History, properties: Vec<Property>, run: &RunResult) -> Judgement {
     let custom = custom::from_header(&history.header);
     let expect = run
@@ -82,8 +82,8 @@ pub fn rejudge(history: &History, properties: Vec<Property>, run: &RunResult) ->
     policy::judge(Some(history), properties, &status)
 }
 
-/// Runs one checker. In the history of a run, each kind of violation is a result of its own, so
-/// that a known one cannot hide another.
+/// Runs one checker. For a history that a run recorded, each kind of violation becomes a separate
+/// result, so that a known violation cannot hide a new one.
 fn run_checker(
     checker: &dyn Checker,
     requested: &[&dyn Checker],

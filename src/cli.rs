@@ -433,7 +433,7 @@ pub struct ListArgs {
     #[arg(value_enum)]
     pub what: ListWhat,
     /// Show details for this item.
-    #[arg(add = ArgValueCandidates::new(completion::listed))]
+    #[arg(add = ArgValueCandidates::new(completion::list_item_names))]
     pub name: Option<String>,
     /// Print Markdown instead of terminal text.
     #[arg(long)]

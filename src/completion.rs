@@ -16,7 +16,7 @@ use crate::{backend, docs, output};
 const COMPLETE_VARIABLE: &str = "COMPLETE";
 
 /// Prints completions and exits if a shell requested them. Call it before starting any threads.
-pub fn answer(command: fn() -> Command) {
+pub fn complete_if_requested(command: fn() -> Command) {
     if std::env::var_os(COMPLETE_VARIABLE).is_some() {
         CompleteEnv::with_factory(command)
             .var(COMPLETE_VARIABLE)
@@ -25,7 +25,7 @@ pub fn answer(command: fn() -> Command) {
 }
 
 /// Prints the script that registers completions with a shell.
-pub fn register(shell: clap_complete::Shell) -> Exit {
+pub fn print_registration_script(shell: clap_complete::Shell) -> Exit {
     let own = cluster::own_program().unwrap_or_else(|_| "schism".into());
     let own = own.to_string_lossy();
     let mut script = Vec::new();
@@ -118,8 +118,8 @@ pub fn suites(current: &OsStr) -> Vec<CompletionCandidate> {
     all
 }
 
-/// The items of the kind that `schism list` was given on the command line.
-pub fn listed() -> Vec<CompletionCandidate> {
+/// The names in the category that follows `schism list` on the command line.
+pub fn list_item_names() -> Vec<CompletionCandidate> {
     let words = command_line();
     let after = words.iter().position(|word| word == "list");
     let what = after.and_then(|list| words.get(list + 1));

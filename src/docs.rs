@@ -100,7 +100,7 @@ pub static PAGES: &[Page] = &[
 ];
 
 /// The topic and text of every generated page.
-pub fn generated() -> impl Iterator<Item = (String, String)> {
+pub fn generated_pages() -> impl Iterator<Item = (String, String)> {
     let pages = PAGES.iter().filter_map(|page| match page.text {
         Text::Generated(generate) => Some((page.topic.to_owned(), generate())),
         Text::Written(_) => None,
@@ -110,12 +110,12 @@ pub fn generated() -> impl Iterator<Item = (String, String)> {
 }
 
 /// The text of every page, by topic.
-pub fn all() -> BTreeMap<String, String> {
+pub fn all_pages() -> BTreeMap<String, String> {
     let written = PAGES.iter().filter_map(|page| match page.text {
         Text::Written(text) => Some((page.topic.to_owned(), text.to_owned())),
         Text::Generated(_) => None,
     });
-    written.chain(generated()).collect()
+    written.chain(generated_pages()).collect()
 }
 
 /// The name and description of each page.
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn every_page_in_the_docs_directory_is_available_by_name() {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-        let pages = super::all();
+        let pages = super::all_pages();
         let mut pending = vec![docs.clone()];
         while let Some(path) = pending.pop() {
             if let Ok(entries) = path.read_dir() {

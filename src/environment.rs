@@ -12,20 +12,20 @@ pub fn describe() -> BTreeMap<String, String> {
         }
     };
     put("schism", Some(env!("CARGO_PKG_VERSION").to_owned()));
-    put("kernel", read("/proc/sys/kernel/osrelease"));
+    put("kernel", read_trimmed("/proc/sys/kernel/osrelease"));
     put("os", os_name());
     put("arch", Some(std::env::consts::ARCH.to_owned()));
-    put("processors", processors());
-    put("memory", memory());
+    put("processors", describe_cpus());
+    put("memory", total_memory());
     put(
         "load",
-        read("/proc/loadavg").map(|text| first_words(&text, 3)),
+        read_trimmed("/proc/loadavg").map(|text| first_words(&text, 3)),
     );
-    put("user", user());
+    put("user", current_user());
     facts
 }
 
-fn read(path: &str) -> Option<String> {
+fn read_trimmed(path: &str) -> Option<String> {
     Some(fs::read_to_string(path).ok()?.trim().to_owned())
 }
 
@@ -37,15 +37,15 @@ fn first_words(text: &str, count: usize) -> String {
 }
 
 fn os_name() -> Option<String> {
-    let text = read("/etc/os-release")?;
+    let text = read_trimmed("/etc/os-release")?;
     let line = text
         .lines()
         .find_map(|line| line.strip_prefix("PRETTY_NAME="))?;
     Some(line.trim_matches('"').to_owned())
 }
 
-fn processors() -> Option<String> {
-    let text = read("/proc/cpuinfo")?;
+fn describe_cpus() -> Option<String> {
+    let text = read_trimmed("/proc/cpuinfo")?;
     let model = text
         .lines()
         .find_map(|line| line.strip_prefix("model name")?.split_once(": "));
@@ -56,8 +56,8 @@ fn processors() -> Option<String> {
     })
 }
 
-fn memory() -> Option<String> {
-    let text = read("/proc/meminfo")?;
+fn total_memory() -> Option<String> {
+    let text = read_trimmed("/proc/meminfo")?;
     let kib: u64 = text.lines().find_map(|line| {
         line.strip_prefix("MemTotal:")?
             .split_whitespace()
@@ -68,8 +68,8 @@ fn memory() -> Option<String> {
     Some(format!("{:.1} GiB", kib as f64 / 1_048_576.0))
 }
 
-fn user() -> Option<String> {
-    let status = read("/proc/self/status")?;
+fn current_user() -> Option<String> {
+    let status = read_trimmed("/proc/self/status")?;
     let uid = status
         .lines()
         .find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1))

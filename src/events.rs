@@ -54,9 +54,9 @@ pub enum CellEvent {
         /// The duration of the workload, in nanoseconds.
         time_limit: u64,
     },
-    /// The time limit was derived again, in nanoseconds.
+    /// The workload's new time limit, in nanoseconds.
     TimeLimit(u64),
-    /// The cell runs differently from what the user may expect.
+    /// A warning that the cell runs differently than the user may expect.
     Warning(String),
     Stage(&'static str),
     /// The workload is running.
@@ -92,7 +92,7 @@ pub struct Events {
 impl Events {
     /// Adds a reporter for all later events. Its task ends after the suite's last event, or when
     /// the reporter panics.
-    pub fn report_to(&self, mut reporter: impl Reporter) -> JoinHandle<()> {
+    pub fn add_reporter(&self, mut reporter: impl Reporter) -> JoinHandle<()> {
         let (sink, stream) = mpsc::channel::<Arc<Event>>();
         self.lock().push(sink);
         tokio::task::spawn_blocking(move || {
@@ -182,9 +182,9 @@ mod tests {
         let events = Events::default();
         let seen = [Arc::default(), Arc::default()];
         let tasks = [
-            events.report_to(Collector(Arc::clone(&seen[0]))),
-            events.report_to(Broken),
-            events.report_to(Collector(Arc::clone(&seen[1]))),
+            events.add_reporter(Collector(Arc::clone(&seen[0]))),
+            events.add_reporter(Broken),
+            events.add_reporter(Collector(Arc::clone(&seen[1]))),
         ];
         let cells = ["a", "b", "c"].map(|id| {
             let cell = events.of_cell(id);

@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     if let Some(code) = cluster::dispatch() {
         return code;
     }
-    completion::answer(Cli::command);
+    completion::complete_if_requested(Cli::command);
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
@@ -96,7 +96,7 @@ fn main() -> ExitCode {
         Command::Conclave(ConclaveCommand::Serve(args)) => server_exit_code(conclave::serve(args)),
         Command::Conclave(ConclaveCommand::Vault(args)) => server_exit_code(conclave::vault(args)),
         Command::EchoClient => bench::echo::run(),
-        Command::Completions { shell } => completion::register(shell),
+        Command::Completions { shell } => completion::print_registration_script(shell),
     };
     ExitCode::from(exit as u8)
 }

@@ -21,8 +21,9 @@ pub fn print(text: impl Display) {
     write_to_stdout(escape_workflow_commands(&text.to_string()));
 }
 
-/// Prints a line of data or a GitHub Actions workflow command. No other output can form one.
-pub fn verbatim(line: &str) {
+/// Prints a line of data or a GitHub Actions workflow command. All other output is escaped, so that
+/// it cannot be taken for such a command.
+pub fn print_unescaped(line: &str) {
     write_to_stdout(format_args!("{line}\n"));
 }
 
@@ -55,11 +56,11 @@ fn write_to_stdout(text: impl Display) {
 
 /// Prints an error to standard error. Control characters are escaped, because it may quote a file.
 pub fn error(text: impl Display) {
-    remark(printable(&format!("error: {text}")));
+    eprintln(printable(&format!("error: {text}")));
 }
 
 /// Prints a line for the user to standard error, which keeps standard output for data.
-pub fn remark(text: impl Display) {
+pub fn eprintln(text: impl Display) {
     // A failure to write to standard error cannot be reported.
     let _ = writeln!(
         anstream::stderr(),

@@ -1,5 +1,5 @@
-//! Mutation testing: measures which of conclave's seeded bugs a plan detects, which shows how much
-//! a pass is worth.
+//! Mutation testing: measures which of conclave's seeded bugs a plan detects, and so how strong the
+//! evidence of a passing run is.
 //!
 //! A cell is run with one seeded bug at a time, keeping its faults, duration, rate and asserted
 //! properties. The mutation score is stored with the suite's results and appears in the reports of
@@ -59,7 +59,7 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
         return Vec::new();
     };
     let given: Vec<(String, Value)> = if cell.system.name() == system.name() {
-        to_pairs(&cell.system_params)
+        param_pairs(&cell.system_params)
     } else {
         Vec::new()
     };
@@ -82,7 +82,7 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
             let Ok(params) = unchecked else {
                 continue;
             };
-            if !cell.has_vault() || !checks {
+            if !cell.has_resource() || !checks {
                 continue;
             }
             let Ok(system_params) = system.params(given.clone()) else {
@@ -103,7 +103,7 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
     cells
 }
 
-fn to_pairs(params: &Params) -> Vec<(String, Value)> {
+fn param_pairs(params: &Params) -> Vec<(String, Value)> {
     let all = params.iter();
     all.map(|(name, value)| (name.to_owned(), value.clone()))
         .collect()
@@ -165,7 +165,7 @@ pub fn violation_time_ms(dir: &Path, run: &RunResult) -> Option<u64> {
 
 impl MutationScores {
     /// Reads the stored scores of a suite.
-    pub fn of_suite(results: &Path, suite: &str) -> MutationScores {
+    pub fn load_for_suite(results: &Path, suite: &str) -> MutationScores {
         let text = std::fs::read(results.join(suite).join(FILE));
         // The scores are derived data, so an unreadable file counts as empty.
         text.ok()
@@ -198,7 +198,8 @@ impl MutationScores {
 }
 
 impl MutationScore {
-    /// The names of the bugs that were detected at least once, or with `found` false, never.
+    /// The names of the bugs that were detected at least once if `found`, or else of the bugs that
+    /// were never detected.
     pub fn bug_names(&self, found: bool) -> Vec<&str> {
         let stats = self.mistakes.iter().filter(|(_, stats)| stats.runs > 0);
         let those = stats.filter(|(_, stats)| (stats.found > 0) == found);

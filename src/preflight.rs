@@ -17,8 +17,8 @@ use crate::run::own_executable;
 use crate::suite::{Cell, Suite};
 use crate::{backend, machines};
 
-/// The fault capabilities of a host with these probe results. Setting the system clock is probed
-/// only on a node's dedicated host.
+/// The fault capabilities of a host with these probe results. Setting the system clock is supported
+/// only if it was probed, which requires a host dedicated to one node.
 pub fn fault_capabilities(found: &[cluster::Capability]) -> Capabilities {
     let mut can = Capabilities::all();
     if found.iter().all(|one| one.name != MACHINE_CLOCK) {
@@ -54,9 +54,9 @@ pub fn default_params(fault: &dyn Fault) -> Params {
 /// One message for each fault of a suite that its nodes cannot inject. Hosts are probed only if a
 /// fault needs an optional capability.
 pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
-    let mut refusals: Vec<String> = suite.cells.iter().flat_map(shared_clock_refusals).collect();
-    refusals.extend(local_refusals(suite).await);
-    refusals.extend(ssh_refusals(suite).await);
+    let mut refusals: Vec<String> = suite.cells.iter().flat_map(shared_clock_errors).collect();
+    refusals.extend(faults_unsupported_locally(suite).await);
+    refusals.extend(faults_unsupported_over_ssh(suite).await);
     if refusals.is_empty() {
         refusals = actions::unsupported_actions(suite).await;
     }
@@ -65,7 +65,7 @@ pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
 
 /// The faults that the SSH hosts cannot inject. The hosts are probed only if a fault needs an
 /// optional capability.
-async fn ssh_refusals(suite: &Suite) -> Vec<String> {
+async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
     let needs_more = |cell: &Cell| {
         let agents = [Capability::Freeze, Capability::Kill, Capability::Restart];
         cell.possible_faults().any(|(fault, params)| {
@@ -94,7 +94,7 @@ async fn ssh_refusals(suite: &Suite) -> Vec<String> {
         let Ok(found) = found else { continue };
         for cell in &suite.cells {
             if matches!(&cell.backend, Backend::Machines(all) if all.contains(machine)) {
-                for why in cell_refusals(cell, &host_capabilities(cell, &found)) {
+                for why in capability_errors(cell, &host_capabilities(cell, &found)) {
                     refusals.entry(why).or_default().push(machine.name());
                 }
             }
@@ -121,11 +121,11 @@ fn host_capabilities(cell: &Cell, found: &[cluster::Capability]) -> Capabilities
     can
 }
 
-/// Refuses to set a system clock that several nodes share.
-fn shared_clock_refusals(cell: &Cell) -> Vec<String> {
+/// One error for each fault that would set a system clock that several nodes share.
+fn shared_clock_errors(cell: &Cell) -> Vec<String> {
     let assigned = match &cell.backend {
         Backend::Machines(assigned) => assigned,
-        Backend::Containers(_) => return cell_refusals(cell, &fault_capabilities(&[])),
+        Backend::Containers(_) => return capability_errors(cell, &fault_capabilities(&[])),
         Backend::Local | Backend::Guests(_) => return Vec::new(),
     };
     let roster = cell.roster_with_spares();
@@ -136,10 +136,10 @@ fn shared_clock_refusals(cell: &Cell) -> Vec<String> {
     let reason = format!("{one} and {other} share the host {machine}");
     let change = Some(format!("list {} hosts", names.len()).as_str().into());
     let capabilities = Capabilities::all().without(Capability::MachineClock, &reason, change);
-    cell_refusals(cell, &capabilities)
+    capability_errors(cell, &capabilities)
 }
 
-async fn local_refusals(suite: &Suite) -> Vec<String> {
+async fn faults_unsupported_locally(suite: &Suite) -> Vec<String> {
     let needs_clock = |cell: &Cell| {
         cell.possible_faults().any(|(fault, params)| {
             let needed = Capability::needed_for(fault.effect(&params));
@@ -156,12 +156,12 @@ async fn local_refusals(suite: &Suite) -> Vec<String> {
         Err(error) => return vec![format!("cannot probe this host's capabilities: {error}")],
     };
     cells()
-        .flat_map(|cell| cell_refusals(cell, &capabilities))
+        .flat_map(|cell| capability_errors(cell, &capabilities))
         .collect()
 }
 
 /// One message for each distinct fault of a cell that needs a missing capability.
-fn cell_refusals(cell: &Cell, capabilities: &Capabilities) -> Vec<String> {
+fn capability_errors(cell: &Cell, capabilities: &Capabilities) -> Vec<String> {
     let refused: BTreeSet<String> = cell
         .possible_faults()
         .flat_map(|(fault, params)| nemeses::refuse(fault, &params, capabilities))
@@ -182,9 +182,9 @@ pub struct SystemProblems {
 }
 
 impl SystemProblems {
-    /// Whether a cell needs something that is not installed.
+    /// Whether a cell's system or protected resource is not installed.
     pub fn is_uninstalled(&self, cell: &Cell) -> bool {
-        let names = configurations_of(cell)
+        let names = system_configurations(cell)
             .into_iter()
             .map(|(system, _)| system.name());
         names
@@ -194,9 +194,9 @@ impl SystemProblems {
 }
 
 /// The system and the custom resource of a cell, with each set of parameters that they run with.
-fn configurations_of(cell: &Cell) -> Vec<(&System, Params)> {
+fn system_configurations(cell: &Cell) -> Vec<(&System, Params)> {
     let mut tested = vec![(&*cell.system, cell.system_params.clone())];
-    if cell.has_vault() && !cell.resource.is_built_in() {
+    if cell.has_resource() && !cell.resource.is_built_in() {
         tested.push((&cell.resource, cell.resource_params.clone()));
     }
     let mut params = cell.system_params.clone();
@@ -230,7 +230,7 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
             problems.errors.extend(lacks.unwrap_or_default());
             continue;
         }
-        for (at, (system, params)) in configurations_of(cell).into_iter().enumerate() {
+        for (at, (system, params)) in system_configurations(cell).into_iter().enumerate() {
             let same = |(other, with, _): &&(&System, (Params, &Backend), _)| {
                 other.name() == system.name() && with.0 == params && with.1 == &cell.backend
             };
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ssh_hosts_refuse_only_the_link_faults_that_need_the_switch() {
+    fn ssh_hosts_reject_only_faults_that_need_the_emulated_network() {
         let host = fault_capabilities(&[cluster::Capability {
             name: SLOW_LINKS.to_owned(),
             works: true,

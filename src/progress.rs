@@ -86,7 +86,7 @@ impl Reporter for Progress {
                     bar.finish_and_clear();
                 }
                 if self.prints_summary {
-                    print_night(&ended.dir, &ended.night, ended.exit);
+                    print_suite_results(&ended.dir, &ended.night, ended.exit);
                 }
             }
         }
@@ -177,7 +177,7 @@ impl Progress {
         match &self.bars {
             // Ignore failure: the terminal may be gone.
             Some(bars) => drop(bars.println(text)),
-            None => output::remark(text),
+            None => output::eprintln(text),
         }
     }
 }
@@ -210,7 +210,7 @@ fn verdict_line(id: &str, result: &RunResult) -> String {
 }
 
 /// Prints the results table of a suite run, a one-line summary and the path of the report.
-pub fn print_night(dir: &Path, night: &Night, exit: Exit) {
+pub fn print_suite_results(dir: &Path, night: &Night, exit: Exit) {
     let runs = night.runs.iter();
     let dirs: Vec<String> = runs.map(|run| display_path(&dir.join(&run.dir))).collect();
     let runs = night.runs.iter().map(|run| &run.result);
@@ -225,7 +225,7 @@ pub fn print_night(dir: &Path, night: &Night, exit: Exit) {
     // Outside the table, so that a fingerprint can be copied.
     for cell in &cells {
         for warning in cell.run.warnings() {
-            output::remark(report::printable(&format!("{}: {warning}", cell.run.cell)));
+            output::eprintln(report::printable(&format!("{}: {warning}", cell.run.cell)));
         }
     }
     for shown in night.shown() {

@@ -39,7 +39,7 @@ pub async fn minimize(
     let (mut best, mut violation_ns) = (cell, violation_ns);
     let mut rejected = BTreeSet::new();
     'smaller: loop {
-        for (what, cell) in reductions(&best, violation_ns) {
+        for (what, cell) in smaller_plans(&best, violation_ns) {
             if rejected.contains(&cell.digest()) {
                 continue;
             }
@@ -68,7 +68,7 @@ pub fn describe_size(cell: &Cell) -> String {
 }
 
 /// The candidates that each reduce this plan in one way, with their descriptions.
-fn reductions(cell: &Cell, violation_ns: u64) -> Vec<(String, Cell)> {
+fn smaller_plans(cell: &Cell, violation_ns: u64) -> Vec<(String, Cell)> {
     let mut all = Vec::new();
     // Events after the violation are irrelevant, except for operations in flight.
     let enough = (violation_ns.div_ceil(SECOND) + 1) * SECOND;
@@ -215,7 +215,7 @@ mod tests {
         suite.cells.remove(0)
     }
 
-    /// A violation that needs a holder frozen for 4 s, and two clients.
+    /// Simulates a plan whose violation needs a holder paused for 4 s, and two clients.
     fn fake_trial(cell: &Cell) -> TrialOutcome {
         let long = cell
             .faults

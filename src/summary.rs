@@ -29,7 +29,7 @@ pub fn write(dir: &Path, night: &Night, exit: Exit) {
     let put = |name: &str, content: Result<String, Error>| {
         let written = content.and_then(|text| write_whole(&dir.join(name), text.as_bytes()));
         if let Err(error) = written {
-            output::remark(format_args!("warning: {name}: {error}"));
+            output::eprintln(format_args!("warning: {name}: {error}"));
         }
     };
     put("summary.json", json::render(night, exit));
@@ -44,7 +44,7 @@ pub fn write(dir: &Path, night: &Night, exit: Exit) {
     if identity::supersedes(dir, &dir.with_file_name(LATEST))
         && let Err(error) = link_latest(dir)
     {
-        output::remark(format_args!("warning: {error}"));
+        output::eprintln(format_args!("warning: {error}"));
     }
 }
 
@@ -60,14 +60,14 @@ impl GithubErrors {
     /// Emits an error for a run that did not pass.
     pub fn report_run(&self, run: &RunResult) {
         if Exit::of([run.counts_as()]) != Exit::Passed {
-            output::verbatim(&github::error(&run.cell, &run.sentence));
+            output::print_unescaped(&github::error(&run.cell, &run.sentence));
         }
     }
 
     /// Emits an error for each cell without a result.
     pub fn report_absent_cells(&self, night: &Night) {
         for cell in night.absent() {
-            output::verbatim(&github::error(cell, &night.why_absent(cell)));
+            output::print_unescaped(&github::error(cell, &night.why_absent(cell)));
         }
     }
 }
@@ -79,7 +79,7 @@ impl Reporter for GithubErrors {
                 // The cell will be rerun.
                 CellEvent::Finished(run) if run.missed_its_violation() => {}
                 CellEvent::Finished(run) => self.report_run(run),
-                CellEvent::NoResult(why) => output::verbatim(&github::error(id, why)),
+                CellEvent::NoResult(why) => output::print_unescaped(&github::error(id, why)),
                 _ => {}
             },
             Event::SuiteEnded(ended) => {

@@ -14,15 +14,15 @@ use toml::Spanned;
 
 use super::health::HealthCheck;
 use super::service::{RawService, Service};
-use super::target::Attach;
+use super::target::AttachedCluster;
 use crate::machines::hosts_of;
 use crate::suite::Cell;
 
-type Services = BTreeMap<Spanned<String>, RawService>;
+type RawServices = BTreeMap<Spanned<String>, RawService>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub(super) struct Settings {
+pub(super) struct AttachSettings {
     pub system: String,
     pub hosts: Vec<Spanned<String>>,
     health: Spanned<String>,
@@ -35,16 +35,16 @@ pub(super) struct Settings {
     #[serde(default)]
     system_params: BTreeMap<Spanned<String>, serde_json::Value>,
     #[serde(default)]
-    services: Services,
+    services: RawServices,
     #[serde(default)]
-    overrides: BTreeMap<Spanned<String>, Services>,
+    overrides: BTreeMap<Spanned<String>, RawServices>,
 }
 
 /// The settings, with their source for error messages.
 pub(super) struct AttachFile {
     path: PathBuf,
     source: String,
-    pub settings: Settings,
+    pub settings: AttachSettings,
 }
 
 impl AttachFile {
@@ -75,7 +75,7 @@ impl AttachFile {
         )
     }
 
-    /// The listed machines that `hosts` names.
+    /// The entries of the machines file that the attach file's `hosts` names as servers.
     pub(super) fn servers(&self, listed: &[Machine]) -> Result<Vec<Machine>, SpecError> {
         let mut servers: Vec<Machine> = Vec::new();
         for name in &self.settings.hosts {
@@ -123,8 +123,8 @@ impl AttachFile {
         Ok(params)
     }
 
-    /// Builds the [`Attach`] for the system and the servers of this cell.
-    pub(super) fn resolve(&self, cell: &Cell) -> Result<Attach, SpecError> {
+    /// Builds the [`AttachedCluster`] for the system and the servers of this cell.
+    pub(super) fn resolve(&self, cell: &Cell) -> Result<AttachedCluster, SpecError> {
         let settings = &self.settings;
         let mut services = BTreeMap::new();
         for (node, host) in cell.roster().servers.into_iter().zip(hosts_of(cell)) {
@@ -139,7 +139,7 @@ impl AttachFile {
                 "`health` must be a command that fails when the run has to stop",
             ));
         }
-        Ok(Attach {
+        Ok(AttachedCluster {
             services,
             key_prefix: settings
                 .key_prefix

@@ -30,7 +30,7 @@ impl Drop for KillGroupOnDrop {
 
 impl HealthCheck {
     pub async fn check(&self) -> Result<(), String> {
-        match timeout(self.timeout, self.run()).await {
+        match timeout(self.timeout, self.run_script()).await {
             Ok(result) => result.map_err(|error| format!("the health command failed: {error}")),
             Err(_) => Err(format!(
                 "the health command exceeded `health-timeout` ({:?})",
@@ -60,7 +60,7 @@ impl HealthCheck {
         }
     }
 
-    async fn run(&self) -> io::Result<()> {
+    async fn run_script(&self) -> io::Result<()> {
         let mut log = tempfile::tempfile()?;
         #[expect(clippy::disallowed_methods, reason = "it must run outside the cluster")]
         let mut command = tokio::process::Command::new("/bin/sh");

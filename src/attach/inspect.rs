@@ -12,7 +12,7 @@ use report::result::Exit;
 use systems::protocol::{DELETE_PREFIX, Hello, KEY_PREFIX, NodeAddr, PROTOCOL};
 
 use super::service::Service;
-use super::target::Attach;
+use super::target::AttachedCluster;
 use crate::machines::hosts_of;
 use crate::output;
 use crate::run::clients::{HELLO_WITHIN, start_and_handshake};
@@ -29,7 +29,7 @@ fn harness_error(error: impl ToString) -> InspectError {
 }
 
 /// Checks the hosts' markers, the services, the client and the health command.
-pub(super) async fn check_cluster(suite: &Suite, attach: &Attach) -> Result<(), Exit> {
+pub(super) async fn check_cluster(suite: &Suite, attach: &AttachedCluster) -> Result<(), Exit> {
     // The largest cell uses every host that any cell does.
     let Some(cell) = suite.cells.iter().max_by_key(|cell| hosts_of(cell).len()) else {
         return Ok(());
@@ -70,7 +70,7 @@ pub(super) async fn check_cluster(suite: &Suite, attach: &Attach) -> Result<(), 
 /// write during its handshake.
 async fn check_client(
     cell: &Cell,
-    attach: &Attach,
+    attach: &AttachedCluster,
     cluster: &Cluster,
     system_dir: &Path,
 ) -> Result<(), InspectError> {
@@ -91,12 +91,12 @@ async fn check_client(
         seed: 0,
         params: cell.workload.header_params(&cell.workload_params),
         vault: Layout::new(cell)
-            .vault_addr(cell, cluster)
+            .resource_addr(cell, cluster)
             .map(|addr| systems::protocol::VaultAddr { addr }),
     };
     hello
         .params
-        .insert(KEY_PREFIX.to_owned(), attach.fresh_prefix().into());
+        .insert(KEY_PREFIX.to_owned(), attach.fresh_key_prefix().into());
     let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)
         .map_err(harness_error)?;
     let (node, spec) = (
@@ -129,7 +129,7 @@ async fn check_client(
 async fn check_services(
     suite: &Suite,
     cell: &Cell,
-    attach: &Attach,
+    attach: &AttachedCluster,
     cluster: &Cluster,
 ) -> Result<(), InspectError> {
     let effects = || {
@@ -156,14 +156,14 @@ async fn check_services(
             let checked = check_service(node, service, stops).await;
             let inspection = checked.map_err(|(exit, why)| (exit, format!("{location}: {why}")))?;
             let location = format!("{location}: {}", service.control().name);
-            output::remark(format_args!(
+            output::eprintln(format_args!(
                 "{location} is process {} ({})",
                 inspection.main.pid, inspection.main.command
             ));
-            let ports = owned_ports(node, service, &inspection).await;
+            let ports = service_ports(node, service, &inspection).await;
             let ports = ports.map_err(|why| harness_error(format!("{location}: {why}")))?;
             if services.len() > 1 && !cell.system.ports().any(|port| ports.contains(&port)) {
-                output::remark(format_args!(
+                output::eprintln(format_args!(
                     "warning: {location} listens on no port of system.toml, so nothing shows that it \
                      belongs to this cluster; list its port in `extra-ports`"
                 ));
@@ -180,7 +180,7 @@ async fn check_services(
 }
 
 /// The ports on which connections to the node's address reach a service.
-async fn owned_ports(
+async fn service_ports(
     node: &Node,
     service: &Service,
     inspection: &Inspection,
@@ -223,7 +223,7 @@ async fn check_port(
     location: &str,
 ) -> Result<(), InspectError> {
     if port == 0 {
-        output::remark(format_args!(
+        output::eprintln(format_args!(
             "warning: {location}: system.toml has no `port`, so nothing shows that clients reach these services"
         ));
         return Ok(());

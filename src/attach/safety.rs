@@ -47,7 +47,7 @@ fn fault_permission(cell: &Cell, fault: &str) -> Permission {
 }
 
 /// The reasons why a cell cannot run against the cluster.
-pub(super) fn refusals(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, SpecError> {
+pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, SpecError> {
     let (system, hosts) = (&file.settings.system, file.settings.hosts.len());
     if cell.system.name() != system {
         return Ok(vec![format!(
@@ -56,7 +56,7 @@ pub(super) fn refusals(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, Sp
         )]);
     }
     let mut refusals = Vec::from_iter(fault_refusals(cell, file)?);
-    if !has_plain_services(cell) {
+    if !needs_no_start_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
     if cell.nodes != hosts {
@@ -84,8 +84,9 @@ pub(super) fn refusals(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, Sp
     Ok(refusals)
 }
 
-/// Whether the hosts can restore the system with the attach file's commands alone.
-fn has_plain_services(cell: &Cell) -> bool {
+/// Whether the attach file's commands suffice to restart the system: it has no roles, event
+/// sources, `after-start` hooks or expected exits.
+fn needs_no_start_hooks(cell: &Cell) -> bool {
     let (system, servers) = (&cell.system, cell.roster().servers);
     let mut services = servers.iter().flat_map(|node| system.services_on(node));
     system.roles().is_empty()

@@ -37,7 +37,7 @@ pub fn quote(text: &str) -> String {
 }
 
 /// A script that fails if a user's script has a syntax error or begins with a missing program.
-fn check_script(key: &str, script: &str) -> String {
+fn script_validator(key: &str, script: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
     let program = script
         .split_whitespace()
@@ -93,7 +93,9 @@ impl RawService {
                 &quote(container),
             ),
             (None, None, (Some(start), Some(stop), Some(pid))) if log.is_some() => Service {
-                check_stop: Some(check_script("start", &start) + &check_script("stop", &stop)),
+                check_stop: Some(
+                    script_validator("start", &start) + &script_validator("stop", &stop),
+                ),
                 published_ports: None,
                 control: ServiceControl {
                     name,

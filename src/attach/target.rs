@@ -9,9 +9,9 @@ use super::health::HealthCheck;
 use super::service::Service;
 
 /// The running cluster that all cells of a suite test.
-pub struct Attach {
+pub struct AttachedCluster {
     pub services: BTreeMap<String, Vec<Service>>,
-    /// The common start of all runs' key prefixes.
+    /// The prefix under which every run stores its keys.
     pub key_prefix: String,
     /// A script that prints the running version.
     pub version: Option<String>,
@@ -20,9 +20,9 @@ pub struct Attach {
     pub halted: OnceLock<String>,
 }
 
-impl Attach {
+impl AttachedCluster {
     /// A key prefix that no other run has.
-    pub fn fresh_prefix(&self) -> String {
+    pub fn fresh_key_prefix(&self) -> String {
         format!("{}{}{}/", self.key_prefix, short_id(), short_id())
     }
 }

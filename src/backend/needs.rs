@@ -4,7 +4,7 @@ use cluster::{Backend, NodeNeeds, Privileges};
 use nemeses::Effect;
 use systems::System;
 
-use super::probe::needs_host_view;
+use super::probe::needs_host_programs;
 use crate::run::deploy::Layout;
 use crate::suite::Cell;
 
@@ -33,13 +33,13 @@ pub fn node_needs(cell: &Cell) -> NodeNeeds {
     let Backend::Containers(engine) = &cell.backend else {
         return needs;
     };
-    let resource = cell.has_vault().then_some(&cell.resource);
+    let resource = cell.has_resource().then_some(&cell.resource);
     let all = &mut needs.privileges;
     for system in std::iter::once(&cell.system).chain(resource) {
         let own = privileges_of(system);
         all.any_system_call |= own.any_system_call;
         all.tracing |= own.tracing;
-        all.host_view |= own.host_view || needs_host_view(system, &engine.image);
+        all.host_view |= own.host_view || needs_host_programs(system, &engine.image);
     }
     let mut effects = cell
         .possible_faults()

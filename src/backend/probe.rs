@@ -23,23 +23,23 @@ fn clients_needing_host() -> MutexGuard<'static, BTreeSet<(String, String)>> {
 pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
     cluster
         .image()
-        .is_some_and(|image| needs_host_view(system, &image.name))
+        .is_some_and(|image| needs_host_programs(system, &image.name))
 }
 
-/// Like [`client_uses_host`], for an image name.
-pub(super) fn needs_host_view(system: &System, image: &str) -> bool {
+/// Whether a system's client does not start in this image, and so needs the host's programs.
+pub(super) fn needs_host_programs(system: &System, image: &str) -> bool {
     clients_needing_host().contains(&(image.to_owned(), system.folder().digest()))
 }
 
-/// Adapts the command of a system's client to a cluster.
+/// Wraps a client command to run with the host's programs, if the cluster's image lacks them.
 pub fn client_line(system: &System, cluster: &Cluster, line: String) -> String {
     match client_uses_host(system, cluster) {
-        true => in_host_view(&line),
+        true => with_host_programs(&line),
         false => line,
     }
 }
 
-fn in_host_view(line: &str) -> String {
+fn with_host_programs(line: &str) -> String {
     format!(
         "exec {} {}",
         ContainerLauncher::HOST_SHELL.join(" "),
@@ -85,7 +85,7 @@ pub async fn probe_system(
         system.probe_version(version_line, within, &shell),
         system.probe_client(&client_line, within, &shell),
     );
-    let version = version.map_err(|error| with_image_remedy(error, engine))?;
+    let version = version.map_err(|error| with_image_hint(error, engine))?;
     let in_image = match client {
         Err(LookError::Client { error, .. }) => error,
         client => {
@@ -107,7 +107,11 @@ pub async fn probe_system(
     }
     privileges.host_view = true;
     let client = match system
-        .probe_client(&in_host_view(&client_line), within, &shell_with(privileges))
+        .probe_client(
+            &with_host_programs(&client_line),
+            within,
+            &shell_with(privileges),
+        )
         .await
     {
         Err(LookError::Client { error: on_host, .. }) => {
@@ -138,8 +142,8 @@ fn client_error(message: String) -> LookError {
     }
 }
 
-/// Replaces the advice to install packages on this host.
-fn with_image_remedy(error: LookError, engine: &Engine) -> LookError {
+/// Replaces an error's advice to install packages on this host with advice about the image.
+fn with_image_hint(error: LookError, engine: &Engine) -> LookError {
     let LookError::Version { line, said, .. } = error else {
         return error;
     };

@@ -109,12 +109,12 @@ async fn measure_clients(clients: usize, seconds: u64) -> Result<Measurement, Be
             log: String::new(),
         })?);
     }
-    let result = drive(dir.path(), links, incoming, seconds).await;
+    let result = measure_throughput(dir.path(), links, incoming, seconds).await;
     cluster.destroy().await?;
     result
 }
 
-async fn drive(
+async fn measure_throughput(
     dir: &Path,
     links: Vec<clients::ClientLink>,
     incoming: mpsc::Receiver<(usize, clients::FromClient)>,

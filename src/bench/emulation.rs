@@ -8,7 +8,7 @@ use crate::output;
 /// Runs the benchmark and prints the results.
 pub async fn measure() -> Result<(), BenchError> {
     let dir = tempfile::tempdir()?;
-    output::remark("measuring; this takes about half a minute");
+    output::eprintln("measuring; this takes about half a minute");
     let report = bench::run(dir.path(), None, &Effort::default()).await?;
     output::line(report);
     Ok(())

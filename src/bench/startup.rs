@@ -42,7 +42,7 @@ pub async fn measure(args: &StartupArgs) -> Result<(), BenchError> {
     for number in 1..=args.repeat {
         let dir = tempfile::tempdir()?;
         let began = wall_clock();
-        let run_dir = run(args, dir.path()).await?;
+        let run_dir = run_in_subprocess(args, dir.path()).await?;
         let result = std::fs::read(run_dir.join("result.json"))?;
         let result: RunResult = serde_json::from_slice(&result).map_err(io::Error::other)?;
         let read = history::read_path(&run_dir.join("history.jsonl")).map_err(io::Error::other)?;
@@ -85,7 +85,7 @@ pub async fn measure(args: &StartupArgs) -> Result<(), BenchError> {
 }
 
 /// Runs the suite in a new process, and returns the run's directory.
-async fn run(args: &StartupArgs, dir: &Path) -> Result<PathBuf, BenchError> {
+async fn run_in_subprocess(args: &StartupArgs, dir: &Path) -> Result<PathBuf, BenchError> {
     let suite = dir.join("startup.toml");
     std::fs::write(&suite, SUITE)?;
     #[expect(

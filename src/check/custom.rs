@@ -32,7 +32,7 @@ pub struct CustomChecker {
     pub timeout: String,
     /// The files of the working directory, by relative path.
     pub sources: BTreeMap<String, String>,
-    /// An existing working directory to use instead.
+    /// An existing working directory, used instead of a temporary one with `sources`.
     #[serde(skip)]
     pub dir: Option<PathBuf>,
 }
@@ -41,7 +41,7 @@ pub struct CustomChecker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
     Run,
-    /// Report their verdicts as unknown.
+    /// Do not execute custom checkers, and report their verdicts as unknown.
     Skip,
 }
 
@@ -66,14 +66,14 @@ enum CheckerOutput {
 }
 
 /// Whether a path stays inside the directory that it is relative to.
-pub fn is_inside(path: &str) -> bool {
+pub fn is_contained_path(path: &str) -> bool {
     Path::new(path)
         .components()
         .all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
 }
 
-/// Adds definitions to a header. Their names join its `checkers`, so that a reader that cannot
-/// run them refuses the history instead of passing it.
+/// Adds custom checker definitions to a history header. Their names are also added to its
+/// `checkers`, so that a tool that cannot run them rejects the history instead of passing it.
 pub fn add_to_header(header: &mut Header, custom: &CustomCheckers) {
     if !custom.is_empty() {
         header.checkers.extend(custom.keys().cloned());
@@ -83,7 +83,8 @@ pub fn add_to_header(header: &mut Header, custom: &CustomCheckers) {
     }
 }
 
-/// The definitions in a header. If they are malformed, their names remain as unknown checkers.
+/// The custom checkers defined in a history header. Empty if the definitions are malformed, so that
+/// their names are reported as unknown checkers.
 pub fn from_header(header: &Header) -> CustomCheckers {
     let field = header.extra.get(HEADER_FIELD);
     let mut custom = field
@@ -144,7 +145,7 @@ impl CustomChecker {
         let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
         let dir = tempfile::tempdir()?;
         for (name, text) in &self.sources {
-            if !is_inside(name) {
+            if !is_contained_path(name) {
                 return Err(io::Error::other(format!(
                     "`{name}` is outside its directory"
                 )));

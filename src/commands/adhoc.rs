@@ -17,16 +17,16 @@ const ORIGIN: &str = "command line";
 const ID_CHARS_MAX: usize = 100;
 
 /// A suite file and the flags that it is generated from.
-struct Draft {
+struct SuiteBuilder {
     toml: String,
     flags: String,
     /// Corresponding byte ranges of `toml` and `flags`.
     spans: Vec<(Range<usize>, Range<usize>)>,
 }
 
-/// The suite of `schism run --system`.
-pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
-    let mut draft = Draft::new(&cell_id(system, args));
+/// Builds the suite for `schism run --system`.
+pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
+    let mut draft = SuiteBuilder::new(&cell_id(system, args));
     draft.add_cluster("--system", system, args.nodes, &args.system_param)?;
     for (key, value) in [
         ("workload", &args.workload),
@@ -34,7 +34,7 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
         ("expect", &args.expect),
     ] {
         if let Some(value) = value {
-            draft.add(
+            draft.add_flag(
                 &format!("--{key}"),
                 value,
                 Ok(format!("{key} = {}", Value::from(value.as_str()))),
@@ -44,7 +44,7 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
     draft.add_params("workload", &args.workload_param)?;
     draft.add_params("checker", &args.checker_param)?;
     if !args.asserts.is_empty() {
-        draft.add(
+        draft.add_flag(
             "--asserts",
             &args.asserts.join(","),
             Ok(format!("asserts = {}", Value::from(args.asserts.clone()))),
@@ -52,7 +52,7 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
     }
     draft.toml += "faults = [\n";
     for text in &args.fault {
-        draft.add(
+        draft.add_flag(
             "--fault",
             text,
             parse_fault(text).map(|fault| format!("{fault},")),
@@ -69,13 +69,13 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
     Ok(suite)
 }
 
-/// The suite of `schism up`. Its workload never runs, and only provides one client node.
-pub(super) fn for_up(
+/// Builds the suite for `schism up`. Its workload never runs, and only provides one client node.
+pub(super) fn suite_for_up(
     system: &str,
     nodes: Option<u32>,
     params: &[String],
 ) -> Result<Suite, SpecError> {
-    let mut draft = Draft::new("up");
+    let mut draft = SuiteBuilder::new("up");
     draft.add_cluster("up", system, nodes, params)?;
     match draft.resolve() {
         Ok(suite) if lacks_workload(&suite) => {
@@ -90,9 +90,9 @@ fn lacks_workload(suite: &Suite) -> bool {
     suite.cells[0].workload.name() == workloads::STATUS
 }
 
-impl Draft {
-    fn new(id: &str) -> Draft {
-        Draft {
+impl SuiteBuilder {
+    fn new(id: &str) -> SuiteBuilder {
+        SuiteBuilder {
             toml: format!(
                 "name = 'adhoc'\nabout = 'a test from the command line'\njobs = 1\n[[cell]]\nid = '{id}'\n"
             ),
@@ -102,7 +102,7 @@ impl Draft {
     }
 
     /// Adds the suite line for a flag, or reports the flag's error.
-    fn add(
+    fn add_flag(
         &mut self,
         flag: &str,
         value: &str,
@@ -130,13 +130,13 @@ impl Draft {
             (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
             _ => Ok(system.to_owned()),
         };
-        self.add(
+        self.add_flag(
             flag,
             system,
             name.map(|name| format!("system = {}", Value::from(name))),
         )?;
         if let Some(nodes) = nodes {
-            self.add(
+            self.add_flag(
                 "--nodes",
                 &nodes.to_string(),
                 Ok(format!("nodes = {nodes}")),
@@ -149,7 +149,7 @@ impl Draft {
         params.iter().try_for_each(|text| {
             let line = parse_setting(text)
                 .map(|(name, value)| format!("{owner}-params.{} = {value}", Value::from(name)));
-            self.add(&format!("--{owner}-param"), text, line)
+            self.add_flag(&format!("--{owner}-param"), text, line)
         })
     }
 

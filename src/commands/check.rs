@@ -67,7 +67,7 @@ fn describe_read_error(path: &Path, error: &history::Error) -> String {
 }
 
 /// A history, with the checkers and limits to apply to it.
-struct Task {
+struct CheckJob {
     format: &'static str,
     history: Arc<History>,
     selected: Vec<&'static dyn Checker>,
@@ -91,7 +91,7 @@ pub async fn check(args: CheckArgs) -> Exit {
         false => Vec::new(),
     };
     if dirs.is_empty() {
-        return check_one(&args).await;
+        return check_history(&args).await;
     }
     let mut exits = Vec::new();
     for path in dirs {
@@ -102,7 +102,7 @@ pub async fn check(args: CheckArgs) -> Exit {
             path,
             ..args.clone()
         };
-        exits.push(check_one(&args).await);
+        exits.push(check_history(&args).await);
     }
     if !args.json {
         let good = exits.iter().filter(|exit| **exit == Exit::Passed).count();
@@ -142,8 +142,8 @@ fn combine_exits(a: Exit, b: Exit) -> Exit {
     first.unwrap_or(if a == Exit::Passed { b } else { a })
 }
 
-async fn check_one(args: &CheckArgs) -> Exit {
-    let Task {
+async fn check_history(args: &CheckArgs) -> Exit {
+    let CheckJob {
         format,
         history,
         selected,
@@ -175,7 +175,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
         Some(run) => check::rejudge(&history, properties.clone(), run),
         // The obligations of a run do not apply to explicitly selected checkers.
         None => policy::judge(
-            uses_defaults(args).then_some(&*history),
+            uses_default_checkers(args).then_some(&*history),
             properties.clone(),
             &RunStatus::default(),
         ),
@@ -205,14 +205,14 @@ async fn check_one(args: &CheckArgs) -> Exit {
         if properties.iter().any(is_unknown)
             && let Some(hint) = checkers::mapping_hint(&history)
         {
-            output::remark(format_args!("hint: {}", printable(&hint)));
+            output::eprintln(format_args!("hint: {}", printable(&hint)));
         }
     }
-    report_exit(&judged, run.and_then(|run| run.expect))
+    report_judgement(&judged, run.and_then(|run| run.expect))
 }
 
-/// Whether the arguments leave the choice of checkers to the history.
-fn uses_defaults(args: &CheckArgs) -> bool {
+/// Whether neither `--checker` nor `--command` was given, so the history determines the checkers.
+fn uses_default_checkers(args: &CheckArgs) -> bool {
     args.checker.is_empty() && args.command.is_none()
 }
 
@@ -235,9 +235,9 @@ async fn run_command(command: &str, history: &History, limits: Limits) -> Vec<Pr
 }
 
 /// The custom checkers of the header that the arguments select.
-fn stored_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
+fn selected_custom_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
     let mut stored = custom::from_header(&history.header);
-    stored.retain(|name, _| uses_defaults(args) || args.checker.contains(name));
+    stored.retain(|name, _| uses_default_checkers(args) || args.checker.contains(name));
     if let Some(limit) = &args.time_limit {
         stored
             .values_mut()
@@ -246,7 +246,7 @@ fn stored_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
     stored
 }
 
-/// Reports a history whose operations select no checker.
+/// Reports that no checker applies to the operations of a history.
 fn report_no_checker(args: &CheckArgs, format: &str, history: &History) -> Exit {
     let hint = checkers::mapping_hint(history).unwrap_or_else(|| {
         "name one with --checker, or translate functions and fields with --map (see `schism docs \
@@ -264,7 +264,7 @@ fn report_no_checker(args: &CheckArgs, format: &str, history: &History) -> Exit 
     } else {
         output::line("inconclusive: no checker fits the operations");
     }
-    output::remark(format_args!("hint: {}", printable(&hint)));
+    output::eprintln(format_args!("hint: {}", printable(&hint)));
     Exit::Inconclusive
 }
 
@@ -290,7 +290,7 @@ fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
 }
 
 /// Reads the history, and applies the command-line parameters to its header.
-fn load_task(args: &CheckArgs) -> Result<Task, CheckError> {
+fn load_task(args: &CheckArgs) -> Result<CheckJob, CheckError> {
     let path = || args.path.clone();
     let options = Options {
         format: args.format.clone(),
@@ -304,11 +304,11 @@ fn load_task(args: &CheckArgs) -> Result<Task, CheckError> {
     })?;
     for warning in &read.warnings {
         let warning = format!("warning: {}: {warning}", args.path.display());
-        output::remark(printable(&warning));
+        output::eprintln(printable(&warning));
     }
     for note in &read.notes {
         let note = format!("note: {}: {note}", args.path.display());
-        output::remark(printable(&note));
+        output::eprintln(printable(&note));
     }
     let time = args
         .time_limit
@@ -317,35 +317,35 @@ fn load_task(args: &CheckArgs) -> Result<Task, CheckError> {
         .transpose()
         .map_err(CheckError::TimeLimit)?;
     let mut selected = select_checkers(args, &mut read.history)?;
-    let stored = stored_checkers(args, &read.history);
-    if !selected.is_empty() || !uses_defaults(args) {
+    let stored = selected_custom_checkers(args, &read.history);
+    if !selected.is_empty() || !uses_default_checkers(args) {
         let others = non_checker_params(&read.history);
         let named = checkers::params::names(&read.history.header, others.as_deref());
         named.map_err(|error| CheckError::Header {
             path: path(),
             error,
         })?;
-        set_params(&mut read.history, &given_params(args), &selected)?;
+        set_params(&mut read.history, &command_line_params(args), &selected)?;
     }
     // Tokens that are declared not to fence leave nothing for an inferred `stale-writes` to check.
     let header = &read.history.header;
-    let is_inferred = uses_defaults(args) && header.checkers.is_empty();
+    let is_inferred = uses_default_checkers(args) && header.checkers.is_empty();
     if is_inferred && header.params.get("fencing") == Some(&false.into()) {
         selected.retain(|checker| checker.name() != "stale-writes");
     }
     let run = match results::read_result(&args.path) {
-        Ok(run) => run.filter(|_| uses_defaults(args)),
+        Ok(run) => run.filter(|_| uses_default_checkers(args)),
         Err(error) => {
-            output::remark(format_args!("warning: {error}"));
+            output::eprintln(format_args!("warning: {error}"));
             None
         }
     };
     let of_header = read.history.header.asserts.clone();
     let all = || selected.iter().map(|checker| checker.name().to_owned());
-    Ok(Task {
+    Ok(CheckJob {
         format: read.format,
         asserts: of_header
-            .filter(|_| uses_defaults(args))
+            .filter(|_| uses_default_checkers(args))
             .unwrap_or_else(|| all().chain(stored.keys().cloned()).collect()),
         stored,
         run,
@@ -363,7 +363,7 @@ fn select_checkers(
     args: &CheckArgs,
     history: &mut History,
 ) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
-    if !uses_defaults(args) {
+    if !uses_default_checkers(args) {
         return check::select_built_in(&args.checker, &history.header);
     }
     if !history.header.checkers.is_empty() {
@@ -371,20 +371,20 @@ fn select_checkers(
     }
     // The choice depends on the parameters, which can only be validated after it.
     let recorded = history.header.params.clone();
-    for (name, value) in given_params(args)
+    for (name, value) in command_line_params(args)
         .iter()
         .filter_map(|param| param.split_once('='))
     {
         history
             .header
             .params
-            .insert(name.to_owned(), param_value(value));
+            .insert(name.to_owned(), parse_param_value(value));
     }
     let suited = checkers::suited(history);
     history.header.params = recorded;
     if !suited.is_empty() {
         let names: Vec<&str> = suited.iter().map(|checker| checker.name()).collect();
-        output::remark(format_args!(
+        output::eprintln(format_args!(
             "note: inferred from the operations: --checker {}",
             names.join(" --checker ")
         ));
@@ -393,12 +393,12 @@ fn select_checkers(
 }
 
 /// Parses JSON, or else takes the text as a string.
-fn param_value(text: &str) -> serde_json::Value {
+fn parse_param_value(text: &str) -> serde_json::Value {
     serde_json::from_str(text).unwrap_or_else(|_| json!(text))
 }
 
 /// The parameters on the command line, as `NAME=VALUE`.
-fn given_params(args: &CheckArgs) -> Vec<String> {
+fn command_line_params(args: &CheckArgs) -> Vec<String> {
     let short =
         |name: &str, value: &Option<String>| value.as_ref().map(|value| format!("{name}={value}"));
     let short = [short("model", &args.model), short("level", &args.level)];
@@ -452,7 +452,7 @@ fn set_params(
         history
             .header
             .params
-            .insert(name.to_owned(), param_value(value));
+            .insert(name.to_owned(), parse_param_value(value));
     }
     // Whether a parameter is used may depend on others, especially on `model`.
     for (name, _) in given.iter().filter_map(|param| param.split_once('=')) {
@@ -487,10 +487,10 @@ fn print_verdicts(history: &History, properties: &[Property]) {
 }
 
 /// Prints notes on failed stages and on `expect`, and returns the exit code of the judgement.
-fn report_exit(judged: &Judgement, expect: Option<String>) -> Exit {
+fn report_judgement(judged: &Judgement, expect: Option<String>) -> Exit {
     for stage in &judged.harness {
         if let Some(error) = &stage.error {
-            output::remark(format_args!(
+            output::eprintln(format_args!(
                 "note: in the run, {} failed: {error}",
                 stage.name
             ));
@@ -502,7 +502,7 @@ fn report_exit(judged: &Judgement, expect: Option<String>) -> Exit {
         } else {
             "but did not occur"
         };
-        output::remark(format_args!("note: {expect} was expected, {found}"));
+        output::eprintln(format_args!("note: {expect} was expected, {found}"));
     }
     Exit::of([judged.outcome.against(judged.as_expected)])
 }

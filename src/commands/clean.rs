@@ -13,7 +13,7 @@ pub async fn clean(args: CleanArgs) -> Exit {
             for container in &removed {
                 output::line(container);
             }
-            output::remark(format_args!("{} containers removed", removed.len()));
+            output::eprintln(format_args!("{} containers removed", removed.len()));
             Exit::Passed
         }
         Err(error) => harness_error(error),

@@ -19,18 +19,18 @@ pub fn client(args: &ClientArgs) -> Exit {
         let known = PROGRAMS.iter().map(|program| program.name);
         return usage_error(params::Error::unknown("client", name, known));
     };
-    run(*program)
+    run_on_stdio(*program)
 }
 
 /// Runs a lock holder on standard input and output.
 pub fn holder(args: HolderArgs) -> Exit {
-    run(&Holders {
+    run_on_stdio(&Holders {
         client: args.client,
         resource: args.resource,
     })
 }
 
-fn run(program: &dyn Greet) -> Exit {
+fn run_on_stdio(program: &dyn Greet) -> Exit {
     match driver::run(program) {
         Ok(()) => Exit::Passed,
         Err(error) => harness_error(error),

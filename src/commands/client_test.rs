@@ -18,10 +18,10 @@ use workloads::Workload;
 use workloads::client_checks::{ClientChecks, Results};
 
 use self::command::ClientCommand;
-use self::session::{Check, Session};
+use self::session::{CheckResult, CheckSession};
 use super::{CommandResult, harness_error, usage_error};
 use crate::cli::ClientTestArgs;
-use crate::preflight::clients::blocking_functions;
+use crate::preflight::clients::missing_required_functions;
 use crate::run::client_session::ClientSession;
 use crate::run::clients::{self, CLIENT_SERVICE};
 use crate::run::deploy::{self, Layout, Observers};
@@ -33,7 +33,7 @@ use crate::{backend, interrupt, output};
 /// The timeout of an operation. Its response may arrive up to `SLACK` later.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const SLACK: Duration = Duration::from_secs(3);
-/// The timeout of an operation that no server can respond to.
+/// The timeout of an operation that is sent while the servers are unreachable.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client may take to reconnect to a server.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(30);
@@ -64,7 +64,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
             .await
             .map_err(Box::from)
     };
-    let tested: Result<Vec<Check>, Box<dyn Error>> = tokio::select! {
+    let tested: Result<Vec<CheckResult>, Box<dyn Error>> = tokio::select! {
         tested = tested => tested,
         // Dropping the test destroys its cluster and files.
         _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
@@ -78,7 +78,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
             "the client of {} supports none of the requested workloads",
             cell.system.name()
         ));
-        output::remark(
+        output::eprintln(
             "hint: `schism docs workloads` lists the functions that each workload needs",
         );
         return Err(Exit::Nothing);
@@ -86,7 +86,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
     Ok(print_checks(&cell, &checks))
 }
 
-fn print_checks(cell: &Cell, checks: &[Check]) -> Exit {
+fn print_checks(cell: &Cell, checks: &[CheckResult]) -> Exit {
     let failed = checks
         .iter()
         .filter(|check| check.failure.is_some())
@@ -106,7 +106,7 @@ fn print_checks(cell: &Cell, checks: &[Check]) -> Exit {
         return Exit::Passed;
     }
     output::line(format_args!("{failed} of {} checks failed", checks.len()));
-    output::remark("hint: `schism docs client-protocol` explains each response type");
+    output::eprintln("hint: `schism docs client-protocol` explains each response type");
     Exit::Violation
 }
 
@@ -123,7 +123,7 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         output::error(format_args!(
             "{system} is observed through `[events]`, and has no client operations to test"
         ));
-        output::remark(format_args!(
+        output::eprintln(format_args!(
             "hint: try `schism run --system {} --fault kill`",
             systems::quote(&system)
         ));
@@ -151,7 +151,7 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
     spec.insert("name".to_owned(), "client-test".into());
     spec.insert("cell".to_owned(), vec![toml::Value::from(cell)].into());
     let suite = suite::parse("client-test", &spec.to_string()).map_err(|error| {
-        output::remark(suite::render(&error, false));
+        output::eprintln(suite::render(&error, false));
         Exit::Usage
     })?;
     let mut cell = suite.cells.into_iter().next().expect("it has a cell");
@@ -161,7 +161,11 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
 
 fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String> {
     let image = args.image.as_deref();
-    let Some(name) = args.backend.as_deref().or(image.map(backend::for_image)) else {
+    let Some(name) = args
+        .backend
+        .as_deref()
+        .or(image.map(backend::implied_by_image))
+    else {
         return Ok(cell.backend.clone());
     };
     if name == backend::SSH {
@@ -193,7 +197,7 @@ async fn test_on_cluster(
     cell: &Cell,
     wanted: &[&'static dyn Workload],
     client: Option<String>,
-) -> Result<Vec<Check>, StageError> {
+) -> Result<Vec<CheckResult>, StageError> {
     let mut test_cluster = TestCluster::start(cell).await?;
     if let Some(client) = client {
         test_cluster.client = client;
@@ -233,7 +237,7 @@ impl TestCluster<'_> {
             &cluster,
         )?;
         let exits = crate::run::exits::watch_exits(&cluster);
-        let hello = hello(cell, &layout, &cluster, "register");
+        let hello = build_hello(cell, &layout, &cluster, "register");
         let within = 2 * RECONNECT_WITHIN;
         let up = deploy::start(cell, &layout, &cluster, &exits, &client, &hello, within);
         let observers = up.await?;
@@ -251,7 +255,7 @@ impl TestCluster<'_> {
     async fn check_workloads(
         &mut self,
         wanted: &[&'static dyn Workload],
-    ) -> Result<Vec<Check>, StageError> {
+    ) -> Result<Vec<CheckResult>, StageError> {
         let mut checks = Vec::new();
         let all: Vec<_> = workloads::driven().collect();
         for &workload in if wanted.is_empty() { &all[..] } else { wanted } {
@@ -259,10 +263,10 @@ impl TestCluster<'_> {
                 continue;
             };
             let client = self.connect(workload.name()).await?;
-            if !blocking_functions(&client.hello().can, workload).is_empty() {
+            if !missing_required_functions(&client.hello().can, workload).is_empty() {
                 continue;
             }
-            let mut session = Session {
+            let mut session = CheckSession {
                 workload: workload.name(),
                 client,
                 server: self.pick_server().await,
@@ -275,10 +279,10 @@ impl TestCluster<'_> {
             if let Some(other) = declared.resembles.and_then(workloads::find)
                 && wanted.is_empty()
                 && session.has_failed()
-                && blocking_functions(&session.client.hello().can, other).is_empty()
+                && missing_required_functions(&session.client.hello().can, other).is_empty()
             {
                 let (name, other) = (workload.name(), other.name());
-                output::remark(format_args!(
+                output::eprintln(format_args!(
                     "{name} is left out: the client has its function names, but for {other}; `--workload {name}` tests it anyway"
                 ));
                 checks.retain(|check| check.workload != name);
@@ -299,16 +303,16 @@ impl TestCluster<'_> {
 
     /// Tests the operations that holders send to a protected resource, if the client supports
     /// `put`.
-    async fn check_resource(&self, checks: &mut Vec<Check>) -> Result<(), StageError> {
+    async fn check_resource(&self, checks: &mut Vec<CheckResult>) -> Result<(), StageError> {
         let client = self.connect(RESOURCE).await?;
-        if !client.can("put") {
+        if !client.supports("put") {
             return Ok(());
         }
-        output::remark(format_args!(
+        output::eprintln(format_args!(
             "testing {} as a protected resource that lock holders write to",
             self.cell.system.name()
         ));
-        let mut session = Session {
+        let mut session = CheckSession {
             workload: RESOURCE,
             client,
             server: None,
@@ -316,7 +320,7 @@ impl TestCluster<'_> {
             checks,
         };
         session.check_unknown_function().await;
-        session.check_guarded_writes().await;
+        session.check_resource_writes().await;
         self.check_clean_exit(session).await;
         Ok(())
     }
@@ -348,7 +352,7 @@ impl TestCluster<'_> {
         // A client that was started only for its handshake may still be running.
         let _ = node.stop(CLIENT_SERVICE).await;
         let spec = deploy::shell_service(CLIENT_SERVICE, &self.client, self.cell.system.secrets());
-        let hello = hello(self.cell, &self.layout, &self.cluster, workload);
+        let hello = build_hello(self.cell, &self.layout, &self.cluster, workload);
         let greeted = clients::start_and_handshake(node, &spec, &hello, RECONNECT_WITHIN).await;
         match greeted {
             Ok(greeted) => Ok(ClientSession::new(greeted)),
@@ -359,7 +363,7 @@ impl TestCluster<'_> {
     /// Partitions the client from the servers during an update.
     async fn check_partition(
         &self,
-        session: &mut Session<'_>,
+        session: &mut CheckSession<'_>,
         checks: &ClientChecks,
     ) -> Result<(), StageError> {
         let network = self.cluster.network();
@@ -385,7 +389,7 @@ impl TestCluster<'_> {
     /// Kills the servers during an update.
     async fn check_server_kill(
         &self,
-        session: &mut Session<'_>,
+        session: &mut CheckSession<'_>,
         checks: &ClientChecks,
     ) -> Result<(), StageError> {
         let servers = self
@@ -424,7 +428,13 @@ impl TestCluster<'_> {
         }
         let ready = async {
             for observer in &self.observers {
-                while observer.lock().await.is_ready(SHORT_TIMEOUT).await.is_err() {
+                while observer
+                    .lock()
+                    .await
+                    .check_ready(SHORT_TIMEOUT)
+                    .await
+                    .is_err()
+                {
                     tokio::time::sleep(SHORT_TIMEOUT / 10).await;
                 }
             }
@@ -443,8 +453,8 @@ impl TestCluster<'_> {
     }
 
     /// Closes the client's input, and checks that the client exits.
-    async fn check_clean_exit(&self, session: Session<'_>) {
-        let Session {
+    async fn check_clean_exit(&self, session: CheckSession<'_>) {
+        let CheckSession {
             workload,
             client,
             checks,
@@ -473,7 +483,7 @@ impl TestCluster<'_> {
             }
         };
         let what = "exits at the end of input".to_owned();
-        checks.push(Check {
+        checks.push(CheckResult {
             workload,
             what,
             failure,
@@ -481,7 +491,7 @@ impl TestCluster<'_> {
     }
 }
 
-fn hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hello {
+fn build_hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hello {
     let mut nodes: Vec<NodeAddr> = layout.server_addrs(cell, cluster);
     let is_resource = workload == RESOURCE;
     if is_resource {
@@ -495,14 +505,14 @@ fn hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hel
         workload: if is_resource { "lock" } else { workload }.to_owned(),
         seed: 1,
         params: workloads::find(workload)
-            .map(hello_params)
+            .map(default_hello_params)
             .unwrap_or_default(),
         vault: None,
     }
 }
 
 /// The handshake parameters of a run with default settings.
-fn hello_params(workload: &dyn Workload) -> serde_json::Map<String, serde_json::Value> {
+fn default_hello_params(workload: &dyn Workload) -> serde_json::Map<String, serde_json::Value> {
     let defaults = params::Params::resolve(workload.params(), []).expect("defaults are valid");
     workload.header_params(&defaults)
 }

@@ -5,13 +5,13 @@ use std::fs;
 use report::result::Exit;
 
 use crate::cli::DocsArgs;
-use crate::docs::{PAGES, all, generated};
+use crate::docs::{PAGES, all_pages, generated_pages};
 use crate::output;
 
 /// Prints a page, lists all of them, or writes the generated ones.
 pub fn docs(args: &DocsArgs) -> Exit {
     if let Some(dir) = &args.write {
-        for (topic, text) in generated() {
+        for (topic, text) in generated_pages() {
             let path = dir.join(topic).with_extension("md");
             let parent = fs::create_dir_all(path.parent().unwrap_or(dir));
             if let Err(error) = parent.and_then(|()| fs::write(&path, text)) {
@@ -27,7 +27,7 @@ pub fn docs(args: &DocsArgs) -> Exit {
         super::print_table(&["topic", "content"], rows);
         return Exit::Passed;
     };
-    let pages = all();
+    let pages = all_pages();
     match pages.get(topic) {
         Some(page) => {
             output::print(page);

@@ -101,7 +101,7 @@ async fn report_ssh_hosts(file: &Path, as_json: bool) -> CommandResult {
         statuses.push(match look {
             Ok(tried) => {
                 BackendStatus::from_probes(host.name(), tried)
-                    .with_actions(&alone)
+                    .probe_fault_actions(&alone)
                     .await
             }
             Err(error) => BackendStatus::unusable(host.name(), error.to_string()),
@@ -147,7 +147,10 @@ fn print_statuses(head: &str, statuses: &[BackendStatus]) {
         for remedy in &status.remedies {
             add(remedy.clone(), status.name.clone());
         }
-        for (fault, lack) in status.faults().filter(|_| status.works == Some(true)) {
+        for (fault, lack) in status
+            .fault_support()
+            .filter(|_| status.works == Some(true))
+        {
             if let Some(remedy) = lack.and_then(|lack| lack.change) {
                 add(remedy, format!("{} on {}", fault.name(), status.name));
             }
@@ -164,7 +167,7 @@ fn print_statuses(head: &str, statuses: &[BackendStatus]) {
 /// Summarizes the supported faults: "all", or the exceptions.
 fn summarize_faults(status: &BackendStatus) -> String {
     let lacking: Vec<String> = status
-        .faults()
+        .fault_support()
         .filter_map(|(fault, lack)| Some(format!("{}: {}", fault.name(), lack?.reason)))
         .collect();
     match lacking.as_slice() {

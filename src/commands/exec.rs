@@ -16,7 +16,7 @@ const BROKEN_PIPE: u8 = 141;
 
 /// Runs the command and returns its exit code.
 pub async fn exec(args: ExecArgs) -> u8 {
-    match relay(&args).await {
+    match relay_command(&args).await {
         Ok(code) => code,
         Err(error) if error.kind() == ErrorKind::BrokenPipe => BROKEN_PIPE,
         Err(error) => {
@@ -26,7 +26,7 @@ pub async fn exec(args: ExecArgs) -> u8 {
     }
 }
 
-async fn relay(args: &ExecArgs) -> io::Result<u8> {
+async fn relay_command(args: &ExecArgs) -> io::Result<u8> {
     let stream = up::connect(&args.dir).await.map_err(|error| {
         let why = match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
@@ -54,15 +54,15 @@ async fn relay(args: &ExecArgs) -> io::Result<u8> {
     loop {
         let (kind, payload) = up::receive(&mut reader).await.map_err(closed)?;
         match kind {
-            Kind::Stdout => write(tokio::io::stdout(), &payload).await?,
-            Kind::Stderr => write(tokio::io::stderr(), &payload).await?,
+            Kind::Stdout => write_and_flush(tokio::io::stdout(), &payload).await?,
+            Kind::Stderr => write_and_flush(tokio::io::stderr(), &payload).await?,
             Kind::Exit => return Ok(payload.first().copied().unwrap_or(FAILED)),
             _ => return Err(io::Error::other(String::from_utf8_lossy(&payload))),
         }
     }
 }
 
-async fn write(mut to: impl AsyncWrite + Unpin, bytes: &[u8]) -> io::Result<()> {
+async fn write_and_flush(mut to: impl AsyncWrite + Unpin, bytes: &[u8]) -> io::Result<()> {
     to.write_all(bytes).await?;
     to.flush().await
 }

@@ -12,7 +12,7 @@ use systems::System;
 use tokio::process::{Child, Command};
 
 use super::{CommandResult, harness_error, usage_error};
-use crate::backend::{VM, guest_image_of, image_of};
+use crate::backend::{VM, default_image_name, default_vm_image};
 use crate::cli::{ImageArgs, ImageWhat};
 use crate::output;
 use crate::suite;
@@ -66,13 +66,13 @@ pub async fn image(args: ImageArgs) -> CommandResult {
             .unwrap_or_default()
     };
     let guests = (backend == VM).then(|| {
-        let mut image = guest_image_of(&system);
+        let mut image = default_vm_image(&system);
         image.folder.as_mut_os_string().push(suffix('-'));
         image
     });
     let name = match &guests {
         Some(image) => image.folder.display().to_string(),
-        None => image_of(&system) + &suffix(':'),
+        None => default_image_name(&system) + &suffix(':'),
     };
     let release = release
         .or_else(host_release)
@@ -81,7 +81,7 @@ pub async fn image(args: ImageArgs) -> CommandResult {
         [] => String::new(),
         packages => format!(" with {}", packages.join(", ")),
     };
-    output::remark(format_args!(
+    output::eprintln(format_args!(
         "{name}: Debian {release}{packages}; this takes about a minute"
     ));
     let built = match &guests {
@@ -146,7 +146,7 @@ async fn build_vm_image(
 
 /// The `mmdebstrap` command for these packages, without its release and output arguments.
 async fn mmdebstrap_command(packages: &[String]) -> Command {
-    let mut make = command(MMDEBSTRAP);
+    let mut make = host_command(MMDEBSTRAP);
     make.args(["--variant=minbase", "--quiet"]);
     for option in apt_options().await {
         make.arg(format!("--aptopt={option}"));
@@ -175,7 +175,7 @@ async fn build_container_image(
     packages: &[String],
     engine: &str,
 ) -> Result<(), ImageError> {
-    let mut version = command(engine);
+    let mut version = host_command(engine);
     wait_for_success(
         engine,
         spawn_program(engine, version.arg("version").stdout(Stdio::null()), "")?,
@@ -196,7 +196,7 @@ async fn build_container_image(
     )
     .await?;
     archive.rewind().map_err(failed)?;
-    let mut import = command(engine);
+    let mut import = host_command(engine);
     import
         .args(["import", "-", image])
         .stdin(archive)
@@ -208,7 +208,7 @@ async fn build_container_image(
     clippy::disallowed_methods,
     reason = "it makes an image, and runs on no node"
 )]
-fn command(program: &str) -> Command {
+fn host_command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.kill_on_drop(true);
     command
@@ -228,7 +228,7 @@ fn spawn_program(
 
 /// This host's APT `Acquire` options, such as proxies and relaxed checks.
 async fn apt_options() -> Vec<String> {
-    let dumped = command("apt-config")
+    let dumped = host_command("apt-config")
         .args(["dump", "Acquire"])
         .output()
         .await;

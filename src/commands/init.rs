@@ -21,21 +21,21 @@ const OTHER_SUITES: &[(&str, &str)] = &[
 
 /// Writes the directory of a new system, and prints the next steps.
 pub fn init(args: &InitArgs) -> Exit {
-    create(args).err().unwrap_or(Exit::Passed)
+    create_system_dir(args).err().unwrap_or(Exit::Passed)
 }
 
 /// Prints a variable of an environment file, for the `[secrets]` and `[environment]` of a conversion.
 pub fn env_file(name: &str, files: &[PathBuf]) -> Exit {
     match compose::value_in_files(name, files) {
         Ok(value) => {
-            output::verbatim(&value);
+            output::print_unescaped(&value);
             Exit::Passed
         }
         Err(why) => usage_error(why),
     }
 }
 
-fn create(args: &InitArgs) -> Result<(), Exit> {
+fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     let language = args.client.as_deref().map(find_language).transpose()?;
     let dir_for = |system: &str| {
         args.dir
@@ -43,7 +43,7 @@ fn create(args: &InitArgs) -> Result<(), Exit> {
             .unwrap_or_else(|| format!("my-{system}").into())
     };
     let Some(source) = &args.from else {
-        return scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
+        return write_scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
     };
     if let Some(system) = systems::find(source) {
         if language.is_some() || !args.service.is_empty() {
@@ -80,19 +80,19 @@ fn find_language(name: &str) -> Result<&'static Language, Exit> {
         .ok_or_else(|| {
             let known = LANGUAGES.iter().map(|one| one.name);
             output::error(params::Error::unknown("language", name, known));
-            output::remark(
+            output::eprintln(
                 "hint: to write a client in another language, see `schism docs client-protocol`",
             );
             Exit::Usage
         })
 }
 
-fn scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
+fn write_scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
     for file in init::write(dir, language).map_err(file_error)? {
         output::line(file.display());
     }
     let dir = dir.display();
-    output::remark(format_args!(
+    output::eprintln(format_args!(
         "the scaffold tests conclave and runs unchanged:\n  \
          schism client-test {dir}\n  \
          schism run {dir}/suite.toml\n\
@@ -139,7 +139,7 @@ fn validate_and_write(dir: &Path, mut files: Files, summary: &str) -> Result<(),
     for file in init::write_files(dir, &files).map_err(file_error)? {
         output::line(file.display());
     }
-    output::remark(format_args!(
+    output::eprintln(format_args!(
         "{summary}To test it: schism run {}",
         systems::quote(&dir.join(SUITE).to_string_lossy())
     ));

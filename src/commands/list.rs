@@ -16,12 +16,12 @@ use crate::suite::{self, built_in::SUITES};
 pub fn list(args: &ListArgs) -> Exit {
     // Skip building the rows, which resolves every suite and is slow.
     if let (ListWhat::Suites, Some(name)) = (args.what, &args.name)
-        && let Some(text) = details(args.what, name)
+        && let Some(text) = item_details(args.what, name)
     {
         output::line(text);
         return Exit::Passed;
     }
-    let (head, rows) = rows(args.what);
+    let (head, rows) = registry_table(args.what);
     let width = std::io::stdout().is_terminal().then(terminal::width);
     if let Some(name) = &args.name {
         let name = match args.what {
@@ -33,7 +33,7 @@ pub fn list(args: &ListArgs) -> Exit {
             output::error(params::Error::unknown(head[0], name, known));
             return Exit::Usage;
         };
-        match details(args.what, name) {
+        match item_details(args.what, name) {
             Some(text) if args.markdown => output::line(text),
             Some(text) => {
                 let width = width.unwrap_or(terminal::WIDTH_DEFAULT);
@@ -59,7 +59,7 @@ pub fn list(args: &ListArgs) -> Exit {
 }
 
 /// The reference text of an item, or the source of a suite.
-fn details(what: ListWhat, name: &str) -> Option<String> {
+fn item_details(what: ListWhat, name: &str) -> Option<String> {
     let page = match what {
         ListWhat::Workloads => workloads::docs::markdown(),
         ListWhat::Faults => nemeses::markdown(),
@@ -71,12 +71,12 @@ fn details(what: ListWhat, name: &str) -> Option<String> {
         }
         ListWhat::ExitCodes => return None,
     };
-    let text = section(&page, name)?.trim();
+    let text = markdown_section(&page, name)?.trim();
     // An entry links to the section that it shares with others.
     let link = text
         .split_once("](#")
         .and_then(|(before, _)| before.rsplit_once('['));
-    let shared = link.and_then(|(_, title)| section(&page, title));
+    let shared = link.and_then(|(_, title)| markdown_section(&page, title));
     Some(
         format!("{text}\n{}", shared.unwrap_or_default())
             .trim_end()
@@ -85,14 +85,14 @@ fn details(what: ListWhat, name: &str) -> Option<String> {
 }
 
 /// The text below a second-level heading, up to the next heading of the same or a higher level.
-fn section<'a>(page: &'a str, name: &str) -> Option<&'a str> {
+fn markdown_section<'a>(page: &'a str, name: &str) -> Option<&'a str> {
     let heading = format!("\n## {name}\n");
     let (_, rest) = page.split_once(&heading)?;
     let end = ["\n## ", "\n# "].iter().filter_map(|next| rest.find(next));
     Some(&rest[..end.min().unwrap_or(rest.len())])
 }
 
-fn rows(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>) {
+fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>) {
     let text = |words: &[&str]| {
         words
             .iter()

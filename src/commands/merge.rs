@@ -27,7 +27,7 @@ pub fn merge(args: &MergeArgs) -> Exit {
         output::error(format_args!("unreadable: {why}"));
     }
     if !night.skipped.is_empty() {
-        output::remark(
+        output::eprintln(
             "hint: a damaged result may have been a violation. Restore it, or judge its run with \
              `schism check` and move the shard away; then merge into a new directory",
         );
@@ -39,6 +39,6 @@ pub fn merge(args: &MergeArgs) -> Exit {
             .for_each(|run| github.report_run(&run.result));
         github.report_absent_cells(&night);
     }
-    progress::print_night(&dir, &night, exit);
+    progress::print_suite_results(&dir, &night, exit);
     exit
 }

@@ -52,7 +52,7 @@ fn harness_error(error: impl Display) -> Exit {
 }
 
 /// Parses the duration given for a flag into nanoseconds, and prints its error.
-fn duration_flag(flag: &str, text: Option<&str>) -> Result<Option<u64>, Exit> {
+fn parse_duration_flag(flag: &str, text: Option<&str>) -> Result<Option<u64>, Exit> {
     let parsed = text.map(params::parse_duration).transpose();
     parsed.map_err(|error| usage_error(format_args!("{flag}: {error}")))
 }

@@ -13,12 +13,12 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
     let suite = super::read_suite(&args.spec)?;
     let mut interrupt = interrupt::listen();
     let review = tokio::select! {
-        review = preflight::clients::review(&suite, !args.no_client) => review,
+        review = preflight::clients::check_clients(&suite, !args.no_client) => review,
         // Dropping the review kills the client and deletes its directory.
         _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
     for warning in &review.warnings {
-        output::remark(format_args!("warning: {warning}"));
+        output::eprintln(format_args!("warning: {warning}"));
     }
     if !review.errors.is_empty() {
         return Err(super::prepare::print_spec_errors(review.errors));

@@ -5,7 +5,7 @@ mod search;
 use report::result::Exit;
 
 use super::prepare::{Selection, load, run_suite};
-use super::{CommandResult, duration_flag, harness_error};
+use super::{CommandResult, harness_error, parse_duration_flag};
 use crate::batch::Options;
 use crate::cli::PowerArgs;
 use crate::power::{MutationScore, MutationScores, with_seeded_bugs};
@@ -14,7 +14,7 @@ use crate::{interrupt, output};
 
 /// Runs the plans of a suite against seeded bugs, and reports which bugs they detect.
 pub async fn power(args: PowerArgs) -> CommandResult {
-    let within = duration_flag("--within", args.within.as_deref())?;
+    let within = parse_duration_flag("--within", args.within.as_deref())?;
     let interrupt = interrupt::listen();
     let wanted = Selection {
         cells: &args.cell,
@@ -35,14 +35,14 @@ pub async fn power(args: PowerArgs) -> CommandResult {
         ..Options::without_follow_up(args.results.clone())
     };
     if let Some(within_ns) = within {
-        return Ok(search::search(mutant, &options, within_ns, &interrupt).await);
+        return Ok(search::run_until_all_detected(mutant, &options, within_ns, &interrupt).await);
     }
     let ended = run_suite(&mutant, &options, &interrupt, Progress::new(), None).await?;
     // Violations are the goal here, so only a signal changes the exit code.
     if matches!(ended.exit, Exit::Interrupted | Exit::Terminated) {
         return Err(ended.exit);
     }
-    let mut known = MutationScores::of_suite(&args.results, &suite.name);
+    let mut known = MutationScores::load_for_suite(&args.results, &suite.name);
     let scores = known.update(&suite, &ended);
     print_scores(&scores);
     known

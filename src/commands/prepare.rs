@@ -70,14 +70,14 @@ pub(super) async fn assign_and_check_backends(
 ) -> Result<(), Exit> {
     assign_backends(suite, selection)?;
     if let Some((file, machines)) = selection.attach.zip(selection.machines) {
-        crate::attach::prepare(suite, file, machines).await?;
+        crate::attach::retarget_suite(suite, file, machines).await?;
     }
     backend::check_images_exist(&suite.cells)
         .await
         .map_err(harness_error)
 }
 
-/// Like [`load`], for a suite that is already resolved.
+/// Keeps the selected cells of a resolved suite. If this host cannot run them, prints the reasons.
 pub(super) async fn select_runnable(
     mut suite: Suite,
     selection: &Selection<'_>,
@@ -115,9 +115,9 @@ pub(super) async fn select_runnable(
     for refusal in refusals {
         output::error(refusal);
     }
-    output::remark(HINT);
+    output::eprintln(HINT);
     if !selection.if_installed && !problems.missing.is_empty() {
-        output::remark("hint: `--if-installed` skips systems that are not installed");
+        output::eprintln("hint: `--if-installed` skips systems that are not installed");
     }
     Err(Exit::Usage)
 }
@@ -144,8 +144,8 @@ pub(super) async fn run_suite(
     github: Option<GithubErrors>,
 ) -> Result<Arc<SuiteOutcome>, Exit> {
     let events = Events::default();
-    let mut reporters = vec![events.report_to(Summary), events.report_to(progress)];
-    reporters.extend(github.map(|github| events.report_to(github)));
+    let mut reporters = vec![events.add_reporter(Summary), events.add_reporter(progress)];
+    reporters.extend(github.map(|github| events.add_reporter(github)));
     let outcome = batch::run(suite, options, interrupt.clone(), &events).await;
     let outcome = outcome.map_err(harness_error)?;
     for reporter in reporters {
@@ -183,7 +183,7 @@ fn assign_backends(suite: &mut Suite, selection: &Selection<'_>) -> Result<(), E
         let implied = selection
             .image
             .filter(|_| own == backend::LOCAL)
-            .map(backend::for_image);
+            .map(backend::implied_by_image);
         let name = wanted_backend.or(implied).unwrap_or(own);
         if selection.image.is_some() && !backend::uses_image(name) {
             return Err(usage_error(format_args!(
@@ -247,7 +247,7 @@ fn select_cells(suite: &mut Suite, selection: &[String]) -> Result<(), Exit> {
     if let Some(text) = selection.iter().find(is_nowhere) {
         let ids: Vec<&str> = suite.cells.iter().map(|cell| cell.id.as_str()).collect();
         output::error(format_args!("no cell's id contains {text}"));
-        output::remark(format_args!(
+        output::eprintln(format_args!(
             "hint: the cells of {} are {}",
             suite.name,
             ids.join(", ")

@@ -44,6 +44,6 @@ pub fn prune(args: &PruneArgs) -> Exit {
     } else {
         "removed"
     };
-    output::remark(format_args!("{}: {done}", plural(count, "suite run")));
+    output::eprintln(format_args!("{}: {done}", plural(count, "suite run")));
     exit
 }

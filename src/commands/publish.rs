@@ -111,7 +111,7 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     }
     if !args.disclose {
         for (cell, fingerprint) in report.withhold() {
-            output::remark(printable(&format!(
+            output::eprintln(printable(&format!(
                 "withheld: {cell} shows {fingerprint}, which no finding in {CLAIMS} describes. Add one when it \
                  is public, or use --disclose for your own system"
             )));
@@ -127,7 +127,7 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
             Ok(plan) => run.plan = plan,
             // A run that failed before it started has no copy.
             Err(_) if doubt.is_some() => {}
-            Err(error) => output::remark(printable(&format!(
+            Err(error) => output::eprintln(printable(&format!(
                 "warning: the plan of {} will not run as published: {error}",
                 run.id
             ))),
@@ -148,7 +148,7 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     definitions.write(&out)?;
     let files = definitions.files()?;
     if !files.is_empty() {
-        output::remark(printable(&format!(
+        output::eprintln(printable(&format!(
             "the report includes these files of your systems; check that they hold no credentials:\n  {}",
             files.join("\n  ")
         )));
@@ -156,12 +156,12 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     published::forget_others(&out, &report.runs)?;
     report.write(&out)?;
     published::write_sums(&out)?;
-    output::remark(plural(report.runs.len() as u64, "run"));
+    output::eprintln(plural(report.runs.len() as u64, "run"));
     Ok(out)
 }
 
-/// Rechecks a run with the current checkers. If that fails, or would clear a recorded violation,
-/// the run keeps its result and does not count.
+/// Rechecks a run with the current checkers. If that fails, or no longer finds the recorded
+/// violation, the run keeps its stored result and is marked as doubtful.
 async fn recheck_for_report(
     dir: &Path,
     run: &RunResult,

@@ -22,19 +22,19 @@ pub(super) enum RecheckError {
     Unreadable(String),
 }
 
-fn unreadable(error: impl ToString) -> RecheckError {
+fn unreadable_error(error: impl ToString) -> RecheckError {
     RecheckError::Unreadable(error.to_string())
 }
 
 pub(super) struct Rechecked {
     pub(super) kept: PublishedRun,
-    /// Why custom checkers gave no verdict. `kept` has their recorded results, so that the rest of
-    /// a report can be compared; the run must not count as checked.
+    /// Why custom checkers gave no verdict. `kept` then holds their recorded results, so that the
+    /// rest of a report can be compared, but the run does not count as rechecked.
     pub(super) unconfirmed: Vec<String>,
 }
 
-/// Replaces a custom checker's `unknown` result with the recorded one, and returns why that is
-/// unconfirmed.
+/// Replaces a custom checker's `unknown` result with the recorded result. Returns the reason if the
+/// recorded result could not be confirmed.
 fn restore_recorded_result(
     property: &mut Property,
     run: &RunResult,
@@ -67,13 +67,17 @@ pub(super) async fn recheck(
     let digest = run.digests.get(HISTORY).map_or("unknown", String::as_str);
     let path =
         published::history_of(dir).ok_or_else(|| RecheckError::Missing(digest.to_owned()))?;
-    let text = history::read_unpacked(&path).map_err(unreadable)?;
+    let text = history::read_unpacked(&path).map_err(unreadable_error)?;
     if results::digest_of(&text) != digest {
         return Err(RecheckError::Changed);
     }
-    let history = Arc::new(history::read_bytes(&text).map_err(unreadable)?.history);
-    let selected =
-        check::select_built_in(&history.header.checkers, &history.header).map_err(unreadable)?;
+    let history = Arc::new(
+        history::read_bytes(&text)
+            .map_err(unreadable_error)?
+            .history,
+    );
+    let selected = check::select_built_in(&history.header.checkers, &history.header)
+        .map_err(unreadable_error)?;
     let asserts = history.header.asserts.clone().unwrap_or_default();
     let mut properties = check::run(&history, &selected, Limits::default(), &asserts).await;
     let mut unconfirmed = Vec::new();

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::prepare::{HINT, Selection, load, run_suite, select_runnable};
 use super::shrink::shrink_within;
-use super::{CommandResult, duration_flag};
+use super::{CommandResult, parse_duration_flag};
 use crate::batch::{self, Options};
 use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::events::SuiteOutcome;
@@ -23,13 +23,13 @@ const REPEAT_SMALLEST: usize = 5;
 /// Runs a suite and prints the results.
 pub async fn run(args: RunArgs) -> CommandResult {
     // Report the errors of both flags.
-    let deadline = duration_flag("--deadline", args.deadline.as_deref());
-    let follow_up = duration_flag("--follow-up", args.follow_up.as_deref());
+    let deadline = parse_duration_flag("--deadline", args.deadline.as_deref());
+    let follow_up = parse_duration_flag("--follow-up", args.follow_up.as_deref());
     let (deadline, follow_up) = (deadline?, follow_up?);
     let interrupt = interrupt::listen();
-    let mut suite = suite_of(&args, &interrupt).await?;
+    let mut suite = load_selected_suite(&args, &interrupt).await?;
     if args.dry_run {
-        return Ok(crate::attach::dry_run(&suite, args.seed));
+        return Ok(crate::attach::print_dry_run(&suite, args.seed));
     }
     suite.identity.run_id = args.run_id;
     let options = Options {
@@ -69,13 +69,13 @@ pub async fn run(args: RunArgs) -> CommandResult {
         Err(exit) => exit,
     };
     if exit == Exit::Harness {
-        output::remark(HINT);
+        output::eprintln(HINT);
     }
     Ok(exit)
 }
 
 /// The suite that the arguments name or describe.
-async fn suite_of(
+async fn load_selected_suite(
     args: &RunArgs,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
@@ -89,7 +89,7 @@ async fn suite_of(
         return load(spec, &wanted, interrupt).await;
     }
     let system = args.adhoc.system.as_deref().unwrap_or_default();
-    let suite = super::adhoc::for_run(system, &args.adhoc).map_err(super::spec_error)?;
+    let suite = super::adhoc::suite_for_run(system, &args.adhoc).map_err(super::spec_error)?;
     select_runnable(suite, &wanted, interrupt).await
 }
 

@@ -48,7 +48,7 @@ pub async fn serve(args: ServeArgs) -> Exit {
         Ok(site) => site,
         Err(error) => {
             output::error(format_args!("{}: {error}", args.results.display()));
-            output::remark(
+            output::eprintln(
                 "hint: pass the results directory of `schism run` (`results` by default)",
             );
             return Exit::Usage;
@@ -61,7 +61,7 @@ pub async fn serve(args: ServeArgs) -> Exit {
         Ok(bound) => bound,
         Err(error) => {
             output::error(format_args!("{address}: {error}"));
-            output::remark("hint: --port 0 picks a free port");
+            output::eprintln("hint: --port 0 picks a free port");
             return Exit::Harness;
         }
     };
@@ -94,7 +94,7 @@ struct Server {
 
 impl Server {
     async fn handle(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-        let reply = match reject_invalid(&request) {
+        let reply = match reject_invalid_request(&request) {
             Some(reply) => reply,
             None => self.render(&request).await,
         };
@@ -120,7 +120,7 @@ impl Server {
 }
 
 /// The error response for a request with a forbidden method or host name.
-fn reject_invalid(request: &Request<Incoming>) -> Option<Reply> {
+fn reject_invalid_request(request: &Request<Incoming>) -> Option<Reply> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return Some(Reply::refused(405, "This server is read-only."));
     }

@@ -20,8 +20,8 @@ use crate::shrink::{TrialOutcome, describe_size, minimize};
 use crate::suite::{Cell, Suite};
 use crate::{interrupt, output};
 
-/// A candidate gets this many times the runs that the original plan needed. A violation that is as
-/// frequent as before is then missed one time in twenty (e⁻³).
+/// A candidate plan gets this many times the runs that the original plan needed to reproduce the
+/// violation. An equally frequent violation is then missed one time in twenty (e⁻³).
 const TRIES: usize = 3;
 /// The file name of the minimized plan, in the directory of the original run.
 const SMALLEST: &str = "smallest.toml";
@@ -34,7 +34,7 @@ pub async fn shrink(args: ShrinkArgs) -> Exit {
     }
 }
 
-/// Like [`shrink`], with a time limit in nanoseconds. Also stores the minimized plan with the run.
+/// Minimizes the plan of a run within `within` nanoseconds, and stores the result with the run.
 pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Interrupt) -> Exit {
     let Some((fingerprint, property)) = read_violation(&args.run) else {
         return Exit::Nothing;
@@ -67,11 +67,11 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         known: Vec::new(),
         ..cell
     };
-    output::remark(format_args!(
+    output::eprintln(format_args!(
         "{fingerprint} in a plan of {}",
         describe_size(&cell)
     ));
-    let mut trial = Trial {
+    let mut trial = TrialRunner {
         suite,
         fingerprint,
         interrupt: interrupt.clone(),
@@ -104,7 +104,7 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         deadline: Some(within.saturating_sub(trial.clock.now())),
         ..Options::without_follow_up(args.results)
     };
-    let suite = trial.suite_of(&smallest);
+    let suite = trial.single_cell_suite(&smallest);
     let ended = match run_suite(&suite, &options, &trial.interrupt, Progress::new(), None).await {
         Ok(ended) => ended,
         Err(exit) => return exit,
@@ -135,7 +135,7 @@ fn read_violation(dir: &Path) -> Option<(String, String)> {
             "{}: not the directory of a single run",
             dir.display()
         ));
-        output::remark("hint: a run directory contains a `result.json` and a `plan.toml`");
+        output::eprintln("hint: a run directory contains a `result.json` and a `plan.toml`");
         return None;
     };
     let violated = run.result.properties.iter();
@@ -149,7 +149,7 @@ fn read_violation(dir: &Path) -> Option<(String, String)> {
 }
 
 /// Runs candidate plans, one run at a time.
-struct Trial {
+struct TrialRunner {
     /// The original suite's settings, without cells.
     suite: Suite,
     fingerprint: String,
@@ -162,7 +162,7 @@ struct Trial {
     tries: usize,
 }
 
-impl Trial {
+impl TrialRunner {
     /// Runs a plan until it reproduces the violation. Also returns the number of runs.
     async fn try_plan(&mut self, what: &str, cell: &Cell) -> (TrialOutcome, usize) {
         let mut runs = 0;
@@ -175,7 +175,7 @@ impl Trial {
                 break TrialOutcome::Stopped;
             }
             runs += 1;
-            if let Some(after) = self.run(cell, left).await {
+            if let Some(after) = self.run_once(cell, left).await {
                 break TrialOutcome::Reproduced(after);
             }
         };
@@ -188,17 +188,17 @@ impl Trial {
             }
             TrialOutcome::Stopped => "out of time or interrupted".to_owned(),
         };
-        output::remark(format_args!("{what}: {message}"));
+        output::eprintln(format_args!("{what}: {message}"));
         (tried, runs)
     }
 
     /// Runs a plan once, and returns the time of the violation in nanoseconds if it occurred.
-    async fn run(&self, cell: &Cell, left: u64) -> Option<u64> {
+    async fn run_once(&self, cell: &Cell, left: u64) -> Option<u64> {
         let options = Options {
             deadline: Some(left),
             ..Options::without_follow_up(self.dir.clone())
         };
-        let suite = self.suite_of(cell);
+        let suite = self.single_cell_suite(cell);
         // No reporters: trial runs show no progress.
         let events = Events::default();
         let ended = batch::run(&suite, &options, self.interrupt.clone(), &events);
@@ -219,7 +219,7 @@ impl Trial {
         is_shown.then(|| after_ms().map(|ms| ms * 1_000_000))
     }
 
-    fn suite_of(&self, cell: &Cell) -> Suite {
+    fn single_cell_suite(&self, cell: &Cell) -> Suite {
         let about = "the smallest plan that reproduces a violation";
         self.suite
             .derive(self.suite.name.clone(), about, vec![cell.clone()])

@@ -15,14 +15,14 @@ use crate::output;
 pub fn trends(args: &TrendsArgs) -> Exit {
     let trends = Trends::read(&args.suite, args.last);
     for why in &trends.skipped {
-        output::remark(printable(&format!("skipped: {why}")));
+        output::eprintln(printable(&format!("skipped: {why}")));
     }
     let (Some(first), Some(last)) = (trends.nights.first(), trends.nights.last()) else {
         output::error(format_args!(
             "no suite results found in {}",
             args.suite.display()
         ));
-        output::remark("hint: suite runs are stored in results/<suite>");
+        output::eprintln("hint: suite runs are stored in results/<suite>");
         return Exit::Nothing;
     };
     let title = format!("{} to {}", start_date(first), start_date(last));
@@ -65,7 +65,7 @@ pub fn compare(args: &CompareArgs) -> Exit {
         return Exit::Usage;
     };
     for why in a.skipped.iter().chain(&b.skipped) {
-        output::remark(printable(&format!("skipped: {why}")));
+        output::eprintln(printable(&format!("skipped: {why}")));
     }
     let head = [
         "cell",

@@ -17,22 +17,22 @@ use crate::{interrupt, output, preflight};
 /// Runs a cluster until a signal stops it.
 pub async fn up(args: &UpArgs) -> CommandResult {
     let mut interrupt = interrupt::listen();
-    let suite =
-        adhoc::for_up(&args.system, args.nodes, &args.system_param).map_err(super::spec_error)?;
+    let suite = adhoc::suite_for_up(&args.system, args.nodes, &args.system_param)
+        .map_err(super::spec_error)?;
     let listener = Listener::bind(&args.dir).map_err(|error| {
         usage_error(format_args!(
             "{}: {error}; choose another directory with --dir",
             args.dir.display()
         ))
     })?;
-    let cell = runnable_cell(suite, args).await?;
+    let cell = prepare_cell(suite, args).await?;
     let dir = args.dir.join(format!(
         "{}-{}",
         results::wall_clock().format("%Y%m%dT%H%M%SZ"),
         results::short_id()
     ));
     run::make_dir(&dir).map_err(harness_error)?;
-    output::remark(format_args!(
+    output::eprintln(format_args!(
         "starting {}; logs: {}",
         cell.system.name(),
         dir.join("nodes").display()
@@ -59,11 +59,11 @@ pub async fn up(args: &UpArgs) -> CommandResult {
     })
 }
 
-async fn runnable_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, Exit> {
+async fn prepare_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, Exit> {
     prepare::assign_and_check_backends(&mut suite, &Selection::from_backend_args(&args.backend))
         .await?;
     for warning in &suite.warnings {
-        output::remark(format_args!("warning: {warning}"));
+        output::eprintln(format_args!("warning: {warning}"));
     }
     // Which workloads the client supports does not matter here.
     if let Some((name, why)) = preflight::probe_systems(&suite)
@@ -73,7 +73,7 @@ async fn runnable_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, E
         .next()
     {
         output::error(format_args!("{name}: {why}"));
-        output::remark(HINT);
+        output::eprintln(HINT);
         return Err(Exit::Usage);
     }
     suite.cells.pop().ok_or(Exit::Nothing)

@@ -97,7 +97,7 @@ impl Verification<'_> {
         std::fs::read_to_string(self.dir.join(name)).unwrap_or_default()
     }
 
-    /// Every run that is listed, cited or stored.
+    /// The ids of all runs that the manifest lists, the pages cite, or the report stores.
     fn run_ids(&self) -> Vec<String> {
         let listed = self
             .manifest
@@ -155,14 +155,14 @@ impl Verification<'_> {
             }
         };
         let is_current = self.manifest.as_ref().is_some_and(Manifest::is_current);
-        let differences = differences(stored, &kept.run, is_current);
+        let differences = result_differences(stored, &kept.run, is_current);
         self.confirmed += usize::from(differences.is_empty() && unconfirmed.is_empty());
         for why in unconfirmed {
             self.report_problem(Exit::Inconclusive, &name, &why);
         }
         for why in differences {
             match !is_current && self.about.voided.contains_key(id) {
-                true => output::remark(printable(&format!(
+                true => output::eprintln(printable(&format!(
                     "warning: {name}, which is voided: {why}"
                 ))),
                 false => self.report_problem(Exit::Violation, &name, &why),
@@ -176,7 +176,7 @@ impl Verification<'_> {
             return self.check_pages_without_manifest(&runs);
         };
         if !manifest.is_current() {
-            output::remark(
+            output::eprintln(
                 "warning: another version of schism made this report: its verdicts and numbers were compared, but not its wording",
             );
         }
@@ -206,7 +206,7 @@ impl Verification<'_> {
                 );
             }
         }
-        output::remark(format_args!(
+        output::eprintln(format_args!(
             "warning: this report has no {MANIFEST}, so the counts and wording of its pages were not compared with its histories; publish it again for that"
         ));
     }
@@ -214,7 +214,7 @@ impl Verification<'_> {
 
 /// The differences between a stored result and the recomputed one. Another version of schism may
 /// count differently, and decide unasserted properties differently.
-fn differences(mut stored: RunResult, now: &RunResult, is_current: bool) -> Vec<String> {
+fn result_differences(mut stored: RunResult, now: &RunResult, is_current: bool) -> Vec<String> {
     stored
         .properties
         .retain(|property| is_current || property.asserted);

@@ -1,6 +1,6 @@
 //! The error of a conversion.
 
-/// The remedy for features that span several files.
+/// The advice for Compose features that span several files.
 pub(super) const FLATTEN: &str =
     "convert the output of `docker compose config --no-interpolate --no-env-resolution` instead";
 

@@ -6,42 +6,42 @@ use super::product::Product;
 use super::service::Service;
 
 /// Services that run the same command in the same image.
-pub(super) struct Group {
+pub(super) struct ServiceGroup {
     pub(super) role: String,
     pub(super) product: Option<&'static Product>,
-    /// Never empty; has one copy for each replica.
+    /// The services, with one copy for each replica. Never empty.
     pub(super) services: Vec<Service>,
 }
 
-impl Group {
-    pub(super) fn new(services: Vec<Service>) -> Group {
-        Group {
+impl ServiceGroup {
+    pub(super) fn new(services: Vec<Service>) -> ServiceGroup {
+        ServiceGroup {
             role: SERVERS.to_owned(),
             product: Product::of_service(&services[0]),
             services,
         }
     }
 
-    fn refers_to(&self, other: &Group, by: impl Fn(&Service, &Service) -> bool) -> bool {
+    fn refers_to(&self, other: &ServiceGroup, by: impl Fn(&Service, &Service) -> bool) -> bool {
         let is_used = |theirs| self.services.iter().any(|service| by(service, theirs));
         !std::ptr::eq(self, other) && other.services.iter().any(is_used)
     }
 
     /// Whether a service of this group refers to a service of `other`.
-    pub(super) fn uses(&self, other: &Group) -> bool {
+    pub(super) fn uses(&self, other: &ServiceGroup) -> bool {
         self.refers_to(other, |service, theirs| {
             theirs.aliases.iter().any(|alias| service.uses(alias))
         })
     }
 
     /// Whether `depends_on` makes this group start after `other`.
-    pub(super) fn starts_after(&self, other: &Group) -> bool {
+    pub(super) fn starts_after(&self, other: &ServiceGroup) -> bool {
         self.refers_to(other, |service, theirs| {
             service.depends_on.contains(&theirs.name)
         })
     }
 
-    /// The port that shows that the group's nodes have started, if it is known and the same on all.
+    /// The port to probe for readiness, if it is known and the same on all nodes of the group.
     pub(super) fn port(&self) -> Option<u16> {
         let port_of = |service: &Service| {
             self.product
@@ -58,7 +58,7 @@ impl Group {
 
     /// The common prefix of the letters in the services' names, or else the letters of the first
     /// name.
-    fn name_stem(&self) -> String {
+    fn common_name_prefix(&self) -> String {
         let letters = |service: &Service| {
             service
                 .name
@@ -77,12 +77,12 @@ impl Group {
 }
 
 /// Names the roles and the nodes. The first group is the servers.
-pub(super) fn assign_names(groups: &mut [Group]) {
+pub(super) fn assign_names(groups: &mut [ServiceGroup]) {
     // Parameters of built-in clients are template variables too.
     let mut taken = ["wait", "acks"].map(str::to_owned).to_vec();
     for (at, group) in groups.iter_mut().enumerate() {
         if at > 0 {
-            let stem = group.name_stem();
+            let stem = group.common_name_prefix();
             let suffixes = ["", "node"]
                 .map(str::to_owned)
                 .into_iter()
@@ -105,7 +105,7 @@ pub(super) fn assign_names(groups: &mut [Group]) {
 }
 
 /// Whether the servers use each group, directly or through others.
-pub(super) fn needed_by_servers(groups: &[Group]) -> Vec<bool> {
+pub(super) fn needed_by_servers(groups: &[ServiceGroup]) -> Vec<bool> {
     let mut needed: Vec<bool> = (0..groups.len()).map(|at| at == 0).collect();
     for _ in groups {
         for (at, group) in groups.iter().enumerate() {
@@ -118,16 +118,17 @@ pub(super) fn needed_by_servers(groups: &[Group]) -> Vec<bool> {
     needed
 }
 
-/// The stages of roles that must start before others. All remaining roles, including any in a
-/// cycle, start last.
-pub(super) fn start_order(groups: &[Group]) -> Vec<Vec<&str>> {
+/// The roles that must start before others, grouped into stages. All remaining roles, including any
+/// in a dependency cycle, start last.
+pub(super) fn start_order(groups: &[ServiceGroup]) -> Vec<Vec<&str>> {
     let (mut stages, mut waiting) = (Vec::new(), Vec::from_iter(groups));
     loop {
-        let is_next = |group: &&Group| {
+        let is_next = |group: &&ServiceGroup| {
             !waiting.iter().any(|other| group.starts_after(other))
                 && waiting.iter().any(|other| other.starts_after(group))
         };
-        let (next, rest): (Vec<&Group>, Vec<&Group>) = waiting.iter().copied().partition(is_next);
+        let (next, rest): (Vec<&ServiceGroup>, Vec<&ServiceGroup>) =
+            waiting.iter().copied().partition(is_next);
         if next.is_empty() {
             return stages;
         }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use super::group::Group;
+use super::group::ServiceGroup;
 use super::references::REFERENCE_MARK;
 use super::text::WORD;
 
@@ -20,12 +20,12 @@ static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| {
 static AFTER_HOST: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^([: \x00]\d{2,5}\b|=http)").expect("a valid pattern"));
 
-/// The nodes that have each name.
+/// Maps each host name to the nodes that it resolves to.
 pub(super) type Hosts = BTreeMap<String, BTreeSet<String>>;
 
 /// Replaces service names with node names. Returns the names that must still resolve, because the
 /// image or a variable may use them.
-pub(super) fn rename_hosts(groups: &mut [Group]) -> Hosts {
+pub(super) fn rename_hosts(groups: &mut [ServiceGroup]) -> Hosts {
     let mut hosts = Hosts::new();
     let services = || groups.iter().flat_map(|group| &group.services);
     for service in services() {
@@ -63,9 +63,9 @@ pub(super) fn rename_hosts(groups: &mut [Group]) -> Hosts {
     hosts
 }
 
-/// Replaces host names in a text. A name that ends in a digit is replaced anywhere but in a path.
-/// One such as `redis` or `master` has other meanings, and is replaced only where a host is
-/// expected.
+/// Replaces service host names in a text with node names. A name that ends in a digit is replaced
+/// everywhere except in paths. A name such as `redis` or `master` is ambiguous, and is replaced
+/// only where a host is expected.
 fn replace_host_names(text: &str, hosts: &Hosts) -> String {
     let replaced = WORD.replace_all(text, |captures: &Captures<'_>| {
         let found = captures.get(0).expect("the whole match");

@@ -23,7 +23,7 @@ use params::SpecError;
 use systems::init::Language;
 
 use error::{ComposeError, FLATTEN};
-use group::Group;
+use group::ServiceGroup;
 use project::{Omissions, Project};
 use render::Conversion;
 use service::Service;
@@ -73,7 +73,7 @@ fn convert_source(
     let mut variables =
         Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, why))?;
     let mut root = yaml::parse(source, &mut |text| variables.expand(text))?;
-    resolve_structure(&mut root, 0, &variables)?;
+    resolve_static_references(&mut root, 0, &variables)?;
     let name = root
         .text_of("name")
         .map(str::to_owned)
@@ -85,13 +85,13 @@ fn convert_source(
         variables,
         omissions: Omissions::default(),
     };
-    let mut groups = project.select(&root, wanted)?;
+    let mut groups = project.select_groups(&root, wanted)?;
     if let Some(product) = groups[0].product {
-        product.adapt(&mut groups[0].services, &mut project.omissions);
+        product.adapt_services(&mut groups[0].services, &mut project.omissions);
     }
     group::assign_names(&mut groups);
     let hosts = hosts::rename_hosts(&mut groups);
-    project.list_remaining_omissions(path, &root, &groups);
+    project.note_remaining_omissions(path, &root, &groups);
     let references = &project.variables.references;
     Ok(render::render(
         &groups,
@@ -102,9 +102,9 @@ fn convert_source(
     ))
 }
 
-/// Replaces references by their values, except in a service's environment and command. Images,
-/// ports and the like must be known at conversion time.
-fn resolve_structure(
+/// Replaces variable references with their values, except in a service's environment and command.
+/// Images, ports and the like must be known at conversion time.
+fn resolve_static_references(
     node: &mut yaml::Node,
     depth: usize,
     variables: &Variables,
@@ -116,15 +116,20 @@ fn resolve_structure(
                 depth == SERVICE_KEYS && ["environment", "command", "entrypoint"].contains(&key)
             };
             let mut others = entries.iter_mut().filter(|(key, _)| !is_kept(key));
-            others.try_for_each(|(_, node)| resolve_structure(node, depth + 1, variables))
+            others.try_for_each(|(_, node)| resolve_static_references(node, depth + 1, variables))
         }
         _ => yaml::expand_values(node, &mut |text| Ok(variables.references.resolve(text))),
     }
 }
 
 impl Project<'_> {
-    fn list_remaining_omissions(&mut self, path: &Path, root: &yaml::Node, groups: &[Group]) {
-        for Group { services, .. } in groups {
+    fn note_remaining_omissions(
+        &mut self,
+        path: &Path,
+        root: &yaml::Node,
+        groups: &[ServiceGroup],
+    ) {
+        for ServiceGroup { services, .. } in groups {
             let first = &services[0].image;
             for Service { name, image, .. } in services.iter().filter(|other| other.image != *first)
             {

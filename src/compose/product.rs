@@ -10,16 +10,16 @@ use super::service::{Service, repository};
 #[derive(Debug)]
 pub(super) struct Product {
     pub(super) name: &'static str,
-    /// The words that the names of its images and programs end in.
+    /// The suffixes of the system's image and program names.
     words: &'static [&'static str],
     default_port: u16,
-    /// Captures the client port.
+    /// A pattern that captures the client port.
     port: Option<&'static str>,
-    /// Captures a setting that the client does not support.
+    /// A pattern that captures a setting that the client does not support.
     unsupported: Option<&'static str>,
     /// A setup that the client expects of the servers, and that a Compose file may not provide.
     expects: Option<&'static str>,
-    /// If the client uses only n1: matches the settings of a replica.
+    /// A pattern that matches a replica's settings, if the client connects only to the primary, n1.
     replica: Option<&'static str>,
 }
 
@@ -30,52 +30,52 @@ const POSTGRES_PORT: &str = r"(?:\s-p |^pgport=|\s-c port=|^postgresql_port_numb
 const PRODUCTS: &[Product] = &[
     Product::new("conclave", &["conclave"], 7100),
     Product::new("etcd", &["etcd"], 2379)
-        .port(r"listen.client.urls[=: ]+\S+?:(\d+)")
-        .unsupported(r"(etcd_root_password|client.urls[=: ]+https)"),
+        .with_port(r"listen.client.urls[=: ]+\S+?:(\d+)")
+        .with_unsupported(r"(etcd_root_password|client.urls[=: ]+https)"),
     Product::new("zookeeper", &["zookeeper"], 2181)
-        .port(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
-        .unsupported(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
+        .with_port(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
+        .with_unsupported(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
     Product::new("redis-cluster", &["redis-cluster", "valkey-cluster"], 6379)
-        .port(REDIS_PORT)
-        .unsupported(REDIS_UNSUPPORTED)
-        .expects("a cluster that has been created"),
+        .with_port(REDIS_PORT)
+        .with_unsupported(REDIS_UNSUPPORTED)
+        .with_expected_setup("a cluster that has been created"),
     Product::new("redis-sentinel", &["redis-sentinel", "valkey-sentinel"], 6379)
-        .unsupported(REDIS_UNSUPPORTED)
-        .expects("a server and a Sentinel on each node"),
+        .with_unsupported(REDIS_UNSUPPORTED)
+        .with_expected_setup("a server and a Sentinel on each node"),
     Product {
         replica: Some("(replicaof|slaveof|_master_host|_primary_host)"),
-        ..Product::new("redis", &["redis", "valkey"], 6379).port(REDIS_PORT).unsupported(REDIS_UNSUPPORTED)
+        ..Product::new("redis", &["redis", "valkey"], 6379).with_port(REDIS_PORT).with_unsupported(REDIS_UNSUPPORTED)
     },
     Product::new("consul", &["consul"], 8500)
-        .port(r"-http-port[= ](\d+)")
-        .unsupported(r"(-https-port|\bacl\b)")
-        .expects("only servers, which listen with `-client 0.0.0.0`"),
+        .with_port(r"-http-port[= ](\d+)")
+        .with_unsupported(r"(-https-port|\bacl\b)")
+        .with_expected_setup("only servers, which listen with `-client 0.0.0.0`"),
     Product::new("hashicorp-vault", &["vault"], 8200)
-        .port(r"listen.address[= ]\S*:(\d+)")
-        .unsupported("(tls_cert_file)")
-        .expects("an unsealed cluster, a key-value engine and the secret `token`"),
+        .with_port(r"listen.address[= ]\S*:(\d+)")
+        .with_unsupported("(tls_cert_file)")
+        .with_expected_setup("an unsealed cluster, a key-value engine and the secret `token`"),
     Product::new("kafka", &["kafka", "cp-server", "kafka-native"], 9092)
-        .port(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
-        .unsupported(r"listeners=\S*(sasl_\w+|\bssl)://")
-        .expects("`kcat` on this host, the topic `set`, and brokers numbered from 1"),
+        .with_port(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
+        .with_unsupported(r"listeners=\S*(sasl_\w+|\bssl)://")
+        .with_expected_setup("`kcat` on this host, the topic `set`, and brokers numbered from 1"),
     Product::new("mongodb", &["mongo", "mongod", "mongodb"], 27017)
-        .port(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
-        .unsupported("(root_password|--auth|--keyfile|--tlsmode)")
-        .expects("an initiated replica set"),
+        .with_port(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
+        .with_unsupported("(root_password|--auth|--keyfile|--tlsmode)")
+        .with_expected_setup("an initiated replica set"),
     Product::new("nats", &["nats"], 4222)
-        .port(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
-        .unsupported("(--auth|--pass|--tls|^authorization)")
-        .expects("JetStream, and server names equal to the node names"),
+        .with_port(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
+        .with_unsupported("(--auth|--pass|--tls|^authorization)")
+        .with_expected_setup("JetStream, and server names equal to the node names"),
     Product::new("patroni", &["patroni", "spilo"], 5432)
-        .expects("the user `postgres` without a password, and its tables"),
+        .with_expected_setup("the user `postgres` without a password, and its tables"),
     Product {
         replica: Some("(pg_basebackup|primary_conninfo|replication_mode=(?:slave|replica))"),
         ..Product::new("postgres", &["postgres", "postgresql"], 5432)
-            .port(POSTGRES_PORT)
-            .expects("the user `postgres` without a password, and its tables")
+            .with_port(POSTGRES_PORT)
+            .with_expected_setup("the user `postgres` without a password, and its tables")
     },
     Product::new("keepalived", &["keepalived"], 8000)
-        .expects("a virtual address, and a service on each node that answers with its name"),
+        .with_expected_setup("a virtual address, and a service on each node that answers with its name"),
 ];
 
 /// The first capture group of a pattern in a service's settings, matched case-insensitively.
@@ -97,21 +97,21 @@ impl Product {
         }
     }
 
-    const fn port(self, pattern: &'static str) -> Product {
+    const fn with_port(self, pattern: &'static str) -> Product {
         Product {
             port: Some(pattern),
             ..self
         }
     }
 
-    const fn unsupported(self, pattern: &'static str) -> Product {
+    const fn with_unsupported(self, pattern: &'static str) -> Product {
         Product {
             unsupported: Some(pattern),
             ..self
         }
     }
 
-    const fn expects(self, what: &'static str) -> Product {
+    const fn with_expected_setup(self, what: &'static str) -> Product {
         Product {
             expects: Some(what),
             ..self
@@ -119,7 +119,7 @@ impl Product {
     }
 
     /// The product of an image or a program, such as `bitnami/etcd:3.5` or `/bin/redis-server`.
-    pub(super) fn named(name: &str) -> Option<&'static Product> {
+    pub(super) fn from_image_name(name: &str) -> Option<&'static Product> {
         const EDITIONS: &[&str] = &["server", "community", "enterprise", "stack"];
         let name = repository(name).rsplit('/').next()?.to_lowercase();
         let mut words: Vec<&str> = name.split(['-', '_']).collect();
@@ -144,12 +144,12 @@ impl Product {
     pub(super) fn of_service(service: &Service) -> Option<&'static Product> {
         let program = service.plain_argv.iter().find(|word| *word != "entrypoint");
         let product = program
-            .and_then(|word| Product::named(word))
-            .or(Product::named(&service.image))?;
+            .and_then(|word| Product::from_image_name(word))
+            .or(Product::from_image_name(&service.image))?;
         match product.name == "redis"
             && capture_setting(service, "(cluster.enabled[= ]yes)").is_some()
         {
-            true => Product::named("redis-cluster"),
+            true => Product::from_image_name("redis-cluster"),
             false => Some(product),
         }
     }
@@ -161,7 +161,7 @@ impl Product {
 
     /// Adapts the servers to the built-in client, and lists the settings that the client does not
     /// support.
-    pub(super) fn adapt(&self, services: &mut [Service], omissions: &mut Omissions) {
+    pub(super) fn adapt_services(&self, services: &mut [Service], omissions: &mut Omissions) {
         let name = self.name;
         for service in &mut *services {
             service.port = Some(self.client_port(service));
@@ -198,7 +198,7 @@ impl Product {
         port.unwrap_or(self.default_port)
     }
 
-    /// The configured election timeout, or else the customary one.
+    /// The service's configured election timeout, or else the product's default.
     pub(super) fn election_timeout_ms(&self, service: &Service) -> Option<u64> {
         let number = |name: &str, default: u32| {
             let text = capture_setting(service, &format!(r"{name}[=: ]+(\d+)"));
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_built_in_system_of_another_project_is_recognized() {
+    fn built_in_systems_are_recognized_by_image_name() {
         // These are applications, or other uses of a product.
         let others = [
             "id-service",
@@ -227,7 +227,8 @@ mod tests {
             "postgres-lease",
         ];
         for name in systems::SYSTEMS.iter().map(|system| system.name()) {
-            let product = Product::named(&format!("schism/{name}")).map(|product| product.name);
+            let product =
+                Product::from_image_name(&format!("schism/{name}")).map(|product| product.name);
             assert_eq!(product, Some(name).filter(|_| !others.contains(&name)));
         }
         for (image, name) in [
@@ -238,7 +239,7 @@ mod tests {
             ("provectuslabs/kafka-ui", None),
         ] {
             assert_eq!(
-                Product::named(image).map(|product| product.name),
+                Product::from_image_name(image).map(|product| product.name),
                 name,
                 "{image}"
             );

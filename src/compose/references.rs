@@ -1,16 +1,17 @@
-//! Values from the environment and from environment files. `system.toml` is copied into results and
-//! reports, so it gets commands that print them and never the values.
+//! References to variables of the environment and of environment files. `system.toml` is copied
+//! into results and reports, so it stores commands that print the values, never the values.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// Encloses the name of a reference in place of its value. It is a Unicode noncharacter.
+/// The delimiter around a variable reference's name in a text. It is a Unicode noncharacter.
 pub(super) const REFERENCE_MARK: char = '\u{fdd0}';
-/// Precedes the name of a reference that the shell is to split into words.
+/// Marks a variable reference whose value the shell must split into words.
 pub(super) const SPLIT: char = '*';
-/// Keeps a reference from setting a variable that some other service reads.
+/// The prefix of the shell variables that hold references, which avoids clashes with variables that
+/// services read.
 const PREFIX: &str = "REF_";
 
 /// A value that is read when a run starts.
@@ -27,7 +28,7 @@ pub(super) struct Reference {
 pub(super) struct References(pub(super) BTreeMap<String, Reference>);
 
 impl References {
-    /// Adds a reference, and returns the text that stands for it. An empty value stands for itself.
+    /// Registers a reference, and returns its placeholder; an empty value needs none.
     pub(super) fn add(&mut self, reference: Reference) -> String {
         if reference.value.is_empty() {
             return String::new();

@@ -7,7 +7,7 @@ use systems::init::{self, Files, LANGUAGES, Language};
 use systems::secrets::LEAST_BYTES;
 use toml::{Table, Value};
 
-use super::group::{self, Group};
+use super::group::{self, ServiceGroup};
 use super::hosts::Hosts;
 use super::product::Product;
 use super::project::Omissions;
@@ -15,9 +15,9 @@ use super::references::{REFERENCE_MARK, References, is_credential};
 use super::script::Scripts;
 use super::service::Service;
 use super::text::WORD;
-use crate::preflight::clients::blocking_functions;
+use crate::preflight::clients::missing_required_functions;
 
-/// The first of these that a built-in client supports is the workload of the suite.
+/// The candidate workloads for the suite; the first that the built-in client supports is used.
 const WORKLOADS: &[&str] = &["register", "set", "append", "status"];
 
 pub struct Conversion {
@@ -29,17 +29,17 @@ pub struct Conversion {
     pub summary: String,
 }
 
-/// The part of a system that belongs to its client.
-struct Client {
+/// The client's settings, parameters and files in a generated system definition.
+struct ClientDefinition {
     keys: Table,
     params: Table,
     files: Files,
-    /// `None` for a scaffold.
+    /// The workload that the built-in client supports; `None` for a client scaffold.
     workload: Option<&'static str>,
 }
 
 pub(super) fn render(
-    groups: &[Group],
+    groups: &[ServiceGroup],
     hosts: &Hosts,
     references: &References,
     language: Option<&Language>,
@@ -93,7 +93,7 @@ pub(super) fn render(
         is_public,
         &mut omissions,
     );
-    list_fixed_addresses(groups, &scripts.references, references, &mut omissions);
+    note_static_addresses(groups, &scripts.references, references, &mut omissions);
     let summary = render_summary(groups, &omissions);
     let comment: String = summary
         .lines()
@@ -118,7 +118,7 @@ fn render_table(name: &str, entries: Table) -> String {
     }
 }
 
-/// The client port of all servers, or of each.
+/// The value of `port`: one client port if all servers share it, or else a list.
 fn port_setting(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
     let Some(first) = servers.iter().find_map(|server| server.port) else {
         omissions.add(
@@ -138,8 +138,8 @@ fn port_setting(servers: &[Service], omissions: &mut Omissions) -> Option<Value>
 }
 
 /// Renders `start` if there are only servers, or else `[services]` and `[roles]`.
-fn render_services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
-    let mut start = |group: &Group| {
+fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String {
+    let mut start = |group: &ServiceGroup| {
         format!(
             "start = {}\n",
             multiline_string(&scripts.start_script(&group.services))
@@ -179,7 +179,7 @@ fn render_services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
 
 /// `[secrets]` for the credentials that can be masked, and `[environment]` for the other references.
 fn reference_tables(
-    groups: &[Group],
+    groups: &[ServiceGroup],
     used: &BTreeSet<String>,
     references: &References,
     is_public: impl Fn(&str) -> bool,
@@ -216,8 +216,8 @@ fn reference_tables(
 }
 
 /// Lists the references whose values name a node by its static address, which cannot be replaced.
-fn list_fixed_addresses(
-    groups: &[Group],
+fn note_static_addresses(
+    groups: &[ServiceGroup],
     used: &BTreeSet<String>,
     references: &References,
     omissions: &mut Omissions,
@@ -240,12 +240,12 @@ fn list_fixed_addresses(
     }
 }
 
-/// The built-in client, or a scaffold.
+/// Chooses the product's built-in client, or else a client scaffold.
 fn choose_client(
     product: Option<&Product>,
     language: Option<&Language>,
     omissions: &mut Omissions,
-) -> Client {
+) -> ClientDefinition {
     let Some(system) = product
         .filter(|_| language.is_none())
         .and_then(|product| systems::find(product.name))
@@ -255,7 +255,7 @@ fn choose_client(
             "it is a scaffold: adapt it to your system's API (see `schism docs systems`), or observe an application with `[events]`",
         );
         let language = language.unwrap_or(&LANGUAGES[0]);
-        return Client {
+        return ClientDefinition {
             keys: Table::from_iter([("client".to_owned(), language.command().into())]),
             params: Table::new(),
             files: language.files(),
@@ -289,10 +289,11 @@ fn choose_client(
     files.retain(|(name, _)| !name.ends_with(".toml"));
     let can = system.functions().unwrap_or_default();
     let is_supported = |name: &&str| {
-        workloads::find(name).is_some_and(|workload| blocking_functions(&can, workload).is_empty())
+        workloads::find(name)
+            .is_some_and(|workload| missing_required_functions(&can, workload).is_empty())
     };
     let workload = WORKLOADS.iter().copied().find(is_supported);
-    Client {
+    ClientDefinition {
         keys,
         params,
         files,
@@ -300,8 +301,8 @@ fn choose_client(
     }
 }
 
-fn render_summary(groups: &[Group], omissions: &Omissions) -> String {
-    let nodes = |group: &Group| {
+fn render_summary(groups: &[ServiceGroup], omissions: &Omissions) -> String {
+    let nodes = |group: &ServiceGroup| {
         let nodes = group
             .services
             .iter()

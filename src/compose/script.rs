@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Captures;
 
-use super::group::Group;
+use super::group::ServiceGroup;
 use super::references::{REFERENCE_MARK, SPLIT};
 use super::service::Service;
 use super::text::WORD;
@@ -16,13 +16,13 @@ const CONTAINER_GUARD: &str = "command -v entrypoint >/dev/null || { echo 'this 
 
 /// The start scripts of a system, and the files and references that they use.
 pub(super) struct Scripts<'a> {
-    groups: &'a [Group],
+    groups: &'a [ServiceGroup],
     pub(super) files: BTreeMap<String, String>,
     pub(super) references: BTreeSet<String>,
 }
 
 impl<'g> Scripts<'g> {
-    pub(super) fn new(groups: &'g [Group]) -> Scripts<'g> {
+    pub(super) fn new(groups: &'g [ServiceGroup]) -> Scripts<'g> {
         Scripts {
             groups,
             files: BTreeMap::new(),
@@ -37,32 +37,36 @@ impl<'g> Scripts<'g> {
                 .iter()
                 .all(|service| service.environment.get(*name) == Some(*value))
         };
-        script += &self.exports(services[0].environment.iter().filter(is_shared));
+        script += &self.export_lines(services[0].environment.iter().filter(is_shared));
         if services
             .iter()
             .all(|service| service.name == services[0].name)
         {
-            return script + &self.command(&services[0]);
+            return script + &self.launch_script(&services[0]);
         }
         for (number, service) in (1..).zip(services) {
             script += &format!(
                 "{{% {} index == {number} %}}\n",
                 if number == 1 { "if" } else { "elif" }
             );
-            script += &self.exports(service.environment.iter().filter(|entry| !is_shared(entry)));
-            script += &self.command(service);
+            script +=
+                &self.export_lines(service.environment.iter().filter(|entry| !is_shared(entry)));
+            script += &self.launch_script(service);
         }
         script
             + "{% else %}\necho 'the Compose file has no service for {{name}}: lower `nodes`' >&2; exit 1\n{% endif %}\n"
     }
 
-    fn exports<'a>(&mut self, variables: impl Iterator<Item = (&'a String, &'a String)>) -> String {
+    fn export_lines<'a>(
+        &mut self,
+        variables: impl Iterator<Item = (&'a String, &'a String)>,
+    ) -> String {
         variables
             .map(|(name, value)| format!("export {name}=") + &self.shell_word(value) + "\n")
             .collect()
     }
 
-    fn command(&mut self, service: &Service) -> String {
+    fn launch_script(&mut self, service: &Service) -> String {
         let mut script = String::new();
         let mut words: Vec<_> = service
             .argv

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::error::{ComposeError, FLATTEN};
-use super::group::Group;
+use super::group::ServiceGroup;
 use super::product::Product;
 use super::project::Project;
 use super::service::{Service, origin};
 use super::text::WORD;
 use super::yaml::Node;
 
-/// Words in the names of services that do a job and exit, or would fail over behind the client.
+/// Words in the names of services that are not servers: one-off jobs, tools, and Sentinels, which
+/// would fail over without the client's knowledge.
 const HELPER_WORDS: &[&str] = &[
     "init", "setup", "creator", "cli", "client", "backup", "migrate", "sentinel",
 ];
@@ -24,24 +25,27 @@ const HELPER_PROGRAMS: &[&str] = &[
 ];
 const SCRIPT_ENDINGS: &[&str] = &[".py", ".js", ".rb", ".sh", ".jar"];
 
-type Entry = (String, Node);
+type NamedService = (String, Node);
 
 impl Project<'_> {
     /// Groups the services: the servers first, then the roles. `wanted` has the names from
     /// `--service`.
-    pub(super) fn select(
+    pub(super) fn select_groups(
         &mut self,
         root: &Node,
         wanted: &[String],
-    ) -> Result<Vec<Group>, ComposeError> {
+    ) -> Result<Vec<ServiceGroup>, ComposeError> {
         let all = validated_services(root)?;
         let mut groups = Vec::new();
-        let mut others: Vec<&Entry> = all.iter().filter(|entry| !is_helper(entry, all)).collect();
+        let mut others: Vec<&NamedService> = all
+            .iter()
+            .filter(|entry| !is_helper_service(entry, all))
+            .collect();
         if wanted.is_empty() {
             for (name, node) in others {
                 add_to_groups(&mut groups, self.read_service(name, node)?);
             }
-            let servers = likely_servers(&groups).ok_or_else(|| {
+            let servers = guess_server_group(&groups).ok_or_else(|| {
                 ComposeError::new(
                     0,
                     "no service looks like a server: name them with --service",
@@ -54,7 +58,7 @@ impl Project<'_> {
                 servers.extend(self.read_service(name, node)?);
             }
             others.retain(|(name, _)| !wanted.contains(name));
-            let is_used = |groups: &[Group], name: &str| {
+            let is_used = |groups: &[ServiceGroup], name: &str| {
                 let mut all = servers
                     .iter()
                     .chain(groups.iter().flat_map(|group| &group.services));
@@ -64,7 +68,7 @@ impl Project<'_> {
                 let (name, node) = others.remove(at);
                 add_to_groups(&mut groups, self.read_service(name, node)?);
             }
-            groups.insert(0, Group::new(servers));
+            groups.insert(0, ServiceGroup::new(servers));
         }
         let chosen: BTreeSet<&String> = groups
             .iter()
@@ -72,7 +76,7 @@ impl Project<'_> {
             .map(|service| &service.name)
             .collect();
         for entry in all.iter().filter(|(name, _)| !chosen.contains(name)) {
-            self.omissions.add(&entry.0, match is_helper(entry, all) {
+            self.omissions.add(&entry.0, match is_helper_service(entry, all) {
                 true => "the whole service: it looks like a job, a tool or a Sentinel; a job belongs in `setup`",
                 false => "the whole service: the servers of --service do not use it",
             });
@@ -81,7 +85,7 @@ impl Project<'_> {
     }
 }
 
-fn validated_services(root: &Node) -> Result<&[Entry], ComposeError> {
+fn validated_services(root: &Node) -> Result<&[NamedService], ComposeError> {
     let all = root.get("services").map_or(&[][..], Node::entries);
     let extends = all.iter().find_map(|(_, service)| service.get("extends"));
     if let Some(node) = root.get("include").or(extends) {
@@ -99,10 +103,10 @@ fn validated_services(root: &Node) -> Result<&[Entry], ComposeError> {
 }
 
 fn find_named_services<'a>(
-    all: &'a [Entry],
+    all: &'a [NamedService],
     wanted: &[String],
-) -> Result<Vec<&'a Entry>, ComposeError> {
-    let mut chosen: Vec<&Entry> = Vec::new();
+) -> Result<Vec<&'a NamedService>, ComposeError> {
+    let mut chosen: Vec<&NamedService> = Vec::new();
     let error = |why: String| ComposeError::new(0, format!("--service: {why}"));
     for name in wanted {
         let entry = all.iter().find(|(other, _)| other == name).ok_or_else(|| {
@@ -128,9 +132,9 @@ fn find_named_services<'a>(
 }
 
 /// Adds the replicas of a service to the group with the same image and job, or to a new one.
-fn add_to_groups(groups: &mut Vec<Group>, replicas: Vec<Service>) {
+fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
     let service = &replicas[0];
-    let is_alike = |group: &&mut Group| {
+    let is_alike = |group: &&mut ServiceGroup| {
         let other = &group.services[0];
         let has_one_primary = group.product.is_some_and(Product::has_one_primary);
         other.origin == service.origin
@@ -138,7 +142,7 @@ fn add_to_groups(groups: &mut Vec<Group>, replicas: Vec<Service>) {
     };
     match groups.iter_mut().find(is_alike) {
         Some(group) => group.services.extend(replicas),
-        None => groups.push(Group::new(replicas)),
+        None => groups.push(ServiceGroup::new(replicas)),
     }
 }
 
@@ -178,8 +182,8 @@ fn command_identity(service: &Service) -> Vec<&str> {
 
 /// The index of the largest group. Ties go to a group that no other uses, unless that is a single
 /// service and another is a known product.
-fn likely_servers(groups: &[Group]) -> Option<usize> {
-    let rank = |&(_, group): &(usize, &Group)| {
+fn guess_server_group(groups: &[ServiceGroup]) -> Option<usize> {
+    let rank = |&(_, group): &(usize, &ServiceGroup)| {
         let is_unused = !groups.iter().any(|other| other.uses(group));
         let size = group.services.len();
         (
@@ -192,7 +196,7 @@ fn likely_servers(groups: &[Group]) -> Option<usize> {
     Some(groups.iter().enumerate().rev().max_by_key(rank)?.0)
 }
 
-fn is_helper((name, service): &Entry, all: &[Entry]) -> bool {
+fn is_helper_service((name, service): &NamedService, all: &[NamedService]) -> bool {
     let command = ["entrypoint", "command"]
         .into_iter()
         .flat_map(|key| service.items_of(key));

@@ -31,7 +31,7 @@ pub(super) struct Service {
     pub(super) aliases: Vec<String>,
     pub(super) addresses: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
-    /// The whole command, with `entrypoint` for the image's own.
+    /// The full command line. The word `entrypoint` stands for the image's ENTRYPOINT.
     pub(super) argv: Vec<String>,
     /// `argv` with references resolved. It may contain secrets, and must not be written anywhere.
     pub(super) plain_argv: Vec<String>,
@@ -78,7 +78,7 @@ impl Service {
     }
 
     /// The command, variables and files as one text, without comment lines.
-    fn all_settings(&self) -> String {
+    fn searchable_text(&self) -> String {
         let variables = self
             .environment
             .iter()
@@ -96,8 +96,9 @@ impl Service {
     }
 }
 
-/// Why a key is not carried over; `None` if it is, or if it is reported entry by entry.
-fn why_omitted(key: &str, service: &Node) -> Option<&'static str> {
+/// Why a service key is not converted; `None` if it is converted, or if its entries are reported
+/// individually.
+fn omission_reason(key: &str, service: &Node) -> Option<&'static str> {
     let has = |key| service.get(key).is_some();
     Some(match key {
         "image" | "command" | "environment" | "env_file" | "volumes" | "hostname"
@@ -120,14 +121,14 @@ fn why_omitted(key: &str, service: &Node) -> Option<&'static str> {
 }
 
 impl Project<'_> {
-    /// One copy of the service for each of its replicas.
+    /// Reads a Compose service, and returns one copy for each replica.
     pub(super) fn read_service(
         &mut self,
         name: &str,
         node: &Node,
     ) -> Result<Vec<Service>, ComposeError> {
         for (key, _) in node.entries() {
-            if let Some(why) = why_omitted(key, node) {
+            if let Some(why) = omission_reason(key, node) {
                 self.omissions.add(name, format!("`{key}`: {why}"));
             }
         }
@@ -190,12 +191,15 @@ impl Project<'_> {
                 .chain(node.items_of("expose"))
                 .find_map(container_port),
         };
-        service.settings = self.variables.references.resolve(&service.all_settings());
-        self.list_credentials(&service);
-        Ok(vec![service; replicas(node)?])
+        service.settings = self
+            .variables
+            .references
+            .resolve(&service.searchable_text());
+        self.note_plaintext_credentials(&service);
+        Ok(vec![service; replica_count(node)?])
     }
 
-    /// `NAME.NETWORK`, with and without the project's prefix.
+    /// The network-qualified host names `ALIAS.NETWORK`, with and without the project's prefix.
     fn qualified_names(&self, aliases: &[String], node: &Node) -> Vec<String> {
         let networks = keys_or_items(node, "networks")
             .into_iter()
@@ -210,8 +214,8 @@ impl Project<'_> {
             .collect()
     }
 
-    /// Lists the credentials that the Compose file or a mounted file spells out.
-    fn list_credentials(&mut self, service: &Service) {
+    /// Notes the plaintext credentials in the Compose file or a mounted file.
+    fn note_plaintext_credentials(&mut self, service: &Service) {
         for (name, value) in service.settings() {
             let is_shell_variable = value.trim_start_matches(['"', ' ']).starts_with('$');
             if is_credential(name, value.trim()) && !is_shell_variable {
@@ -275,14 +279,14 @@ impl Project<'_> {
             if path.exists() || file.text_of("required") != Some("false") {
                 environment.extend(
                     self.variables
-                        .refer_to_file(&path)
+                        .env_file_references(&path)
                         .map_err(|why| file.error(why))?,
                 );
             }
         }
         for (name, value) in node
             .get("environment")
-            .map(assignments)
+            .map(parse_environment)
             .transpose()?
             .unwrap_or_default()
         {
@@ -368,8 +372,8 @@ impl Project<'_> {
     }
 }
 
-/// Variables in the mapping or the list syntax. One without a value is inherited.
-fn assignments(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeError> {
+/// Parses `environment` in mapping or list syntax. A variable without a value is inherited.
+fn parse_environment(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeError> {
     match &node.value {
         Value::Map(entries) => entries
             .iter()
@@ -426,7 +430,7 @@ fn container_port(port: &Node) -> Option<u16> {
         .ok()
 }
 
-fn replicas(service: &Node) -> Result<usize, ComposeError> {
+fn replica_count(service: &Node) -> Result<usize, ComposeError> {
     let Some(count) = service
         .get("scale")
         .or_else(|| service.get("deploy")?.get("replicas"))

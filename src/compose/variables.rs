@@ -11,7 +11,7 @@ const NESTING_MAX: usize = 32;
 /// Variables that are substituted at conversion time, because a later run would see other values.
 const LITERAL: &[&str] = &["COMPOSE_PROJECT_NAME", "PWD", "HOME"];
 
-/// The variables of the process environment, and then those of environment files.
+/// The variables for interpolation. The process environment overrides environment files.
 #[derive(Default)]
 pub(super) struct Variables {
     from_files: BTreeMap<String, String>,
@@ -43,17 +43,17 @@ pub fn value_in_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
 }
 
 /// The command that prints a variable of environment files.
-fn file_command<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
+fn env_file_command<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
     let files = files.map(|file| systems::quote(&file.to_string_lossy()));
     let words: Vec<String> = std::iter::once(systems::quote(name)).chain(files).collect();
     format!(r#""$SCHISM" env-file {}"#, words.join(" "))
 }
 
 pub(super) fn is_shell_name(name: &str) -> bool {
-    !name.is_empty() && split_name(name).1.is_empty()
+    !name.is_empty() && split_variable_name(name).1.is_empty()
 }
 
-fn split_name(text: &str) -> (&str, &str) {
+fn split_variable_name(text: &str) -> (&str, &str) {
     match text.starts_with(|c: char| c.is_ascii_digit()) {
         true => ("", text),
         false => text.split_at(
@@ -105,7 +105,7 @@ impl Variables {
         if in_file.is_some() {
             command += &format!(
                 " || {}",
-                file_command(name, self.project_file.as_deref().into_iter())
+                env_file_command(name, self.project_file.as_deref().into_iter())
             );
         }
         let variable = name.to_owned();
@@ -117,13 +117,16 @@ impl Variables {
     }
 
     /// The entries of a service's `env_file`, as references.
-    pub(super) fn refer_to_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
+    pub(super) fn env_file_references(
+        &mut self,
+        path: &Path,
+    ) -> Result<Vec<(String, String)>, String> {
         self.is_referring = false;
         let entries = self.read_file(path);
         self.is_referring = true;
         let project_file = self.project_file.as_deref().filter(|file| *file != path);
         let refer = |(variable, value): (String, String)| {
-            let command = file_command(&variable, project_file.into_iter().chain([path]));
+            let command = env_file_command(&variable, project_file.into_iter().chain([path]));
             (
                 variable.clone(),
                 self.references.add(Reference {
@@ -140,7 +143,7 @@ impl Variables {
         let mut expanded = String::new();
         while let Some((before, rest)) = text.split_once('$') {
             expanded += before;
-            let (value, rest) = match (rest.strip_prefix('{'), split_name(rest)) {
+            let (value, rest) = match (rest.strip_prefix('{'), split_variable_name(rest)) {
                 (Some(rest), _) => {
                     let (expression, rest) = split_braced(rest)?;
                     (self.evaluate(expression)?, rest)
@@ -155,7 +158,7 @@ impl Variables {
     }
 
     fn evaluate(&mut self, expression: &str) -> Result<String, String> {
-        let (name, rest) = split_name(expression);
+        let (name, rest) = split_variable_name(expression);
         let value = self
             .get(name)
             .filter(|value| !(value.is_empty() && rest.starts_with(':')));
@@ -195,7 +198,7 @@ impl Variables {
                 continue;
             };
             let value = self
-                .file_value(value)
+                .parse_env_value(value)
                 .map_err(|why| format!("{}:{number}: {why}", path.display()))?;
             let name = name.trim().to_owned();
             self.from_files.insert(name.clone(), value.clone());
@@ -205,7 +208,7 @@ impl Variables {
         Ok(entries)
     }
 
-    fn file_value(&mut self, text: &str) -> Result<String, String> {
+    fn parse_env_value(&mut self, text: &str) -> Result<String, String> {
         let mut chars = text.trim_start().chars();
         let Some(quote @ ('"' | '\'')) = chars.next() else {
             return self.expand(text.split(" #").next().unwrap_or(text).trim());

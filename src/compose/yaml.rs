@@ -8,7 +8,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use super::error::{ComposeError, FLATTEN};
 
 const DEPTH_MAX: usize = 64;
-/// Nested aliases can expand exponentially.
+/// The maximum number of YAML nodes; nested aliases can expand exponentially.
 const NODES_MAX: usize = 200_000;
 
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ impl Node {
         }
     }
 
-    /// The items of a list; any other node is a list of itself.
+    /// The items of a list. Any other node counts as a single-item list.
     pub(super) fn items(&self) -> &[Node] {
         match &self.value {
             Value::List(items) => items,
@@ -72,7 +72,7 @@ pub(super) fn parse(
     source: &str,
     expand: &mut dyn FnMut(&str) -> Result<String, String>,
 ) -> Result<Node, ComposeError> {
-    let mut builder = Builder {
+    let mut builder = TreeBuilder {
         parser: Parser::new_from_str(source),
         anchors: BTreeMap::new(),
         nodes: 0,
@@ -125,14 +125,14 @@ pub(super) fn expand_values(
     Ok(())
 }
 
-struct Builder<'a> {
+struct TreeBuilder<'a> {
     parser: Parser<'a, StrInput<'a>>,
     /// Each anchored node with its size.
     anchors: BTreeMap<usize, (Node, usize)>,
     nodes: usize,
 }
 
-impl Builder<'_> {
+impl TreeBuilder<'_> {
     /// The next node, or `None` at the end of a collection or the file.
     fn next_node(&mut self, depth: usize) -> Result<Option<Node>, ComposeError> {
         let Some(next) = self.parser.next() else {

@@ -61,7 +61,7 @@ pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<
         let nodes = cluster
             .nodes()
             .iter()
-            .map(|node| prepare(node, action, Some("data")));
+            .map(|node| prepare_node(node, action, Some("data")));
         reasons.push(
             futures_util::future::try_join_all(nodes)
                 .await
@@ -75,7 +75,7 @@ pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<
 }
 
 /// Sets a node up for an action, before its services start.
-pub async fn prepare(
+pub async fn prepare_node(
     node: &Node,
     action: &Action,
     data_dir: Option<&str>,

@@ -33,7 +33,7 @@ type ClientKey = (String, Option<PathBuf>, String);
 
 /// Checks the clients of a suite without a cluster. With `may_start`, clients of the local backend
 /// are started for their handshake, unless a built-in definition lists their functions.
-pub async fn review(suite: &Suite, may_start: bool) -> ClientReview {
+pub async fn check_clients(suite: &Suite, may_start: bool) -> ClientReview {
     let mut review = ClientReview {
         may_start,
         ..ClientReview::default()
@@ -47,7 +47,7 @@ pub async fn review(suite: &Suite, may_start: bool) -> ClientReview {
                 .errors
                 .extend(check_system_functions(suite, cell, &can));
         }
-        if cell.has_vault()
+        if cell.has_resource()
             && !cell.resource.is_built_in()
             && let Some(can) = review
                 .supported_functions(cell, &cell.resource, &cell.resource_params)
@@ -108,7 +108,8 @@ impl ClientReview {
     }
 }
 
-/// An error if the resource's client, which supports `can`, lacks a function that holders need.
+/// An error if the protected resource's client lacks a function that lock holders need. `can` lists
+/// the client's functions.
 pub(super) fn check_resource_functions(
     suite: &Suite,
     cell: &Cell,
@@ -125,7 +126,8 @@ pub(super) fn check_resource_functions(
     (!missing.is_empty()).then(|| suite.error_at(cell, Setting::Resource, &message))
 }
 
-/// Errors for the functions that a cell needs and the system's client, which supports `can`, lacks.
+/// Errors for the functions that a cell needs and its client lacks. `can` lists the client's
+/// functions.
 pub(super) fn check_system_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Vec<SpecError> {
     let mut errors = Vec::from_iter(check_workload_functions(suite, cell, can));
     let roster = cell.roster();
@@ -146,7 +148,7 @@ pub(super) fn check_system_functions(suite: &Suite, cell: &Cell, can: &[String])
 
 fn check_workload_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
     let (workload, params, name) = (cell.workload, &cell.workload_params, cell.system.name());
-    let missing = missing_for_workload(can, workload, params);
+    let missing = missing_workload_functions(can, workload, params);
     if missing.is_empty() {
         return None;
     }
@@ -174,7 +176,7 @@ fn check_workload_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Optio
 }
 
 /// The functions of a workload that are not in `can`.
-fn missing_for_workload(
+fn missing_workload_functions(
     can: &[String],
     workload: &dyn Workload,
     params: &Params,
@@ -190,13 +192,13 @@ fn missing_for_workload(
     missing_functions(can, needed, workload.vault(params).is_some())
 }
 
-/// The missing functions that keep a client from running a workload, even with one parameter
-/// changed.
-pub fn blocking_functions(can: &[String], workload: &dyn Workload) -> Vec<&'static str> {
+/// The functions that a workload needs and the client lacks; empty if changing one parameter avoids
+/// them all.
+pub fn missing_required_functions(can: &[String], workload: &dyn Workload) -> Vec<&'static str> {
     let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
     match find_param_workaround(can, workload, &defaults) {
         Some(_) => Vec::new(),
-        None => missing_for_workload(can, workload, &defaults),
+        None => missing_workload_functions(can, workload, &defaults),
     }
 }
 
@@ -204,7 +206,7 @@ pub fn blocking_functions(can: &[String], workload: &dyn Workload) -> Vec<&'stat
 fn supported_workloads(can: &[String]) -> Vec<String> {
     let describe = |workload: &dyn Workload| {
         let defaults = Params::resolve(workload.params(), []).ok()?;
-        if missing_for_workload(can, workload, &defaults).is_empty() {
+        if missing_workload_functions(can, workload, &defaults).is_empty() {
             return Some(workload.name().to_owned());
         }
         let (param, value) = find_param_workaround(can, workload, &defaults)?;
@@ -213,7 +215,7 @@ fn supported_workloads(can: &[String]) -> Vec<String> {
     workloads::driven().filter_map(describe).collect()
 }
 
-/// A parameter and a value with which the workload needs only functions in `can`.
+/// Finds a parameter value with which the workload needs only the client functions in `can`.
 fn find_param_workaround(
     can: &[String],
     workload: &dyn Workload,
@@ -224,7 +226,7 @@ fn find_param_workaround(
             let changed = Params::from_iter([(param.name.to_owned(), value.clone())]);
             let changed = params.merged(&changed);
             workload.validate(&changed).is_ok()
-                && missing_for_workload(can, workload, &changed).is_empty()
+                && missing_workload_functions(can, workload, &changed).is_empty()
         };
         Some((
             param.name,
@@ -257,14 +259,14 @@ mod tests {
              workload-params = {{ {params} }}"
         );
         let suite = crate::suite::parse("s.toml", &source).unwrap();
-        let errors = review(&suite, false).await.errors.into_iter();
+        let errors = check_clients(&suite, false).await.errors.into_iter();
         errors
             .map(|error| (error.place().0, error.help.unwrap()))
             .collect()
     }
 
     #[tokio::test]
-    async fn a_missing_workload_is_refused_with_the_supported_ones() {
+    async fn unsupported_workload_error_lists_the_supported_ones() {
         let help = "workloads that postgres supports: append, wr, bank";
         assert_eq!(
             review_errors("postgres", "lock", "").await,

@@ -15,22 +15,23 @@ use super::error::StageError;
 use super::identify::SystemFacts;
 use super::journal::Journal;
 use super::{clients, deploy, observe};
-use crate::attach::target::Attach;
+use crate::attach::target::AttachedCluster;
 use crate::attach::{Service, inspect, quote};
 use crate::suite::Cell;
 
 const CHECK_EVERY: Duration = Duration::from_millis(200);
-/// The connection to a lost agent stays open while its host restores itself.
+/// The timeout for an agent's response. The connection to a lost agent stays open while its host
+/// restores the services.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 const UNCHECKED_HISTORY: &str = "history.unchecked.jsonl";
 const DELETE_TIMEOUT_MS: u64 = 5_000;
 /// How long the hosts try to remove the run's keys.
 const CLEANUP_WITHIN: Duration = Duration::from_secs(60);
-/// Longer than the sum of the time limits on the host.
+/// The timeout for detaching, which exceeds the sum of the timeouts of the steps on the host.
 const DETACH_WITHIN: Duration = Duration::from_secs(300);
 
-fn servers<'a>(
-    attach: &'a Attach,
+fn attached_servers<'a>(
+    attach: &'a AttachedCluster,
     cluster: &'a Cluster,
 ) -> impl Iterator<Item = (&'a Node, &'a Vec<Service>)> {
     attach
@@ -66,11 +67,11 @@ pub(super) async fn attach(
     let Some(attach) = cell.attach.clone() else {
         return Ok(hello);
     };
-    let prefix = attach.fresh_prefix();
+    let prefix = attach.fresh_key_prefix();
     journal.notes.push(format!("attached to running services with the key prefix {prefix}; a replay needs `--machines` and `--attach`"));
     hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
     let secrets = cell.system.secrets();
-    for (node, services) in servers(&attach, cluster) {
+    for (node, services) in attached_servers(&attach, cluster) {
         let attachment = Attachment {
             services: services.iter().map(Service::control).collect(),
             cleanup: ShellCommand {
@@ -98,14 +99,14 @@ pub(super) async fn attach(
 }
 
 /// Reads the version and the digests of the main processes on the first server.
-pub(super) async fn identify(
+pub(super) async fn read_version(
     cell: &Cell,
-    attach: &Attach,
+    attach: &AttachedCluster,
     cluster: &Cluster,
     facts: &mut SystemFacts,
     journal: &mut Journal,
 ) {
-    let Some((node, services)) = servers(attach, cluster).next() else {
+    let Some((node, services)) = attached_servers(attach, cluster).next() else {
         return;
     };
     let exe = deploy::executable_on(cluster).unwrap_or_default();
@@ -143,9 +144,10 @@ pub(super) async fn identify(
     }
 }
 
-/// A host that loses the controller deletes the run's keys, which clients on other hosts see as
-/// lost data. A history is therefore checked only if every server's agent outlived it.
-fn set_history_aside(run: &RunContext, lost: &cluster::Error, journal: &mut Journal) {
+/// Renames the history so that it is not checked, after a server's agent was lost. A host that
+/// loses the controller deletes the run's keys, which clients on other hosts would see as lost
+/// data.
+fn exclude_history_from_checking(run: &RunContext, lost: &cluster::Error, journal: &mut Journal) {
     if !run.history_path().exists() {
         return;
     }
@@ -166,11 +168,11 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
     let Some(attach) = cell.attach.clone() else {
         return;
     };
-    journal.announce("detach");
+    journal.announce_stage("detach");
     let was_halted = attach.halted.get().is_some();
-    let checks = check_services(&attach, cluster).await;
+    let checks = service_errors(&attach, cluster).await;
     if let Some(lost) = checks.iter().find(|error| error.refusal().is_none()) {
-        set_history_aside(run, lost, journal);
+        exclude_history_from_checking(run, lost, journal);
     }
     let interference = checks
         .first()
@@ -194,7 +196,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
         )
         .await;
         let detached = join_all(
-            servers(&attach, cluster)
+            attached_servers(&attach, cluster)
                 .map(|(node, _)| node.detach())
                 .collect::<Vec<_>>(),
         )
@@ -228,7 +230,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
 
 /// Waits until the health command fails, or a service exits or starts without a fault.
 pub(super) async fn wait_for_interference(
-    attach: Option<Arc<Attach>>,
+    attach: Option<Arc<AttachedCluster>>,
     cluster: &Cluster,
 ) -> StageError {
     let Some(attach) = attach else {
@@ -237,7 +239,7 @@ pub(super) async fn wait_for_interference(
     let interference = async {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if let Some(error) = check_services(&attach, cluster).await.first() {
+            if let Some(error) = service_errors(&attach, cluster).await.first() {
                 return error.to_string();
             }
         }
@@ -249,9 +251,10 @@ pub(super) async fn wait_for_interference(
     StageError::Attached(attach.halted.get_or_init(|| why).clone())
 }
 
-/// The errors of the servers that report interference or do not respond.
-async fn check_services(attach: &Attach, cluster: &Cluster) -> Vec<cluster::Error> {
-    let checks: Vec<_> = servers(attach, cluster)
+/// The errors of the servers that do not respond, or whose services exited or started without a
+/// fault.
+async fn service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<cluster::Error> {
+    let checks: Vec<_> = attached_servers(attach, cluster)
         .map(|(node, _)| check_node(node))
         .collect();
     join_all(checks)

@@ -67,7 +67,7 @@ impl ClientSession {
         &self.connection.hello
     }
 
-    pub fn can(&self, function: &str) -> bool {
+    pub fn supports(&self, function: &str) -> bool {
         self.connection.hello.can.iter().any(|can| can == function)
     }
 

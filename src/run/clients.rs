@@ -27,7 +27,7 @@ pub struct Clients {
     pub links: Vec<ClientLink>,
     /// The clients' output, with their index in `links`.
     pub incoming: mpsc::Receiver<(usize, FromClient)>,
-    /// Restart the clients after a fault has killed them.
+    /// The launchers that restart clients after a fault has killed them.
     pub launchers: Launchers,
 }
 
@@ -79,7 +79,7 @@ pub enum ClientError {
     /// The client lacks functions that the workload needs.
     #[error("the client `{client}` does not support: {}", .missing.join(", "))]
     MissingFunctions {
-        /// The name in its handshake response.
+        /// The client's name from its handshake response.
         client: String,
         missing: Vec<String>,
     },

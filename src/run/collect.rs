@@ -38,14 +38,14 @@ pub(super) async fn collect(
     } = recording;
     if let Some(application) = &mut application {
         let stopped = driver
-            .record_while(application.stop(&run.cell, journal.interrupted))
+            .record_during(application.stop(&run.cell, journal.interrupted))
             .await;
         journal.record_result("events", &stopped);
     }
-    shared.system.stop_watching();
-    journal.announce("logs");
+    shared.system.stop_observers();
+    journal.announce_stage("logs");
     let logs = driver
-        .record_while(logs::scan(
+        .record_during(logs::scan(
             shared.cluster,
             &run.cell,
             &run.layout,
@@ -55,14 +55,14 @@ pub(super) async fn collect(
         ))
         .await;
     journal.record_result("logs", &logs);
-    let host_health = driver.record_while(host_monitor.finish()).await;
+    let host_health = driver.record_during(host_monitor.finish()).await;
     for event in healed.events.deferred {
         driver.record_external(event);
     }
     let (recorder, stats) = driver.finish();
     let resource = shared
         .exits
-        .check_resource(healed.events.killed_resources)
+        .check_resource_exits(healed.events.killed_resources)
         .map_err(failure_of("drive"));
     let closed = close_history(run, recorder, &stats, host_health.disk_was_full, journal);
     let is_truncated = matches!(closed, Err(CloseError::Truncated(_)));

@@ -35,7 +35,7 @@ pub(super) async fn conclude(
         journal.notes.push(error.to_string());
     }
     let history = read_history(run, &mut journal);
-    journal.announce("check");
+    journal.announce_stage("check");
     journal.restart_clock();
     let properties = match &history {
         Some(history) => check_history(run, history, collected.is_truncated, &mut journal).await,
@@ -130,8 +130,8 @@ fn read_history(run: &RunContext, journal: &mut Journal) -> Option<Arc<History>>
     }
 }
 
-/// Notes the violation that stopped the workload early. If the full history does not confirm it,
-/// the run fails: it was too short for a pass.
+/// Notes the violation that stopped the workload early. If the full history does not confirm the
+/// violation, the run is a harness failure, because it was too short to pass.
 fn explain_early_stop(run: &RunContext, properties: &[Property], journal: &mut Journal) {
     let Some(name) = journal.stopped_by else {
         return;
@@ -164,7 +164,7 @@ fn describe_environment(
     facts.chain(image).collect()
 }
 
-/// Writes the drawn plan with its resolved targets, and returns its text.
+/// Writes `plan.toml` with the resolved fault targets, and returns its text.
 fn write_plan(run: &RunContext, faults: &[FaultOutcome], journal: &mut Journal) -> String {
     let plan = run.dir.join("plan.toml");
     let hits = faults.iter().map(|fault| fault.resolved.as_str());
@@ -196,12 +196,12 @@ async fn check_history(
     if is_truncated {
         properties.iter_mut().for_each(downgrade_if_truncated);
     }
-    record_host_kill(&properties, journal);
+    fail_if_host_killed_server(&properties, journal);
     properties
 }
 
 /// Records a harness failure if a host problem killed a server.
-fn record_host_kill(properties: &[Property], journal: &mut Journal) {
+fn fail_if_host_killed_server(properties: &[Property], journal: &mut Journal) {
     let crash = properties.iter().find(|property| property.name == "crash");
     if let Some(Verdict::Unknown(Reason::Host(why))) = crash.map(|crash| &crash.checked.verdict) {
         journal.record_failure("system", why.clone());
@@ -251,7 +251,8 @@ fn unchecked_properties(reason: Reason) -> Vec<Property> {
     }]
 }
 
-/// Turns a violation in a truncated history into `unknown`, if later events could have excused it.
+/// Downgrades a violation in a truncated history to `unknown`, if the missing events could have
+/// made the history valid.
 fn downgrade_if_truncated(property: &mut Property) {
     let laws = checkers::find(&property.name).map_or(&[][..], |checker| checker.laws());
     if let Some(counterexample) = &property.checked.counterexample
@@ -274,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn truncated_history_keeps_only_lasting_violations() {
+    fn truncated_history_keeps_only_irrevocable_violations() {
         let check = |name: &str| {
             let counterexample = Counterexample {
                 summary: "s".to_owned(),

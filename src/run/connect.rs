@@ -20,7 +20,7 @@ pub(super) async fn connect_clients(
     system: &RunningSystem,
     journal: &mut Journal,
 ) -> Result<Clients, Abort> {
-    journal.announce("clients");
+    journal.announce_stage("clients");
     let started = start_clients(run, cluster, &system.client_script, &system.hello).await;
     let clients = started.map_err(failure_of("clients"))?;
     journal.record_success("clients");

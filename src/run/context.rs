@@ -27,8 +27,8 @@ pub struct RunSpec {
 pub(super) struct RunContext {
     /// The cell as the suite defines it, before random faults are drawn.
     pub suite_cell: Cell,
-    /// The cell with its plan drawn. Stages adapt it to the system's version, the granted lease and
-    /// the observed operations.
+    /// The cell with its random faults drawn. Stages adapt it to the system's version, the granted
+    /// lease and the observed operations.
     pub cell: Cell,
     pub layout: Layout,
     pub dir: PathBuf,

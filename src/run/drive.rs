@@ -30,7 +30,7 @@ use workloads::{Driver as Script, Step};
 use super::clients::{ClientLink, FromClient};
 use super::recorder::Recorder;
 use barrier::Release;
-pub use barrier::{Barrier, Steps};
+pub use barrier::{Barrier, BarrierSteps};
 pub use interceptor::{Delivery, Interceptor};
 use pause::{Pause, PauseEvent};
 
@@ -41,7 +41,7 @@ const RESPONSE_SLACK: u64 = 500_000_000;
 const DEAD_CLIENT_DELAY: u64 = 100_000_000;
 /// The longest that the driver sleeps without checking its clock, in nanoseconds.
 const TICK_NS: u64 = 20_000_000;
-/// How long late replies are awaited when nothing else is open.
+/// How long to wait for late replies once no other operation is open, in nanoseconds.
 const LATE_WITHIN: u64 = 2_000_000_000;
 
 /// Counts, protocol errors and the final state of a driver.
@@ -95,7 +95,7 @@ struct PendingOp {
     process: u64,
     op: Invocation,
     deadline: u64,
-    /// The barrier that the operation has yet to pass.
+    /// The barrier at which the operation must still wait for its client to be paused.
     barrier: Option<Box<Barrier>>,
     /// The server and consensus group that the reply names.
     served_by: ServedBy,
@@ -115,7 +115,7 @@ pub struct Setup {
     /// The timeout of one operation, in nanoseconds.
     pub op_timeout: u64,
     pub interceptor: Option<Box<dyn Interceptor>>,
-    /// Receives the number of successful operations.
+    /// A shared counter of successful operations, which the driver updates.
     pub ok: Arc<AtomicU64>,
 }
 
@@ -169,9 +169,9 @@ impl Driver {
         let mut script = Script::new(generator, self.threads.len());
         while !self.is_cancelled(cancel) {
             self.expire_operations(Some(&mut script));
-            let wake = self.invoke_due(&mut script);
-            self.send();
-            self.recorder.tick();
+            let wake = self.invoke_due_operations(&mut script);
+            self.flush_requests();
+            self.recorder.flush_if_due();
             let Some(wake) = wake else { break };
             let wake = wake
                 .min(self.next_deadline())
@@ -193,15 +193,15 @@ impl Driver {
             }
         }
         for index in 0..self.threads.len() {
-            self.release(index, Release::Abandoned);
+            self.release_barrier(index, Release::Abandoned);
         }
         self.stats.generated_until_ns = self.clock.now();
     }
 
     /// Waits until every open operation has a reply or has timed out. Faults must be healed.
     pub async fn drain(&mut self, cancel: &watch::Receiver<bool>) {
-        self.resume(|_| true);
-        self.send();
+        self.resume_clients(|_| true);
+        self.flush_requests();
         while !self.is_cancelled(cancel) {
             self.expire_operations(None);
             let late_until = self
@@ -212,7 +212,7 @@ impl Driver {
             if self.open == 0 && Some(self.clock.now()) > late_until {
                 return;
             }
-            self.record_while(tokio::time::sleep(Duration::from_millis(2)))
+            self.record_during(tokio::time::sleep(Duration::from_millis(2)))
                 .await;
         }
     }
@@ -229,7 +229,7 @@ impl Driver {
     }
 
     /// Records events and replies until `until` completes, and returns its output.
-    pub async fn record_while<T>(&mut self, until: impl Future<Output = T>) -> T {
+    pub async fn record_during<T>(&mut self, until: impl Future<Output = T>) -> T {
         tokio::pin!(until);
         loop {
             tokio::select! {
@@ -242,10 +242,10 @@ impl Driver {
                     while let Ok(event) = self.external.try_recv() {
                         self.record_external(event);
                     }
-                    self.recorder.tick();
+                    self.recorder.flush_if_due();
                     return result;
                 },
-                () = tokio::time::sleep(Duration::from_nanos(TICK_NS)) => self.recorder.tick(),
+                () = tokio::time::sleep(Duration::from_nanos(TICK_NS)) => self.recorder.flush_if_due(),
             }
         }
     }
@@ -278,7 +278,7 @@ impl Driver {
 
     /// Invokes all due operations. Returns when to poll the generator again, or `None` if it has
     /// finished.
-    fn invoke_due(&mut self, script: &mut Script) -> Option<u64> {
+    fn invoke_due_operations(&mut self, script: &mut Script) -> Option<u64> {
         loop {
             match script.step(self.clock.now()) {
                 Step::Invoke(op) => self.invoke(op, script),
@@ -330,12 +330,12 @@ impl Driver {
         match delivery {
             _ if link.is_dead => {}
             Delivery::AtBarrier(barrier) => self.run_to_barrier(index, barrier),
-            Delivery::Normal | Delivery::Targeted => self.dispatch(index, f, now),
+            Delivery::Normal | Delivery::Targeted => self.queue_request(index, f, now),
         }
     }
 
     /// Queues a request for a thread's open operation, and starts its timeout.
-    fn dispatch(&mut self, index: usize, f: &str, now: u64) {
+    fn queue_request(&mut self, index: usize, f: &str, now: u64) {
         let client = self.threads[index].client;
         let deadline = self.deadline(client, now);
         let id = self.issued * self.threads.len() as u64 + index as u64;
@@ -368,7 +368,7 @@ impl Driver {
         }
     }
 
-    fn send(&mut self) {
+    fn flush_requests(&mut self) {
         self.clients.iter_mut().for_each(ClientLink::send);
     }
 
@@ -395,7 +395,7 @@ impl Driver {
             {
                 if self.clients[self.threads[index].client].is_dead {
                     self.fail_unsent(index, script.as_deref_mut());
-                } else if self.release(index, Release::Abandoned).is_none() {
+                } else if self.release_barrier(index, Release::Abandoned).is_none() {
                     self.time_out(index, "no answer", script.as_deref_mut());
                 }
             }
@@ -429,14 +429,14 @@ impl Driver {
                     pause::record_barrier(&mut event.value, is_at_barrier);
                 }
             }
-            Some(PauseEvent::End { fault }) => self.resume(|other| other == fault),
+            Some(PauseEvent::End { fault }) => self.resume_clients(|other| other == fault),
             None => {}
         }
         self.recorder.record(&mut event);
     }
 
-    /// Suspends the timeouts of the paused clients and opens their barriers. If the pause had to
-    /// begin at a barrier, returns whether it did.
+    /// Suspends the timeouts of the paused clients, and releases their operations from barriers. If
+    /// a paused client requires a barrier, returns whether its operation was waiting at one.
     fn begin_pause(&mut self, pause: &Pause) -> Option<bool> {
         let mut met_barrier = None;
         for node in &pause.nodes {
@@ -451,7 +451,7 @@ impl Driver {
             };
             let mut is_at_barrier = met_barrier.unwrap_or(pause.is_at_barrier);
             for index in self.threads_of(client) {
-                is_at_barrier |= self.release(index, why) == Some(Release::Paused);
+                is_at_barrier |= self.release_barrier(index, why) == Some(Release::Paused);
             }
             if let Some(interceptor) = &self.interceptor
                 && why == Release::Paused
@@ -467,8 +467,8 @@ impl Driver {
         (client..self.threads.len()).step_by(self.clients.len())
     }
 
-    /// Restarts the timeouts of the clients whose pause is over.
-    fn resume(&mut self, is_over: impl Fn(u64) -> bool) {
+    /// Restarts the operation timeouts of the clients whose pausing fault satisfies `is_over`.
+    fn resume_clients(&mut self, is_over: impl Fn(u64) -> bool) {
         for client in 0..self.clients.len() {
             if self.paused_by[client].is_some_and(&is_over) {
                 self.set_paused(client, None);
@@ -489,7 +489,7 @@ impl Driver {
     }
 }
 
-/// The report to the generator about one of its operations.
+/// Builds the update that tells the generator an operation's outcome.
 fn generator_update(op: &Invocation, time: u64, outcome: Outcome) -> Update<'_> {
     Update {
         time,

@@ -16,7 +16,7 @@ use super::supervisor::Supervisor;
 #[derive(Clone, Default)]
 pub struct Exits(Arc<Mutex<ExitsState>>, Supervisor);
 
-/// The observer event for an exit that the service's `restart` lists.
+/// The name of the observer event for an exit that the service's `restart` setting allows.
 pub const EXPECTED_EXIT: &str = "expected-exit";
 
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl ExitsState {
         here.is_some_and(|names| names.contains(&exited.service))
     }
 
-    fn record(&self, f: &str, exited: &ExitRecord) {
+    fn record_exit(&self, f: &str, exited: &ExitRecord) {
         if let Some((_, sink)) = self.recorded.as_ref().filter(|_| self.is_watched(exited)) {
             let value = json!({ "service": exited.service, "how": exited.how });
             // The recorder is gone when the run is being torn down.
@@ -70,23 +70,23 @@ impl Exits {
     fn handle_exit(&self, exited: ExitRecord, pid: i32) {
         let Ok(mut state) = self.0.lock() else { return };
         if state.removed.contains(&exited.node) && !history::is_crash_signal(&exited.how) {
-            state.record("stop", &exited);
+            state.record_exit("stop", &exited);
         } else if self.supervisor().restart_if_expected(
             &exited.node,
             &exited.service,
             pid,
             &exited.how,
         ) {
-            state.record(EXPECTED_EXIT, &exited);
+            state.record_exit(EXPECTED_EXIT, &exited);
         } else {
-            state.record("exit", &exited);
+            state.record_exit("exit", &exited);
             state.unexpected.push(exited);
         }
     }
 
     /// Starts recording the exits of these programs. First records a `start` for each, and the
     /// exits that have already happened.
-    pub fn report_to(&self, sink: mpsc::UnboundedSender<Event>, programs: Programs) {
+    pub fn start_recording(&self, sink: mpsc::UnboundedSender<Event>, programs: Programs) {
         let Ok(mut state) = self.0.lock() else { return };
         for (node, names) in &programs {
             for name in names {
@@ -95,17 +95,18 @@ impl Exits {
         }
         state.recorded = Some((programs, sink));
         for exited in &state.unexpected {
-            state.record("exit", exited);
+            state.record_exit("exit", exited);
         }
     }
 
     /// Checks that services of the protected resource exited only when a fault killed them.
-    /// `killed` names a service once for each such fault.
-    pub fn check_resource(&self, mut killed: Vec<String>) -> Result<(), StageError> {
+    /// `killed` lists a service once for each fault that killed it.
+    pub fn check_resource_exits(&self, mut killed: Vec<String>) -> Result<(), StageError> {
         let Ok(state) = self.0.lock() else {
             return Ok(());
         };
-        let is_ours = |exited: &&ExitRecord| !is_helper(exited) && !state.is_watched(exited);
+        let is_ours =
+            |exited: &&ExitRecord| !is_harness_service(exited) && !state.is_watched(exited);
         let is_unplanned = |exited: &&ExitRecord| {
             let fault = killed.iter().position(|service| *service == exited.service);
             fault.map(|at| killed.swap_remove(at)).is_none()
@@ -142,13 +143,13 @@ impl Exits {
         state
             .unexpected
             .iter()
-            .find(|exited| !is_helper(exited))
+            .find(|exited| !is_harness_service(exited))
             .cloned()
     }
 }
 
-/// Whether the exit is that of a helper of the harness, which may exit at any time.
-fn is_helper(exited: &ExitRecord) -> bool {
+/// Whether the exited service belongs to the harness, and so may exit at any time.
+fn is_harness_service(exited: &ExitRecord) -> bool {
     HELPERS.contains(&exited.service.as_str())
 }
 
@@ -183,7 +184,7 @@ pub fn watch_exits(cluster: &Cluster) -> Exits {
 
 /// Receives the name of the first node whose agent is lost. Destroying the cluster also counts as a
 /// loss.
-pub fn watch_losses(cluster: &Cluster) -> oneshot::Receiver<String> {
+pub fn watch_agent_loss(cluster: &Cluster) -> oneshot::Receiver<String> {
     let (sender, lost) = oneshot::channel();
     let mut events = cluster.events();
     tokio::spawn(async move {

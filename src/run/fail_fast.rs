@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lasting_and_unexpected_violations_stop_a_run() {
+    fn only_irrevocable_and_unexpected_violations_stop_a_run() {
         assert!(checker_names("").contains(&"unique-ids"));
         assert!(!checker_names("").contains(&"availability"));
         assert!(checker_names("expect = \"invalid:unique-ids\"").is_empty());

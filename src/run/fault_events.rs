@@ -9,25 +9,26 @@ use serde_json::{Map, Value, json};
 
 use crate::suite::VAULT;
 
-/// Adds the services that a fault hits to its events, and remembers what the faults killed.
+/// Converts nemesis events to history events, adding the targeted services, and tracks which
+/// services the faults killed.
 #[derive(Debug, Default)]
 pub struct FaultEvents {
-    /// The processes that each fault hits, by node and name.
+    /// The processes that each fault targets, as node and process name, by fault id.
     pub victims: BTreeMap<u64, Vec<(String, String)>>,
     /// Further fields of the events of each fault.
     pub fields: BTreeMap<u64, Map<String, Value>>,
-    /// The nodes that lost synced data, and did not get it back.
+    /// The nodes whose synced data a fault destroyed and did not restore.
     pub damaged: BTreeSet<String>,
-    /// The `end` events of faults whose victims stay down. They are recorded last.
+    /// The `end` events of faults whose target processes stay down. They are recorded last.
     pub deferred: Vec<Event>,
-    /// The nodes that stay down.
+    /// The nodes that stay down after healing.
     pub down: Vec<String>,
     /// Services of the protected resource, once for each fault that killed them.
     pub killed_resources: Vec<String>,
 }
 
 impl FaultEvents {
-    /// The translator for the faults of a plan.
+    /// Creates the event converter for the faults of a plan.
     pub fn for_plan(plan: &[PlannedFault]) -> FaultEvents {
         let instant = (1..)
             .zip(plan)
@@ -39,8 +40,8 @@ impl FaultEvents {
         }
     }
 
-    /// The event to record now; `None` if it is deferred.
-    pub fn translate(&mut self, event: &NemesisEvent) -> Option<Event> {
+    /// Converts a nemesis event to a history event; `None` if its recording is deferred.
+    pub fn convert_for_history(&mut self, event: &NemesisEvent) -> Option<Event> {
         let victims = self.victims.get(&event.id).map_or(&[][..], Vec::as_slice);
         let mut value = event.value();
         if !victims.is_empty() {

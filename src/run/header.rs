@@ -40,7 +40,7 @@ pub(super) fn history_header(
         "op_timeout_ms".to_owned(),
         json!(cell.op_timeout / 1_000_000),
     );
-    if cell.has_vault() {
+    if cell.has_resource() {
         let slack = cell.system.lease_slack(&cell.system_params);
         map.insert("lease_expiry_factor".to_owned(), json!(slack.expiry_factor));
         map.insert(
@@ -64,7 +64,7 @@ pub(super) fn history_header(
             json!(random_fault_ids(run)),
         );
     }
-    let functions = explicit_meanings(cell.workload, params);
+    let functions = nonstandard_function_meanings(cell.workload, params);
     if !functions.is_empty() {
         map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
     }
@@ -75,7 +75,7 @@ pub(super) fn history_header(
     map.insert("min_ok".to_owned(), json!(cell.min_ok));
     map.insert(
         "required".to_owned(),
-        json!(merge_required(&map, &cell.required())),
+        json!(required_coverage(&map, &cell.required())),
     );
     let threads = placement.client_nodes * placement.processes_per_node;
     map.insert("threads".to_owned(), json!(threads));
@@ -105,8 +105,8 @@ fn random_fault_ids(run: &RunContext) -> Vec<u64> {
     drawn.map(|(id, _)| id).collect()
 }
 
-/// The meanings of the workload's functions that their names do not imply.
-fn explicit_meanings(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
+/// The semantics of the workload's functions, where checkers cannot infer them from the names.
+fn nonstandard_function_meanings(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
     let functions = workload.functions(params).into_iter();
     functions
         .filter(|&(name, meaning)| Meaning::of_name(name) != meaning)
@@ -116,7 +116,7 @@ fn explicit_meanings(workload: &dyn Workload, params: &Params) -> Map<String, Va
 
 /// The functions and faults that must occur: those that the workload requires, and those of the
 /// cell.
-fn merge_required(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
+fn required_coverage(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
     let own = workload
         .get("required")
         .and_then(Value::as_array)

@@ -14,7 +14,7 @@ const WRITE_WITHIN: Duration = Duration::from_secs(1);
 
 /// The holders of all locks, shared by the recorder, the driver and the nemesis.
 #[derive(Debug, Clone, Default)]
-pub struct HolderBoard {
+pub struct HolderTracker {
     state: Arc<Mutex<State>>,
     /// The lease of the first grant in nanoseconds; 0 if the client reported none.
     granted_ttl: watch::Sender<Option<u64>>,
@@ -54,7 +54,8 @@ struct LeaseRequest {
     ttl_ns: Option<u64>,
 }
 
-/// A fault that waits for a write. If this is dropped, the fault waits for the next write.
+/// A fault that is to start at a lock holder's write. If this is dropped, the fault waits for the
+/// next write.
 #[derive(Debug)]
 pub struct WaitingFault {
     pub effect: Effect,
@@ -71,14 +72,14 @@ impl WaitingFault {
 
 impl State {
     /// The request that a reply completes; `None` if the thread has abandoned it for a newer one.
-    fn request_of(&self, thread: usize, reply: &Event) -> Option<&LeaseRequest> {
+    fn matching_request(&self, thread: usize, reply: &Event) -> Option<&LeaseRequest> {
         self.requests
             .get(&thread)
             .filter(|request| request.process == reply.process)
     }
 
     /// The holders that faults should target: those of contended locks, if there are any.
-    fn targets(&self) -> impl Iterator<Item = (&String, &Holder)> {
+    fn targetable_holders(&self) -> impl Iterator<Item = (&String, &Holder)> {
         let is_contended = |lock: &Lock| lock.contenders.len() > 1;
         let any_contended = self.locks.values().any(is_contended);
         let locks = self
@@ -89,11 +90,11 @@ impl State {
     }
 }
 
-impl HolderBoard {
+impl HolderTracker {
     /// A client node that holds a lock.
     pub fn holder(&self) -> Option<String> {
         self.state()
-            .targets()
+            .targetable_holders()
             .next()
             .map(|(_, holder)| holder.client.clone())
     }
@@ -134,15 +135,15 @@ impl HolderBoard {
     }
 
     /// Forgets the locks of a client process that has exited.
-    pub fn remove(&self, client: &str) {
+    pub fn forget_client(&self, client: &str) {
         for lock in self.state().locks.values_mut() {
             lock.holder.take_if(|holder| holder.client == client);
         }
     }
 
-    /// Takes the fault that is to begin at this write, if any. Also returns the earliest time at
-    /// which the writer's lease may expire.
-    pub fn claim_fault(&self, client: &str, write: &Event) -> Option<(WaitingFault, u64)> {
+    /// Takes the fault that is waiting to start at this write, if any. Also returns the earliest
+    /// time at which the writer's lease may expire.
+    pub fn take_waiting_fault(&self, client: &str, write: &Event) -> Option<(WaitingFault, u64)> {
         let mut state = self.state();
         state.waiting.retain(|fault| !fault.start.is_closed());
         if state.waiting.is_empty() {
@@ -150,7 +151,7 @@ impl HolderBoard {
         }
         let key = key_of(write);
         let (_, holder) = state
-            .targets()
+            .targetable_holders()
             .find(|(held, holder)| **held == key && holder.matches_event(client, write))?;
         let expiry_ns = holder.renewed_ns.saturating_add(holder.ttl_ns);
         Some((state.waiting.remove(0), expiry_ns))
@@ -170,9 +171,11 @@ impl HolderBoard {
             (Meaning::Renew | Meaning::Guarded, Kind::Fail)
                 if event.error.as_deref().is_some_and(workloads::is_loss) =>
             {
-                self.end_hold(client, event)
+                self.clear_holder(client, event)
             }
-            (Meaning::Release, Kind::Invoke) | (Meaning::Lost, _) => self.end_hold(client, event),
+            (Meaning::Release, Kind::Invoke) | (Meaning::Lost, _) => {
+                self.clear_holder(client, event)
+            }
             _ => {}
         }
         false
@@ -195,7 +198,7 @@ impl HolderBoard {
 
     fn observe_grant(&self, client: &str, thread: usize, event: &Event) -> bool {
         let mut state = self.state();
-        let Some(request) = state.request_of(thread, event) else {
+        let Some(request) = state.matching_request(thread, event) else {
             return false;
         };
         let holder = Holder {
@@ -216,7 +219,7 @@ impl HolderBoard {
 
     fn observe_renew(&self, thread: usize, event: &Event) {
         let mut state = self.state();
-        if let Some(&LeaseRequest { invoked_ns, .. }) = state.request_of(thread, event)
+        if let Some(&LeaseRequest { invoked_ns, .. }) = state.matching_request(thread, event)
             && let Some(lock) = state.locks.get_mut(&key_of(event))
             && let Some(holder) = &mut lock.holder
             && holder.thread == thread
@@ -226,7 +229,7 @@ impl HolderBoard {
         }
     }
 
-    fn end_hold(&self, client: &str, event: &Event) {
+    fn clear_holder(&self, client: &str, event: &Event) {
         if let Some(lock) = self.state().locks.get_mut(&key_of(event)) {
             lock.holder
                 .take_if(|holder| holder.matches_event(client, event));
@@ -239,7 +242,7 @@ impl HolderBoard {
 }
 
 impl Holder {
-    /// Whether a client's event concerns this hold, and not an earlier one.
+    /// Whether a client's event belongs to this lock acquisition, and not to an earlier one.
     fn matches_event(&self, client: &str, event: &Event) -> bool {
         let token = &event.value["token"];
         self.client == client && (token.is_null() || *token == self.token)
@@ -267,9 +270,9 @@ mod tests {
         event
     }
 
-    /// c2 holds L1, for which c3 waits; c1 holds L0 without a rival.
-    fn board() -> HolderBoard {
-        let board = HolderBoard::default();
+    /// A tracker in which c2 holds L1 while c3 waits for it, and c1 holds L0 uncontended.
+    fn contended_tracker() -> HolderTracker {
+        let board = HolderTracker::default();
         for (client, thread, key) in [("c1", 0, "L0"), ("c2", 1, "L1"), ("c3", 2, "L1")] {
             board.observe(
                 client,
@@ -284,8 +287,8 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_is_remembered_until_it_loses_that_hold() {
-        let board = board();
+    fn holder_is_cleared_only_by_a_loss_of_its_current_token() {
+        let board = contended_tracker();
         for (token, error, holder) in [
             (5, "not-leader", Some("c2")),
             (4, "not-held", Some("c2")),
@@ -303,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_late_grant_does_not_replace_the_holder() {
-        let board = board();
+        let board = contended_tracker();
         let mut retry = event(Kind::Invoke, "L1", 0, None);
         retry.process = Process::Number(5);
         board.observe("c3", 2, Meaning::Acquire, &retry);
@@ -312,10 +315,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fault_begins_at_a_write_of_a_holder_with_a_rival() {
-        let board = board();
+    async fn fault_starts_at_a_write_by_the_holder_of_a_contended_lock() {
+        let board = contended_tracker();
         let write = |client: &str, key, token| {
-            let claimed = board.claim_fault(client, &event(Kind::Invoke, key, token, None));
+            let claimed = board.take_waiting_fault(client, &event(Kind::Invoke, key, token, None));
             claimed
                 .map(|(fault, _)| fault.start(client.to_owned(), Duration::ZERO))
                 .is_some()

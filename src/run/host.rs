@@ -2,7 +2,7 @@
 //!
 //! The harness runs its own heartbeat and polls each agent for the state of its node. Problems
 //! become `host` events in the history, so that checkers do not blame the system for its host; see
-//! `checkers/host.rs` for their effect. This module never stops a run.
+//! `checkers/shared/host.rs` for their effect. This module never stops a run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -177,7 +177,7 @@ impl MonitorTask {
             loop {
                 tokio::time::sleep(BEAT).await;
                 if let Ok(mut own) = own.lock() {
-                    own.beat();
+                    own.heartbeat();
                 }
             }
         });
@@ -223,9 +223,11 @@ impl MonitorTask {
         for (watched, response) in self.nodes.iter_mut().zip(responses) {
             match response.await {
                 Ok(Some(Ok(vitals))) => {
-                    watched.apply_vitals(&vitals, &self.problems, &mut self.health)
+                    watched.record_node_metrics(&vitals, &self.problems, &mut self.health)
                 }
-                Ok(Some(Err(cluster::Error::Closed(_)))) => watched.record_loss(&self.problems),
+                Ok(Some(Err(cluster::Error::Closed(_)))) => {
+                    watched.record_agent_loss(&self.problems)
+                }
                 _ => {}
             }
         }
@@ -251,14 +253,14 @@ impl NodeMonitor {
     }
 
     /// Records the time since the last poll as a stall, because the node's agent is gone.
-    fn record_loss(&mut self, problems: &ProblemLog) {
+    fn record_agent_loss(&mut self, problems: &ProblemLog) {
         let now_ns = cluster::clock::monotonic_ns();
         let span = (self.polled_ns, now_ns);
         problems.record_problem(Some(self.node.name()), "stopped", span, Value::Null);
         self.polled_ns = now_ns;
     }
 
-    fn apply_vitals(
+    fn record_node_metrics(
         &mut self,
         vitals: &cluster::Vitals,
         problems: &ProblemLog,
@@ -269,7 +271,7 @@ impl NodeMonitor {
         let span = (self.polled_ns, vitals.at_ns);
         let injected = self.suspensions();
         let gaps = vitals.gaps.iter().filter(|gap| gap.until_ns > span.0);
-        for gap in gaps.flat_map(|&gap| outside_suspensions(gap, &injected)) {
+        for gap in gaps.flat_map(|&gap| subtract_suspensions(gap, &injected)) {
             let ns = problems.record_stall(Some(name), gap);
             health.record_stall(ns, name);
         }
@@ -317,9 +319,9 @@ impl NodeMonitor {
     }
 }
 
-/// The parts of a gap outside the injected suspensions, which are sorted. A remainder of less than
-/// two heartbeats is not a stall.
-fn outside_suspensions(mut gap: Gap, injected: &[Range<u64>]) -> Vec<Gap> {
+/// The parts of a heartbeat gap that lie outside the sorted, injected VM suspensions. Parts shorter
+/// than two heartbeats are dropped.
+fn subtract_suspensions(mut gap: Gap, injected: &[Range<u64>]) -> Vec<Gap> {
     let mut parts = Vec::new();
     for range in injected {
         if range.start < gap.until_ns && gap.from_ns < range.end {
@@ -342,7 +344,7 @@ struct HarnessMonitor {
     rhythm: Rhythm,
     problems: ProblemLog,
     dir: PathBuf,
-    /// While the disk is full, the last time at which it was not.
+    /// The last time at which the disk had free space; `None` unless it is full now.
     full_since_ns: Option<u64>,
     was_full: bool,
     longest_ns: u64,
@@ -360,7 +362,7 @@ impl HarnessMonitor {
         }
     }
 
-    fn beat(&mut self) {
+    fn heartbeat(&mut self) {
         let last_ns = self.rhythm.last_ns();
         self.rhythm.beat();
         for &gap in self.rhythm.gaps_after(last_ns) {
@@ -432,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn an_injected_suspension_is_no_stall_but_does_not_hide_one() {
+    fn injected_vm_suspensions_are_subtracted_from_stalls() {
         const MS: u64 = 1_000_000;
         let gap = |from: u64, until: u64| Gap {
             from_ns: from * MS,
@@ -440,19 +442,19 @@ mod tests {
             suspended_ns: 0,
         };
         let injected = [1000 * MS..5000 * MS, 9000 * MS..u64::MAX];
-        assert_eq!(outside_suspensions(gap(960, 5010), &injected), []);
+        assert_eq!(subtract_suspensions(gap(960, 5010), &injected), []);
         assert_eq!(
-            outside_suspensions(gap(6000, 6100), &injected),
+            subtract_suspensions(gap(6000, 6100), &injected),
             [gap(6000, 6100)]
         );
         assert_eq!(
-            outside_suspensions(gap(500, 9500), &injected),
+            subtract_suspensions(gap(500, 9500), &injected),
             [gap(500, 1000), gap(5000, 9000)]
         );
     }
 
     #[test]
-    fn root_and_proc_do_not_count_as_full() {
+    fn root_and_proc_file_systems_are_not_reported_as_full() {
         assert!(!is_disk_full(Path::new("/")) && !is_disk_full(Path::new("/proc")));
     }
 

@@ -109,7 +109,12 @@ impl SystemFacts {
     }
 
     /// Reads the version and the digests on the first server.
-    pub async fn identify(&mut self, run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
+    pub async fn read_version(
+        &mut self,
+        run: &RunContext,
+        cluster: &Cluster,
+        journal: &mut Journal,
+    ) {
         note_unused_settings(run, cluster, journal).await;
         let exe = deploy::executable_on(cluster).unwrap_or_default();
         let line = run.cell.system.version_line(&run.cell.system_params, &exe);

@@ -20,7 +20,7 @@ pub(super) fn failure_of<E: ToString>(stage: &'static str) -> impl Fn(E) -> Abor
     move |error| Abort::Failed(stage, error.to_string())
 }
 
-/// The course of a run so far.
+/// The stage timings, errors and notes of a run so far.
 pub(super) struct Journal {
     cell_id: String,
     events: CellEvents,
@@ -51,7 +51,7 @@ impl Journal {
     }
 
     /// Reports the start of a stage to the progress display.
-    pub fn announce(&self, stage: &'static str) {
+    pub fn announce_stage(&self, stage: &'static str) {
         self.events.emit(CellEvent::Stage(stage));
     }
 

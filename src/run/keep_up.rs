@@ -95,7 +95,7 @@ fn report_event(node: &str, event: NodeEventKind) -> Result<(), Abort> {
             if !service.starts_with(session::SERVICE_PREFIX)
                 && !super::deploy::HELPERS.contains(&service.as_str()) =>
         {
-            output::remark(format_args!(
+            output::eprintln(format_args!(
                 "{node}: {service} exited ({})",
                 describe_exit(&exit)
             ));

@@ -25,7 +25,7 @@ use super::clients::Launchers;
 use super::deploy::{self, Layout, NodeDefinition, Observers};
 use super::error::StageError;
 use super::exits::Exits;
-use super::logs::expected::{Excuse, ExpectedErrors};
+use super::logs::expected::{ExpectedErrors, ExpectedKind};
 use super::observe::{self, Observer};
 use super::supervisor::Supervisor;
 use crate::suite::Cell;
@@ -37,9 +37,9 @@ const STATUS_WITHIN: Duration = Duration::from_secs(1);
 type SharedObserver = Arc<tokio::sync::Mutex<Observer>>;
 
 pub struct LiveSystem {
-    /// The parts of the logs in which faults explain fatal errors.
+    /// The log ranges in which fatal errors are expected because of a fault.
     pub expected_errors: ExpectedErrors,
-    /// The faults of the run, once they are fitted to the granted lease.
+    /// The faults of the run, set once their timing is adjusted to the granted lease.
     pub plan: OnceLock<Vec<PlannedFault>>,
     /// The history, for reading members before their removal.
     pub recording: OnceLock<LiveHistory>,
@@ -112,7 +112,7 @@ impl LiveSystem {
         self.cell.definition(node)
     }
 
-    pub fn stop_watching(&self) {
+    pub fn stop_observers(&self) {
         self.state().watches.abort_all();
     }
 
@@ -139,9 +139,11 @@ impl LiveSystem {
             .observers
             .insert(node.to_owned(), observer.clone());
         if observer.lock().await.supports_status() {
-            self.state()
-                .watches
-                .spawn(observe::watch(observer, self.clock, self.sink.clone()));
+            self.state().watches.spawn(observe::poll_leader(
+                observer,
+                self.clock,
+                self.sink.clone(),
+            ));
         }
     }
 
@@ -278,7 +280,7 @@ impl Restart for LiveSystem {
             let Err(error) = launcher.lock().await.restart(node).await else {
                 return Ok(());
             };
-            let log = deploy::log_of(process);
+            let log = deploy::log_file(process);
             return Err(cluster::Error::Refused {
                 peer: node.name().to_owned(),
                 refusal: cluster::Refusal {
@@ -317,8 +319,8 @@ impl Deployment for LiveSystem {
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String> {
         let planned = self.fault(fault)?;
         let excuse = match planned.fault.damages_data() || planned.effect().excuses_crashes() {
-            true => Excuse::Panics,
-            false => Excuse::FatalErrors,
+            true => ExpectedKind::Panics,
+            false => ExpectedKind::FatalErrors,
         };
         self.expected_errors
             .set(&self.nodes[node], Some(fault), expected.then_some(excuse))
@@ -346,19 +348,19 @@ impl Deployment for LiveSystem {
     }
 
     async fn add_member(&self, node: &str) -> Result<(), String> {
-        self.join(node).await
+        self.join_cluster(node).await
     }
 
     async fn read_member(&self, node: &str, is_disturbed: &(dyn Fn() -> bool + Sync)) {
-        self.read_departing(node, is_disturbed).await;
+        self.read_before_removal(node, is_disturbed).await;
     }
 
     async fn remove_member(&self, node: &str) -> Result<(), String> {
-        self.leave(node).await
+        self.leave_cluster(node).await
     }
 
     async fn reported_members(&self) -> Result<Vec<String>, String> {
-        self.settled_members().await
+        self.await_expected_members().await
     }
 
     async fn reconfigure(&self, fault: u64, node: &str) -> Result<(), String> {
@@ -397,13 +399,13 @@ impl Deployment for LiveSystem {
         let within = Duration::from_nanos(self.cell.start_within);
         let deadline = Instant::now() + within;
         loop {
-            let Err(error) = observer.lock().await.is_ready(STATUS_WITHIN).await else {
+            let Err(error) = observer.lock().await.check_ready(STATUS_WITHIN).await else {
                 break;
             };
             if let Some(service) = self.exited_service(node).await {
                 return Err(format!(
                     "{service} on {node} exited before it was ready: see nodes/{node}/{}",
-                    deploy::log_of(&service)
+                    deploy::log_file(&service)
                 ));
             }
             if Instant::now() >= deadline {

@@ -1,5 +1,5 @@
-//! The driver's extension for lock workloads: numbers grants without fencing tokens, and starts
-//! faults at a holder's write.
+//! The driver's extension for lock workloads: numbers lock grants that have no fencing token, and
+//! starts faults when a holder writes.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use systems::holder::{BARRIER_CHECK, BARRIER_PUT};
 
 use super::clients::ClientLink;
-use super::drive::{Barrier, Delivery, Interceptor, Steps};
-use super::holders::HolderBoard;
+use super::drive::{Barrier, BarrierSteps, Delivery, Interceptor};
+use super::holders::HolderTracker;
 
-/// The longest that a write waits at the barrier.
+/// The longest that a write waits for its client to be paused, in nanoseconds.
 const BARRIER_NS_MAX: u64 = 2_000_000_000;
 
 /// The [`Interceptor`] of the workloads with lock holders.
 pub struct LockInterceptor {
     header: Header,
-    holders: HolderBoard,
+    holders: HolderTracker,
     /// How long holders sleep between their check and their write.
     write_pause_ns: u64,
     /// The number of grants without fencing tokens so far.
@@ -27,7 +27,7 @@ pub struct LockInterceptor {
 
 impl LockInterceptor {
     /// The interceptor for the history with this header.
-    pub fn boxed(header: &Header, holders: HolderBoard) -> Box<dyn Interceptor> {
+    pub fn boxed(header: &Header, holders: HolderTracker) -> Box<dyn Interceptor> {
         let pause = header.param_str("check-to-write-pause");
         Box::new(LockInterceptor {
             header: header.clone(),
@@ -57,7 +57,7 @@ impl Interceptor for LockInterceptor {
         if self.header.meaning(&event.f) != Meaning::Guarded {
             return Delivery::Normal;
         }
-        let Some((fault, expiry_ns)) = self.holders.claim_fault(&client.name, event) else {
+        let Some((fault, expiry_ns)) = self.holders.take_waiting_fault(&client.name, event) else {
             return Delivery::Normal;
         };
         let node = client.name.clone();
@@ -69,7 +69,7 @@ impl Interceptor for LockInterceptor {
             && wait_ns > 0
             && (has_barrier || self.write_pause_ns == 0)
         {
-            let steps = has_barrier.then_some(Steps {
+            let steps = has_barrier.then_some(BarrierSteps {
                 before: BARRIER_CHECK,
                 after: BARRIER_PUT,
             });

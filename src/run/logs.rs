@@ -23,7 +23,7 @@ use super::deploy::{self, Layout};
 use super::error::StageError;
 use super::exits::observer_event;
 use crate::suite::{Cell, VAULT};
-use expected::{Excuse, ExpectedErrors};
+use expected::{ExpectedErrors, ExpectedKind};
 
 /// The time limit for reading one log.
 const READ_WITHIN: Duration = Duration::from_secs(20);
@@ -70,7 +70,7 @@ pub async fn scan(
 ) -> Result<(), StageError> {
     let mut result = Ok(());
     // The logs of the harness's helpers are not the system's.
-    let ours = deploy::HELPERS.map(deploy::log_of);
+    let ours = deploy::HELPERS.map(deploy::log_file);
     let of_servers = Patterns::from_header(header, &[MUST_NOT, MUST])?;
     let of_resource = Patterns::from_header(header, &[RESOURCE_MUST_NOT])?;
     let servers = layout.system_nodes().filter_map(|name| cluster.node(name));
@@ -108,14 +108,14 @@ pub async fn scan(
     result
 }
 
-/// Scans one log. Within the `expected` byte ranges, the excused matches of the system's
-/// patterns are recorded separately.
+/// Scans one log. Within the `expected` byte ranges, matches of the error patterns that a fault
+/// explains are counted separately.
 async fn scan_log<'p>(
     node: &Node,
     file: &str,
     patterns: &'p Patterns,
     system: &'p System,
-    expected: &[(Range<u64>, Excuse)],
+    expected: &[(Range<u64>, ExpectedKind)],
 ) -> Result<LogScan<'p>, Error> {
     let mut log = LogScan::new(patterns);
     let mut offset = 0;
@@ -133,8 +133,8 @@ async fn scan_log<'p>(
         }
         let current = expected.iter().filter(|(range, _)| range.contains(&offset));
         log.excused = match current.map(|(_, excuse)| excuse).max() {
-            Some(Excuse::Panics) => system.bad_log(),
-            Some(Excuse::FatalErrors) => system.own_bad_log(),
+            Some(ExpectedKind::Panics) => system.bad_log(),
+            Some(ExpectedKind::FatalErrors) => system.own_bad_log(),
             None => &[],
         };
         offset += chunk.len() as u64;
@@ -145,7 +145,7 @@ async fn scan_log<'p>(
 /// The state of the scan of one log.
 struct LogScan<'p> {
     patterns: &'p Patterns,
-    /// The patterns whose matches a fault explains at the current offset.
+    /// The patterns that are expected to match at the current offset because of a fault.
     excused: &'p [String],
     excused_matches: u64,
     first_excused: Option<String>,
@@ -163,15 +163,15 @@ struct PatternMatches {
     count: u64,
     /// The number of the last matching line.
     last: u64,
-    /// The number and text of the first of each kind of matching line, and of the newest match.
+    /// The line number and text of the first match of each distinct form, and of the newest match.
     lines: Vec<(u64, String)>,
     /// The normalized text of all `lines` but the newest, which may continue on the next line.
     kinds: BTreeSet<String>,
 }
 
 impl PatternMatches {
-    /// The recorded lines, without the newest if it repeats an earlier kind.
-    fn distinct(&self) -> &[(u64, String)] {
+    /// The recorded lines, without the newest if it duplicates an earlier one after normalization.
+    fn distinct_lines(&self) -> &[(u64, String)] {
         match self.lines.split_last() {
             Some(((_, newest), earlier)) if self.kinds.contains(&normalize(newest)) => earlier,
             _ => &self.lines,
@@ -245,7 +245,7 @@ impl<'p> LogScan<'p> {
     fn scan_line(&mut self, line: &[u8]) {
         if self.continued {
             // Start at the second byte, so that `^` does not match in the middle of a line.
-            return self.search(line, 1);
+            return self.match_patterns(line, 1);
         }
         // A Rust panic prints its location and a colon, and its message on the next line.
         for found in self.found.iter_mut().flatten() {
@@ -257,10 +257,10 @@ impl<'p> LogScan<'p> {
             }
         }
         self.lines += 1;
-        self.search(line, 0);
+        self.match_patterns(line, 0);
     }
 
-    fn search(&mut self, line: &[u8], from: usize) {
+    fn match_patterns(&mut self, line: &[u8], from: usize) {
         for pattern in &self.patterns.set.matches_at(line, from) {
             if self.excused.contains(&self.patterns.texts[pattern]) {
                 self.excused_matches += 1;
@@ -280,7 +280,7 @@ impl<'p> LogScan<'p> {
         let found = self.patterns.texts.iter().zip(&self.found);
         let found = found.filter_map(|(pattern, found)| {
             let found = found.as_ref()?;
-            let ((line, text), others) = found.distinct().split_first()?;
+            let ((line, text), others) = found.distinct_lines().split_first()?;
             let mut value =
                 json!({ "pattern": pattern, "count": found.count, "line": line, "text": text });
             if !others.is_empty() {

@@ -22,9 +22,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::deploy;
 use super::error::StageError;
 use super::fault_events::FaultEvents;
-use super::holders::HolderBoard;
+use super::holders::HolderTracker;
 use super::live_system::{LiveHistory, LiveSystem};
-use super::observe::LeaderBoard;
+use super::observe::LeaderTracker;
 use super::observed::ObservedLog;
 use super::state::RunState;
 use crate::events::{CellEvent, CellEvents};
@@ -51,21 +51,22 @@ pub struct Setup<'a> {
 }
 
 /// The faults whose healing the system refused, each with the reason.
-type Refusals = Vec<(u64, String)>;
+type RefusedHeals = Vec<(u64, String)>;
 
 pub struct NemesisTask {
     time_limit: Arc<AtomicU64>,
-    /// The nemesis, if the time limit is derived and so waits for it.
+    /// The nemesis, if the time limit is derived and so extends while a fault is injected or
+    /// healed.
     elastic: Option<Arc<Nemesis>>,
     fault_events: Arc<Mutex<FaultEvents>>,
     stop: Option<oneshot::Sender<()>>,
-    task: Option<tokio::task::JoinHandle<(NemesisOutcome, Refusals)>>,
+    task: Option<tokio::task::JoinHandle<(NemesisOutcome, RefusedHeals)>>,
 }
 
 /// The fault outcomes and errors of the nemesis after healing.
 #[derive(Default)]
 pub struct NemesisReport {
-    /// The victims of the faults, and the events that are still to be recorded.
+    /// The processes that the faults targeted, and the events that are still to be recorded.
     pub events: FaultEvents,
     pub outcomes: Vec<FaultOutcome>,
     /// The faults that could not be healed, or a ledger error. Either fails the run.
@@ -105,7 +106,7 @@ impl NemesisTask {
         };
         let (refusals, supervisor) = (setup.sink.clone(), setup.system.supervisor().clone());
         let (sink, events) = (setup.sink, setup.events);
-        supervisor.workload_started();
+        supervisor.mark_workload_start();
         let nemesis = Nemesis::new(
             plan,
             cell.effective_timing(),
@@ -117,7 +118,7 @@ impl NemesisTask {
                 tracing::info!(cell = planned.id, phase = ?event.phase, "fault {} {}", event.fault, event.target);
                 let begins = event.phase == Phase::Begin;
                 if let Some(since_ns) = event.since_ns {
-                    supervisor.fault_started(run_clock.instant(since_ns).into());
+                    supervisor.mark_fault_start(run_clock.instant(since_ns).into());
                 }
                 events.emit(CellEvent::Fault {
                     id: event.id,
@@ -126,15 +127,14 @@ impl NemesisTask {
                 if planned.schedule.derives_time_limit && event.verified {
                     let until_ns = run_clock.now()
                         + match event.phase {
-                            Phase::Begin => {
-                                planned.time_needed_ns(&planned.faults[event.id as usize - 1])
-                            }
+                            Phase::Begin => planned
+                                .duration_and_recovery_ns(&planned.faults[event.id as usize - 1]),
                             Phase::End => planned.recovery_ns(),
                         };
                     limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
                 }
                 let mut translator = lock(&translator);
-                if let Some(event) = translator.translate(event) {
+                if let Some(event) = translator.convert_for_history(event) {
                     // Ignore failure: the recorder is gone only during teardown.
                     let _ = sink.send(event);
                 }
@@ -143,7 +143,7 @@ impl NemesisTask {
         setup
             .system
             .supervisor()
-            .set_keeps_down(nemesis.keeps_down());
+            .set_restart_veto(nemesis.keeps_down());
         let nemesis = Arc::new(nemesis.with_system(setup.system, setup.state.occurrences));
         let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
@@ -210,7 +210,7 @@ fn lock(events: &Mutex<FaultEvents>) -> MutexGuard<'_, FaultEvents> {
 
 fn healing_report(
     finished: NemesisOutcome,
-    refused: &Refusals,
+    refused: &RefusedHeals,
     events: FaultEvents,
 ) -> NemesisReport {
     let mut heal_error: Vec<String> = finished
@@ -223,7 +223,11 @@ fn healing_report(
             .ledger
             .map(|error| format!("faults.jsonl: {error}")),
     );
-    let outcomes: Vec<FaultOutcome> = finished.outcomes.into_iter().map(convert_outcome).collect();
+    let outcomes: Vec<FaultOutcome> = finished
+        .outcomes
+        .into_iter()
+        .map(to_report_outcome)
+        .collect();
     let is_ours = |fault: &&FaultOutcome| refused.iter().all(|(id, _)| *id != fault.id);
     for fault in outcomes
         .iter()
@@ -242,7 +246,7 @@ fn healing_report(
     }
 }
 
-fn convert_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
+fn to_report_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
     FaultOutcome {
         id: outcome.id,
         fault: outcome.fault,
@@ -259,8 +263,8 @@ fn convert_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
 struct LiveTargets {
     fault_events: Arc<Mutex<FaultEvents>>,
     processes: deploy::Programs,
-    leaders: LeaderBoard,
-    holder: HolderBoard,
+    leaders: LeaderTracker,
+    holder: HolderTracker,
     application: Option<ObservedLog>,
 }
 
@@ -288,7 +292,7 @@ impl Targets for LiveTargets {
             Some(application) => {
                 application.next_active_holder().await?;
                 if effect == Effect::Frozen {
-                    application.approach_renewal().await;
+                    application.wait_until_renewal_due().await;
                 }
                 application.holder()
             }

@@ -20,7 +20,7 @@ use serde_json::Value;
 use systems::protocol::{Hello, NodeAddr};
 use tokio::sync::mpsc;
 
-pub use self::board::LeaderBoard;
+pub use self::board::LeaderTracker;
 use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
 use super::clients::{ClientError, start_and_handshake};
@@ -79,7 +79,7 @@ impl Observer {
     }
 
     /// Starts the same client on a spare node, and adds that node to the servers in its handshake.
-    pub fn start_on(
+    pub fn start_on_spare(
         &self,
         node: Node,
         within: Duration,
@@ -98,7 +98,7 @@ impl Observer {
     }
 
     pub fn supports_status(&self) -> bool {
-        self.session.can(STATUS)
+        self.session.supports(STATUS)
     }
 
     /// Performs an operation of the workload.
@@ -111,7 +111,7 @@ impl Observer {
     }
 
     /// Checks that the server is ready for clients.
-    pub async fn is_ready(&mut self, within: Duration) -> Result<(), StatusError> {
+    pub async fn check_ready(&mut self, within: Duration) -> Result<(), StatusError> {
         if self.supports_status() {
             let status = self.status(true, within).await?;
             return match status.node.ready {
@@ -162,7 +162,7 @@ impl Observer {
 }
 
 /// Polls one server until the task is aborted, and records every response.
-pub async fn watch(
+pub async fn poll_leader(
     observer: Arc<tokio::sync::Mutex<Observer>>,
     clock: Clock,
     sink: mpsc::UnboundedSender<Event>,
@@ -180,11 +180,11 @@ pub async fn watch(
         let (status, error) = match response {
             Ok(status) => (status, None),
             Err(error) => (
-                StatusReport::missing_reply(&groups),
+                StatusReport::for_missing_reply(&groups),
                 Some(error.to_string()),
             ),
         };
-        for (group, mut value) in status.observations(&mut groups) {
+        for (group, mut value) in status.into_leader_events(&mut groups) {
             value["asked_ns"] = asked_ns.into();
             let mut event =
                 Event::new(0, Process::observer(), Kind::Info, "leader", value).with_node(&name);

@@ -61,7 +61,7 @@ impl Application {
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
         let deadline = Instant::now() + Duration::from_nanos(cell.start_within);
         while log.last_work_ns().is_none() && (needs_work || log.holder().is_none()) {
-            log.check()?;
+            log.ensure_no_error()?;
             deploy::ensure_no_exits(cluster, exits).await?;
             if Instant::now() >= deadline {
                 let logs = deploy::log_tails(cell, &layout, cluster).await;
@@ -89,9 +89,10 @@ impl Application {
         Ok(Some(Application { log, stop, sources }))
     }
 
-    /// Gives a deposed holder time to act after the last fault, and waits for new work.
+    /// Gives a deposed lock holder time to write after the last fault, and waits for the
+    /// application to report new work.
     pub async fn settle(&self, cell: &Cell, healed_ms: Option<u64>) -> Result<(), StageError> {
-        self.log.check()?;
+        self.log.ensure_no_error()?;
         if let Some(healed_ms) = healed_ms {
             self.log
                 .sleep_until(healed_ms * 1_000_000 + cell.recovery_ns())
@@ -111,10 +112,10 @@ impl Application {
             })
     }
 
-    /// Stops the sources, once each has shown that it has reported everything so far.
+    /// Stops the event sources, after waiting for each to deliver its pending events.
     pub async fn stop(&mut self, cell: &Cell, is_interrupted: bool) -> Result<(), StageError> {
         self.stop.send_replace(true);
-        if !is_interrupted && self.log.check().is_ok() {
+        if !is_interrupted && self.log.ensure_no_error().is_ok() {
             let all = async { while self.sources.join_next().await.is_some() {} };
             // The last read of a file waits for an unfinished line, however short `settle` is.
             let limit = Duration::from_nanos(cell.settle).max(Duration::from_secs(2));
@@ -133,6 +134,6 @@ impl Application {
             }
         }
         self.sources.abort_all();
-        self.log.check()
+        self.log.ensure_no_error()
     }
 }

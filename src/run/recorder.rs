@@ -47,12 +47,12 @@ impl Recorder {
         self.last = event.time;
         self.state.observe(event);
         let result = self.writer.append(event);
-        self.keep_error(result.map(|_| ()));
+        self.store_write_error(result.map(|_| ()));
         event.time
     }
 
     /// Flushes the buffered events if the flush interval has passed.
-    pub fn tick(&mut self) {
+    pub fn flush_if_due(&mut self) {
         if self.clock.now().saturating_sub(self.flushed_at) >= FLUSH_EVERY {
             self.flush();
         }
@@ -62,7 +62,7 @@ impl Recorder {
     pub fn flush(&mut self) {
         self.flushed_at = self.clock.now();
         let result = self.writer.flush();
-        self.keep_error(result);
+        self.store_write_error(result);
     }
 
     /// The latest write error, if there has been one.
@@ -77,7 +77,7 @@ impl Recorder {
         self.writer.sync()
     }
 
-    fn keep_error(&mut self, result: io::Result<()>) {
+    fn store_write_error(&mut self, result: io::Result<()>) {
         if let Err(error) = result {
             self.write_error = Some(error);
         }

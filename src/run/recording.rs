@@ -28,13 +28,13 @@ use super::testbed::Testbed;
 pub(super) struct Recording<'a> {
     pub driver: Driver,
     pub host_monitor: HostMonitor,
-    pub shared: Shared<'a>,
+    pub shared: SharedState<'a>,
     pub header: Header,
     pub application: Option<Application>,
 }
 
 /// The state that the workload, the nemesis and the observers share.
-pub(super) struct Shared<'a> {
+pub(super) struct SharedState<'a> {
     pub cluster: &'a Cluster,
     pub exits: &'a Exits,
     pub programs: deploy::Programs,
@@ -73,7 +73,7 @@ impl<'a> Recording<'a> {
         let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;
-        if run.cell.has_vault() {
+        if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }
         let system = LiveSystem::new(
@@ -86,7 +86,7 @@ impl<'a> Recording<'a> {
             sink.clone(),
         )
         .await;
-        let shared = Shared {
+        let shared = SharedState {
             cluster,
             exits,
             programs: deploy::programs_by_node(&run.cell, &run.layout),
@@ -102,7 +102,7 @@ impl<'a> Recording<'a> {
         if let Some(log) = &shared.application {
             log.begin(clock, shared.state.clone(), shared.ok.clone());
         }
-        exits.report_to(shared.sink.clone(), shared.programs.clone());
+        exits.start_recording(shared.sink.clone(), shared.programs.clone());
         let host_monitor = HostMonitor::start(
             cluster,
             &[&run.layout.servers[..], &run.layout.roles].concat(),
@@ -121,7 +121,7 @@ impl<'a> Recording<'a> {
             op_timeout: run.cell.op_timeout,
             interceptor: run
                 .cell
-                .has_vault()
+                .has_resource()
                 .then(|| LockInterceptor::boxed(&header, shared.state.holders.clone())),
             ok: shared.ok.clone(),
         });

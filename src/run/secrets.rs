@@ -9,7 +9,7 @@ use report::result::FaultOutcome;
 use super::context::RunContext;
 use super::journal::Journal;
 
-/// Commands that suggest that a service runs as another user, who must be able to reach its node's
+/// Commands that indicate that a service runs as another user, who needs access to its node's
 /// directory.
 const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "chown"];
 

@@ -12,9 +12,9 @@ use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::Driver;
 use super::journal::Journal;
-use super::observe::LeaderBoard;
+use super::observe::LeaderTracker;
 use super::observed::Application;
-use super::recording::{Recording, Shared};
+use super::recording::{Recording, SharedState};
 use super::workload::Healed;
 use crate::check;
 
@@ -23,7 +23,8 @@ const CATCH_UP: Duration = Duration::from_millis(200);
 /// The time limit of one round of final reads on a recovered cluster, in nanoseconds.
 const FINAL_WITHIN: u64 = 60_000_000_000;
 
-/// Final reads may be large, so a shortened default `op-timeout` does not apply to them.
+/// The minimum timeout of a final read. Final reads may be large, so a shortened default
+/// `op-timeout` does not apply.
 const FINAL_OP_TIMEOUT: u64 = 5_000_000_000;
 
 /// Waits for the cluster to recover, records whether it did, and runs the final reads.
@@ -40,12 +41,12 @@ pub(super) async fn settle_and_read(
         application,
         ..
     } = recording;
-    journal.announce("settle");
+    journal.announce_stage("settle");
     if run.cell.schedule.derives_op_timeout {
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
     let recovery = await_recovery(run, shared, observers, application.as_ref(), healed);
-    let recovery = driver.record_while(recovery).await;
+    let recovery = driver.record_during(recovery).await;
     journal.interrupted |= run.is_cancelled();
     driver.record_external(recovery.to_event());
     let is_ready = recovery == Recovery::Ready;
@@ -58,29 +59,32 @@ pub(super) async fn settle_and_read(
     } else {
         run.cell.settle
     };
-    final_reads(run, driver, round_ns, journal).await;
+    run_final_reads(run, driver, round_ns, journal).await;
     journal.interrupted |= driver.stats().cancelled;
     if journal.stopped_by.is_none() && !journal.interrupted {
         driver
-            .record_while(observe_rival_leaders(run, &shared.state.leaders))
+            .record_during(observe_rival_leaders(run, &shared.state.leaders))
             .await;
     }
 }
 
 /// Keeps observing while two nodes claim to lead, until one steps down or the conflict has lasted
 /// long enough to count.
-async fn observe_rival_leaders(run: &RunContext, leaders: &LeaderBoard) {
+async fn observe_rival_leaders(run: &RunContext, leaders: &LeaderTracker) {
     let limit_ns = checkers::rival_leaders_limit(run.cell.system_timing().election_timeout);
     let clock = Clock::start();
     // The margin makes up for polling intervals and short host stalls.
-    while leaders.has_rivals() && clock.now() < limit_ns + limit_ns / 10 && !run.is_cancelled() {
+    while leaders.has_rival_leaders()
+        && clock.now() < limit_ns + limit_ns / 10
+        && !run.is_cancelled()
+    {
         tokio::time::sleep(CATCH_UP).await;
     }
 }
 
 async fn await_recovery(
     run: &RunContext,
-    shared: &Shared<'_>,
+    shared: &SharedState<'_>,
     observers: &Observers,
     application: Option<&Application>,
     healed: &Healed,
@@ -137,7 +141,7 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver) {
         let is_needed = tokio::task::spawn_blocking(move || {
             history::read_path(&path).is_ok_and(|read| !policy::is_serving(&read.history))
         });
-        let is_needed = driver.record_while(is_needed).await.unwrap_or(false);
+        let is_needed = driver.record_during(is_needed).await.unwrap_or(false);
         if !is_needed || clock.now() > run.cell.settle || run.is_cancelled() {
             return;
         }
@@ -150,9 +154,14 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver) {
     }
 }
 
-/// Runs the final reads, each round for at most `round_ns`. A server may still be catching up,
-/// so unanswered or incomplete reads are repeated for as long as `settle` allows.
-async fn final_reads(run: &RunContext, driver: &mut Driver, round_ns: u64, journal: &mut Journal) {
+/// Runs the final reads, each round for at most `round_ns`. A server may still be catching up, so
+/// failed or incomplete reads are repeated until the `settle` time has passed.
+async fn run_final_reads(
+    run: &RunContext,
+    driver: &mut Driver,
+    round_ns: u64,
+    journal: &mut Journal,
+) {
     let Some(reads) = run
         .cell
         .workload
@@ -160,7 +169,7 @@ async fn final_reads(run: &RunContext, driver: &mut Driver, round_ns: u64, journ
     else {
         return;
     };
-    journal.announce("final-reads");
+    journal.announce_stage("final-reads");
     let clock = Clock::start();
     loop {
         let before = driver.stats().ok;
@@ -175,10 +184,10 @@ async fn final_reads(run: &RunContext, driver: &mut Driver, round_ns: u64, journ
         }
         driver.flush_history();
         let is_answered = driver.stats().ok > before;
-        if is_answered && !driver.record_while(final_reads_miss_data(run)).await {
+        if is_answered && !driver.record_during(final_reads_miss_data(run)).await {
             break;
         }
-        driver.record_while(tokio::time::sleep(CATCH_UP)).await;
+        driver.record_during(tokio::time::sleep(CATCH_UP)).await;
     }
     journal.record_success("final-reads");
 }

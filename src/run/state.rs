@@ -5,20 +5,20 @@ use std::sync::Arc;
 use history::{Event, Header, Kind, Process};
 use nemeses::{Occurrences, TriggerEvent};
 
-use super::holders::HolderBoard;
+use super::holders::HolderTracker;
 use super::logs::follow::LOG_MATCH;
-use super::observe::LeaderBoard;
+use super::observe::LeaderTracker;
 
 /// The cluster's state according to the history so far. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct RunState {
-    pub leaders: LeaderBoard,
+    pub leaders: LeaderTracker,
     /// The events that can trigger a fault.
     pub occurrences: Occurrences,
-    pub holders: HolderBoard,
-    /// Notified when the invocation of a process outside the driver has been recorded.
+    pub holders: HolderTracker,
+    /// Notified when an invocation by a named process, such as a member reader, has been recorded.
     pub named_invocation: Arc<tokio::sync::Notify>,
-    /// `None` in workloads without locks, whose operations are not inspected.
+    /// The context for tracking lock holders; `None` in workloads without locks.
     locks: Option<Arc<LockWorkload>>,
 }
 
@@ -75,7 +75,7 @@ impl RunState {
         match event.f.as_str() {
             "leader" => {
                 let group = event.key.as_ref().and_then(serde_json::Value::as_str);
-                if let Some(leader) = self.leaders.set(node, group, &event.value) {
+                if let Some(leader) = self.leaders.update_view(node, group, &event.value) {
                     self.occurrences
                         .record(TriggerEvent::LeaderChange, event.time, vec![leader]);
                 }
@@ -88,7 +88,7 @@ impl RunState {
                 self.occurrences
                     .record(TriggerEvent::Log(pattern), event.time, vec![node.clone()]);
             }
-            "exit" => self.holders.remove(node),
+            "exit" => self.holders.forget_client(node),
             _ => {}
         }
     }

@@ -11,14 +11,14 @@ use systems::System;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::deploy::{log_of, shell_service};
+use super::deploy::{log_file, shell_service};
 use crash_loops::{ExitLog, ExpectedExit};
 
 /// The pause between two attempts of a hook.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// A service that exits at once is restarted at this interval.
+/// The minimum interval between restarts of a service.
 const RESTART_EVERY: Duration = Duration::from_millis(500);
-/// The number of expected exits of a service at which the result gets a note.
+/// The number of expected exits of a service at which the result warns of a restart loop.
 const LOOP_EXITS: usize = 3;
 /// The time limit of one attempt of `after-start`.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ type KeepsDown = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 #[derive(Default)]
 struct State {
     policies: BTreeMap<Key, ServicePolicy>,
-    /// Each entry is locked while its service starts.
+    /// The latest start of each service. An entry is locked while its service starts.
     starts: BTreeMap<Key, Arc<tokio::sync::Mutex<LatestStart>>>,
     /// The reason why each service is not yet fully started.
     pending: BTreeMap<Key, String>,
@@ -80,7 +80,10 @@ impl Supervisor {
     }
 
     /// Suspends the restarts of services while the nemesis keeps them down.
-    pub fn set_keeps_down(&self, keeps_down: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
+    pub fn set_restart_veto(
+        &self,
+        keeps_down: impl Fn(&str, &str) -> bool + Send + Sync + 'static,
+    ) {
         self.state().keeps_down = Some(Arc::new(keeps_down));
     }
 
@@ -101,12 +104,12 @@ impl Supervisor {
     }
 
     /// Notes that the system has started, and the workload begins.
-    pub fn workload_started(&self) {
+    pub fn mark_workload_start(&self) {
         self.state().expected.workload_start = Some(Instant::now());
     }
 
-    /// Notes the earliest effect of a fault.
-    pub fn fault_started(&self, since: Instant) {
+    /// Records the time at which a fault first took effect.
+    pub fn mark_fault_start(&self, since: Instant) {
         let log = &mut self.state().expected;
         log.first_fault = Some(log.first_fault.map_or(since, |first| first.min(since)));
         log.last_fault = log.last_fault.max(Some(since));
@@ -133,7 +136,7 @@ impl Supervisor {
             *counts.entry(key(&exit.node, &exit.service)).or_default() += 1;
         }
         let looping = counts.iter().filter(|(_, count)| **count >= LOOP_EXITS);
-        looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", log_of(service))).collect()
+        looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", log_file(service))).collect()
     }
 
     /// Starts a service; its hook runs in the background.

@@ -13,7 +13,7 @@ use super::error::StageError;
 use super::journal::{Abort, Journal, failure_of};
 use super::testbed::Testbed;
 use super::{attached, exits, ports};
-use crate::preflight::actions::prepare;
+use crate::preflight::actions::prepare_node;
 use crate::suite::VAULT;
 
 /// A system that is ready for clients.
@@ -26,7 +26,7 @@ pub(super) struct RunningSystem {
     pub client_script: String,
 }
 
-/// Starts the system, or attaches to it, and adds its version to the facts of the testbed.
+/// Starts the system, or attaches to it, and records its version in the testbed.
 pub(super) async fn start(
     run: &mut RunContext,
     testbed: &mut Testbed,
@@ -38,7 +38,7 @@ pub(super) async fn start(
         facts,
     } = testbed;
     let (cell, layout) = (&run.cell, &run.layout);
-    journal.announce("system");
+    journal.announce_stage("system");
     ports::ensure_free(cell, layout, cluster)
         .await
         .map_err(failure_of("system"))?;
@@ -52,8 +52,8 @@ pub(super) async fn start(
     let dir = run.dir.join(cell.system_dir());
     let client = deploy::client_script(&cell.system, &cell.system_params, &dir, cluster)
         .map_err(&failure)?;
-    let lost_node = exits::watch_losses(cluster);
-    let hello = attached::attach(cell, cluster, &client, hello(run, cluster), journal);
+    let lost_node = exits::watch_agent_loss(cluster);
+    let hello = attached::attach(cell, cluster, &client, build_hello(run, cluster), journal);
     let hello = hello.await.map_err(&failure)?;
     let within = Duration::from_nanos(cell.start_within);
     let started = deploy::start(cell, layout, cluster, exits, &client, &hello, within);
@@ -66,8 +66,8 @@ pub(super) async fn start(
         .await
         .map_err(&failure)?;
     match &cell.attach {
-        Some(attach) => attached::identify(cell, attach, cluster, facts, journal).await,
-        None => facts.identify(run, cluster, journal).await,
+        Some(attach) => attached::read_version(cell, attach, cluster, facts, journal).await,
+        None => facts.read_version(run, cluster, journal).await,
     }
     if cell.is_fixed_in(&facts.version) {
         run.cell.expect = None;
@@ -85,7 +85,8 @@ pub(super) async fn start(
     })
 }
 
-/// Prepares the system's nodes for the actions, and the resource too if a fault targets it.
+/// Prepares the system's nodes for the faults' actions, and the protected resource if a fault
+/// targets it.
 async fn prepare_nodes(
     run: &RunContext,
     cluster: &Cluster,
@@ -103,7 +104,7 @@ async fn prepare_nodes(
     {
         let data_dir = run.cell.definition(node.name()).data_dir();
         for action in actions {
-            prepare(node, action, data_dir)
+            prepare_node(node, action, data_dir)
                 .await
                 .map_err(StageError::node(node))?;
         }
@@ -112,8 +113,8 @@ async fn prepare_nodes(
 }
 
 /// The handshake request for clients.
-fn hello(run: &RunContext, cluster: &Cluster) -> Hello {
-    let vault = run.layout.vault_addr(&run.cell, cluster);
+fn build_hello(run: &RunContext, cluster: &Cluster) -> Hello {
+    let vault = run.layout.resource_addr(&run.cell, cluster);
     Hello {
         protocol: PROTOCOL,
         system: run.cell.system.name().to_owned(),

@@ -35,7 +35,7 @@ impl Testbed {
             .await
             .map_err(failure_of("system"))?;
         let shared = copy_systems(run).map_err(failure_of("system"))?;
-        journal.announce("cluster");
+        journal.announce_stage("cluster");
         let spec = ClusterSpec {
             nodes: run.layout.names(),
             seed: run.stream_seed("switch"),
@@ -102,7 +102,7 @@ impl Testbed {
             }
         }
         journal.restart_clock();
-        journal.announce("teardown");
+        journal.announce_stage("teardown");
         match tokio::time::timeout(TEARDOWN_WITHIN, cluster.destroy()).await {
             Ok(Ok(())) => journal.record_success("teardown"),
             Ok(Err(error)) => journal.record_failure("teardown", error.to_string()),
@@ -111,7 +111,7 @@ impl Testbed {
             }
         }
         if !run.keep_data {
-            run.layout.drop_data(&run.dir.join("nodes"));
+            run.layout.delete_data(&run.dir.join("nodes"));
         }
         // A replay finds built-in systems by name, and needs no copy of them.
         for (_, dir) in system_copies(&run.cell).filter(|(system, _)| system.is_built_in()) {
@@ -125,7 +125,7 @@ impl Testbed {
 /// The system and the resource, if there is one, each with the directory of its copy.
 fn system_copies(cell: &Cell) -> impl Iterator<Item = (&System, String)> {
     let resource = cell
-        .has_vault()
+        .has_resource()
         .then(|| (&*cell.resource, cell.resource_dir()));
     [(&*cell.system, cell.system_dir())]
         .into_iter()

@@ -21,7 +21,7 @@ use super::fail_fast::FailFast;
 use super::fault_events::FaultEvents;
 use super::journal::Journal;
 use super::nemesis;
-use super::recording::{Recording, Shared};
+use super::recording::{Recording, SharedState};
 use crate::events::{CellEvent, CellEvents};
 
 /// How long a fault that needs a holder may be delayed to wait for the first grant, in nanoseconds.
@@ -41,7 +41,7 @@ pub(super) async fn drive(
     journal: &mut Journal,
 ) -> (RecoveryPhase, Result<(), StageError>) {
     let Recording { driver, shared, .. } = recording;
-    journal.announce("drive");
+    journal.announce_stage("drive");
     let progress = show_progress(run.events.clone(), shared.clock, shared.ok.clone());
     let (nemesis, result) = run_workload(run, driver, shared, lost_node, journal).await;
     progress.abort();
@@ -51,12 +51,12 @@ pub(super) async fn drive(
     (nemesis, result)
 }
 
-/// Runs the workload and the nemesis until the time limit, a violation or the loss of a node,
-/// and records the obligations of the run.
+/// Runs the workload and the nemesis until the time limit, a violation or the loss of a node, and
+/// records the coverage that the run needs to pass.
 async fn run_workload(
     run: &mut RunContext,
     driver: &mut Driver,
-    shared: &Shared<'_>,
+    shared: &SharedState<'_>,
     lost: oneshot::Receiver<String>,
     journal: &mut Journal,
 ) -> (RecoveryPhase, Result<(), StageError>) {
@@ -92,7 +92,7 @@ async fn run_workload(
 /// Starts the nemesis, heals at the time limit, and returns when the workload has recovered.
 async fn inject_faults(
     run: &mut RunContext,
-    shared: &Shared<'_>,
+    shared: &SharedState<'_>,
     nemesis: &mut RecoveryPhase,
     journal: &mut Journal,
 ) -> Result<(), StageError> {
@@ -118,7 +118,7 @@ async fn inject_faults(
         tokio::time::sleep_until(shared.clock.instant(run.cell.time_limit).into()).await;
     }
     if !run.cell.declaration().operations.functions.is_empty() {
-        let (path, within_ns) = (run.history_path(), run.cell.progress_within_ns());
+        let (path, within_ns) = (run.history_path(), run.cell.progress_timeout_ns());
         nemesis
             .run(&path, within_ns, shared.clock, &shared.sink)
             .await;
@@ -126,8 +126,9 @@ async fn inject_faults(
     Ok(())
 }
 
-/// Waits for the first grant, unless a fault is due earlier, and fits derived times to its lease.
-async fn fit_plan_to_lease(run: &mut RunContext, shared: &Shared<'_>, journal: &mut Journal) {
+/// Waits for the first lock grant, unless a fault is due earlier, and adjusts the derived fault
+/// times to the granted lease.
+async fn fit_plan_to_lease(run: &mut RunContext, shared: &SharedState<'_>, journal: &mut Journal) {
     let roster = run.cell.roster();
     let due = run.cell.faults.iter().map(|fault| {
         fault.at_ns
@@ -179,8 +180,8 @@ pub(super) async fn heal(
     journal: &mut Journal,
 ) -> Healed {
     let Recording { driver, shared, .. } = recording;
-    journal.announce("heal");
-    let healed = driver.record_while(nemesis.finish_healing()).await;
+    journal.announce_stage("heal");
+    let healed = driver.record_during(nemesis.finish_healing()).await;
     for fault in healed.outcomes.iter().filter(|fault| !fault.landed) {
         let (id, reason) = (fault.id, fault.evidence.clone());
         driver.record_external(MissedFault { id, reason }.to_event());

@@ -65,16 +65,17 @@ impl Cell {
     }
 
     /// Whether `checker-params` has a parameter of this checker.
-    pub(super) fn configures(&self, checker: &str) -> bool {
+    pub(super) fn sets_params_of(&self, checker: &str) -> bool {
         self.checker_params
             .keys()
             .any(|param| self.checker_reads_param(checker, param))
     }
 
-    /// The limits of a checker that cannot fail because the cell sets none of them.
-    fn missing_limits(&self, checker: &str) -> Option<&'static [&'static str]> {
+    /// The names of a checker's threshold parameters, if the cell sets none and the checker
+    /// therefore cannot fail.
+    fn unset_thresholds(&self, checker: &str) -> Option<&'static [&'static str]> {
         let limits = checkers::declaration(checker)?.limits;
-        (!limits.is_empty() && !self.configures(checker)).then_some(limits)
+        (!limits.is_empty() && !self.sets_params_of(checker)).then_some(limits)
     }
 
     fn checker_reads_param(&self, checker: &str, param: &str) -> bool {
@@ -101,7 +102,7 @@ impl Context<'_> {
         if let Some(asserts) = &raw.asserts {
             cell.asserts = self.checker_names(asserts, cell)?;
             let mut names = cell.asserts.iter();
-            let unlimited = names.find_map(|name| Some((name, cell.missing_limits(name)?)));
+            let unlimited = names.find_map(|name| Some((name, cell.unset_thresholds(name)?)));
             usage.record(asserts.span(), unlimited.is_none(), || {
                 let message = unlimited.map(|(name, limits)| {
                     let limits = limits.join("` or `");
@@ -111,7 +112,7 @@ impl Context<'_> {
             });
         } else {
             let mut names = cell.checkers();
-            names.retain(|&name| name != "coverage" && cell.missing_limits(name).is_none());
+            names.retain(|&name| name != "coverage" && cell.unset_thresholds(name).is_none());
             cell.asserts = names.into_iter().map(str::to_owned).collect();
             cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }

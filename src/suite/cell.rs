@@ -12,7 +12,7 @@ use workloads::Workload;
 
 use super::Expect;
 use super::schedule::Schedule;
-use crate::attach::target::Attach;
+use crate::attach::target::AttachedCluster;
 
 /// One test case, with every setting resolved.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub struct Cell {
     /// The `image` that the suite names.
     pub image: Option<String>,
     /// The running services to test, if schism does not start the system.
-    pub attach: Option<Arc<Attach>>,
+    pub attach: Option<Arc<AttachedCluster>>,
     /// How long the system may take to start, in nanoseconds.
     pub start_within: u64,
     /// How long operations are generated, in nanoseconds.
@@ -44,9 +44,9 @@ pub struct Cell {
     pub op_timeout: u64,
     /// How long the cluster may take to recover after the faults, in nanoseconds.
     pub settle: u64,
-    /// The seed; if the suite gives none, one is drawn when the run starts.
+    /// The seed; if the suite gives none, a random one is chosen when the run starts.
     pub seed: Option<u64>,
-    /// The faults, sorted by start time once the plan is drawn.
+    /// The faults, sorted by start time once the random ones have been drawn.
     pub faults: Vec<PlannedFault>,
     /// The names of the faults to draw a random plan from.
     pub random_faults: Vec<String>,
@@ -94,7 +94,7 @@ impl Cell {
                 .system
                 .role_nodes()
                 .cloned()
-                .chain(self.has_vault().then(|| VAULT.to_owned()))
+                .chain(self.has_resource().then(|| VAULT.to_owned()))
                 .collect(),
         }
     }
@@ -142,7 +142,7 @@ impl Cell {
     }
 
     /// Whether the workload has a protected resource.
-    pub fn has_vault(&self) -> bool {
+    pub fn has_resource(&self) -> bool {
         self.workload.vault(&self.workload_params).is_some()
     }
 
@@ -153,7 +153,7 @@ impl Cell {
 
     /// Whether faults can target a lock holder.
     pub fn has_holders(&self) -> bool {
-        self.has_vault() || self.is_observed()
+        self.has_resource() || self.is_observed()
     }
 
     /// The servers and role nodes that an `on` key of the system selects.
@@ -166,8 +166,8 @@ impl Cell {
         nodes.filter(|node| self.system.is_on(on, node)).collect()
     }
 
-    /// The cell with its own instances of the system and resource definitions, for use with one
-    /// cluster.
+    /// A copy of the cell with fresh instances of the system and resource definitions, for use with
+    /// one cluster.
     pub fn instance(&self) -> Cell {
         let is_default = Arc::ptr_eq(&self.resource, &systems::VAULT);
         Cell {

@@ -1,4 +1,5 @@
-//! Every checker is connected to a workload, and to the scenario that can violate it.
+//! Tests that a suite asserts each checker, and that checkers require the scenarios that can
+//! violate them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,7 +26,7 @@ fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only()
 }
 
 #[test]
-fn weak_models_need_a_read_of_the_isolated_leader() {
+fn weak_consistency_checkers_require_a_read_at_the_isolated_leader() {
     let isolated = Some(policy::Scenario::IsolatedRead);
     for (name, scenario) in [
         ("causal", isolated),

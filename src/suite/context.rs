@@ -23,11 +23,11 @@ pub(super) struct Context<'a> {
     pub(super) ids: RefCell<CellIds>,
     /// The custom systems loaded so far, by directory.
     pub(super) systems: RefCell<BTreeMap<PathBuf, Arc<System>>>,
-    /// The warnings about each valid configuration so far. Cells share few, and rendering is slow.
+    /// A cache of the warnings for each validated system configuration, because rendering is slow.
     reviews: RefCell<BTreeMap<Configuration, Vec<String>>>,
 }
 
-/// The address of a system, a number of nodes, and parameters as JSON.
+/// A cache key: the system's address in memory, the number of nodes, and the parameters as JSON.
 type Configuration = (*const System, usize, String);
 
 impl<'a> Context<'a> {
@@ -68,7 +68,7 @@ impl Context<'_> {
         Ok(warnings)
     }
 
-    pub(super) fn lookup<'a, T>(
+    pub(super) fn found_or_suggest<'a, T>(
         &self,
         what: &str,
         name: &Spanned<String>,
@@ -208,7 +208,7 @@ impl Context<'_> {
     }
 }
 
-/// Adds the remedy where a bare number was given for a parameter whose default is a duration.
+/// Adds a hint about units to an error, if a bare number was given for a duration.
 fn suggest_unit(error: SpecError, default: Option<&Value>, given: &Value) -> SpecError {
     let is_duration = default
         .and_then(Value::as_str)

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::context::Context;
 use super::raw::RawParams;
-use crate::check::custom::{CustomChecker, CustomCheckers, is_inside};
+use crate::check::custom::{CustomChecker, CustomCheckers, is_contained_path};
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -89,7 +89,7 @@ impl RawChecker {
             .files
             .iter()
             .chain(sources.keys())
-            .find(|name| !is_inside(name))
+            .find(|name| !is_contained_path(name))
         {
             return Err(format!(
                 "`{name}` is outside the suite's directory: move it there, or use its absolute path in the command"

@@ -12,17 +12,17 @@ use super::{Cell, Expect, VAULT};
 
 /// The maximum derived number of client nodes.
 const CLIENTS_MAX: u64 = 24;
-/// A low rate does not raise the time limit above this.
+/// The maximum time limit, in seconds, that is derived from a low request rate.
 const LOW_RATE_SECONDS_MAX: u64 = 120;
 
-/// The shortest derived `op-timeout`, and the same where faults slow the system down.
+/// The shortest derived `op-timeout`. The next constant applies if faults slow the system down.
 const OP_TIMEOUT_MIN_NS: u64 = 500_000_000;
 const SLOW_OP_TIMEOUT_MIN_NS: u64 = 2_000_000_000;
 
 impl Cell {
     pub(super) fn derive_defaults(&mut self, raw: &RawCell) {
         let is_default = |name: &str| !raw.workload_params.contains_key(name);
-        if self.has_vault() {
+        if self.has_resource() {
             if is_default("drift") {
                 let ns = |name| self.workload_params.duration_ns(name);
                 self.set_workload_param("drift", exact_ns(ns("drift").min(ns("ttl") / 4)));
@@ -31,7 +31,7 @@ impl Cell {
                 self.schedule.derives_handovers =
                     is_default("writes-per-hold") && is_default("handovers");
                 if is_default("clients") && self.workload_param("keys").is_some() {
-                    self.give_each_lock_a_rival();
+                    self.add_competing_clients();
                 }
             }
         } else if self.has_fixed_route()
@@ -39,7 +39,7 @@ impl Cell {
                 .into_iter()
                 .find(|name| is_default(name))
         {
-            self.cover_each_server(name);
+            self.add_threads_per_server(name);
         }
         if raw.settle.is_none() {
             self.settle = self
@@ -68,9 +68,9 @@ impl Cell {
         }
     }
 
-    /// Shortens the default `op-timeout`, so that requests that a pause or partition blocks are given
-    /// up in time for new ones after the failover.
-    pub(super) fn fit_op_timeout(&mut self) {
+    /// Shortens the default `op-timeout`, so that requests blocked by a pause or partition time out
+    /// early enough for new ones to be sent after the failover.
+    pub(super) fn shorten_op_timeout(&mut self) {
         let Some(election_ns) = self.timing().election_timeout_ns else {
             return;
         };
@@ -102,8 +102,8 @@ impl Cell {
         }
     }
 
-    /// Extends `op-timeout` by the longest pause of the resource, whose replies show which writes
-    /// it accepted.
+    /// Extends `op-timeout` by the longest pause of the protected resource, because only its
+    /// replies show which writes it accepted.
     pub(super) fn extend_op_timeout_for_resource_pause(&mut self) {
         let pauses = self
             .faults
@@ -133,7 +133,7 @@ impl Cell {
         declaration.unwrap_or_default()
     }
 
-    fn give_each_lock_a_rival(&mut self) {
+    fn add_competing_clients(&mut self) {
         let int = |name| self.workload_params.int(name);
         // With a fixed route, only the threads of the leader may be served.
         let servers = if self.has_fixed_route() {
@@ -151,8 +151,9 @@ impl Cell {
         }
     }
 
-    /// Raises `processes` or `clients` until each server has two writers and, if any reads, a reader.
-    fn cover_each_server(&mut self, name: &str) {
+    /// Raises `processes` or `clients` until each server has two writers and, if the workload
+    /// reads, one reader.
+    fn add_threads_per_server(&mut self, name: &str) {
         let wanted = self.nodes as u64 * (2 + u64::from(self.declaration().reads_servers));
         let current = self.workload_params.int(name);
         let threads_each =

@@ -33,5 +33,5 @@ pub fn render(error: &SpecError, styled: bool) -> String {
 
 /// Prints the error to standard error, styled if that is a terminal.
 pub fn print_error(error: &SpecError) {
-    crate::output::remark(render(error, std::io::stderr().is_terminal()));
+    crate::output::eprintln(render(error, std::io::stderr().is_terminal()));
 }

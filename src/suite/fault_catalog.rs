@@ -9,7 +9,8 @@ use systems::hooks::DeclaredEffect;
 use super::Cell;
 
 impl Cell {
-    /// Refuses faults that cannot act on a role, or that would falsify observed events.
+    /// Rejects faults that cannot target a role's nodes, or that would corrupt the events of an
+    /// observed application.
     pub(super) fn check_role_faults(&self) -> Result<(), (String, &'static str)> {
         use nemeses::Effect::{ClockMoved, MachineClockMoved};
         let roster = self.roster();
@@ -95,7 +96,7 @@ impl Cell {
         }))
     }
 
-    /// The actions that the nodes must be prepared for, with the names of their faults.
+    /// The node actions that the cell's faults need, each with its fault's name.
     pub fn actions(&self) -> Vec<(&'static str, Action)> {
         let mut actions = Vec::new();
         for (fault, params) in self.possible_faults() {

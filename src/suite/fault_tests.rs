@@ -1,10 +1,10 @@
-//! Triggers, faults that depend on the system, and version 3 of the plan generator.
+//! Tests of triggers, of faults that depend on the system, and of version 3 of the plan generator.
 
 use super::settings_tests::{cell, source};
 use super::*;
 
 #[test]
-fn a_fault_that_cannot_happen_is_refused() {
+fn invalid_fault_entries_are_rejected() {
     for (faults, message) in [
         ("{ fault = 'kill', on = 'election' }", "unknown event"),
         ("{ fault = 'kill', on = 'grant' }", "no grants"),

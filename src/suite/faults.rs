@@ -35,9 +35,9 @@ impl Context<'_> {
             let mut planned = self.resolve_fault(entry, cell, usage)?;
             planned.name = raw.name.clone().map(Spanned::into_inner);
             planned.trigger = self.resolve_trigger(raw, index, cell)?;
-            planned.system_params = self.changed_params(entry, &planned, cell)?;
-            self.check_system(entry, &planned, cell)?;
-            self.check_process(entry, &planned, cell)?;
+            planned.system_params = self.resolve_restart_params(entry, &planned, cell)?;
+            self.check_fault_support(entry, &planned, cell)?;
+            self.check_target_process(entry, &planned, cell)?;
             for _ in 0..self.count(raw.repeat.as_ref(), &fields::REPEAT)? {
                 cell.faults.push(planned.clone());
                 cell.schedule.faults.push(DerivedTimes {
@@ -92,7 +92,7 @@ impl Context<'_> {
             .chain(nemeses::FAULTS.iter().map(|fault| fault.name()))
             .chain(nemeses::ALIASES.iter().map(|(alias, _)| *alias))
             .collect();
-        self.lookup(
+        self.found_or_suggest(
             "fault",
             name,
             cell.find_fault(name.get_ref()),
@@ -101,7 +101,7 @@ impl Context<'_> {
     }
 
     /// The `system-params` of a fault.
-    fn changed_params(
+    fn resolve_restart_params(
         &self,
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,
@@ -132,7 +132,7 @@ impl Context<'_> {
     }
 
     /// Refuses a fault that the system or the target cannot support.
-    fn check_system(
+    fn check_fault_support(
         &self,
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,
@@ -183,7 +183,7 @@ impl Context<'_> {
     }
 
     /// Refuses a `process` that does not run where the fault may be injected.
-    fn check_process(
+    fn check_target_process(
         &self,
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,

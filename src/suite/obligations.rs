@@ -1,4 +1,4 @@
-//! The obligations that a run of a cell must meet to pass. The crate `policy` compares them with
+//! The coverage that a run of a cell needs in order to pass. The crate `policy` compares it with
 //! the history.
 
 use checkers::Situation;
@@ -7,18 +7,18 @@ use policy::{FaultObligation, Obligations, Scenario};
 
 use super::{Cell, Expect};
 
-/// Stands in for the election timeout of a system that declares none.
+/// The election timeout assumed for a system that declares none.
 const ELECTION_NS: u64 = 1_000_000_000;
 
 impl Cell {
-    /// The obligations of a cell whose plan is drawn.
+    /// The coverage that a run needs in order to pass. The random faults must have been drawn.
     pub fn obligations(&self) -> Obligations {
         let expected = self.expect.as_ref().map_or(&[][..], Expect::violations);
         let mut optional = self.asserts.clone();
         optional.retain(|name| {
             self.asserts_all
                 && checkers::declaration(name).is_some_and(|declared| declared.optional)
-                && !self.configures(name)
+                && !self.sets_params_of(name)
                 && !expected.contains(name)
         });
         let faults = (1..).zip(&self.faults).map(|(id, fault)| FaultObligation {
@@ -30,9 +30,9 @@ impl Cell {
                 fault.start()
             ),
             for_ns: fault.for_ns,
-            effective_ns: self.effective_ns(fault),
+            effective_ns: self.min_duration_ns(fault),
             permanent: fault.effect().stays(),
-            scenario: self.scenario(fault),
+            scenario: self.required_scenario(fault),
         });
         Obligations {
             workload_ns: self.time_limit,
@@ -43,8 +43,9 @@ impl Cell {
         }
     }
 
-    /// The longest timeout that a fault is planned to outlast; else half of its duration.
-    fn effective_ns(&self, fault: &PlannedFault) -> u64 {
+    /// How long a fault must last to count: the longest timeout that it is planned to exceed, or
+    /// else half its duration.
+    fn min_duration_ns(&self, fault: &PlannedFault) -> u64 {
         let timing = self.effective_timing();
         let roster = self.roster();
         let hits_client = fault.is_aimed_at_clients(&roster) || fault.needs_holder(&roster);
@@ -62,7 +63,7 @@ impl Cell {
             .unwrap_or(planned_ns / 2)
     }
 
-    fn scenario(&self, fault: &PlannedFault) -> Option<Scenario> {
+    fn required_scenario(&self, fault: &PlannedFault) -> Option<Scenario> {
         // The requested lease shows what the fault is meant to do, whichever lease was granted.
         let timing = self.timing();
         let outlasts =

@@ -22,7 +22,7 @@ pub struct Origin {
 #[derive(Debug, Clone, Copy)]
 pub enum Setting<'a> {
     Workload,
-    /// An entry of `workload-params`; the workload if it has its default.
+    /// An entry of `workload-params`. If the entry is absent, the error points to `workload`.
     WorkloadParam(&'a str),
     Resource,
     System,

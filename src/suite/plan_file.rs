@@ -41,7 +41,7 @@ impl Cell {
             system_reference(&self.system, &self.system_dir()).into(),
         );
         put("system-params", params_table(&self.system_params));
-        if self.has_vault() {
+        if self.has_resource() {
             put(
                 "resource",
                 system_reference(&self.resource, &self.resource_dir()).into(),
@@ -103,7 +103,7 @@ impl Cell {
         let faults: Vec<_> = self.faults.iter().zip(hits).collect();
         let series =
             faults.chunk_by(|(a, _), (b, _)| a.trigger.is_some() && a.trigger == b.trigger);
-        let faults: Vec<toml::Value> = series.map(series_table).collect();
+        let faults: Vec<toml::Value> = series.map(repeated_fault_table).collect();
         put("faults", faults.into());
         let mut suite = Table::new();
         suite.insert("name".to_owned(), self.suite.clone().into());
@@ -157,7 +157,7 @@ fn system_reference(system: &System, dir: &str) -> String {
 }
 
 /// One entry for all repetitions of a fault, with their resolved targets.
-fn series_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
+fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     let fault = series[0].0;
     let hits: Vec<&str> = series.iter().map(|&(_, hit)| hit).collect();
     let mut entry = fault_table(fault, hits.join(" ").trim());
@@ -222,7 +222,7 @@ fn params_table(params: &Params) -> toml::Value {
 fn json_table<'a>(entries: impl IntoIterator<Item = (impl ToString, &'a Value)>) -> Table {
     let entries = entries.into_iter();
     entries
-        .filter_map(|(name, value)| Some((name.to_string(), from_json(value)?)))
+        .filter_map(|(name, value)| Some((name.to_string(), json_to_toml(value)?)))
         .collect()
 }
 
@@ -231,7 +231,7 @@ fn int(number: u64) -> toml::Value {
 }
 
 /// Converts a JSON value to TOML, dropping nulls.
-fn from_json(value: &Value) -> Option<toml::Value> {
+fn json_to_toml(value: &Value) -> Option<toml::Value> {
     match value {
         Value::Null => None,
         Value::Bool(bool) => Some((*bool).into()),
@@ -240,7 +240,7 @@ fn from_json(value: &Value) -> Option<toml::Value> {
             None => number.as_f64()?.into(),
         }),
         Value::String(text) => Some(text.as_str().into()),
-        Value::Array(items) => Some(Vec::from_iter(items.iter().filter_map(from_json)).into()),
+        Value::Array(items) => Some(Vec::from_iter(items.iter().filter_map(json_to_toml)).into()),
         Value::Object(map) => Some(json_table(map).into()),
     }
 }

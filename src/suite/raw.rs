@@ -179,7 +179,7 @@ pub struct RawKnown {
 #[derive(Debug, Clone, PartialEq)]
 pub struct RawKnowns(pub Vec<RawKnown>);
 
-/// Implemented by hand, because an untagged enum would lose the error's message and span.
+/// Deserializes one table or a list. An untagged enum would lose the error's message and span.
 impl<'de> Deserialize<'de> for RawKnowns {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<RawKnowns, D::Error> {
         struct OneOrMore;

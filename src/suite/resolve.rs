@@ -50,7 +50,7 @@ impl Context<'_> {
             }
             _ => {}
         }
-        self.lookup(
+        self.found_or_suggest(
             "workload",
             name,
             workloads::find(name.get_ref()),
@@ -79,7 +79,7 @@ impl Context<'_> {
             };
         }
         let known = systems::SYSTEMS.iter().map(|system| system.name());
-        self.lookup("system", name, systems::find(text), known)
+        self.found_or_suggest("system", name, systems::find(text), known)
     }
 
     /// Resolves the protected resource. Unless `resource-params` says otherwise, the built-in
@@ -231,10 +231,12 @@ impl Context<'_> {
         let image = raw.image.as_ref().map(|image| image.get_ref().as_str());
         let implied = Spanned::new(
             0..0,
-            image.map_or(backend::LOCAL, backend::for_image).to_owned(),
+            image
+                .map_or(backend::LOCAL, backend::implied_by_image)
+                .to_owned(),
         );
         let name = raw.backend.as_ref().unwrap_or(&implied);
         let found = backend::by_name(name.get_ref(), image, system);
-        self.lookup("backend", name, found, backend::BACKENDS.iter().copied())
+        self.found_or_suggest("backend", name, found, backend::BACKENDS.iter().copied())
     }
 }

@@ -31,18 +31,18 @@ pub fn fresh_seed() -> u64 {
 /// Which times of a cell are derived, and the settings that they are derived from.
 #[derive(Debug, Clone, Default)]
 pub struct Schedule {
-    /// Whether the time limit follows the faults.
+    /// Whether the time limit is derived from the faults.
     pub derives_time_limit: bool,
-    /// Whether `op-timeout` follows the faults.
+    /// Whether `op-timeout` is derived from the faults.
     pub derives_op_timeout: bool,
     pub(super) derives_handovers: bool,
-    /// One entry for each written fault, until the plan is drawn.
+    /// Which times of each listed fault are derived. Cleared when the random faults are drawn.
     pub(super) faults: Vec<DerivedTimes>,
     /// The `version` of `random-faults`.
     pub(super) generator: Option<usize>,
     /// The `rate` of `random-faults`.
     pub(super) rate: Option<u64>,
-    /// The cell's `fault-jitter`, until the plan is drawn.
+    /// The cell's `fault-jitter`. Cleared when it is applied.
     pub(super) jitter_ns: u64,
     granted_ttl_ns: Option<u64>,
 }
@@ -66,7 +66,8 @@ impl Cell {
         cell
     }
 
-    /// The cell with the faults that the run's seed draws, in time order, and nothing left to draw.
+    /// The cell with its jitter applied and its random faults drawn from the seed, sorted by start
+    /// time.
     pub fn with_drawn_plan(&self, seed: u64) -> Result<Cell, nemeses::Error> {
         let mut cell = self.clone();
         let jitter_ms = std::mem::take(&mut cell.schedule.jitter_ns) / 1_000_000;
@@ -79,14 +80,15 @@ impl Cell {
         cell.random_faults.clear();
         cell.schedule.faults.clear();
         cell.derive_times();
-        cell.fit_op_timeout();
+        cell.shorten_op_timeout();
         if std::mem::take(&mut cell.schedule.derives_handovers) {
-            cell.set_workload_param("handovers", cell.handover_times());
+            cell.set_workload_param("handovers", cell.lock_release_times());
         }
         Ok(cell)
     }
 
-    /// [`Cell::timing`], with the longest time until an abandoned lock is free as its lease.
+    /// The cell's timing, with the lease replaced by the longest time until an abandoned lock is
+    /// free.
     pub fn effective_timing(&self) -> Timing {
         let slack = self.system.lease_slack(&self.system_params);
         let expiry_ns =
@@ -102,14 +104,15 @@ impl Cell {
         (5 * SECOND).max(2 * self.timing().election_timeout_ns.unwrap_or(0))
     }
 
-    /// How long a unit of the workload may take to make progress again: the cluster must settle, and
-    /// an abandoned lease must expire. A short `settle` must not turn a slow restart into a violation.
-    pub fn progress_within_ns(&self) -> u64 {
+    /// How long the workload may take to make progress again after healing: the cluster must
+    /// recover, and an abandoned lease must expire. A short `settle` must not turn a slow restart
+    /// into a violation.
+    pub fn progress_timeout_ns(&self) -> u64 {
         self.settle.max(10 * SECOND) + self.effective_timing().ttl_ns.unwrap_or(0)
     }
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
-    pub fn time_needed_ns(&self, fault: &PlannedFault) -> u64 {
+    pub fn duration_and_recovery_ns(&self, fault: &PlannedFault) -> u64 {
         fault.for_ns.unwrap_or_else(|| self.default_duration_ns()) + self.recovery_ns()
     }
 
@@ -132,7 +135,7 @@ impl Cell {
             let ends = self
                 .faults
                 .iter()
-                .map(|fault| fault.at_ns + self.time_needed_ns(fault));
+                .map(|fault| fault.at_ns + self.duration_and_recovery_ns(fault));
             // Triggers are given time to fire one after another, after the last timed fault.
             let waits = self
                 .faults
@@ -144,7 +147,7 @@ impl Cell {
         }
     }
 
-    /// Warnings about a plan that is allowed, but may show nothing.
+    /// Warnings about a plan that is valid, but whose faults may have no effect.
     pub(super) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if !self.faults.is_empty()
@@ -169,7 +172,7 @@ impl Cell {
     }
 
     /// The default duration of a fault: long enough for an election, and for a lease to expire and
-    /// a rival to take it.
+    /// another client to acquire the lock.
     pub(super) fn default_duration_ns(&self) -> u64 {
         let takeover_ns =
             self.lease_ns()
@@ -187,8 +190,9 @@ impl Cell {
         (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))
     }
 
-    /// The times of one handover before the faults and one after them, where they fit.
-    fn handover_times(&self) -> String {
+    /// The times at which locks are released, once before the faults and once after them, if there
+    /// is time.
+    fn lock_release_times(&self) -> String {
         let takes_ns = 3 * self.workload_params.duration_ns("backoff");
         let first_ns = self
             .faults

@@ -1,4 +1,5 @@
-//! Every accepted setting has an effect, and defaults follow from the rest of the cell.
+//! Tests that every accepted setting has an effect, and that defaults are derived from the rest of
+//! the cell.
 
 use super::*;
 
@@ -76,7 +77,7 @@ fn a_setting_without_effect_is_refused() {
 }
 
 #[test]
-fn a_default_needs_one_cell_that_uses_it_and_stored_plans_still_open() {
+fn unused_default_is_an_error_but_only_a_warning_in_a_stored_plan() {
     let unused = "[defaults]\nchecker-params = { slack_ms = 1 }\n";
     assert!(parse("s.toml", &source("set", unused)).is_err());
     assert_eq!(
@@ -91,7 +92,7 @@ fn a_default_needs_one_cell_that_uses_it_and_stored_plans_still_open() {
 }
 
 #[test]
-fn settings_reach_checkers_the_resource_and_the_backend() {
+fn cell_settings_configure_checkers_resource_and_backend() {
     assert_eq!(
         cell("lock", "asserts = ['fencing']").asserts,
         ["stale-writes"]
@@ -156,7 +157,7 @@ fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
 }
 
 #[test]
-fn default_clients_cover_every_server_and_lock() {
+fn default_thread_count_scales_with_servers_and_locks() {
     let threads = |workload, rest| {
         let cell = cell(workload, rest);
         cell.workload.placement(&cell.workload_params).threads()
@@ -174,7 +175,7 @@ fn default_clients_cover_every_server_and_lock() {
 }
 
 #[test]
-fn random_plans_of_fresh_seeds_aim_at_roles_only_while_no_other_fault_is_active() {
+fn new_random_plans_target_leader_or_holder_only_while_no_fault_is_active() {
     let overlaps = |version: &str| {
         let rest = format!(
             "time-limit = '80s'\nrandom-faults = {{ faults = ['cut', 'kill', 'freeze']{version} }}"
@@ -225,7 +226,7 @@ fn version_2_draws_the_same_plan_in_every_release() {
 }
 
 #[test]
-fn jitter_delays_all_faults_alike_and_by_the_seed() {
+fn jitter_delays_all_faults_by_the_same_seeded_amount() {
     let cell = cell(
         "set",
         "fault-jitter = '1 s'\nfaults = [{ at = '1s', fault = 'cut' }, { at = '2min', fault = 'kill' }]",

@@ -209,7 +209,7 @@ const MATRIX: &str = r#"
 "#;
 
 #[test]
-fn a_matrix_has_a_cell_for_each_choice_of_parts() {
+fn matrix_has_a_cell_for_each_combination() {
     let suite = parse("s.toml", MATRIX).unwrap();
     let cells = suite.cells.iter();
     let cells = cells.map(|cell| {

@@ -52,7 +52,8 @@ impl Context<'_> {
         }))
     }
 
-    /// Checks how the faults of a cell refer to each other. `faults` has one for each entry.
+    /// Validates the triggers by which faults refer to each other. `faults` is parallel to
+    /// `entries`.
     pub(super) fn check_triggers(
         &self,
         entries: &[Spanned<RawFault>],

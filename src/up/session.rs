@@ -12,7 +12,7 @@ use tokio::net::unix::{ReadHalf, WriteHalf};
 use super::{Kind, receive, send};
 use crate::run::deploy;
 
-/// The service names of commands begin with this.
+/// The prefix of the service names under which commands run.
 pub const SERVICE_PREFIX: &str = "schism-exec-";
 /// The agent writes standard error to a file, which is read at this interval.
 const POLL: Duration = Duration::from_millis(50);

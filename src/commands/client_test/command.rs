@@ -19,11 +19,11 @@ use workloads::Workload;
 use workloads::client_checks::{Request, call};
 
 use super::mock_server::{Behavior, MockServer};
-use super::session::Check;
+use super::session::CheckResult;
 use super::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
 use crate::cli::ClientTestArgs;
 use crate::output;
-use crate::preflight::clients::blocking_functions;
+use crate::preflight::clients::missing_required_functions;
 use crate::suite::Cell;
 
 /// The only system that can be started without a definition or an installation.
@@ -33,7 +33,7 @@ const DEFAULT_WORKLOADS: [&str; 2] = ["lock", "register"];
 const CONCURRENT_MAX: u32 = 64;
 
 /// The description of each check, and its error if it failed.
-type Findings = Vec<(&'static str, Option<String>)>;
+type CheckResults = Vec<(&'static str, Option<String>)>;
 
 pub(super) struct ClientCommand {
     argv: Vec<String>,
@@ -91,11 +91,11 @@ impl ClientCommand {
         }))
     }
 
-    pub(super) async fn test(&self, cell: &Cell) -> Result<Vec<Check>, Box<dyn Error>> {
+    pub(super) async fn test(&self, cell: &Cell) -> Result<Vec<CheckResult>, Box<dyn Error>> {
         let mut checks = Vec::new();
         for &workload in &self.workloads {
             let findings = self.check_protocol(workload).await?;
-            checks.extend(findings.into_iter().map(|(what, failure)| Check {
+            checks.extend(findings.into_iter().map(|(what, failure)| CheckResult {
                 workload: workload.name(),
                 what: what.to_owned(),
                 failure,
@@ -103,15 +103,15 @@ impl ClientCommand {
         }
         let can = cell.system.functions().unwrap_or_default();
         let mut on_node = self.workloads.clone();
-        on_node.retain(|&workload| blocking_functions(&can, workload).is_empty());
+        on_node.retain(|&workload| missing_required_functions(&can, workload).is_empty());
         if self.protocol_only
             || on_node.is_empty()
             || checks.iter().any(|check| check.failure.is_some())
         {
-            output::remark("the operations were not tested against a real node");
+            output::eprintln("the operations were not tested against a real node");
         } else {
             if on_node.len() < self.workloads.len() {
-                output::remark(format_args!(
+                output::eprintln(format_args!(
                     "only the workloads that {REAL_SYSTEM} supports are tested against a real node"
                 ));
             }
@@ -122,7 +122,10 @@ impl ClientCommand {
         Ok(checks)
     }
 
-    async fn check_protocol(&self, workload: &dyn Workload) -> Result<Findings, Box<dyn Error>> {
+    async fn check_protocol(
+        &self,
+        workload: &dyn Workload,
+    ) -> Result<CheckResults, Box<dyn Error>> {
         let refusing = MockServer::start(Behavior::Refuses)?;
         let hello = self.hello(workload, &refusing);
         let mut findings = vec![
@@ -139,7 +142,7 @@ impl ClientCommand {
             Ok(connected) => connected,
             Err(error) => return Ok(vec![("handshake", Some(error.to_string()))]),
         };
-        let missing = blocking_functions(&offer.can, workload);
+        let missing = missing_required_functions(&offer.can, workload);
         let lacks = missing.first().map(|f| format!("`can` lacks `{f}`"));
         findings.push(("handshake", lacks));
         let checks = workload.client_checks().ok_or("it has no client checks")?;
@@ -215,7 +218,7 @@ impl ClientCommand {
             }],
             workload: workload.name().to_owned(),
             seed: 1,
-            params: super::hello_params(workload),
+            params: super::default_hello_params(workload),
             vault: Some(VaultAddr { addr }),
         }
     }
@@ -233,8 +236,8 @@ impl ClientCommand {
         Ok((client, offer))
     }
 
-    /// Sends the hello and `garbage`, and closes the input. The client must fail if and only if
-    /// there is garbage.
+    /// Sends the handshake and `garbage`, and closes the client's input. The client must exit with
+    /// an error if and only if `garbage` is not empty.
     async fn check_exit(
         &self,
         hello: &Hello,

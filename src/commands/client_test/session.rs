@@ -17,23 +17,23 @@ const BACKGROUND_HINT: &str =
 const FREE_WITHIN: Duration = Duration::from_secs(20);
 
 /// One row of the results table.
-pub(super) struct Check {
+pub(super) struct CheckResult {
     pub workload: &'static str,
     pub what: String,
     pub failure: Option<String>,
 }
 
 /// Runs checks against one client process.
-pub(super) struct Session<'a> {
+pub(super) struct CheckSession<'a> {
     pub workload: &'static str,
     pub client: ClientSession,
     /// The server to address, where there are several.
     pub server: Option<String>,
     pub results: Results,
-    pub checks: &'a mut Vec<Check>,
+    pub checks: &'a mut Vec<CheckResult>,
 }
 
-impl Session<'_> {
+impl CheckSession<'_> {
     pub(super) async fn call(
         &mut self,
         thread: u64,
@@ -61,7 +61,7 @@ impl Session<'_> {
     }
 
     pub(super) fn record_check(&mut self, what: impl Into<String>, failure: Option<String>) {
-        self.checks.push(Check {
+        self.checks.push(CheckResult {
             workload: self.workload,
             what: what.into(),
             failure,
@@ -91,7 +91,7 @@ impl Session<'_> {
     pub(super) async fn run_steps(&mut self, steps: &[Step], slack: LeaseSlack) {
         let renews = self.client.hello().renews == Some(Renews::Background);
         for step in steps {
-            if !self.client.can(step.requires) {
+            if !self.client.supports(step.requires) {
                 continue;
             }
             let failure = match step.repeat {
@@ -152,10 +152,10 @@ impl Session<'_> {
     }
 
     /// Checks the operations that holders send to a protected resource.
-    pub(super) async fn check_guarded_writes(&mut self) {
+    pub(super) async fn check_resource_writes(&mut self) {
         let with = |v: u64| move |response: &Response| matches!(response, Response::Ok(value) if value["v"] == v);
         let is_nothing = |response: &Response| *response == Response::Ok(Value::Null);
-        if self.client.can("get") {
+        if self.client.supports("get") {
             let response = self.call(1, "get", "r", Value::Null).await;
             self.check_response(
                 "get of an unwritten key",
@@ -190,14 +190,14 @@ impl Session<'_> {
                 3
             }
         };
-        if self.client.can("get") {
+        if self.client.supports("get") {
             let response = self.call(1, "get", "r", Value::Null).await;
             let expected = format!("`ok` with {{\"v\": {last}}}");
             self.check_response("get of the last write", &response, &expected, with(last));
         }
     }
 
-    /// Sends the workload's update with this number.
+    /// Sends the workload's update operation, with `number` as its value.
     pub(super) async fn send_update(
         &mut self,
         checks: &ClientChecks,
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_lasts_as_granted_plus_the_declared_slack() {
+    fn lease_lifetime_is_the_granted_ttl_plus_declared_slack() {
         let seconds = |grant, slack| lease_lifetime(&grant, 2000, slack).as_secs();
         let consul = LeaseSlack {
             expiry_factor: 2.0,

@@ -50,7 +50,7 @@ impl BackendStatus {
         self
     }
 
-    /// The status that follows from probed capabilities.
+    /// Builds the status from the results of capability probes.
     pub fn from_probes(name: &str, tried: &[cluster::Capability]) -> BackendStatus {
         let lacks: Vec<_> = tried
             .iter()
@@ -73,8 +73,8 @@ impl BackendStatus {
         remedies.fold(status, BackendStatus::with_remedy)
     }
 
-    /// Also tries the action of each fault on a usable backend.
-    pub async fn with_actions(mut self, backend: &Backend) -> BackendStatus {
+    /// On a usable backend, tries each fault's node action, and records the unsupported ones.
+    pub async fn probe_fault_actions(mut self, backend: &Backend) -> BackendStatus {
         let faults = nemeses::FAULTS.iter().filter(|_| self.works == Some(true));
         let (names, actions): (Vec<_>, Vec<_>) = faults
             .filter_map(|&fault| {
@@ -94,7 +94,7 @@ impl BackendStatus {
     }
 
     /// Each fault, with the missing capability if it is unsupported.
-    pub fn faults(&self) -> impl Iterator<Item = (&'static dyn Fault, Option<Lack>)> {
+    pub fn fault_support(&self) -> impl Iterator<Item = (&'static dyn Fault, Option<Lack>)> {
         nemeses::FAULTS.iter().map(|&fault| {
             let refused = nemeses::refuse(fault, &preflight::default_params(fault), &self.can);
             (
@@ -119,7 +119,7 @@ impl BackendStatus {
 
     /// The status for `--json`.
     pub fn to_json(&self) -> Value {
-        let faults = self.faults().map(|(fault, lack)| match lack {
+        let faults = self.fault_support().map(|(fault, lack)| match lack {
             _ if self.works != Some(true) => json!({ "name": fault.name(), "works": self.works }),
             None => json!({ "name": fault.name(), "works": true }),
             Some(lack) => json!({
@@ -141,7 +141,7 @@ pub async fn probe_all(local: &[cluster::Capability]) -> Vec<BackendStatus> {
     let statuses = backend::BACKENDS.iter().map(async |&name| match name {
         backend::LOCAL => {
             BackendStatus::from_probes(name, local)
-                .with_actions(&Backend::Local)
+                .probe_fault_actions(&Backend::Local)
                 .await
         }
         backend::SSH => ssh_status(),
@@ -192,7 +192,7 @@ async fn probe_engine(engine: &str) -> BackendStatus {
             let mut status = BackendStatus::new(engine, true, format!("{found}, using {image}"));
             // Containers share this host's clock.
             status.can = preflight::fault_capabilities(&[]);
-            status.with_actions(&backend).await
+            status.probe_fault_actions(&backend).await
         }
         Err(error) => BackendStatus::new(engine, false, format!("{image}: {error}")),
     }

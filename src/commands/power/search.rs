@@ -16,7 +16,7 @@ use crate::progress::Progress;
 use crate::suite::{Cell, Suite};
 
 #[derive(Default)]
-struct Search {
+struct BugProgress {
     runs: u64,
     /// The cell that detected the bug, and the violated properties.
     detected: Option<(String, String)>,
@@ -27,7 +27,7 @@ fn split_mutant_id(id: &str) -> (&str, &str) {
     id.rsplit_once('/').unwrap_or(("", id))
 }
 
-/// Takes the next cells from the front of the queue, and puts them back at its end.
+/// Returns the first `size` items of the queue, and rotates them to its end.
 fn next_batch<T: Clone>(queue: &mut VecDeque<T>, size: usize) -> Vec<T> {
     let batch: Vec<T> = queue.iter().take(size).cloned().collect();
     queue.rotate_left(batch.len());
@@ -35,16 +35,21 @@ fn next_batch<T: Clone>(queue: &mut VecDeque<T>, size: usize) -> Vec<T> {
 }
 
 /// Runs the mutated cells in turn, leaving out those whose bug has been detected.
-pub(super) async fn search(
+pub(super) async fn run_until_all_detected(
     mut suite: Suite,
     options: &Options,
     within_ns: u64,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Exit {
     let mut queue: VecDeque<Cell> = std::mem::take(&mut suite.cells).into();
-    let mut bugs: BTreeMap<String, Search> = queue
+    let mut bugs: BTreeMap<String, BugProgress> = queue
         .iter()
-        .map(|cell| (split_mutant_id(&cell.id).1.to_owned(), Search::default()))
+        .map(|cell| {
+            (
+                split_mutant_id(&cell.id).1.to_owned(),
+                BugProgress::default(),
+            )
+        })
         .collect();
     let jobs = options.jobs.unwrap_or(suite.jobs).max(1);
     let mut options = options.clone();
@@ -87,7 +92,7 @@ pub(super) async fn search(
     }
 }
 
-fn record_run(bugs: &mut BTreeMap<String, Search>, result: &RunResult) {
+fn record_run(bugs: &mut BTreeMap<String, BugProgress>, result: &RunResult) {
     let (cell, bug) = split_mutant_id(&result.cell);
     let Some(progress) = bugs.get_mut(bug) else {
         return;
@@ -108,7 +113,7 @@ fn record_run(bugs: &mut BTreeMap<String, Search>, result: &RunResult) {
     }
 }
 
-fn print_results(bugs: &BTreeMap<String, Search>, elapsed_ns: u64) {
+fn print_results(bugs: &BTreeMap<String, BugProgress>, elapsed_ns: u64) {
     let rows = bugs.iter().map(|(bug, progress)| {
         let missed = || ("(missed)".to_owned(), String::new());
         let (cell, violated) = progress.detected.clone().unwrap_or_else(missed);
@@ -128,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_take_turns_and_never_repeat_a_cell() {
+    fn batches_rotate_through_the_queue_without_duplicates() {
         let mut queue = VecDeque::from([1, 2, 3]);
         assert_eq!(next_batch(&mut queue, 2), [1, 2]);
         assert_eq!(next_batch(&mut queue, 2), [3, 1]);

@@ -93,7 +93,7 @@ impl Site {
         if let (Some(name), Some(folder)) = (inside.file_name(), inside.parent())
             && !has_trailing_slash
         {
-            let rendered = match self.resolve(folder) {
+            let rendered = match self.resolve_within_root(folder) {
                 Some(dir) if name == INDEX => suite_run_page(&dir),
                 Some(dir) if name == REPORT => run_page(&dir),
                 _ => None,
@@ -102,7 +102,7 @@ impl Site {
                 return reply;
             }
         }
-        let Some(found) = self.resolve(&inside) else {
+        let Some(found) = self.resolve_within_root(&inside) else {
             return Reply::not_found();
         };
         match found.is_dir() {
@@ -114,7 +114,7 @@ impl Site {
     }
 
     /// Canonicalizes a path; `None` if it leaves the results directory.
-    fn resolve(&self, inside: &Path) -> Option<PathBuf> {
+    fn resolve_within_root(&self, inside: &Path) -> Option<PathBuf> {
         let found = fs::canonicalize(self.root.join(inside)).ok()?;
         found.starts_with(&self.root).then_some(found)
     }
@@ -130,7 +130,7 @@ impl Site {
             .strip_prefix(&self.root)
             .unwrap_or(dir)
             .to_string_lossy();
-        if is_suite(dir) {
+        if is_suite_dir(dir) {
             let suite = read_suite(dir, &inside, NIGHTS_SHOWN);
             return Reply::Page {
                 html: pages::suite(&suite),
@@ -139,7 +139,7 @@ impl Site {
         }
         let (suites, others): (Vec<String>, Vec<String>) = folders(dir)
             .into_iter()
-            .partition(|name| is_suite(&dir.join(name)));
+            .partition(|name| is_suite_dir(&dir.join(name)));
         if inside.is_empty() || !suites.is_empty() {
             let suites = suites.iter();
             let suites: Vec<Suite> = suites
@@ -168,7 +168,7 @@ impl Site {
             let mut pairs = form_urlencoded::parse(query.as_bytes());
             let (_, path) = pairs.find(|(key, _)| key == name)?;
             let inside = safe_relative_path(Path::new(path.trim_start_matches('/')))?;
-            let night = Night::read_or_run(&self.resolve(&inside)?)?;
+            let night = Night::read_or_run(&self.resolve_within_root(&inside)?)?;
             Some((path.into_owned(), night))
         };
         let (Some(a), Some(b)) = (asked("a"), asked("b")) else {
@@ -204,7 +204,7 @@ fn is_suite_run_dir(dir: &Path) -> bool {
 }
 
 /// Whether a directory contains suite runs.
-fn is_suite(dir: &Path) -> bool {
+fn is_suite_dir(dir: &Path) -> bool {
     !dir.ends_with(PUBLISHED) && folders(dir).iter().any(|name| is_night(name))
 }
 
@@ -269,7 +269,7 @@ fn run_page(dir: &Path) -> Option<Reply> {
         ..Options::default()
     };
     let path = dir.join("history.jsonl");
-    let read = regular_file(&path).map(|path| history::read_path_with(path, &options));
+    let read = if_regular_file(&path).map(|path| history::read_path_with(path, &options));
     let history = match read {
         Some(Ok(read)) => {
             result.notes.extend(read.warnings);
@@ -293,7 +293,7 @@ fn run_page(dir: &Path) -> Option<Reply> {
 }
 
 /// The path, if it is a regular file and not a link. Reading a pipe could block forever.
-fn regular_file(path: &Path) -> Option<&Path> {
+fn if_regular_file(path: &Path) -> Option<&Path> {
     let file = fs::symlink_metadata(path).ok()?;
     file.is_file().then_some(path)
 }

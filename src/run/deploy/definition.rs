@@ -14,8 +14,8 @@ use crate::run::error::StageError;
 use crate::run::supervisor::ServicePolicy;
 use crate::suite::{Cell, VAULT};
 
-/// Gives the definitions of a [`Cell::instance`] their node-side directories and role nodes. `dir`
-/// holds their copies.
+/// Tells the system and resource definitions of a [`Cell::instance`] their directories on the
+/// nodes, and the nodes of their roles. `dir` contains the run's copies of the definitions.
 pub fn bind_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
     let seen = |copy: String| cluster.seen(&dir.join(copy).canonicalize().unwrap_or_default());
     let nodes = cell
@@ -26,7 +26,7 @@ pub fn bind_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
         seen(cell.system_dir()),
         nodes.map(template_server).collect(),
     );
-    if cell.has_vault() && !Arc::ptr_eq(&cell.resource, &systems::VAULT) {
+    if cell.has_resource() && !Arc::ptr_eq(&cell.resource, &systems::VAULT) {
         cell.resource.locate(seen(cell.resource_dir()), Vec::new());
     }
 }

@@ -3,7 +3,7 @@
 use cluster::{Cluster, Node};
 
 use super::layout::Layout;
-use super::programs::{log_of, service_names};
+use super::programs::{log_file, service_names};
 use crate::run::clients::ClientError;
 use crate::run::error::StageError;
 use crate::run::exits::{ExitRecord, Exits};
@@ -39,7 +39,7 @@ pub async fn client_error(node: &Node, service: &str, error: ClientError) -> Sta
 
 /// The last lines of a service's log with a heading; empty if there are none.
 pub async fn log_tail(node: &Node, service: &str) -> String {
-    match node.tail(&log_of(service), LOG_LINES).await {
+    match node.tail(&log_file(service), LOG_LINES).await {
         Ok(tail) if !tail.trim().is_empty() => {
             format!("\nthe end of its log:\n{}", tail.trim_end())
         }

@@ -33,7 +33,7 @@ impl Layout {
             spares: cell.roster_with_spares().servers.split_off(cell.nodes),
             clients: roster.clients,
             roles: cell.system.role_nodes().cloned().collect(),
-            vault: cell.has_vault(),
+            vault: cell.has_resource(),
         }
     }
 
@@ -86,7 +86,7 @@ impl Layout {
             .collect()
     }
 
-    /// The servers, as the system's templates see them.
+    /// The servers' names, addresses and directories, for the system's templates.
     pub fn template_servers(&self, cluster: &Cluster) -> Vec<Server> {
         self.servers
             .iter()
@@ -108,21 +108,21 @@ impl Layout {
     }
 
     /// The address of the protected resource, if there is one.
-    pub fn vault_addr(&self, cell: &Cell, cluster: &Cluster) -> Option<String> {
+    pub fn resource_addr(&self, cell: &Cell, cluster: &Cluster) -> Option<String> {
         let node = cluster.node(VAULT).filter(|_| self.vault)?;
         Some(template_server(node).port(cell.resource.port()).to_string())
     }
 
     /// Deletes the nodes' files, except for their logs.
-    pub fn drop_data(&self, nodes: &Path) {
+    pub fn delete_data(&self, nodes: &Path) {
         for name in self.names() {
-            drop_all_but_logs(&nodes.join(name));
+            delete_all_but_logs(&nodes.join(name));
         }
     }
 }
 
 /// Deletes all files but logs, recursively. Returns whether the directory is empty afterwards.
-fn drop_all_but_logs(dir: &Path) -> bool {
+fn delete_all_but_logs(dir: &Path) -> bool {
     let Ok(entries) = fs::read_dir(dir) else {
         return false;
     };
@@ -133,7 +133,7 @@ fn drop_all_but_logs(dir: &Path) -> bool {
         let is_log = path.extension().is_some_and(|extension| extension == "log")
             || cluster::rotated_from(&entry.file_name().to_string_lossy()).is_some();
         let is_gone = match (is_dir, is_log) {
-            (true, _) => drop_all_but_logs(&path) && fs::remove_dir(&path).is_ok(),
+            (true, _) => delete_all_but_logs(&path) && fs::remove_dir(&path).is_ok(),
             (false, true) => false,
             (false, false) => fs::remove_file(&path).is_ok(),
         };
@@ -142,7 +142,7 @@ fn drop_all_but_logs(dir: &Path) -> bool {
     is_empty
 }
 
-/// A node as templates see it.
+/// A node's name, address and directory, for templates.
 pub fn template_server(node: &Node) -> Server {
     Server {
         name: node.name().to_owned(),

@@ -56,7 +56,7 @@ pub fn executable_on(cluster: &Cluster) -> Result<String, StageError> {
 }
 
 /// A script that runs a client command in its system's directory.
-fn in_directory(dir: &Path, line: &str) -> String {
+fn script_in_directory(dir: &Path, line: &str) -> String {
     let dir = dir.display().to_string().replace('\'', "'\\''");
     format!("export NODE_DIR=\"$PWD\"\ncd '{dir}' || exit\n{line}")
 }
@@ -76,7 +76,7 @@ pub fn client_script(
 ) -> Result<String, StageError> {
     let line = system.client_line(params, &executable_on(cluster)?)?;
     let line = crate::backend::client_line(system, cluster, line);
-    Ok(in_directory(
+    Ok(script_in_directory(
         &cluster.seen(&dir.canonicalize().unwrap_or_default()),
         &line,
     ))
@@ -88,11 +88,11 @@ pub fn shell_service(name: &str, script: &str, secrets: &Secrets) -> ServiceSpec
         name: name.to_owned(),
         argv: vec!["/bin/sh".to_owned(), "-c".to_owned(), script.to_owned()],
         env: secrets.env().to_vec(),
-        log: log_of(name),
+        log: log_file(name),
     }
 }
 
 /// The name of a service's log file, in its node's directory.
-pub fn log_of(service: &str) -> String {
+pub fn log_file(service: &str) -> String {
     format!("{service}.log")
 }

@@ -10,7 +10,7 @@ use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
-use crate::run::observe::{LeaderBoard, Observer};
+use crate::run::observe::{LeaderTracker, Observer};
 use crate::suite::Cell;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ pub(super) async fn wait_ready(
     let mut observer = observer.lock().await;
     loop {
         ensure_no_exits(cluster, exits).await?;
-        match observer.is_ready(RESPONSE_WITHIN).await {
+        match observer.check_ready(RESPONSE_WITHIN).await {
             Ok(()) => return Ok(()),
             Err(error) => {
                 let asked = match observer.supports_status() {
@@ -83,7 +83,7 @@ pub(super) async fn wait_for_port(
 pub async fn wait_until_recovered(
     cell: &Cell,
     observers: &Observers,
-    leaders: &LeaderBoard,
+    leaders: &LeaderTracker,
     exits: &Exits,
     down: &[String],
 ) -> Result<(), StageError> {
@@ -104,7 +104,7 @@ pub async fn wait_until_recovered(
                 if !why.starts_with(&format!("{name}:")) {
                     why = format!("{name}: no reply");
                 }
-                match observer.is_ready(RESPONSE_WITHIN).await {
+                match observer.check_ready(RESPONSE_WITHIN).await {
                     Ok(()) => break,
                     Err(error) => why = format!("{name}: {error}"),
                 }

@@ -33,7 +33,7 @@ pub async fn start(
     within: Duration,
 ) -> Result<Observers, StageError> {
     let pending_reason = Mutex::default();
-    let up = bring_up(cell, layout, cluster, exits, client, hello, &pending_reason);
+    let up = start_and_await_ready(cell, layout, cluster, exits, client, hello, &pending_reason);
     if let Ok(up) = tokio::time::timeout(within, up).await {
         return up;
     }
@@ -45,7 +45,7 @@ pub async fn start(
     })
 }
 
-async fn bring_up(
+async fn start_and_await_ready(
     cell: &Cell,
     layout: &Layout,
     cluster: &Cluster,
@@ -72,7 +72,7 @@ async fn bring_up(
         .await?;
     }
     let observers = servers.iter().map(async |server| {
-        let node = node_of(cluster, &server.name)?;
+        let node = find_node(cluster, &server.name)?;
         let port = server.port(cell.system.port_of(&server.name));
         let spec = shell_service(OBSERVER, client, cell.system.secrets());
         let started = Observer::start(node, spec, hello.clone(), port, HELLO_WITHIN).await;
@@ -94,7 +94,7 @@ async fn bring_up(
     Ok(observers)
 }
 
-fn node_of<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError> {
+fn find_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError> {
     let node = cluster.node(name);
     node.ok_or_else(|| StageError::NoNode(name.to_owned()))
 }
@@ -127,7 +127,7 @@ async fn start_services(
         }
         definitions.push(definition);
     }
-    definitions.sort_by_key(stage_of);
+    definitions.sort_by_key(start_stage_index);
     start_in_order(&definitions, cluster, exits, set_pending, false).await?;
     let setup_node = cell
         .system
@@ -148,15 +148,15 @@ async fn start_services(
     Ok(())
 }
 
-fn stage_of(definition: &NodeDefinition) -> usize {
+fn start_stage_index(definition: &NodeDefinition) -> usize {
     match definition.node.name() {
         VAULT => usize::MAX,
         name => definition.system.start_stage(name),
     }
 }
 
-/// Starts the services that wait for `setup`, or those that do not. Each stage of `start-order`
-/// must accept connections before the next one starts.
+/// Starts the services that run after the `setup` hook if `after_setup`, or else the others. Each
+/// stage of `start-order` must accept connections before the next one starts.
 async fn start_in_order(
     definitions: &[NodeDefinition],
     cluster: &Cluster,
@@ -165,7 +165,9 @@ async fn start_in_order(
     after_setup: bool,
 ) -> Result<(), StageError> {
     let mut previous: &[NodeDefinition] = &[];
-    for stage in definitions.chunk_by(|one, other| stage_of(one) == stage_of(other)) {
+    for stage in
+        definitions.chunk_by(|one, other| start_stage_index(one) == start_stage_index(other))
+    {
         let awaited = previous.iter().filter(|_| stage[0].node.name() != VAULT);
         for NodeDefinition { node, system, .. } in awaited {
             let name = node.name();
@@ -210,7 +212,7 @@ async fn start_stage(
     Ok(())
 }
 
-/// Retries `setup` until it succeeds, and takes the secrets that it generated.
+/// Retries the `setup` hook until it succeeds, and stores the secrets that it generated.
 async fn run_setup_hook(
     definition: &NodeDefinition,
     cluster: &Cluster,

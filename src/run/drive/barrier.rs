@@ -11,26 +11,28 @@ use super::Driver;
 
 /// The two functions into which a client can split an operation.
 #[derive(Clone, Copy)]
-pub struct Steps {
-    /// Runs up to the barrier, without side effects. If it fails, so does the operation.
+pub struct BarrierSteps {
+    /// The function that runs up to the barrier, without side effects. If it fails, so does the
+    /// operation.
     pub before: &'static str,
-    /// Continues from the barrier.
+    /// The function that performs the rest of the operation after the barrier.
     pub after: &'static str,
 }
 
-/// A point at which an operation waits for a pause.
+/// A point inside an operation at which it waits until a fault has paused its client.
 pub struct Barrier {
     until_ns: u64,
-    steps: Option<Steps>,
-    /// Taken when the operation reaches the barrier.
+    steps: Option<BarrierSteps>,
+    /// The callback that starts the fault; taken when the operation reaches the barrier.
     on_arrival: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl Barrier {
-    /// A barrier that opens at `until_ns` at the latest. Without `steps`, it precedes the operation.
+    /// Creates a barrier that releases its operation at `until_ns` at the latest. Without `steps`,
+    /// the operation waits before any of it is sent.
     pub fn new(
         until_ns: u64,
-        steps: Option<Steps>,
+        steps: Option<BarrierSteps>,
         on_arrival: impl FnOnce() + Send + 'static,
     ) -> Barrier {
         Barrier {
@@ -56,7 +58,7 @@ impl Driver {
             return;
         };
         match open.barrier.insert(Box::new(barrier)).steps {
-            Some(steps) => self.dispatch(index, steps.before, self.clock.now()),
+            Some(steps) => self.queue_request(index, steps.before, self.clock.now()),
             None => self.wait_at_barrier(index),
         }
     }
@@ -74,9 +76,9 @@ impl Driver {
         }
     }
 
-    /// Continues a thread's operation if it waits at a barrier, and returns how.
-    /// A pause that is verified too late counts as abandoned.
-    pub(super) fn release(&mut self, index: usize, why: Release) -> Option<Release> {
+    /// Releases a thread's operation if it waits at a barrier, and returns the effective reason. A
+    /// pause that is verified after the barrier's deadline counts as abandoned.
+    pub(super) fn release_barrier(&mut self, index: usize, why: Release) -> Option<Release> {
         let open = self.threads[index].open.as_mut()?;
         let barrier = open
             .barrier
@@ -91,8 +93,8 @@ impl Driver {
             Some(steps) if why == Release::Paused => steps.after,
             _ => open.op.f,
         };
-        self.dispatch(index, f, now);
-        self.send();
+        self.queue_request(index, f, now);
+        self.flush_requests();
         Some(why)
     }
 }

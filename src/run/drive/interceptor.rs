@@ -10,7 +10,8 @@ pub trait Interceptor: Send {
     /// How long clients deliberately delay an operation. It does not count toward the timeout.
     fn extra_time_ns(&self) -> u64;
 
-    /// Whether a pause of this client is a full test only if it begins at a barrier.
+    /// Whether this client must be paused while an operation waits at a barrier, for the pause to
+    /// count as a full test.
     fn needs_barrier(&self, client: &ClientLink) -> bool;
 
     /// Decides how to send an invocation that was just recorded.

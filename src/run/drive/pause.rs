@@ -14,7 +14,7 @@ pub(super) struct Pause {
     pub fault: u64,
     pub nodes: Vec<String>,
     pub is_verified: bool,
-    /// Whether the event already states that the pause began at a barrier.
+    /// Whether the event already records that the client was paused while waiting at a barrier.
     pub is_at_barrier: bool,
 }
 
@@ -37,7 +37,7 @@ impl PauseEvent {
     }
 }
 
-/// Records in the value of a `begin` event whether the pause began at a barrier.
+/// Records in a pause's `begin` event whether the client was waiting at a barrier.
 pub(super) fn record_barrier(value: &mut Value, is_at_barrier: bool) {
     value[BARRIER] = is_at_barrier.into();
 }

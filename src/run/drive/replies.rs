@@ -26,12 +26,12 @@ impl Driver {
                     let script = script.as_deref_mut();
                     match message {
                         Ok((Message::Response(id, result), served_by)) => {
-                            self.store_served_by(client, id, served_by);
+                            self.store_serving_node(client, id, served_by);
                             self.handle_response(id, result, script);
                         }
                         Ok((Message::Event(event), _)) => {
                             let key = (!event.key.is_null()).then_some(event.key);
-                            self.record_unsolicited(
+                            self.record_unsolicited_event(
                                 client,
                                 event.process,
                                 &event.f,
@@ -65,7 +65,7 @@ impl Driver {
         for index in self.threads_of(client) {
             if self.threads[index].open.is_some() {
                 let script = script.as_deref_mut();
-                self.complete(index, Kind::Info, None, Some("client died"), script);
+                self.complete_operation(index, Kind::Info, None, Some("client died"), script);
             } else {
                 self.threads[index].process += self.threads.len() as u64;
             }
@@ -85,11 +85,11 @@ impl Driver {
 
     /// Fails an operation that was invoked while its client was down.
     pub(super) fn fail_unsent(&mut self, index: usize, script: Option<&mut Script>) {
-        self.complete(index, Kind::Fail, None, Some("client is dead"), script);
+        self.complete_operation(index, Kind::Fail, None, Some("client is dead"), script);
     }
 
     /// Stores which server served a request, for its completion event.
-    fn store_served_by(&mut self, client: usize, id: u64, served_by: ServedBy) {
+    fn store_serving_node(&mut self, client: usize, id: u64, served_by: ServedBy) {
         if let Some(node) = &served_by.node
             && !self.servers.contains(node)
         {
@@ -125,11 +125,11 @@ impl Driver {
             && open.id == Some(id)
         {
             if !is_at_barrier(open) {
-                return self.complete(index, kind, value, error.as_deref(), script);
+                return self.complete_operation(index, kind, value, error.as_deref(), script);
             }
             self.wait_at_barrier(index);
             if script.is_none() {
-                self.release(index, Release::Abandoned);
+                self.release_barrier(index, Release::Abandoned);
             }
         } else if let Some((open, _)) = self.overdue.remove(&id) {
             self.stats.late += 1;
@@ -142,7 +142,7 @@ impl Driver {
         }
     }
 
-    fn complete(
+    fn complete_operation(
         &mut self,
         index: usize,
         kind: Kind,
@@ -220,7 +220,7 @@ impl Driver {
         }
     }
 
-    fn record_unsolicited(
+    fn record_unsolicited_event(
         &mut self,
         client: usize,
         process: Option<u64>,

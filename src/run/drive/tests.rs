@@ -27,7 +27,7 @@ impl FakeClient {
             if let Some(request) = self.waiting.pop_front() {
                 return request;
             }
-            let lines = self.invocations.recv().await.expect("the driver goes on");
+            let lines = self.invocations.recv().await.expect("the driver runs");
             for line in lines.split(|&byte| byte == b'\n') {
                 if let Ok(Request::Invoke(invoke)) = Request::parse(line) {
                     self.waiting.push_back((invoke.id, invoke.f.into_owned()));
@@ -79,7 +79,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// `op_timeout` is in nanoseconds.
+    /// Creates a driver and its fake client. `op_timeout` is in nanoseconds.
     fn new(op_timeout: u64) -> (Fixture, FakeClient) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
@@ -284,7 +284,7 @@ async fn an_operation_does_not_time_out_while_its_client_is_paused() {
 }
 
 #[tokio::test]
-async fn client_exit_makes_open_operations_indeterminate_and_later_ones_fail_slowly() {
+async fn client_exit_makes_open_operations_indeterminate_and_fails_later_ones_after_a_delay() {
     let (stats, history) = drive_against(reads(3), async |client| {
         client.next_id().await;
         client.close().await;
@@ -298,7 +298,7 @@ async fn client_exit_makes_open_operations_indeterminate_and_later_ones_fail_slo
     );
     assert!(
         history.end() >= 2 * DEAD_CLIENT_DELAY,
-        "a dead client was asked as fast as it goes"
+        "operations on a dead client must be rate-limited"
     );
 }
 
@@ -338,9 +338,9 @@ async fn a_restarted_client_gets_new_ids_and_process_numbers() {
 }
 
 /// Stops the first operation at a barrier.
-struct StopFirst(Option<Barrier>);
+struct BarrierOnFirstOp(Option<Barrier>);
 
-impl Interceptor for StopFirst {
+impl Interceptor for BarrierOnFirstOp {
     fn extra_time_ns(&self) -> u64 {
         0
     }
@@ -359,10 +359,10 @@ impl Interceptor for StopFirst {
 }
 
 impl Fixture {
-    /// Sets a barrier, at which the nemesis reports `event`.
+    /// Stops the first operation at a barrier, and sends the nemesis `event` when it gets there.
     fn set_barrier(&mut self, until_ns: u64, event: Option<Event>) {
         let events = self.events.clone();
-        let steps = Steps {
+        let steps = BarrierSteps {
             before: "before",
             after: "after",
         };
@@ -371,12 +371,12 @@ impl Fixture {
                 events.send(event).unwrap();
             }
         });
-        self.driver.interceptor = Some(Box::new(StopFirst(Some(barrier))));
+        self.driver.interceptor = Some(Box::new(BarrierOnFirstOp(Some(barrier))));
     }
 }
 
 #[tokio::test]
-async fn only_a_verified_pause_continues_from_the_barrier() {
+async fn operation_resumes_from_its_barrier_only_after_a_verified_pause() {
     for (until_ns, event, second) in [
         (u64::MAX, Some(pause(true)), "after"),
         (u64::MAX, Some(pause(false)), "read"),
@@ -398,7 +398,7 @@ async fn only_a_verified_pause_continues_from_the_barrier() {
 }
 
 #[tokio::test]
-async fn a_late_arrival_at_the_barrier_is_not_a_success() {
+async fn operation_that_reaches_its_barrier_after_timing_out_fails() {
     let (mut fixture, mut fake) = Fixture::new(1);
     fixture.set_barrier(u64::MAX, None);
     let (_never, mut cancel) = watch::channel(false);

@@ -1,4 +1,5 @@
-//! Reads a server before it is removed, so that data it has lost is still detected.
+//! Reads a server's data before it is removed from the cluster, so that data loss on it is still
+//! detected.
 //!
 //! The workload's clients know only the initial members. So its reads are sent through the client
 //! on the server's own node, and recorded like those of any other process.
@@ -28,7 +29,7 @@ const RESPONSE_SLACK: Duration = Duration::from_millis(500);
 pub struct LiveHistory {
     path: PathBuf,
     state: RunState,
-    /// The number of the latest reading process.
+    /// The number of the most recent reader process.
     process: AtomicU64,
 }
 
@@ -47,7 +48,7 @@ impl LiveHistory {
         Process::Name(format!("reader-{number}"))
     }
 
-    /// The history, once it ends in a marker that was recorded at `since_ns` or later.
+    /// Reads the history, once it contains a member-read marker recorded at `since_ns` or later.
     async fn read_history_after_marker(&self, since_ns: u64) -> Option<History> {
         loop {
             sleep(FLUSH_POLL).await;
@@ -65,8 +66,8 @@ impl LiveHistory {
 }
 
 impl LiveSystem {
-    /// Lets a member catch up, and reads it.
-    pub(super) async fn read_departing(
+    /// Lets a server catch up, and reads its data before it is removed.
+    pub(super) async fn read_before_removal(
         &self,
         node: &str,
         is_disturbed: &(dyn Fn() -> bool + Sync),
@@ -93,14 +94,14 @@ impl LiveSystem {
             if let Ok(Some(history)) = history.await {
                 let generator = reads(params, &history);
                 drop(history);
-                let reader = Reader {
+                let reader = MemberReader {
                     system: self,
                     recording,
                     node,
                     observer,
                 };
                 let watch_faults = || disturbed |= is_disturbed();
-                complete = reader.drive(generator, watch_faults).await;
+                complete = reader.run_generator(generator, watch_faults).await;
             }
         }
         mark(json!({ "phase": "end", "complete": complete, "disturbed": disturbed }));
@@ -108,16 +109,20 @@ impl LiveSystem {
 }
 
 /// Sends operations to one server.
-struct Reader<'a> {
+struct MemberReader<'a> {
     system: &'a LiveSystem,
     recording: &'a LiveHistory,
     node: &'a str,
     observer: SharedObserver,
 }
 
-impl Reader<'_> {
+impl MemberReader<'_> {
     /// Runs a generator on one thread. Returns whether it finished in time.
-    async fn drive(&self, generator: Box<dyn Generator>, mut after_each: impl FnMut()) -> bool {
+    async fn run_generator(
+        &self,
+        generator: Box<dyn Generator>,
+        mut after_each: impl FnMut(),
+    ) -> bool {
         let LiveSystem {
             clock, cell, sink, ..
         } = self.system;
@@ -132,7 +137,7 @@ impl Reader<'_> {
                     sleep_until(clock.instant(until_ns.min(deadline_ns)).into()).await;
                 }
                 Step::Invoke(op) => {
-                    let (outcome, done) = self.perform(&op, &process).await;
+                    let (outcome, done) = self.perform_operation(&op, &process).await;
                     driver.report(&Update {
                         time: clock.now(),
                         thread: op.thread,
@@ -154,7 +159,7 @@ impl Reader<'_> {
     }
 
     /// Records an invocation, performs it, and returns its completion.
-    async fn perform(&self, op: &Invocation, process: &Process) -> (Outcome, Event) {
+    async fn perform_operation(&self, op: &Invocation, process: &Process) -> (Outcome, Event) {
         let (LiveSystem { cell, sink, .. }, node) = (self.system, self.node);
         let event = |kind, value: Value| {
             let mut event = Event::new(0, process.clone(), kind, op.f, value).with_node(node);

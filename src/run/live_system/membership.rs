@@ -13,20 +13,20 @@ use systems::hooks::{Hook, Membership};
 use tokio::time::Instant;
 
 use super::{LiveSystem, error_text};
-use crate::preflight::actions::prepare;
+use crate::preflight::actions::prepare_node;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy;
-use crate::run::logs::expected::Excuse;
+use crate::run::logs::expected::ExpectedKind;
 
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
 impl LiveSystem {
-    pub(super) async fn join(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn join_cluster(&self, name: &str) -> Result<(), String> {
         // The node is still a member after a failed removal.
         if self.member_names().iter().any(|member| member == name) {
             return Ok(());
         }
-        let (node, hooks) = (&self.nodes[name], self.hooks()?);
+        let (node, hooks) = (&self.nodes[name], self.membership_hooks()?);
         // The directory itself may be a mount point.
         let data = systems::quote(&format!(
             "./{}",
@@ -64,21 +64,24 @@ impl LiveSystem {
             .next()
             .filter(|_| !observers.contains_key(name))
         {
-            let starting = first.lock().await.start_on(node.clone(), HELLO_WITHIN);
+            let starting = first
+                .lock()
+                .await
+                .start_on_spare(node.clone(), HELLO_WITHIN);
             self.start_observing(name, Arc::new(starting.await.map_err(error_text)?.into()))
                 .await;
         }
         self.wait_ready(name).await?;
         let actions = self.cell.actions().into_iter();
         for action in actions.filter_map(|(_, action)| action.at_readiness()) {
-            let prepared = prepare(node, &action, self.cell.system.data_dir()).await;
+            let prepared = prepare_node(node, &action, self.cell.system.data_dir()).await;
             prepared.map_err(error_text)?;
         }
         Ok(())
     }
 
-    pub(super) async fn leave(&self, name: &str) -> Result<(), String> {
-        let remove = &self.hooks()?.remove;
+    pub(super) async fn leave_cluster(&self, name: &str) -> Result<(), String> {
+        let remove = &self.membership_hooks()?.remove;
         self.set_removed(name, true).await?;
         let removed = self.change_membership("remove", remove, name, |members| {
             !members.contains(&name.to_owned())
@@ -100,7 +103,7 @@ impl LiveSystem {
         Ok(())
     }
 
-    /// Runs a hook for `node` until what `list` reports satisfies `is_done`.
+    /// Runs a membership hook for `node` until the members that `list` reports satisfy `is_done`.
     async fn change_membership(
         &self,
         name: &str,
@@ -108,7 +111,7 @@ impl LiveSystem {
         node: &str,
         is_done: impl Fn(Vec<String>) -> bool + Copy,
     ) -> Result<(), String> {
-        self.retry(node, |via| async move {
+        self.retry_on_members(node, |via| async move {
             if is_done(self.list_members(&via).await?) {
                 return Ok(());
             }
@@ -126,11 +129,11 @@ impl LiveSystem {
         .await
     }
 
-    /// The members that `list` reports, after waiting for members that have yet to apply a change.
-    pub(super) async fn settled_members(&self) -> Result<Vec<String>, String> {
+    /// Waits until the `list` hook reports the expected members, and returns them.
+    pub(super) async fn await_expected_members(&self) -> Result<Vec<String>, String> {
         let expected = self.member_names();
         let expected = &expected;
-        self.retry("", |via| async move {
+        self.retry_on_members("", |via| async move {
             match self.list_members(&via).await? {
                 listed if listed == *expected => Ok(listed),
                 listed => Err(format!(
@@ -143,7 +146,7 @@ impl LiveSystem {
         .await
     }
 
-    fn hooks(&self) -> Result<&Membership, String> {
+    fn membership_hooks(&self) -> Result<&Membership, String> {
         Ok(self
             .cell
             .system
@@ -170,19 +173,20 @@ impl LiveSystem {
             .set(
                 &self.nodes[node],
                 None,
-                removed.then_some(Excuse::FatalErrors),
+                removed.then_some(ExpectedKind::FatalErrors),
             )
             .await
             .map_err(error_text)
     }
 
-    /// Makes an attempt on each member but `except` in turn, until one succeeds.
-    async fn retry<T, F: Future<Output = Result<T, String>>>(
+    /// Runs `attempt` on each member other than `except` in turn, until it succeeds or the hook
+    /// timeout passes.
+    async fn retry_on_members<T, F: Future<Output = Result<T, String>>>(
         &self,
         except: &str,
         attempt: impl Fn(String) -> F,
     ) -> Result<T, String> {
-        let timeout = self.hooks()?.timeout;
+        let timeout = self.membership_hooks()?.timeout;
         let deadline = Instant::now() + timeout;
         let mut members = self.member_names();
         members.retain(|member| member != except);
@@ -207,7 +211,7 @@ impl LiveSystem {
     ) -> Result<String, String> {
         let member = member.map(|member| deploy::template_server(&self.nodes[member]));
         let script = self.render(hook, via, member.as_ref(), &Params::default())?;
-        self.run(via, script, self.hooks()?.timeout)
+        self.run(via, script, self.membership_hooks()?.timeout)
             .await
             .map_err(|error| format!("`{name}`: {error}"))
     }
@@ -215,7 +219,7 @@ impl LiveSystem {
     /// The sorted names of the nodes that `list` mentions by name or address.
     async fn list_members(&self, via: &str) -> Result<Vec<String>, String> {
         let printed = self
-            .run_hook("list", &self.hooks()?.list, via, None)
+            .run_hook("list", &self.membership_hooks()?.list, via, None)
             .await?;
         let words: Vec<&str> = printed
             .split(|c: char| !c.is_alphanumeric() && c != '.')

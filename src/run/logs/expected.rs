@@ -1,4 +1,4 @@
-//! The parts of logs that were written while a fault explained fatal errors.
+//! Tracks the log ranges in which fatal errors are expected because of a fault.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,14 +7,14 @@ use std::sync::{Mutex, PoisonError};
 use cluster::{Error, Node};
 
 /// The length of each log of a node at one moment.
-type Lengths = BTreeMap<String, u64>;
+type LogLengths = BTreeMap<String, u64>;
 
-/// Which log lines a fault explains.
+/// Which error lines are expected in a log during a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Excuse {
+pub enum ExpectedKind {
     /// The lines that match the system's own `bad-log`.
     FatalErrors,
-    /// Also the panic and crash messages of language runtimes.
+    /// The lines that match `bad-log`, and the panic and crash messages of language runtimes.
     Panics,
 }
 
@@ -27,20 +27,20 @@ struct Period {
     node: String,
     /// The fault's number; `None` for the removal of a member.
     cause: Option<u64>,
-    excuse: Excuse,
-    from: Lengths,
-    until: Option<Lengths>,
+    excuse: ExpectedKind,
+    from: LogLengths,
+    until: Option<LogLengths>,
 }
 
 impl ExpectedErrors {
-    /// Starts a period with this excuse, or ends it with `None`.
+    /// Starts a period in which these errors are expected in a node's logs, or ends it with `None`.
     pub async fn set(
         &self,
         node: &Node,
         cause: Option<u64>,
-        excuse: Option<Excuse>,
+        excuse: Option<ExpectedKind>,
     ) -> Result<(), Error> {
-        let now: Lengths = node.sizes(".log").await?.into_iter().collect();
+        let now: LogLengths = node.sizes(".log").await?.into_iter().collect();
         let mut periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(excuse) = excuse {
             periods.push(Period {
@@ -60,8 +60,8 @@ impl ExpectedErrors {
     }
 
     /// The byte ranges of one log in which errors were expected.
-    pub(super) fn ranges(&self, node: &str, file: &str) -> Vec<(Range<u64>, Excuse)> {
-        let length = |lengths: &Lengths| lengths.get(file).copied().unwrap_or(0);
+    pub(super) fn ranges(&self, node: &str, file: &str) -> Vec<(Range<u64>, ExpectedKind)> {
+        let length = |lengths: &LogLengths| lengths.get(file).copied().unwrap_or(0);
         let periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let here = periods.iter().filter(|period| period.node == node);
         here.map(|period| {

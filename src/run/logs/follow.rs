@@ -24,7 +24,7 @@ pub async fn follow(
     patterns: Vec<Regex>,
     sink: mpsc::UnboundedSender<Event>,
 ) -> Result<(), Error> {
-    let ours = deploy::HELPERS.map(deploy::log_of);
+    let ours = deploy::HELPERS.map(deploy::log_file);
     let mut offsets: BTreeMap<String, u64> = node.sizes(".log").await?.into_iter().collect();
     loop {
         for _ in 0..POLLS_PER_LISTING {

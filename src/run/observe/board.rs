@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use nemeses::ConsensusGroup;
 use serde_json::Value;
 
-/// A system with a single leader has one group, without a name.
+/// The leader views by consensus group. A system with a single leader has one unnamed group.
 type Groups = BTreeMap<Option<String>, GroupViews>;
 
 /// Each server's latest view of the leader.
 #[derive(Debug, Clone, Default)]
-pub struct LeaderBoard(Arc<Mutex<Groups>>);
+pub struct LeaderTracker(Arc<Mutex<Groups>>);
 
 #[derive(Debug, Default)]
 struct GroupViews {
@@ -39,7 +39,7 @@ impl GroupViews {
     }
 }
 
-impl LeaderBoard {
+impl LeaderTracker {
     fn lock(&self) -> MutexGuard<'_, Groups> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -52,7 +52,7 @@ impl LeaderBoard {
             .leader()
     }
 
-    /// The named groups.
+    /// The leader and replicas of each named consensus group.
     pub fn groups(&self) -> BTreeMap<String, ConsensusGroup> {
         let groups = self.lock();
         let named = groups.iter().filter_map(|(name, views)| {
@@ -65,7 +65,7 @@ impl LeaderBoard {
         named.collect()
     }
 
-    /// Whether a group has lost its leader, or follows one that is `down`.
+    /// Whether a consensus group has lost its leader, or its leader is one of the `down` nodes.
     pub fn lacks_leader(&self, down: &[String]) -> bool {
         self.lock().values().any(|group| {
             group.expects_leader() && group.leader().is_none_or(|leader| down.contains(&leader))
@@ -73,7 +73,7 @@ impl LeaderBoard {
     }
 
     /// Whether two nodes claim to lead one group, with no terms to order them.
-    pub fn has_rivals(&self) -> bool {
+    pub fn has_rival_leaders(&self) -> bool {
         self.lock().values().any(|group| {
             let mut terms = BTreeSet::new();
             let mut views = group.by_node.iter();
@@ -85,7 +85,7 @@ impl LeaderBoard {
     }
 
     /// Applies the value of a `leader` event, and returns the group's leader if it changed.
-    pub fn set(&self, node: &str, group: Option<&str>, value: &Value) -> Option<String> {
+    pub fn update_view(&self, node: &str, group: Option<&str>, value: &Value) -> Option<String> {
         let mut groups = self.lock();
         let views = groups.entry(group.map(str::to_owned)).or_default();
         if value["replica"].as_bool() == Some(false) {

@@ -11,7 +11,7 @@ pub struct StatusReport {
     pub(super) node: Status,
     /// The groups of which the server has a replica.
     groups: BTreeMap<String, Status>,
-    /// The servers of which each group needs a majority, where the reply lists them.
+    /// The voting members of each consensus group, where the reply lists them.
     voters: BTreeMap<Option<String>, Vec<String>>,
 }
 
@@ -68,8 +68,8 @@ impl StatusReport {
         })
     }
 
-    /// Stands in for a missing reply from a replica of these groups.
-    pub(super) fn missing_reply(groups: &BTreeSet<String>) -> StatusReport {
+    /// An empty report for a replica of these groups that did not respond.
+    pub(super) fn for_missing_reply(groups: &BTreeSet<String>) -> StatusReport {
         let groups = groups.iter().map(|name| (name.clone(), Status::default()));
         StatusReport {
             node: Status::default(),
@@ -96,7 +96,7 @@ impl StatusReport {
     }
 
     /// The key and value of each `leader` event. Replaces `previous` by the groups of this reply.
-    pub(super) fn observations(
+    pub(super) fn into_leader_events(
         self,
         previous: &mut BTreeSet<String>,
     ) -> Vec<(Option<String>, Value)> {
@@ -125,7 +125,7 @@ impl StatusReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::observe::LeaderBoard;
+    use crate::run::observe::LeaderTracker;
 
     #[test]
     fn ambiguous_groups_are_malformed() {
@@ -149,12 +149,12 @@ mod tests {
 
     #[test]
     fn each_group_is_tracked_until_its_last_replica_leaves() {
-        let (board, mut previous) = (LeaderBoard::default(), BTreeSet::new());
+        let (board, mut previous) = (LeaderTracker::default(), BTreeSet::new());
         let mut changes = |groups: Value| -> Vec<String> {
             let report = StatusReport::parse(json!({"groups": groups})).unwrap();
-            let observations = report.observations(&mut previous).into_iter();
+            let observations = report.into_leader_events(&mut previous).into_iter();
             observations
-                .filter_map(|(group, value)| board.set("n1", group.as_deref(), &value))
+                .filter_map(|(group, value)| board.update_view("n1", group.as_deref(), &value))
                 .collect()
         };
         assert!(changes(json!({})).is_empty());

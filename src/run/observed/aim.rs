@@ -1,11 +1,12 @@
-//! Moves the pause of an observed holder between a renewal and its next write.
+//! Times the pause of an observed lock holder so that it falls between a lease renewal and the next
+//! write.
 //!
 //! That window may be shorter than the delay of an event, so a pause cannot react to the renewal.
 //! Instead the holder is paused shortly before its next renewal is due, and then resumed for about
 //! a millisecond at a time, until its events show that it has renewed and not written yet.
 //!
-//! An application may read its inputs only after the renewal, so the pause first tries to get further
-//! into the window, and settles for less each time that this lets a write through.
+//! An application may read its inputs only after the renewal, so the pause is first tried late in
+//! the window, and earlier each time that the write happens before it.
 
 use std::time::Duration;
 
@@ -15,9 +16,9 @@ use super::line::{Function, Operation};
 use super::log::{ObservedLog, POLL};
 
 const MS: i64 = 1_000_000;
-/// The minimum and maximum duration of the search for the window.
+/// The minimum and maximum duration of the search for the window between a renewal and a write.
 const SEARCH_NS: (i64, i64) = (3000 * MS, 12_000 * MS);
-/// The number of writes that the search may miss within those bounds.
+/// The number of renew-and-write cycles that the search may take, within [`SEARCH_NS`].
 const ATTEMPTS: i64 = 8;
 /// The usual and the maximum delay with which a source reports the operations of a paused holder.
 const SOURCE_DELAY: (Duration, Duration) = (Duration::from_millis(3), Duration::from_millis(100));
@@ -45,7 +46,7 @@ impl HolderTiming {
             self.gaps_ns[0] = self.renewed_ns.map(|ns| op.end_ns - ns);
             self.renewed_ns = Some(op.end_ns);
             self.renewals += 1;
-        } else if op.f.is_work() && self.renewals > 0 {
+        } else if op.f.is_protected_work() && self.renewals > 0 {
             let window_ns = self.renewed_ns.map(|ns| (op.begin_ns - ns).max(0));
             self.window_ns = self.window_ns.into_iter().chain(window_ns).min();
             self.renewals_per_write = [
@@ -67,8 +68,9 @@ impl HolderTiming {
         self.gaps_ns.into_iter().flatten().max()
     }
 
-    /// How long the holder may run without passing the window; `None` before its first renewal.
-    fn safe_run_time(&self, now_ns: i64) -> Option<Duration> {
+    /// How long the holder can run without getting past its next renewal and write; `None` before
+    /// its first renewal.
+    fn time_before_renewal(&self, now_ns: i64) -> Option<Duration> {
         let shortest_ns = self.gaps_ns.into_iter().flatten().min()?;
         let elapsed_ns = now_ns - self.renewed_ns?;
         let early_ns = shortest_ns - shortest_ns / 20 - 20 * MS - elapsed_ns;
@@ -80,25 +82,25 @@ impl HolderTiming {
     }
 }
 
-/// The state for placing a pause between a renewal and a write.
+/// The state for timing a pause between a lease renewal and the next write.
 #[derive(Default)]
-pub(super) struct Aim {
+pub(super) struct PauseTimer {
     timing: HolderTiming,
-    /// The node whose pause is being moved, and the deadline of that search.
+    /// The node whose pause is being timed, and the deadline for doing so.
     search: Option<(String, i64)>,
-    /// The steps into the window that remain to be tried, one per write, longest last.
+    /// The remaining delays after a renewal at which to try pausing, one per write, longest last.
     depths_ns: Vec<i64>,
-    /// The renewal after which the latest of those steps was taken.
+    /// The time of the renewal after which the latest delay was tried.
     entered_ns: Option<i64>,
-    /// The node that is paused in the window, and since when.
+    /// The node that is paused between a renewal and a write, and since when.
     placed: Option<(String, i64)>,
-    /// Whether the previous pause was in the window and deposed its holder.
+    /// Whether the previous pause fell between a renewal and a write, and cost the holder its lock.
     has_hit: bool,
 }
 
-impl Aim {
-    /// Resets the timing at the operation with which a node became the holder.
-    pub fn start_hold(&mut self, op: &Operation) {
+impl PauseTimer {
+    /// Resets the timing when a node becomes the lock holder through this operation.
+    pub fn reset_for_new_holder(&mut self, op: &Operation) {
         self.has_hit |= self.placed.take().is_some_and(|(node, _)| node != op.by);
         let lease_ms = op.ttl_ms.unwrap_or(0).min(60_000);
         self.timing = HolderTiming {
@@ -108,8 +110,9 @@ impl Aim {
         };
     }
 
-    /// The step further into the window, if the holder has just reached it and one remains.
-    fn enter_window(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
+    /// How much longer to run a holder that has just renewed and will write next; `None` if no
+    /// delay remains to be tried.
+    fn next_delay_after_renewal(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
         if !self.timing.is_write_next() || self.entered_ns == self.timing.renewed_ns {
             return None;
         }
@@ -127,9 +130,10 @@ impl Aim {
 }
 
 impl ObservedLog {
-    /// Waits until the holder is about to renew, and prepares [`ObservedLog::advance_pause`]. After a
-    /// pause in the window, the next one is not moved, so that it tests a late renewal.
-    pub async fn approach_renewal(&self) {
+    /// Waits until the holder is about to renew its lease, and prepares
+    /// [`ObservedLog::advance_pause`]. After a pause that fell between a renewal and a write, the
+    /// next pause is not timed, so that it tests a late renewal.
+    pub async fn wait_until_renewal_due(&self) {
         self.state().aim.search = None;
         if std::mem::take(&mut self.state().aim.has_hit) {
             return;
@@ -138,7 +142,7 @@ impl ObservedLog {
             let timing = &self.state().aim.timing;
             timing.renewed_ns.unwrap_or(0) + timing.lease_ns * 3 / 4
         };
-        let step = || self.state().aim.timing.safe_run_time(self.now_ns());
+        let step = || self.state().aim.timing.time_before_renewal(self.now_ns());
         while step().is_none() && self.now_ns() < first_renewal_by_ns {
             sleep(POLL).await;
         }
@@ -156,7 +160,7 @@ impl ObservedLog {
         aim.search = holder.map(|node| (node, until_ns));
     }
 
-    /// How long a paused node must run before it is paused again; `None` if the pause stays.
+    /// How long to resume a paused node before pausing it again; `None` if it stays paused.
     pub async fn advance_pause(&self, node: &str) -> Option<Duration> {
         let (_, until_ns) = self
             .state()
@@ -164,7 +168,7 @@ impl ObservedLog {
             .search
             .take_if(|(aimed, _)| aimed == node)?;
         self.wait_for_sources(SOURCE_DELAY.0).await;
-        if let Some(step) = self.state().aim.enter_window(node, until_ns) {
+        if let Some(step) = self.state().aim.next_delay_after_renewal(node, until_ns) {
             return Some(step);
         }
         if self.state().aim.timing.is_write_next() {
@@ -176,7 +180,7 @@ impl ObservedLog {
             aim.placed = Some((node.to_owned(), now_ns));
             return None;
         }
-        let step = aim.timing.safe_run_time(now_ns)?;
+        let step = aim.timing.time_before_renewal(now_ns)?;
         if now_ns + step.as_nanos() as i64 >= until_ns {
             return None;
         }
@@ -191,18 +195,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_follows_the_last_renewal_before_a_write() {
-        let mut aim = Aim::default();
+    fn write_is_predicted_after_the_usual_number_of_renewals() {
+        let mut aim = PauseTimer::default();
         let op = |f: &str, ms: i64| {
             let line = format!(r#"{{"f":"{f}","time":{}}}"#, 100.0 + ms as f64 / 1000.0);
             parse_line(&line, false).unwrap().unwrap()
         };
-        aim.start_hold(&op("acquire", 0));
-        assert_eq!(aim.timing.safe_run_time(0), None);
+        aim.reset_for_new_holder(&op("acquire", 0));
+        assert_eq!(aim.timing.time_before_renewal(0), None);
         for (f, ms) in [("renew", 1000), ("renew", 2000), ("put", 2010)] {
             aim.observe(&op(f, ms));
         }
-        let step_ms = |now_ms| aim.timing.safe_run_time(now_ms * MS).unwrap().as_millis();
+        let step_ms = |now_ms| {
+            aim.timing
+                .time_before_renewal(now_ms * MS)
+                .unwrap()
+                .as_millis()
+        };
         assert_eq!([2030, 2990, 3100, 3300].map(step_ms), [900, 0, 0, 10]);
         for (f, ms, is_window) in [
             ("renew", 3000, false),

@@ -1,8 +1,7 @@
-//! Decides which exits and kills end the holds of an observed node.
+//! Decides which exits and kills make an observed node lose its lock.
 //!
-//! Only the exit of the holder's own process ends a hold. If it is unknown which of a node's
-//! services that is, the exit of one of them leaves the hold in doubt: it is recorded as a `lost`
-//! with `until_ns`.
+//! Only the exit of the holder's own process loses the lock. If it is unknown which of a node's
+//! services that is, an exit is recorded as a possible loss: a `lost` event with `until_ns`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,36 +15,36 @@ use crate::run::exits::EXPECTED_EXIT;
 const EXIT_DELAY_NS: u64 = 250_000_000;
 
 /// A node that reported operations.
-pub(super) struct Actor<'a> {
+pub(super) struct HolderNode<'a> {
     pub node: &'a str,
-    /// The services that may be its holder.
+    /// The node's services that may be the lock holder.
     pub services: BTreeSet<&'a str>,
 }
 
 /// The exit or kill of a service that may be the holder.
-struct Departure<'a> {
+struct ServiceExit<'a> {
     service: &'a str,
     earliest_ns: u64,
     recorded_ns: u64,
 }
 
-/// The `lost` events that the `recorded` exits and kills imply. A kill that may have spared the
-/// holder is marked, so that checkers rely on those events alone.
-pub(super) fn losses(
+/// The `lost` lock events that the `recorded` exits and kills imply. A kill that may have missed
+/// the holder is marked, so that checkers do not infer a lock loss from the kill itself.
+pub(super) fn implied_lock_losses(
     recorded: &mut [Event],
     observed: &[Event],
-    actors: &[Actor<'_>],
+    actors: &[HolderNode<'_>],
 ) -> Vec<Event> {
     let mut losses = Vec::new();
     for (thread, actor) in (0..).zip(actors) {
         let is_own = |event: &&Event| matches!(event.process, Process::Number(process) if process % actors.len() as u64 == thread);
         let own: Vec<&Event> = observed.iter().filter(is_own).collect();
-        let departures: Vec<Departure<'_>> = recorded
+        let departures: Vec<ServiceExit<'_>> = recorded
             .iter_mut()
-            .flat_map(|event| actor.departures(event))
+            .flat_map(|event| actor.service_exits(event))
             .collect();
         for index in 0..departures.len() {
-            if let Some((time, value)) = actor.implied_loss(&departures, index, &own) {
+            if let Some((time, value)) = actor.implied_lock_loss(&departures, index, &own) {
                 let process = Process::Number(thread);
                 losses.push(Event::new(time, process, Kind::Info, "lost", value));
             }
@@ -58,8 +57,8 @@ fn is_grant(event: &Event) -> bool {
     event.f == "acquire" && event.kind == Kind::Ok
 }
 
-impl<'a> Actor<'a> {
-    fn departures(&self, event: &mut Event) -> Vec<Departure<'a>> {
+impl<'a> HolderNode<'a> {
+    fn service_exits(&self, event: &mut Event) -> Vec<ServiceExit<'a>> {
         let value = &event.value;
         let is_exit = event.process == Process::observer()
             && matches!(&*event.f, "exit" | EXPECTED_EXIT)
@@ -85,7 +84,7 @@ impl<'a> Actor<'a> {
         if is_kill && services != self.services {
             event.value["ends_holds"] = false.into();
         }
-        let departure = |service| Departure {
+        let departure = |service| ServiceExit {
             service,
             earliest_ns,
             recorded_ns: event.time,
@@ -93,10 +92,11 @@ impl<'a> Actor<'a> {
         services.into_iter().map(departure).collect()
     }
 
-    /// The time and value of the `lost` that a departure implies, given the node's `own` events.
-    fn implied_loss(
+    /// The time and value of the `lost` event that the exit at `index` implies, given the node's
+    /// `own` events.
+    fn implied_lock_loss(
         &self,
-        departures: &[Departure<'_>],
+        departures: &[ServiceExit<'_>],
         index: usize,
         own: &[&Event],
     ) -> Option<(u64, Value)> {
@@ -158,55 +158,56 @@ mod tests {
         .with_node("n1")
     }
 
-    /// The losses of a node that is granted the lock at once, and does `later` at 5 s.
-    fn loss_values(services: &[&str], recorded: &mut [Event], later: &str) -> Vec<Value> {
+    /// The values of the `lost` events of a node that acquires the lock at 0 s, and performs
+    /// `later` at 5 s.
+    fn lost_event_values(services: &[&str], recorded: &mut [Event], later: &str) -> Vec<Value> {
         let observed = [(0, "acquire"), (5 * S, later)].map(|(time, f)| {
             [Kind::Invoke, Kind::Ok]
                 .map(|kind| Event::new(time, Process::Number(0), kind, f, Value::Null))
         });
-        let actor = Actor {
+        let actor = HolderNode {
             node: "n1",
             services: services.iter().copied().collect(),
         };
-        let losses = losses(recorded, observed.as_flattened(), &[actor]);
+        let losses = implied_lock_losses(recorded, observed.as_flattened(), &[actor]);
         losses.into_iter().map(|event| event.value).collect()
     }
 
     #[test]
-    fn only_the_exit_of_the_holder_ends_its_hold() {
+    fn only_an_exit_of_the_holder_service_loses_the_lock() {
         assert_eq!(
-            loss_values(&["app"], &mut [exit(1, "app")], "put"),
+            lost_event_values(&["app"], &mut [exit(1, "app")], "put"),
             [Value::Null]
         );
-        assert!(loss_values(&["app"], &mut [exit(1, "sidecar")], "put").is_empty());
+        assert!(lost_event_values(&["app"], &mut [exit(1, "sidecar")], "put").is_empty());
     }
 
     #[test]
-    fn an_exit_that_may_be_the_holders_leaves_the_hold_in_doubt() {
+    fn exit_of_a_possible_holder_is_an_uncertain_lock_loss() {
         let both = ["app", "sidecar"];
         let doubt = |until_ns: u64| json!({ "until_ns": until_ns, "service": "sidecar" });
         assert_eq!(
-            loss_values(&both, &mut [exit(1, "sidecar")], "release"),
+            lost_event_values(&both, &mut [exit(1, "sidecar")], "release"),
             [doubt(5 * S)]
         );
         assert_eq!(
-            loss_values(&both, &mut [exit(1, "sidecar")], "put"),
+            lost_event_values(&both, &mut [exit(1, "sidecar")], "put"),
             [doubt(u64::MAX)]
         );
-        assert!(loss_values(&both, &mut [exit(1, "sidecar")], "renew").is_empty());
+        assert!(lost_event_values(&both, &mut [exit(1, "sidecar")], "renew").is_empty());
         assert_eq!(
-            loss_values(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
+            lost_event_values(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
             [doubt(2 * S - EXIT_DELAY_NS), Value::Null]
         );
     }
 
     #[test]
-    fn the_kill_of_another_service_ends_no_hold() {
+    fn killing_another_service_does_not_lose_the_lock() {
         for (service, ends) in [("sidecar", false), ("app/worker", true)] {
             let value = json!({"phase": "begin", "target": "n1", "programs": "ended", "services": [service]});
             let mut kill = [Event::new(S, Process::nemesis(), Kind::Info, "kill", value)];
             assert_eq!(
-                loss_values(&["app"], &mut kill, "put").len(),
+                lost_event_values(&["app"], &mut kill, "put").len(),
                 usize::from(ends)
             );
             assert_eq!(kill[0].value["ends_holds"] != false, ends);

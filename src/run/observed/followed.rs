@@ -10,19 +10,19 @@ use tokio::time::{sleep, timeout};
 
 use super::log::{ObservedLog, POLL};
 
-/// A file that may not exist yet.
+/// Tails a log file on a node. The file may not exist yet.
 pub(super) struct FollowedFile {
     log: ObservedLog,
     node: Node,
     path: String,
-    /// The unfinished last line of each generation of the file.
+    /// The incomplete last line of each generation of the rotated file.
     partial: BTreeMap<u64, Vec<u8>>,
     latest_generation: u64,
     stop: watch::Receiver<bool>,
     is_finished: bool,
 }
 
-/// A shorter read has reached the current end of the file.
+/// The size of a full read. A shorter read has reached the current end of the file.
 const FULL_READ_BYTES: usize = 1 << 20;
 
 impl FollowedFile {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use history::Kind;
 use serde_json::json;
 
-use super::line::{Function, Grant, Operation};
+use super::line::{Function, GrantEvidence, Operation};
 
 fn is_grant(op: &Operation) -> bool {
     op.f == Function::Acquire && op.kind == Kind::Ok
@@ -16,11 +16,12 @@ fn is_write(op: &Operation) -> bool {
     matches!(op.f, Function::Put | Function::Act) && op.kind != Kind::Fail
 }
 
-/// Marks the writes of nodes that had never been granted a lock, if the sources report grants.
+/// Marks the writes of nodes that had never been granted a lock, if the event sources report
+/// grants.
 ///
 /// Sources that do not read `from_start` may have missed the first grant. A node that worked before
-/// the first reported one is then presumed to have had it, with the token 0.
-pub(super) fn mark_ungranted(operations: &mut [Operation], from_start: bool) {
+/// the first reported grant is then presumed to have held the lock, with the token 0.
+pub(super) fn mark_writes_without_grant(operations: &mut [Operation], from_start: bool) {
     let grants = operations.iter().filter(|op| is_grant(op));
     let Some(first_ns) = grants.clone().map(|grant| grant.begin_ns).min() else {
         return;
@@ -42,16 +43,16 @@ pub(super) fn mark_ungranted(operations: &mut [Operation], from_start: bool) {
             .token
             .is_some_and(|token| tokens.contains(&(write.by.clone(), token)));
         write.grant = match since_ns {
-            _ if since_ns > write.end_ns && !has_own_token => Grant::Never,
-            _ if since_ns < first_ns && !from_start => Grant::Presumed,
-            _ => Grant::Reported,
+            _ if since_ns > write.end_ns && !has_own_token => GrantEvidence::Never,
+            _ if since_ns < first_ns && !from_start => GrantEvidence::Presumed,
+            _ => GrantEvidence::Reported,
         };
     }
 }
 
-/// Numbers grants without tokens, and gives other operations the token and TTL of their node's
-/// latest grant: of the same key, or else of its only lock.
-pub(super) fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), String> {
+/// Numbers the grants if no operation has a token, and gives other operations the token and TTL of
+/// their node's latest grant for the same key, or else for its only lock.
+pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<(), String> {
     // Generated numbers cannot be compared with the application's tokens.
     let has_tokens = operations.iter().any(|op| op.token.is_some());
     let mut order: Vec<&mut Operation> = operations.iter_mut().collect();
@@ -80,10 +81,10 @@ pub(super) fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), St
                 .ttl_ms
                 .or(grant.ttl_ms.filter(|_| op.f == Function::Renew));
         }
-        if op.grant == Grant::Presumed && held.is_empty() {
+        if op.grant == GrantEvidence::Presumed && held.is_empty() {
             op.token.get_or_insert(0);
         }
-        if is_write(op) && op.token.is_none() && op.grant != Grant::Never {
+        if is_write(op) && op.token.is_none() && op.grant != GrantEvidence::Never {
             result = Err(format!(
                 "`[events]` reported a write by {} without a token: the source \
                  must add `token` or report the `acquire` of the key {}",

@@ -28,7 +28,7 @@ impl Function {
     }
 
     /// Whether this is work that the lock protects.
-    pub fn is_work(self) -> bool {
+    pub fn is_protected_work(self) -> bool {
         matches!(self, Function::Put | Function::Act | Function::Run)
     }
 }
@@ -53,9 +53,9 @@ struct Line {
     others: BTreeMap<String, IgnoredAny>,
 }
 
-/// The evidence for the grant under which a node wrote.
+/// The evidence that a node had been granted the lock when it wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Grant {
+pub(super) enum GrantEvidence {
     /// A source reports the grant, or the write's token implies it.
     Reported,
     /// The grant may have preceded the start of the sources.
@@ -75,16 +75,17 @@ pub(super) struct Operation {
     pub seq: Option<u64>,
     pub ttl_ms: Option<u64>,
     pub error: Option<String>,
-    /// On the clock of the [`ObservedLog`](super::ObservedLog); negative before that was created.
+    /// The start time on the clock of the [`ObservedLog`](super::ObservedLog); negative if it
+    /// precedes the log's creation.
     pub begin_ns: i64,
     pub end_ns: i64,
     /// Whether the line had its own timestamps.
     pub is_timed: bool,
-    pub grant: Grant,
+    pub grant: GrantEvidence,
 }
 
 /// The context for parsing the lines of one source.
-pub(super) struct Origin {
+pub(super) struct SourceContext {
     pub node: String,
     /// Whether other nodes have sources too.
     pub has_peers: bool,
@@ -99,7 +100,7 @@ pub(super) struct Origin {
 const FUTURE_NS_MAX: i64 = 1_000_000_000;
 
 /// Strips a byte order mark, and the NUL bytes that a writer leaves in a truncated file.
-pub(super) fn without_padding(text: &[u8]) -> Result<&[u8], String> {
+pub(super) fn strip_bom_and_nuls(text: &[u8]) -> Result<&[u8], String> {
     let text = &text[text.iter().take_while(|&&byte| byte == 0).count()..];
     match text {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] => {
@@ -133,7 +134,7 @@ fn normalize_key(value: Value) -> Value {
 /// Parses an event; `None` for a blank line or the heartbeat `{}`.
 pub(super) fn parse(
     text: &[u8],
-    origin: &Origin,
+    origin: &SourceContext,
     now_ns: i64,
 ) -> Result<Option<Operation>, String> {
     if matches!(text.trim_ascii(), b"" | b"{}") {
@@ -203,15 +204,15 @@ pub(super) fn parse(
             begin_ns,
             end_ns,
             is_timed: times.is_some(),
-            grant: Grant::Reported,
+            grant: GrantEvidence::Reported,
         }));
     };
     Err(problem.to_owned())
 }
 
 impl Line {
-    /// Refuses an unknown field whose name resembles an absent one, because its meaning would be
-    /// lost.
+    /// Rejects an unknown field that looks like a misspelling of a missing one, because its value
+    /// would be ignored.
     fn check_spelling(&self) -> Result<(), String> {
         let fields = [
             ("by", self.by.is_some()),
@@ -241,7 +242,11 @@ impl Line {
         Ok(())
     }
 
-    fn parse_times(&self, origin: &Origin, now_ns: i64) -> Result<Option<(i64, i64)>, String> {
+    fn parse_times(
+        &self,
+        origin: &SourceContext,
+        now_ns: i64,
+    ) -> Result<Option<(i64, i64)>, String> {
         let (begin, end) = match (&self.time, &self.begin, &self.end) {
             (None, None, None) => return Ok(None),
             (Some(time), None, None) => (time, time),
@@ -274,7 +279,7 @@ pub(super) mod tests {
     use super::*;
 
     pub fn parse_line(text: &str, has_peers: bool) -> Result<Option<Operation>, String> {
-        let origin = Origin {
+        let origin = SourceContext {
             node: "n1".to_owned(),
             has_peers,
             zero_ns: 100_000_000_000,
@@ -321,7 +326,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn other_fields_and_spellings_change_nothing() {
+    fn extra_fields_and_alternative_formats_parse_identically() {
         let plain = r#"{"f":"put","key":3,"token":7,"begin":101.5,"end":101.75}"#;
         for line in [
             r#"{"level":"info","pid":1,"env":{},"time":"x","f":"put","key":3,"token":7,"begin":101.5,"end":101.75}"#,
@@ -333,7 +338,10 @@ pub(super) mod tests {
                 format!("{:?}", parse_line(plain, true))
             );
         }
-        assert_eq!(without_padding("\0\0\u{feff}{}".as_bytes()), Ok(&b"{}"[..]));
-        assert!(without_padding(b"\xff\xfe{\0}\0").is_err());
+        assert_eq!(
+            strip_bom_and_nuls("\0\0\u{feff}{}".as_bytes()),
+            Ok(&b"{}"[..])
+        );
+        assert!(strip_bom_and_nuls(b"\xff\xfe{\0}\0").is_err());
     }
 }

@@ -11,7 +11,7 @@ use nemeses::TriggerEvent;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::aim::Aim;
+use super::aim::PauseTimer;
 use super::line::{Function, Operation};
 use crate::run::error::StageError;
 use crate::run::state::RunState;
@@ -44,7 +44,7 @@ pub(super) struct State {
     pub has_input: bool,
     /// For each followed file, by node, a time up to which it has been read.
     pub read_until_ns: BTreeMap<String, i64>,
-    pub aim: Aim,
+    pub aim: PauseTimer,
     pub error: Option<String>,
     /// Notes for the result of the run.
     pub notes: Vec<String>,
@@ -82,12 +82,13 @@ impl ObservedLog {
     pub fn holder(&self) -> Option<String> {
         let state = self.state();
         state
-            .holder_operation()
+            .latest_holder_operation()
             .filter(|_| !state.is_released)
             .map(|claim| claim.by.clone())
     }
 
-    /// Waits briefly for the holder to work, so that a fault does not hit one that is already gone.
+    /// Waits briefly for the lock holder to report work, so that a fault does not target a former
+    /// holder.
     pub async fn next_active_holder(&self) -> Option<String> {
         self.last_work_ns()?;
         let (before, deadline) = (self.state().holder_work, Instant::now() + ACTIVE_WITHIN);
@@ -97,7 +98,8 @@ impl ObservedLog {
         self.holder()
     }
 
-    /// Waits until the followed files have been read, and then `delay` for commands to convert them.
+    /// Waits until the followed files have been read, and then for `delay`, so that commands can
+    /// convert the lines.
     pub(super) async fn wait_for_sources(&self, delay: Duration) {
         let (since_ns, deadline) = (self.now_ns(), Instant::now() + 10 * POLL);
         let is_behind = || self.state().read_until_ns.values().any(|&ns| ns < since_ns);
@@ -108,7 +110,7 @@ impl ObservedLog {
         sleep(delay).await;
     }
 
-    /// The first lease that was reported.
+    /// The first lease TTL that the application reported, in nanoseconds.
     pub fn ttl_ns(&self) -> Option<u64> {
         self.state()
             .operations
@@ -118,12 +120,12 @@ impl ObservedLog {
     }
 
     pub async fn wait_for_failure(&self) {
-        while self.check().is_ok() {
+        while self.ensure_no_error().is_ok() {
             sleep(5 * POLL).await;
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), StageError> {
+    pub(super) fn ensure_no_error(&self) -> Result<(), StageError> {
         self.state()
             .error
             .clone()
@@ -142,7 +144,7 @@ impl ObservedLog {
         self.clock.now().cast_signed()
     }
 
-    /// Sleeps until a time of the history.
+    /// Sleeps until `ns` on the history's clock.
     pub(super) async fn sleep_until(&self, ns: u64) {
         let at = self
             .clock
@@ -166,7 +168,7 @@ impl ObservedLog {
 }
 
 impl State {
-    fn holder_operation(&self) -> Option<&Operation> {
+    fn latest_holder_operation(&self) -> Option<&Operation> {
         self.operations.get(self.claim?)
     }
 
@@ -190,27 +192,30 @@ impl State {
     /// Updates the holder and the triggers from a successful operation, before it is appended.
     fn observe(&mut self, op: &Operation, now_ns: i64) {
         let is_holder = self
-            .holder_operation()
+            .latest_holder_operation()
             .is_some_and(|claim| claim.by == op.by);
-        let is_newest = self.holder_operation().is_none_or(|claim| match op.f {
-            Function::Acquire => claim.f != Function::Acquire || claim.end_ns <= op.end_ns,
-            _ => (claim.token, claim.end_ns) <= (op.token, op.end_ns),
-        });
+        let is_newest = self
+            .latest_holder_operation()
+            .is_none_or(|claim| match op.f {
+                Function::Acquire => claim.f != Function::Acquire || claim.end_ns <= op.end_ns,
+                _ => (claim.token, claim.end_ns) <= (op.token, op.end_ns),
+            });
         if op.f == Function::Acquire {
             self.has_tokens = Some(op.token.is_some());
         }
         let claims = is_newest
-            && (op.f == Function::Acquire || (op.f.is_work() && self.has_tokens.is_none()));
+            && (op.f == Function::Acquire
+                || (op.f.is_protected_work() && self.has_tokens.is_none()));
         if claims {
             (self.claim, self.is_released) = (Some(self.operations.len()), false);
         }
         if claims && (op.f == Function::Acquire || !is_holder) {
-            self.aim.start_hold(op);
+            self.aim.reset_for_new_holder(op);
         } else if is_holder {
             self.aim.observe(op);
         }
         self.is_released |= is_holder && matches!(op.f, Function::Release | Function::Lost);
-        if op.f.is_work() {
+        if op.f.is_protected_work() {
             self.holder_work += u64::from(is_holder || claims);
             self.last_work_ns = self.last_work_ns.max(Some(op.end_ns));
         }

@@ -8,14 +8,14 @@ use history::{Event, EventRef, Header, HistoryWriter, Kind, Process};
 use serde_json::{Map, Value, json};
 
 use super::ObservedLog;
-use super::departures::{self, Actor};
-use super::grants::{inherit_from_grants, mark_ungranted};
-use super::line::{Function, Grant, Operation};
+use super::departures::{self, HolderNode};
+use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
+use super::line::{Function, GrantEvidence, Operation};
 use crate::run::context::RunContext;
 use crate::run::error::StageError;
 use crate::suite::{Cell, Expect};
 
-/// A successor may report its grant this long before the release that allowed it is reported.
+/// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
 
 /// Replaces the history with one that includes the observed operations.
@@ -35,11 +35,11 @@ pub fn merge_observed(
     let mut operations = std::mem::take(&mut state.operations);
     let source = cell.system.events();
     let sources = source.map(|source| cell.nodes_on(&source.on));
-    mark_ungranted(
+    mark_writes_without_grant(
         &mut operations,
         source.is_some_and(|source| source.follow.is_some()),
     );
-    let inherited = inherit_from_grants(&mut operations);
+    let inherited = inherit_tokens_and_ttls(&mut operations);
     let mut actors = state.nodes.clone();
     actors.retain(|node| operations.iter().any(|op| op.by == *node));
     let mut header = recorded.header.clone();
@@ -61,7 +61,7 @@ pub fn merge_observed(
             .entry("clock_error_ms")
             .or_insert((1 + state.clock_error_ns.div_ceil(1_000_000)).into());
     }
-    select_checkers(cell, &operations, &mut header);
+    drop_inapplicable_checkers(cell, &operations, &mut header);
     let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
     let mut events: Vec<Event> = recorded
         .events()
@@ -69,8 +69,8 @@ pub fn merge_observed(
         .map(EventRef::to_event)
         .collect();
     let observed = to_events(&operations, &actors, state.zero_ns);
-    let actors: Vec<Actor<'_>> = actors.iter().map(|node| actor(cell, node)).collect();
-    let losses = departures::losses(&mut events, &observed, &actors);
+    let actors: Vec<HolderNode<'_>> = actors.iter().map(|node| holder_node(cell, node)).collect();
+    let losses = departures::implied_lock_losses(&mut events, &observed, &actors);
     events.extend(observed.into_iter().chain(losses));
     events.sort_by_key(|event| event.time);
     // Without its end marker, a history that may lack events cannot pass.
@@ -90,8 +90,8 @@ pub fn merge_observed(
     inherited.map_err(StageError::Events)
 }
 
-/// A node, with the services that may be its holder.
-fn actor<'a>(cell: &'a Cell, node: &'a str) -> Actor<'a> {
+/// Describes a node by the services that may hold the lock.
+fn holder_node<'a>(cell: &'a Cell, node: &'a str) -> HolderNode<'a> {
     let system = &cell.system;
     let mut services: BTreeSet<&str> = system.services_on(node).map(|(name, _)| name).collect();
     let named = system.events().and_then(|events| {
@@ -105,11 +105,11 @@ fn actor<'a>(cell: &'a Cell, node: &'a str) -> Actor<'a> {
     if let Some(holder) = named.filter(|name| services.contains(name)) {
         services = BTreeSet::from([holder]);
     }
-    Actor { node, services }
+    HolderNode { node, services }
 }
 
 /// Drops the default checkers for operations that the application does not report.
-fn select_checkers(cell: &mut Cell, operations: &[Operation], header: &mut Header) {
+fn drop_inapplicable_checkers(cell: &mut Cell, operations: &[Operation], header: &mut Header) {
     let has = |f| operations.iter().any(|op| op.f == f);
     // Without `ttl_ms`, an expired lease would count as still held.
     let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
@@ -183,9 +183,9 @@ fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<E
     events.into_iter().map(|(_, event)| event).collect()
 }
 
-/// The latest time until which the hold that a `release` or `lost` ends may have lasted, if that is
-/// after its `begin`. A `begin` may be as early as the previous line of the log.
-fn latest_end_of_hold_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
+/// The latest time at which the lock may still have been held, for a `release` or `lost`; `None`
+/// unless that is after the operation's `begin`, which may be as early as the previous log line.
+fn held_until_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
     let until_ns = match op.f {
         Function::Lost => op.end_ns,
         _ if op.kind == Kind::Ok => op.end_ns - RELEASE_DELAY_NS,
@@ -214,11 +214,11 @@ fn event_values(op: &Operation, zero_ns: i64) -> (Value, Value) {
             json!({ "ttl_ms": ttl_ms }),
         ),
         Function::Release | Function::Lost => (
-            json!({ "token": op.token, "until_ns": latest_end_of_hold_ns(op, zero_ns) }),
+            json!({ "token": op.token, "until_ns": held_until_ns(op, zero_ns) }),
             Value::Null,
         ),
         Function::Put | Function::Act => (
-            json!({ "v": op.value, "token": op.token, "ungranted": (op.grant == Grant::Never).then_some(true) }),
+            json!({ "v": op.value, "token": op.token, "ungranted": (op.grant == GrantEvidence::Never).then_some(true) }),
             json!({ "v": op.value, "token": op.token, "seq": op.seq }),
         ),
     };
@@ -243,13 +243,13 @@ mod tests {
     use super::super::line::tests::parse_line;
     use super::*;
 
-    fn events(lines: &str, from_start: bool) -> Result<Vec<Event>, String> {
+    fn parse_events(lines: &str, from_start: bool) -> Result<Vec<Event>, String> {
         let mut operations: Vec<_> = lines
             .lines()
             .filter_map(|line| parse_line(line, false).unwrap())
             .collect();
-        mark_ungranted(&mut operations, from_start);
-        inherit_from_grants(&mut operations)?;
+        mark_writes_without_grant(&mut operations, from_start);
+        inherit_tokens_and_ttls(&mut operations)?;
         Ok(to_events(
             &operations,
             &["n1".to_owned(), "n2".to_owned()],
@@ -257,8 +257,8 @@ mod tests {
         ))
     }
 
-    fn convert(lines: &str) -> Result<Vec<String>, String> {
-        let events = events(lines, true)?;
+    fn ok_event_summaries(lines: &str) -> Result<Vec<String>, String> {
+        let events = parse_events(lines, true)?;
         let ok = events.iter().filter(|event| event.kind == Kind::Ok);
         Ok(ok
             .map(|event| {
@@ -274,13 +274,13 @@ mod tests {
     }
 
     #[test]
-    fn a_late_write_keeps_the_token_under_which_it_began() {
+    fn slow_write_keeps_the_token_held_at_its_invocation() {
         let lines = r#"{"f":"acquire","token":7,"ttl_ms":3000,"time":99}
             {"f":"acquire","by":"n2","token":8,"time":103}
             {"f":"acquire","token":9,"time":105}
             {"f":"put","key":"table","begin":101,"end":106}"#;
         assert_eq!(
-            convert(lines).unwrap(),
+            ok_event_summaries(lines).unwrap(),
             [
                 r#"0 2 acquire {"token":7,"ttl_ms":2000}"#,
                 r#"3 3 acquire {"token":8}"#,
@@ -301,7 +301,7 @@ mod tests {
             (true, json!({"ungranted": true})),
             (false, json!({"token": 0})),
         ] {
-            let writes = events(lines, from_start).unwrap().into_iter();
+            let writes = parse_events(lines, from_start).unwrap().into_iter();
             let writes = writes.filter(|event| event.f == "put" && event.kind == Kind::Invoke);
             assert_eq!(
                 writes.map(|event| event.value).collect::<Vec<_>>(),
@@ -311,26 +311,29 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_may_last_until_its_end_is_logged() {
+    fn lock_may_be_held_until_its_release_or_loss_is_logged() {
         for (f, end, until_ns) in [
             ("lost", 104.0, json!(4_000_000_000_u64)),
             ("release", 104.0, json!(3_750_000_000_u64)),
             ("release", 101.1, Value::Null),
         ] {
             let line = format!(r#"{{"f":"{f}","begin":101,"end":{end}}}"#);
-            assert_eq!(events(&line, true).unwrap()[0].value["until_ns"], until_ns);
+            assert_eq!(
+                parse_events(&line, true).unwrap()[0].value["until_ns"],
+                until_ns
+            );
         }
     }
 
     #[test]
     fn a_write_needs_a_token_or_a_grant() {
         assert!(
-            convert(r#"{"f":"put"}"#)
+            ok_event_summaries(r#"{"f":"put"}"#)
                 .unwrap_err()
                 .contains("without a token")
         );
         assert_eq!(
-            convert("{\"f\":\"acquire\"}\n{\"f\":\"put\"}").unwrap()[1],
+            ok_event_summaries("{\"f\":\"acquire\"}\n{\"f\":\"put\"}").unwrap()[1],
             r#"50 2 put {"token":1}"#
         );
     }

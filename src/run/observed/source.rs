@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::followed::FollowedFile;
-use super::line::{self, Origin};
+use super::line::{self, SourceContext};
 use super::log::{ObservedLog, POLL};
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
 use crate::run::error::StageError;
@@ -45,7 +45,7 @@ impl Source {
             .as_ref()
             .map(|hook| definition.hook(hook, None))
             .transpose()?;
-        let origin = Origin {
+        let origin = SourceContext {
             node: node.name().to_owned(),
             has_peers: log.sources > 1,
             zero_ns: wall_clock_at_zero_ns(&node, log)
@@ -169,7 +169,7 @@ async fn wall_clock_at_zero_ns(node: &Node, log: &ObservedLog) -> Result<i64, cl
 }
 
 struct Parser {
-    origin: Origin,
+    origin: SourceContext,
     log: ObservedLog,
     secrets: Secrets,
     lines: Lines,
@@ -183,14 +183,14 @@ impl Parser {
     /// Adds the complete lines to the log, up to the first malformed one.
     fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut result = Ok(());
-        let bytes = with_line_feeds(bytes, &mut self.ends_with_return);
+        let bytes = normalize_newlines(bytes, &mut self.ends_with_return);
         self.lines.take(&bytes, |text| {
             if result.is_err() {
                 return;
             }
             self.count += 1;
             result = text.map_err(|error| error.to_string()).and_then(|text| {
-                let text = line::without_padding(text)?;
+                let text = line::strip_bom_and_nuls(text)?;
                 if self.ignore.is_match(text) {
                     return Ok(());
                 }
@@ -215,7 +215,7 @@ impl Parser {
 }
 
 /// Converts CRLF and CR to LF.
-fn with_line_feeds(bytes: &[u8], after_return: &mut bool) -> Vec<u8> {
+fn normalize_newlines(bytes: &[u8], after_return: &mut bool) -> Vec<u8> {
     let convert = |&byte: &u8| match (std::mem::replace(after_return, byte == b'\r'), byte) {
         (true, b'\n') => None,
         (_, b'\r') => Some(b'\n'),

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_one_instant_agree() {
+    fn timestamp_formats_parse_to_the_same_instant() {
         let berlin = TimeZone::try_from("Europe/Berlin".to_owned()).ok();
         for time in [
             json!(1_767_225_600.25),

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 /// How long a restarted service must run, beyond its previous uptime, to count as recovered.
 const STABLE_MIN: Duration = Duration::from_secs(3);
-/// A process that succeeds after running this long has done some work.
+/// The uptime after which a successful exit counts as completed work, not as a crash loop.
 const WORK_MIN: Duration = Duration::from_secs(1);
-/// A process that runs for longer than this may have been killed by a later fault.
+/// The uptime after which an exit may be due to a later fault, not to a crash loop.
 const UPTIME_MAX: Duration = Duration::from_secs(4);
 const SUCCESS: &str = "exit status 0";
 
@@ -52,7 +52,7 @@ impl ExitLog {
             return (started >= first_fault && now < started + STABLE_MIN)
                 .then(|| format!("{service} on {node} has only just been restarted"));
         };
-        if self.is_routine(last, first_fault) {
+        if self.is_routine_exit(last, first_fault) {
             return None;
         }
         let was_restarted = last.at >= first_fault + last.uptime;
@@ -72,7 +72,7 @@ impl ExitLog {
         })
     }
 
-    fn is_routine(&self, exit: &ExpectedExit, first_fault: Instant) -> bool {
+    fn is_routine_exit(&self, exit: &ExpectedExit, first_fault: Instant) -> bool {
         let earlier = self.exits.iter().filter(|other| {
             other.at < first_fault && other.service == exit.service && other.how == exit.how
         });
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_must_outlive_its_previous_runs() {
+    fn recovery_requires_exceeding_the_previous_uptime() {
         let failure = "exit status 1";
         assert!(has_recovered(failure, 50, &[("n1", 9_000), ("n1", 9_500)]));
         assert!(!has_recovered(
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn routine_exits_are_no_crash_loop() {
+    fn routine_exits_do_not_count_as_a_crash_loop() {
         let failure = "exit status 1";
         let standby = [("n2", 3_000), ("n2", 4_000), ("n1", 19_500)];
         assert!(has_recovered(failure, 50, &standby));

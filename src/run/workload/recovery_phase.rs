@@ -1,5 +1,5 @@
-//! The end of a workload: heals the faults while clients keep running, for as long as a unit of
-//! progress is stalled and may still recover.
+//! The end of a workload: heals the faults while clients keep running, for as long as some part of
+//! the workload is stalled and may still recover.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,28 +16,29 @@ use crate::run::nemesis::{NemesisReport, NemesisTask};
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The pause after a check is at least this many times as long as the check, to spare the nodes' CPU.
 const IDLE_FACTOR: u32 = 4;
-/// Longer than the recorder buffers an event.
+/// A delay that exceeds the recorder's flush interval.
 const FLUSH_WITHIN: Duration = Duration::from_millis(30);
-/// A history without events for this many nanoseconds is idle, not waiting for a flush.
+/// After this many nanoseconds without events, a history counts as idle, not as waiting for a
+/// flush.
 const QUIET_AFTER: u64 = 200_000_000;
-/// Host problems are recorded up to this many nanoseconds late, and may then shorten a stall.
+/// The longest delay, in nanoseconds, with which a host problem that explains a stall is recorded.
 const MARGIN: u64 = 1_000_000_000;
-/// Host problems do not count toward the time to recover, but prolong it by this factor at most.
+/// The maximum factor by which host problems extend the time allowed for recovery.
 const PROLONGED_MAX: u64 = 3;
 
-/// The nemesis of a run, before and while it heals.
+/// Owns the nemesis of a run, and heals its faults at the end of the workload.
 #[derive(Default)]
 pub struct RecoveryPhase {
     pub nemesis: Option<NemesisTask>,
     /// A separate task, so that healing continues if the workload is cancelled.
     healing: Option<JoinHandle<NemesisReport>>,
-    /// The window in which progress was judged, once the phase is complete.
+    /// The time window in which progress was checked, once the phase is complete.
     pub window: Option<Window>,
 }
 
 impl RecoveryPhase {
-    /// Heals the faults. Returns when no unit is stalled, one is proven to be refused, or
-    /// `within_ns` has passed on an undisturbed host.
+    /// Heals the faults. Returns when nothing is stalled, a stall is a proven violation, or
+    /// `within_ns` has passed, not counting host problems.
     pub async fn run(
         &mut self,
         path: &Path,
@@ -94,8 +95,8 @@ impl RecoveryPhase {
     }
 }
 
-/// The window up to now, and whether waiting longer would change nothing. `None` if the healing has
-/// not reached the file yet.
+/// The progress window up to now, and whether its verdict is final. `None` if the history file does
+/// not show the healing yet.
 fn check_progress(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
     let history = history::read_path(path).ok()?.history;
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
