@@ -14,13 +14,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster::{Backend, Machine, Role};
-use params::SpecError;
 use report::result::Exit;
 
 use self::file::AttachFile;
 
 pub use self::service::{Service, quote};
-use crate::suite::{self, Cell, Suite};
+use crate::suite::{self, Cell, Suite, print_error};
 use crate::{machines, output};
 
 impl Cell {
@@ -46,16 +45,12 @@ impl Cell {
 /// # Errors
 /// The exit code, after the reasons have been printed.
 pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
-    let invalid = |error: SpecError| {
-        suite::print_error(&error);
-        Exit::Usage
-    };
-    let file = AttachFile::load(path).map_err(invalid)?;
-    let listed = machines::load(machines).map_err(invalid)?;
-    let hosts = servers_and_client_hosts(file.servers(&listed).map_err(invalid)?, &listed);
+    let file = AttachFile::load(path).map_err(print_error)?;
+    let listed = machines::load(machines).map_err(print_error)?;
+    let hosts = servers_and_client_hosts(file.servers(&listed).map_err(print_error)?, &listed);
     let mut is_refused = false;
     for cell in &mut suite.cells {
-        let mut refusals = safety::rejection_reasons(cell, &file).map_err(invalid)?;
+        let mut refusals = safety::rejection_reasons(cell, &file).map_err(print_error)?;
         match machines::assign(&hosts, &cell.roster_with_spares()) {
             Ok(assigned) => cell.backend = Backend::Machines(assigned),
             Err(why) if refusals.is_empty() => refusals.push(why),
@@ -73,7 +68,7 @@ pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> 
     let Some(first) = suite.cells.first() else {
         return Ok(());
     };
-    let attach = Arc::new(file.resolve(first).map_err(invalid)?);
+    let attach = Arc::new(file.resolve(first).map_err(print_error)?);
     for cell in &mut suite.cells {
         cell.attach = Some(Arc::clone(&attach));
     }

@@ -87,12 +87,8 @@ pub fn systems() -> Vec<CompletionCandidate> {
 /// Built-in systems and files, for `init --from`.
 pub fn init_sources(current: &OsStr) -> Vec<CompletionCandidate> {
     let mut all = systems();
-    all.retain(|system| {
-        system
-            .get_value()
-            .as_encoded_bytes()
-            .starts_with(current.as_encoded_bytes())
-    });
+    let prefix = current.as_encoded_bytes();
+    all.retain(|system| system.get_value().as_encoded_bytes().starts_with(prefix));
     all.extend(PathCompleter::file().complete(current));
     all
 }
@@ -104,7 +100,7 @@ pub fn backends() -> Vec<CompletionCandidate> {
 
 /// All pages of the documentation.
 pub fn topics() -> Vec<CompletionCandidate> {
-    candidates(docs::topics())
+    candidates(docs::PAGES.iter().map(|page| (page.topic, page.about)))
 }
 
 /// Files, and the names of the suites that come with schism.

@@ -31,15 +31,14 @@ macro_rules! written {
     };
 }
 
-/// All pages.
+const fn generated_page(topic: &'static str, about: &'static str, render: fn() -> String) -> Page {
+    let text = Text::Generated(render);
+    Page { topic, about, text }
+}
 pub static PAGES: &[Page] = &[
     written!("tutorial", "find and fix a stale write with etcd"),
     written!("verdicts", "what a verdict means, and what to do"),
-    Page {
-        topic: "suites",
-        about: "the keys of a suite file",
-        text: Text::Generated(suite::docs::markdown),
-    },
+    generated_page("suites", "the keys of a suite file", suite::docs::markdown),
     written!(
         "applications",
         "test an unmodified application that elects a leader"
@@ -55,36 +54,36 @@ pub static PAGES: &[Page] = &[
     written!("custom-checkers", "check a property of your own"),
     written!("nights", "nightly runs, shards and trends"),
     written!("publishing", "reports that others can verify"),
-    Page {
-        topic: "workloads",
-        about: "client workloads and their parameters",
-        text: Text::Generated(workloads::docs::markdown),
-    },
+    generated_page(
+        "workloads",
+        "client workloads and their parameters",
+        workloads::docs::markdown,
+    ),
     written!("transactions", "test isolation levels"),
     written!(
         "messaging",
         "test queues and logs for lost and duplicated messages"
     ),
-    Page {
-        topic: "faults",
-        about: "faults and how each is verified",
-        text: Text::Generated(nemeses::markdown),
-    },
-    Page {
-        topic: "checkers",
-        about: "properties and how each is checked",
-        text: Text::Generated(checkers::docs::overview),
-    },
-    Page {
-        topic: "histories",
-        about: "which files `schism check` reads",
-        text: Text::Generated(history::docs::markdown),
-    },
-    Page {
-        topic: "systems",
-        about: "built-in systems, and how to define your own",
-        text: Text::Generated(systems::docs::markdown),
-    },
+    generated_page(
+        "faults",
+        "faults and how each is verified",
+        nemeses::markdown,
+    ),
+    generated_page(
+        "checkers",
+        "properties and how each is checked",
+        checkers::docs::overview,
+    ),
+    generated_page(
+        "histories",
+        "which files `schism check` reads",
+        history::docs::markdown,
+    ),
+    generated_page(
+        "systems",
+        "built-in systems, and how to define your own",
+        systems::docs::markdown,
+    ),
     written!("client-protocol", "how to write a client in any language"),
     written!("formats", "file formats and their versions"),
     written!("limits", "limits and platform requirements"),
@@ -116,11 +115,6 @@ pub fn all_pages() -> BTreeMap<String, String> {
         Text::Generated(_) => None,
     });
     written.chain(generated_pages()).collect()
-}
-
-/// The name and description of each page.
-pub fn topics() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PAGES.iter().map(|page| (page.topic, page.about))
 }
 
 #[cfg(test)]

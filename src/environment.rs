@@ -5,43 +5,39 @@ use std::fs;
 
 /// Properties of this host and this executable, by name, for `result.json`.
 pub fn describe() -> BTreeMap<String, String> {
-    let mut facts = BTreeMap::new();
-    let mut put = |name: &str, value: Option<String>| {
-        if let Some(value) = value {
-            facts.insert(name.to_owned(), value);
-        }
-    };
-    put("schism", Some(env!("CARGO_PKG_VERSION").to_owned()));
-    put("kernel", read_trimmed("/proc/sys/kernel/osrelease"));
-    put("os", os_name());
-    put("arch", Some(std::env::consts::ARCH.to_owned()));
-    put("processors", describe_cpus());
-    put("memory", total_memory());
-    put(
-        "load",
-        read_trimmed("/proc/loadavg").map(|text| first_words(&text, 3)),
-    );
-    put("user", current_user());
-    facts
+    let facts = [
+        ("schism", Some(env!("CARGO_PKG_VERSION").to_owned())),
+        ("kernel", read_trimmed("/proc/sys/kernel/osrelease")),
+        ("os", os_name()),
+        ("arch", Some(std::env::consts::ARCH.to_owned())),
+        ("processors", describe_cpus()),
+        ("memory", total_memory()),
+        ("load", load_averages()),
+        ("user", current_user()),
+    ];
+    let known = |(name, value): (&str, Option<String>)| Some((name.to_owned(), value?));
+    facts.into_iter().filter_map(known).collect()
 }
 
 fn read_trimmed(path: &str) -> Option<String> {
     Some(fs::read_to_string(path).ok()?.trim().to_owned())
 }
 
-fn first_words(text: &str, count: usize) -> String {
-    text.split_whitespace()
-        .take(count)
-        .collect::<Vec<_>>()
-        .join(" ")
+/// The rest of a file's first line that begins with `prefix`.
+fn read_field(path: &str, prefix: &str) -> Option<String> {
+    let text = read_trimmed(path)?;
+    let rest = text.lines().find_map(|line| line.strip_prefix(prefix))?;
+    Some(rest.to_owned())
+}
+
+fn load_averages() -> Option<String> {
+    let text = read_trimmed("/proc/loadavg")?;
+    Some(Vec::from_iter(text.split_whitespace().take(3)).join(" "))
 }
 
 fn os_name() -> Option<String> {
-    let text = read_trimmed("/etc/os-release")?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("PRETTY_NAME="))?;
-    Some(line.trim_matches('"').to_owned())
+    let name = read_field("/etc/os-release", "PRETTY_NAME=")?;
+    Some(name.trim_matches('"').to_owned())
 }
 
 fn describe_cpus() -> Option<String> {
@@ -57,27 +53,16 @@ fn describe_cpus() -> Option<String> {
 }
 
 fn total_memory() -> Option<String> {
-    let text = read_trimmed("/proc/meminfo")?;
-    let kib: u64 = text.lines().find_map(|line| {
-        line.strip_prefix("MemTotal:")?
-            .split_whitespace()
-            .next()?
-            .parse()
-            .ok()
-    })?;
+    let total = read_field("/proc/meminfo", "MemTotal:")?;
+    let kib: u64 = total.split_whitespace().next()?.parse().ok()?;
     Some(format!("{:.1} GiB", kib as f64 / 1_048_576.0))
 }
 
 fn current_user() -> Option<String> {
-    let status = read_trimmed("/proc/self/status")?;
-    let uid = status
-        .lines()
-        .find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().nth(1))
-        .map(str::to_owned)?;
-    Some(if uid == "0" {
-        "root".to_owned()
-    } else {
-        format!("uid {uid}")
+    let ids = read_field("/proc/self/status", "Uid:")?;
+    Some(match ids.split_whitespace().nth(1)? {
+        "0" => "root".to_owned(),
+        uid => format!("uid {uid}"),
     })
 }
 

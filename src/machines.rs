@@ -6,6 +6,7 @@ use cluster::{Backend, Machine, Role};
 use nemeses::{Capability, Roster};
 use params::SpecError;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::suite::{Cell, VAULT};
 
@@ -21,12 +22,16 @@ struct MachinesFile {
 
 /// Reads a `--machines` file.
 pub fn load(path: &Path) -> Result<Vec<Machine>, SpecError> {
+    Ok(read_toml_with_source::<MachinesFile>(path)?.0.machine)
+}
+
+pub fn read_toml_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, String), SpecError> {
     let name = path.display().to_string();
     let source = std::fs::read_to_string(path);
     let source = source.map_err(|error| SpecError::unreadable(path, &error))?;
-    let listed: MachinesFile = toml::from_str(&source)
+    let parsed = toml::from_str(&source)
         .map_err(|error| SpecError::grammar(&name, &source, error.span(), error.message()))?;
-    Ok(listed.machine)
+    Ok((parsed, source))
 }
 
 /// Assigns a host to each node, in the order of the nodes. Each server gets its own host; the other
@@ -68,9 +73,7 @@ pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, Str
 /// The nodes that get their own network namespace: those that share a host, if the cell has network
 /// faults or role nodes, whose ports could collide.
 pub fn isolated_nodes(cell: &Cell) -> Vec<String> {
-    let Backend::Machines(assigned) = &cell.backend else {
-        return Vec::new();
-    };
+    let assigned = hosts_of(cell);
     let roster = cell.roster_with_spares();
     let has_link_faults = cell.possible_faults().any(|(fault, params)| {
         let needed = Capability::needed_for(fault.effect(&params));

@@ -36,6 +36,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser};
 
 use cli::{Cli, Command, ConclaveCommand};
+use commands::exit_code_of;
 use report::result::Exit;
 
 fn main() -> ExitCode {
@@ -93,9 +94,9 @@ fn main() -> ExitCode {
         Command::Clean(args) => with_runtime(commands::clean::clean(args)),
         Command::Client(args) => commands::client::client(&args),
         Command::Holder(args) => commands::client::holder(args),
-        Command::Conclave(ConclaveCommand::Serve(args)) => server_exit_code(conclave::serve(args)),
-        Command::Conclave(ConclaveCommand::Vault(args)) => server_exit_code(conclave::vault(args)),
-        Command::EchoClient => bench::echo::run(),
+        Command::Conclave(ConclaveCommand::Serve(args)) => exit_code_of(conclave::serve(args)),
+        Command::Conclave(ConclaveCommand::Vault(args)) => exit_code_of(conclave::vault(args)),
+        Command::EchoClient => exit_code_of(bench::echo::respond_until_eof()),
         Command::Completions { shell } => completion::print_registration_script(shell),
     };
     ExitCode::from(exit as u8)
@@ -110,29 +111,10 @@ fn with_runtime_fallible(command: impl Future<Output = commands::CommandResult>)
 }
 
 fn block_on<T>(command: impl Future<Output = T>) -> Option<T> {
-    match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-    {
-        Ok(runtime) => {
-            let exit = runtime.block_on(command);
-            // Leftover tasks, such as a writer blocked on a client, must not delay the exit.
-            runtime.shutdown_background();
-            Some(exit)
-        }
-        Err(error) => {
-            output::error(format_args!("cannot start the async runtime: {error}"));
-            None
-        }
-    }
-}
-
-fn server_exit_code(result: Result<(), conclave::Error>) -> Exit {
-    match result {
-        Ok(()) => Exit::Passed,
-        Err(error) => {
-            output::error(error);
-            Exit::Harness
-        }
-    }
+    let failed = |error| output::error(format_args!("cannot start the async runtime: {error}"));
+    let runtime = tokio::runtime::Runtime::new().map_err(failed).ok()?;
+    let exit = runtime.block_on(command);
+    // Leftover tasks, such as a writer blocked on a client, must not delay the exit.
+    runtime.shutdown_background();
+    Some(exit)
 }

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use params::Params;
 use report::night::Run;
 use report::result::{Outcome, RunResult};
 use report::results::{self, write_whole};
@@ -58,11 +57,11 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
     let Some(system) = systems::find("conclave").filter(|_| !cell.is_observed()) else {
         return Vec::new();
     };
-    let given: Vec<(String, Value)> = if cell.system.name() == system.name() {
-        param_pairs(&cell.system_params)
-    } else {
-        Vec::new()
-    };
+    let mut given: Vec<(String, Value)> = Vec::new();
+    if cell.system.name() == system.name() {
+        let params = cell.system_params.iter();
+        given.extend(params.map(|(name, value)| (name.to_owned(), value.clone())));
+    }
     let mut cells = Vec::new();
     for switch in conclave::faults::SWITCHES {
         let mut mutant = Cell {
@@ -79,15 +78,12 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
             let name = switch.flag.trim_start_matches("no-").to_owned();
             let checks = cell.resource_params.iter().any(|(_, on)| on == true);
             let unchecked = cell.resource.params([(name, false.into())]);
-            let Ok(params) = unchecked else {
+            let (Ok(params), Ok(system_params)) = (unchecked, system.params(given.clone())) else {
                 continue;
             };
             if !cell.has_resource() || !checks {
                 continue;
             }
-            let Ok(system_params) = system.params(given.clone()) else {
-                continue;
-            };
             mutant.resource_params = params;
             mutant.system_params = system_params;
         } else {
@@ -101,12 +97,6 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
         cells.push(mutant);
     }
     cells
-}
-
-fn param_pairs(params: &Params) -> Vec<(String, Value)> {
-    let all = params.iter();
-    all.map(|(name, value)| (name.to_owned(), value.clone()))
-        .collect()
 }
 
 /// The digest of a cell's plan, independent of its name, seed and system: the seeded bugs are
@@ -252,19 +242,10 @@ mod tests {
             (of("fenced/"), of("control/"), of("ids/")),
             (switches.len(), 0, of_nodes)
         );
-        let mutant = all
-            .cells
-            .iter()
-            .find(|cell| cell.id == "fenced/dup-ids")
-            .unwrap();
-        assert!(mutant.system_params.bool("dup-ids"));
-        assert_eq!(mutant.asserts, suite.cells[0].asserts);
-        let unfenced = all
-            .cells
-            .iter()
-            .find(|cell| cell.id == "fenced/no-fencing")
-            .unwrap();
-        assert!(!unfenced.resource_params.bool("fencing"));
+        let mutant = |id| all.cells.iter().find(|cell| cell.id == id).unwrap();
+        assert!(mutant("fenced/dup-ids").system_params.bool("dup-ids"));
+        assert_eq!(mutant("fenced/dup-ids").asserts, suite.cells[0].asserts);
+        assert!(!mutant("fenced/no-fencing").resource_params.bool("fencing"));
     }
 
     #[test]

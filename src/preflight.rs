@@ -75,9 +75,7 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
     };
     let mut machines: Vec<Machine> = Vec::new();
     for cell in suite.cells.iter().filter(|cell| needs_more(cell)) {
-        if let Backend::Machines(assigned) = &cell.backend {
-            machines.extend(assigned.iter().cloned());
-        }
+        machines.extend_from_slice(machines::hosts_of(cell));
     }
     if machines.is_empty() {
         return Vec::new();
@@ -93,7 +91,7 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
         // An unusable host is reported when its node is created.
         let Ok(found) = found else { continue };
         for cell in &suite.cells {
-            if matches!(&cell.backend, Backend::Machines(all) if all.contains(machine)) {
+            if machines::hosts_of(cell).contains(machine) {
                 for why in capability_errors(cell, &host_capabilities(cell, &found)) {
                     refusals.entry(why).or_default().push(machine.name());
                 }
@@ -182,14 +180,28 @@ pub struct SystemProblems {
 }
 
 impl SystemProblems {
+    /// Records the problems that a system's probe revealed, and returns its result if it succeeded.
+    fn record_probe(
+        &mut self,
+        system: &System,
+        probed: Result<SystemInfo, LookError>,
+    ) -> Option<SystemInfo> {
+        let name = system.name().to_owned();
+        let why = |error: &LookError| system.secrets().hide(error.to_string());
+        match &probed {
+            Ok(info) => self
+                .errors
+                .extend(system.check_functions(&info.client).err()),
+            Err(error @ LookError::Version { .. }) => drop(self.missing.insert(name, why(error))),
+            Err(error) => self.refusals.push(format!("{name}: {}", why(error))),
+        }
+        probed.ok()
+    }
+
     /// Whether a cell's system or protected resource is not installed.
     pub fn is_uninstalled(&self, cell: &Cell) -> bool {
-        let names = system_configurations(cell)
-            .into_iter()
-            .map(|(system, _)| system.name());
-        names
-            .into_iter()
-            .any(|name| self.missing.contains_key(name))
+        let mut systems = system_configurations(cell).into_iter();
+        systems.any(|(system, _)| self.missing.contains_key(system.name()))
     }
 }
 
@@ -238,38 +250,17 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
                 info.clone()
             } else {
                 let within = Duration::from_nanos(cell.start_within);
-                let info = match backend::probe_system(&cell.backend, system, &params, &exe, within)
-                    .await
-                {
-                    Ok(info) => {
-                        problems
-                            .errors
-                            .extend(system.check_functions(&info.client).err());
-                        Some(info)
-                    }
-                    Err(error) => {
-                        let why = system.secrets().hide(error.to_string());
-                        let name = system.name().to_owned();
-                        match error {
-                            LookError::Version { .. } => drop(problems.missing.insert(name, why)),
-                            _ => problems.refusals.push(format!("{name}: {why}")),
-                        }
-                        None
-                    }
-                };
+                let probed = backend::probe_system(&cell.backend, system, &params, &exe, within);
+                let info = problems.record_probe(system, probed.await);
                 probes.push((system, (params, &cell.backend), info.clone()));
                 info
             };
             let Some(info) = info else { continue };
-            let can = &info.client.can;
+            let (can, errors) = (&info.client.can, &mut problems.errors);
             if at == 0 {
-                problems
-                    .errors
-                    .extend(clients::check_system_functions(suite, cell, can));
+                errors.extend(clients::check_system_functions(suite, cell, can));
             } else if std::ptr::eq(system, &*cell.resource) {
-                problems
-                    .errors
-                    .extend(clients::check_resource_functions(suite, cell, can));
+                errors.extend(clients::check_resource_functions(suite, cell, can));
             }
         }
     }
@@ -280,16 +271,20 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
 mod tests {
     use super::*;
 
-    #[test]
-    fn ssh_hosts_reject_only_faults_that_need_the_emulated_network() {
-        let host = fault_capabilities(&[cluster::Capability {
-            name: SLOW_LINKS.to_owned(),
-            works: true,
+    fn probed_host(capability: &str, works: bool) -> Capabilities {
+        fault_capabilities(&[cluster::Capability {
+            name: capability.to_owned(),
+            works,
             optional: true,
             tried: String::new(),
-            found: String::new(),
-            remedy: None,
-        }]);
+            found: "ptrace of 2: EPERM".to_owned(),
+            remedy: Some("let it".into()),
+        }])
+    }
+
+    #[test]
+    fn ssh_hosts_reject_only_faults_that_need_the_emulated_network() {
+        let (host, emulated) = (probed_host(SLOW_LINKS, true), fault_capabilities(&[]));
         for (name, port, refusals) in [
             ("cut", "80", 0),
             ("lossy", "80", 0),
@@ -302,35 +297,18 @@ mod tests {
             let fault = nemeses::find(name).unwrap();
             let given = [("port".to_owned(), port.into())];
             let params = Params::resolve(&nemeses::declared(fault), given).unwrap();
-            assert_eq!(
-                nemeses::refuse(fault, &params, &host).len(),
-                refusals,
-                "{name}"
-            );
-            assert_eq!(
-                nemeses::refuse(fault, &params, &fault_capabilities(&[])),
-                []
-            );
+            let refused_on = |host| nemeses::refuse(fault, &params, host);
+            assert_eq!(refused_on(&host).len(), refusals, "{name}");
+            assert_eq!(refused_on(&emulated), []);
         }
     }
 
     #[test]
     fn host_that_cannot_skew_clocks_refuses_only_clock_faults() {
-        let found = |works| cluster::Capability {
-            name: WALL_CLOCKS.to_owned(),
-            works,
-            optional: true,
-            tried: String::new(),
-            found: "ptrace of 2: EPERM".to_owned(),
-            remedy: Some("let it".into()),
-        };
         let refused = |works, name| {
             let fault = nemeses::find(name).unwrap();
-            let refused = nemeses::refuse(
-                fault,
-                &default_params(fault),
-                &fault_capabilities(&[found(works)]),
-            );
+            let host = probed_host(WALL_CLOCKS, works);
+            let refused = nemeses::refuse(fault, &default_params(fault), &host);
             refused.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert_eq!(refused(true, "clock"), Vec::<String>::new());

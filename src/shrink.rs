@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use nemeses::PlannedFault;
-use params::{Params, format_ns};
+use params::format_ns;
 
 use crate::suite::Cell;
 
@@ -141,15 +141,10 @@ fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
             .trigger
             .as_ref()
             .and_then(|trigger| trigger.on.fault());
-        let sources = faults
-            .iter()
-            .filter(|other| other.name.as_deref() == source);
-        source.is_some()
-            && sources.count()
-                < faults
-                    .iter()
-                    .filter(|other| other.trigger == fault.trigger)
-                    .count()
+        let is_source = |other: &&PlannedFault| other.name.as_deref() == source;
+        let is_sibling = |other: &&PlannedFault| other.trigger == fault.trigger;
+        let sources = faults.iter().filter(is_source).count();
+        source.is_some() && sources < faults.iter().filter(is_sibling).count()
     }) {
         faults.remove(orphan);
     }
@@ -167,15 +162,7 @@ fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
 
 /// The plan with fewer clients, if the workload and the targets of its faults allow it.
 fn with_clients(cell: &Cell, name: &str, number: u64) -> Option<Cell> {
-    let params = cell.workload_params.iter();
-    let params = params.map(|(other, value)| {
-        let value = match other == name {
-            true => number.into(),
-            false => value.clone(),
-        };
-        (other.to_owned(), value)
-    });
-    let workload_params = Params::resolve(cell.workload.params(), params).ok()?;
+    let workload_params = cell.workload_params_with(name, number.into()).ok()?;
     cell.workload.validate(&workload_params).ok()?;
     let fewer = Cell {
         workload_params,

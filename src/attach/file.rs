@@ -15,7 +15,7 @@ use toml::Spanned;
 use super::health::HealthCheck;
 use super::service::{RawService, Service};
 use super::target::AttachedCluster;
-use crate::machines::hosts_of;
+use crate::machines::{hosts_of, read_toml_with_source};
 use crate::suite::Cell;
 
 type RawServices = BTreeMap<Spanned<String>, RawService>;
@@ -49,16 +49,7 @@ pub(super) struct AttachFile {
 
 impl AttachFile {
     pub(super) fn load(path: &Path) -> Result<AttachFile, SpecError> {
-        let source =
-            std::fs::read_to_string(path).map_err(|error| SpecError::unreadable(path, &error))?;
-        let settings = toml::from_str(&source).map_err(|error| {
-            SpecError::grammar(
-                &path.display().to_string(),
-                &source,
-                error.span(),
-                error.message(),
-            )
-        })?;
+        let (settings, source) = read_toml_with_source(path)?;
         Ok(AttachFile {
             path: path.to_owned(),
             source,
@@ -80,14 +71,9 @@ impl AttachFile {
         let mut servers: Vec<Machine> = Vec::new();
         for name in &self.settings.hosts {
             let Some(host) = listed.iter().find(|host| host.name() == name.get_ref()) else {
-                return Err(self.error_at(
-                    name.span(),
-                    params::Error::unknown(
-                        "host",
-                        name.get_ref(),
-                        listed.iter().map(Machine::name),
-                    ),
-                ));
+                let known = listed.iter().map(Machine::name);
+                let error = params::Error::unknown("host", name.get_ref(), known);
+                return Err(self.error_at(name.span(), error));
             };
             if servers.contains(host) {
                 return Err(self.error_at(name.span(), "this host is listed twice"));
@@ -100,12 +86,8 @@ impl AttachFile {
             }
             servers.push(host.clone());
         }
-        match self
-            .settings
-            .overrides
-            .keys()
-            .find(|name| !self.settings.hosts.contains(name))
-        {
+        let mut overridden = self.settings.overrides.keys();
+        match overridden.find(|name| !self.settings.hosts.contains(name)) {
             Some(name) => Err(self.error_at(name.span(), "this host is not in `hosts`")),
             None => Ok(servers),
         }
@@ -170,12 +152,8 @@ impl AttachFile {
             .map(|(name, _)| name)
             .collect();
         let mut services = BTreeMap::new();
-        for (key, raw) in self
-            .settings
-            .services
-            .iter()
-            .chain(self.settings.overrides.get(host).into_iter().flatten())
-        {
+        let overrides = self.settings.overrides.get(host).into_iter().flatten();
+        for (key, raw) in self.settings.services.iter().chain(overrides) {
             let name = key.get_ref().as_str();
             if !names.contains(&name) {
                 return Err(self.error_at(
@@ -189,17 +167,12 @@ impl AttachFile {
                     .map_err(|why| self.error_at(key.span(), why))?,
             );
         }
-        match names.iter().find(|name| !services.contains_key(*name)) {
-            Some(name) => Err(self
-                .error_at(
-                    0..0,
-                    format!("the service `{name}` is not defined for {host}"),
-                )
-                .help(format!(
-                    "add `[services.{name}]` with its `unit` or `container`"
-                ))),
-            None => Ok(services.into_values().collect()),
+        if let Some(name) = names.iter().find(|name| !services.contains_key(*name)) {
+            let message = format!("the service `{name}` is not defined for {host}");
+            let help = format!("add `[services.{name}]` with its `unit` or `container`");
+            return Err(self.error_at(0..0, message).help(help));
         }
+        Ok(services.into_values().collect())
     }
 
     fn parse_duration_or(

@@ -9,7 +9,7 @@ use cluster::attachment::Inspection;
 use cluster::{Cluster, ClusterSpec, Node, ShellCommand};
 use nemeses::Effect;
 use report::result::Exit;
-use systems::protocol::{DELETE_PREFIX, Hello, KEY_PREFIX, NodeAddr, PROTOCOL};
+use systems::protocol::{DELETE_PREFIX, KEY_PREFIX};
 
 use super::service::Service;
 use super::target::AttachedCluster;
@@ -74,45 +74,19 @@ async fn check_client(
     cluster: &Cluster,
     system_dir: &Path,
 ) -> Result<(), InspectError> {
-    let unreachable_addr = |id: String| NodeAddr {
-        id,
-        addr: "127.0.0.1:0".to_owned(),
-    };
-    let mut hello = Hello {
-        protocol: PROTOCOL,
-        system: cell.system.name().to_owned(),
-        nodes: cell
-            .roster()
-            .servers
-            .into_iter()
-            .map(unreachable_addr)
-            .collect(),
-        workload: cell.workload.name().to_owned(),
-        seed: 0,
-        params: cell.workload.header_params(&cell.workload_params),
-        vault: Layout::new(cell)
-            .resource_addr(cell, cluster)
-            .map(|addr| systems::protocol::VaultAddr { addr }),
-    };
+    let mut hello = Layout::new(cell).client_hello(cell, cluster);
+    for node in &mut hello.nodes {
+        node.addr = "127.0.0.1:0".to_owned();
+    }
     hello
         .params
         .insert(KEY_PREFIX.to_owned(), attach.fresh_key_prefix().into());
     let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)
         .map_err(harness_error)?;
-    let (node, spec) = (
-        &cluster.nodes()[0],
-        deploy::shell_service("client", &script, cell.system.secrets()),
-    );
+    let node = &cluster.nodes()[0];
+    let spec = deploy::shell_service("client", &script, cell.system.secrets());
     match start_and_handshake(node, &spec, &hello, HELLO_WITHIN).await {
-        Ok(client)
-            if client
-                .hello
-                .can
-                .iter()
-                .any(|function| function == DELETE_PREFIX) =>
-        {
-            Ok(())
-        }
+        Ok(client) if client.hello.can.iter().any(|f| f == DELETE_PREFIX) => Ok(()),
         Ok(_) => Err((
             Exit::Usage,
             format!(
@@ -132,14 +106,9 @@ async fn check_services(
     attach: &AttachedCluster,
     cluster: &Cluster,
 ) -> Result<(), InspectError> {
-    let effects = || {
-        suite
-            .cells
-            .iter()
-            .flat_map(Cell::possible_faults)
-            .map(|(fault, params)| fault.effect(&params))
-    };
-    let stops = effects().any(|effect| {
+    let faults = suite.cells.iter().flat_map(Cell::possible_faults);
+    let effects = Vec::from_iter(faults.map(|(fault, params)| fault.effect(&params)));
+    let stops = effects.iter().any(|effect| {
         matches!(
             effect,
             Effect::Ended { .. } | Effect::Degraded { exits: [_, ..] }
@@ -173,7 +142,7 @@ async fn check_services(
         }
         check_port(node, cell.system.port_of(node.name()), &owned, &location).await?;
     }
-    if effects().any(|effect| !effect.hits_programs()) {
+    if effects.iter().any(|effect| !effect.hits_programs()) {
         check_network(&inspected).map_err(|why| (Exit::Usage, why))?;
     }
     Ok(())
@@ -262,27 +231,21 @@ async fn check_service(
 ) -> Result<Inspection, InspectError> {
     let name = service.control().name;
     let inspection = node.inspect(service.control()).await;
-    let inspection = inspection.map_err(|error| {
-        error
-            .refusal()
-            .map_or_else(|| harness_error(&error), harness_error)
+    let inspection = inspection.map_err(|error| match error.refusal() {
+        Some(refusal) => harness_error(refusal),
+        None => harness_error(&error),
     })?;
-    let log = run_script(node, &service.check_log).await;
-    log.map_err(|why| {
-        (
-            Exit::Usage,
-            format!("cannot read the log of {name}: {why}; set `log` to its file"),
-        )
-    })?;
+    if let Err(why) = run_script(node, &service.check_log).await {
+        let why = format!("cannot read the log of {name}: {why}; set `log` to its file");
+        return Err((Exit::Usage, why));
+    }
     if let Some(script) = service.check_stop.as_ref().filter(|_| stops) {
         let remedy =
             "remove `kill` and restarts from the suite, or attach with `start`, `stop` and `pid`";
-        run_script(node, script).await.map_err(|why| {
-            (
-                Exit::Usage,
-                format!("{name} must not be stopped: {why}; {remedy}"),
-            )
-        })?;
+        if let Err(why) = run_script(node, script).await {
+            let why = format!("{name} must not be stopped: {why}; {remedy}");
+            return Err((Exit::Usage, why));
+        }
     }
     Ok(inspection)
 }

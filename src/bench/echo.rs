@@ -2,24 +2,12 @@
 
 use std::io::{BufRead, Write};
 
-use report::result::Exit;
 use serde_json::Value;
 use systems::protocol::{ClientHello, Reply, Request};
 
 use super::error::BenchError;
 
-/// Responds to requests until the input ends.
-pub fn run() -> Exit {
-    match respond_until_eof() {
-        Ok(()) => Exit::Passed,
-        Err(why) => {
-            crate::output::error(why);
-            Exit::Harness
-        }
-    }
-}
-
-fn respond_until_eof() -> Result<(), BenchError> {
+pub fn respond_until_eof() -> Result<(), BenchError> {
     let mut input = std::io::BufReader::with_capacity(1 << 16, std::io::stdin().lock());
     let mut output = std::io::stdout().lock();
     let mut line = Vec::new();

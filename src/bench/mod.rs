@@ -9,7 +9,7 @@ pub mod startup;
 use report::result::Exit;
 
 use crate::cli::{BenchArgs, BenchWhat};
-use crate::output;
+use crate::commands::{exit_code_of, usage_error};
 use error::BenchError;
 
 /// Runs the selected benchmark and prints the results.
@@ -20,14 +20,7 @@ pub async fn bench(args: BenchArgs) -> Exit {
         BenchWhat::Drive { seconds } => drive::measure(seconds).await,
     };
     match result {
-        Ok(()) => Exit::Passed,
-        Err(BenchError::Usage(why)) => {
-            output::error(why);
-            Exit::Usage
-        }
-        Err(why) => {
-            output::error(why);
-            Exit::Harness
-        }
+        Err(BenchError::Usage(why)) => usage_error(why),
+        result => exit_code_of(result),
     }
 }

@@ -34,29 +34,18 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
         ("expect", &args.expect),
     ] {
         if let Some(value) = value {
-            draft.add_flag(
-                &format!("--{key}"),
-                value,
-                Ok(format!("{key} = {}", Value::from(value.as_str()))),
-            )?;
+            draft.add_key(key, value, value.as_str())?;
         }
     }
     draft.add_params("workload", &args.workload_param)?;
     draft.add_params("checker", &args.checker_param)?;
     if !args.asserts.is_empty() {
-        draft.add_flag(
-            "--asserts",
-            &args.asserts.join(","),
-            Ok(format!("asserts = {}", Value::from(args.asserts.clone()))),
-        )?;
+        draft.add_key("asserts", &args.asserts.join(","), args.asserts.clone())?;
     }
     draft.toml += "faults = [\n";
     for text in &args.fault {
-        draft.add_flag(
-            "--fault",
-            text,
-            parse_fault(text).map(|fault| format!("{fault},")),
-        )?;
+        let line = parse_fault(text).map(|fault| format!("{fault},"));
+        draft.add_flag("--fault", text, line)?;
     }
     draft.toml += "]\n";
     let suite = draft.resolve()?;
@@ -118,6 +107,12 @@ impl SuiteBuilder {
         Ok(())
     }
 
+    /// Adds the line `key = value` for the flag `--key text`.
+    fn add_key(&mut self, key: &str, text: &str, value: impl Into<Value>) -> Result<(), SpecError> {
+        let line = format!("{key} = {}", value.into());
+        self.add_flag(&format!("--{key}"), text, Ok(line))
+    }
+
     fn add_cluster(
         &mut self,
         flag: &str,
@@ -130,17 +125,10 @@ impl SuiteBuilder {
             (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
             _ => Ok(system.to_owned()),
         };
-        self.add_flag(
-            flag,
-            system,
-            name.map(|name| format!("system = {}", Value::from(name))),
-        )?;
+        let line = name.map(|name| format!("system = {}", Value::from(name)));
+        self.add_flag(flag, system, line)?;
         if let Some(nodes) = nodes {
-            self.add_flag(
-                "--nodes",
-                &nodes.to_string(),
-                Ok(format!("nodes = {nodes}")),
-            )?;
+            self.add_key("nodes", &nodes.to_string(), nodes)?;
         }
         self.add_params("system", params)
     }

@@ -143,19 +143,12 @@ fn combine_exits(a: Exit, b: Exit) -> Exit {
 }
 
 async fn check_history(args: &CheckArgs) -> Exit {
-    let CheckJob {
-        format,
-        history,
-        selected,
-        stored,
-        asserts,
-        limits,
-        run,
-    } = match load_task(args) {
-        Ok(task) => task,
+    let job = match load_job(args) {
+        Ok(job) => job,
         Err(refused) => return usage_error(refused),
     };
-    let has_none = selected.is_empty() && stored.is_empty() && args.command.is_none();
+    let (format, history, asserts) = (job.format, job.history, job.asserts);
+    let has_none = job.selected.is_empty() && job.stored.is_empty() && args.command.is_none();
     if has_none && history.ops().next().is_some() {
         return report_no_checker(args, format, &history);
     }
@@ -166,12 +159,13 @@ async fn check_history(args: &CheckArgs) -> Exit {
         );
         return Exit::Nothing;
     }
-    let mut properties = check::run(&history, &selected, limits, &asserts).await;
-    properties.extend(custom::run(&history, &stored, &asserts, args.custom.permission()).await);
+    let mut properties = check::run(&history, &job.selected, job.limits, &asserts).await;
+    let permission = args.custom.permission();
+    properties.extend(custom::run(&history, &job.stored, &asserts, permission).await);
     if let Some(command) = &args.command {
-        properties.extend(run_command(command, &history, limits).await);
+        properties.extend(run_command(command, &history, job.limits).await);
     }
-    let judged = match &run {
+    let judged = match &job.run {
         Some(run) => check::rejudge(&history, properties.clone(), run),
         // The obligations of a run do not apply to explicitly selected checkers.
         None => policy::judge(
@@ -208,7 +202,7 @@ async fn check_history(args: &CheckArgs) -> Exit {
             output::eprintln(format_args!("hint: {}", printable(&hint)));
         }
     }
-    report_judgement(&judged, run.and_then(|run| run.expect))
+    report_judgement(&judged, job.run.and_then(|run| run.expect))
 }
 
 /// Whether neither `--checker` nor `--command` was given, so the history determines the checkers.
@@ -224,14 +218,9 @@ async fn run_command(command: &str, history: &History, limits: Limits) -> Vec<Pr
         sources: Default::default(),
         dir: Some(".".into()),
     };
-    let name = "custom".to_owned();
-    custom::run(
-        history,
-        &[(name.clone(), checker)].into(),
-        &[name],
-        Permission::Run,
-    )
-    .await
+    let names = ["custom".to_owned()];
+    let checkers = [(names[0].clone(), checker)].into();
+    custom::run(history, &checkers, &names, Permission::Run).await
 }
 
 /// The custom checkers of the header that the arguments select.
@@ -290,7 +279,7 @@ fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
 }
 
 /// Reads the history, and applies the command-line parameters to its header.
-fn load_task(args: &CheckArgs) -> Result<CheckJob, CheckError> {
+fn load_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
     let path = || args.path.clone();
     let options = Options {
         format: args.format.clone(),
@@ -302,13 +291,11 @@ fn load_task(args: &CheckArgs) -> Result<CheckJob, CheckError> {
         path: path(),
         error,
     })?;
-    for warning in &read.warnings {
-        let warning = format!("warning: {}: {warning}", args.path.display());
-        output::eprintln(printable(&warning));
-    }
-    for note in &read.notes {
-        let note = format!("note: {}: {note}", args.path.display());
-        output::eprintln(printable(&note));
+    for (kind, messages) in [("warning", &read.warnings), ("note", &read.notes)] {
+        for message in messages {
+            let line = format!("{kind}: {}: {message}", args.path.display());
+            output::eprintln(printable(&line));
+        }
     }
     let time = args
         .time_limit
@@ -375,10 +362,7 @@ fn select_checkers(
         .iter()
         .filter_map(|param| param.split_once('='))
     {
-        history
-            .header
-            .params
-            .insert(name.to_owned(), parse_param_value(value));
+        set_param(history, name, value);
     }
     let suited = checkers::suited(history);
     history.header.params = recorded;
@@ -392,9 +376,10 @@ fn select_checkers(
     Ok(suited)
 }
 
-/// Parses JSON, or else takes the text as a string.
-fn parse_param_value(text: &str) -> serde_json::Value {
-    serde_json::from_str(text).unwrap_or_else(|_| json!(text))
+/// Sets a header parameter to a JSON value, or else to the text as a string.
+fn set_param(history: &mut History, name: &str, text: &str) {
+    let value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
+    history.header.params.insert(name.to_owned(), value);
 }
 
 /// The parameters on the command line, as `NAME=VALUE`.
@@ -425,12 +410,8 @@ fn non_checker_params(history: &History) -> Option<Vec<String>> {
     if !name.is_empty() {
         let workload = workloads::find(name)?;
         let defaults = params::Params::resolve(workload.params(), []).ok()?;
-        names.extend(
-            workload
-                .header_params(&defaults)
-                .into_iter()
-                .map(|(name, _)| name),
-        );
+        let params = workload.header_params(&defaults);
+        names.extend(params.keys().cloned());
     }
     Some(names)
 }
@@ -449,10 +430,7 @@ fn set_params(
             .split_once('=')
             .ok_or_else(|| CheckError::Form(param.clone()))?;
         checkers::params::find(selected, name)?;
-        history
-            .header
-            .params
-            .insert(name.to_owned(), parse_param_value(value));
+        set_param(history, name, value);
     }
     // Whether a parameter is used may depend on others, especially on `model`.
     for (name, _) in given.iter().filter_map(|param| param.split_once('=')) {

@@ -2,10 +2,10 @@
 
 use report::result::Exit;
 use systems::PROGRAMS;
-use systems::driver::{self, Greet};
+use systems::driver;
 use systems::holder::Holders;
 
-use super::{harness_error, usage_error};
+use super::{exit_code_of, usage_error};
 use crate::cli::{ClientArgs, HolderArgs};
 
 /// Runs a built-in client on standard input and output.
@@ -19,20 +19,11 @@ pub fn client(args: &ClientArgs) -> Exit {
         let known = PROGRAMS.iter().map(|program| program.name);
         return usage_error(params::Error::unknown("client", name, known));
     };
-    run_on_stdio(*program)
+    exit_code_of(driver::run(*program))
 }
 
 /// Runs a lock holder on standard input and output.
 pub fn holder(args: HolderArgs) -> Exit {
-    run_on_stdio(&Holders {
-        client: args.client,
-        resource: args.resource,
-    })
-}
-
-fn run_on_stdio(program: &dyn Greet) -> Exit {
-    match driver::run(program) {
-        Ok(()) => Exit::Passed,
-        Err(error) => harness_error(error),
-    }
+    let HolderArgs { client, resource } = args;
+    exit_code_of(driver::run(&Holders { client, resource }))
 }

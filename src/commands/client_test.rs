@@ -10,9 +10,9 @@ mod session;
 use std::error::Error;
 use std::time::Duration;
 
-use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, Node, NodeEventKind};
+use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
 use report::result::Exit;
-use systems::protocol::{Hello, NodeAddr, PROTOCOL};
+use systems::protocol::Hello;
 use tempfile::TempDir;
 use workloads::Workload;
 use workloads::client_checks::{ClientChecks, Results};
@@ -135,21 +135,17 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         let value = value.parse().unwrap_or_else(|_| toml::Value::from(value));
         params.insert(name.to_owned(), value);
     }
-    let mut cell = toml::Table::new();
-    for (key, value) in [
-        ("id", "client-test".into()),
-        ("workload", "register".into()),
-        ("system", toml::Value::from(system)),
-        ("system-params", params.into()),
-        ("nodes", (nodes as i64).into()),
-    ] {
-        cell.insert(key.to_owned(), value);
-    }
-    let clients = toml::Table::from_iter([("clients".to_owned(), 1.into())]);
-    cell.insert("workload-params".to_owned(), clients.into());
-    let mut spec = toml::Table::new();
-    spec.insert("name".to_owned(), "client-test".into());
-    spec.insert("cell".to_owned(), vec![toml::Value::from(cell)].into());
+    let nodes = nodes as i64;
+    let spec = toml::toml! {
+        name = "client-test"
+        [[cell]]
+        id = "client-test"
+        workload = "register"
+        system = system
+        system-params = params
+        nodes = nodes
+        workload-params = { clients = 1 }
+    };
     let suite = suite::parse("client-test", &spec.to_string()).map_err(|error| {
         output::eprintln(suite::render(&error, false));
         Exit::Usage
@@ -346,9 +342,7 @@ impl TestCluster<'_> {
     }
 
     async fn connect(&self, workload: &str) -> Result<ClientSession, StageError> {
-        let name = &self.layout.clients[0];
-        let node = self.cluster.node(name);
-        let node = node.ok_or_else(|| StageError::NoNode(name.clone()))?;
+        let node = deploy::find_node(&self.cluster, &self.layout.clients[0])?;
         // A client that was started only for its handshake may still be running.
         let _ = node.stop(CLIENT_SERVICE).await;
         let spec = deploy::shell_service(CLIENT_SERVICE, &self.client, self.cell.system.secrets());
@@ -368,17 +362,14 @@ impl TestCluster<'_> {
     ) -> Result<(), StageError> {
         let network = self.cluster.network();
         let failed = &StageError::peer("network");
-        let mut cut = network.clear_matrix();
+        let (healed, mut cut) = (network.clear_matrix(), network.clear_matrix());
         for server in &self.layout.servers {
             cut.set("c1", server, LinkPolicy::CUT).map_err(failed)?;
             cut.set(server, "c1", LinkPolicy::CUT).map_err(failed)?;
         }
         network.apply(&cut).await.map_err(failed)?;
         let response = session.send_update(checks, 97, SHORT_TIMEOUT).await;
-        network
-            .apply(&network.clear_matrix())
-            .await
-            .map_err(failed)?;
+        network.apply(&healed).await.map_err(failed)?;
         session.expect_no_success("during a partition", &response);
         session
             .check_recovery(checks, "after a partition", 97, &response)
@@ -392,17 +383,11 @@ impl TestCluster<'_> {
         session: &mut CheckSession<'_>,
         checks: &ClientChecks,
     ) -> Result<(), StageError> {
-        let servers = self
-            .layout
-            .servers
-            .iter()
-            .filter_map(|name| self.cluster.node(name));
-        let services_of = |node| {
-            deploy::service_names(self.cell, Node::name(node))
-                .into_iter()
-                .map(move |service| (node, service))
-        };
-        let services: Vec<_> = servers.flat_map(services_of).collect();
+        let mut services = Vec::new();
+        for node in self.layout.server_nodes(&self.cluster) {
+            let names = deploy::service_names(self.cell, node.name());
+            services.extend(names.into_iter().map(|service| (node, service)));
+        }
         for (node, service) in &services {
             let failed = StageError::service(node, service);
             node.freeze(service).await.map_err(failed)?;
@@ -492,22 +477,22 @@ impl TestCluster<'_> {
 }
 
 fn build_hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hello {
-    let mut nodes: Vec<NodeAddr> = layout.server_addrs(cell, cluster);
+    let mut hello = layout.client_hello(cell, cluster);
     let is_resource = workload == RESOURCE;
     if is_resource {
         // In a run, the resource's node has this name.
-        nodes.iter_mut().for_each(|node| node.id = VAULT.to_owned());
+        for node in &mut hello.nodes {
+            node.id = VAULT.to_owned();
+        }
     }
     Hello {
-        protocol: PROTOCOL,
-        system: cell.system.name().to_owned(),
-        nodes,
         workload: if is_resource { "lock" } else { workload }.to_owned(),
         seed: 1,
         params: workloads::find(workload)
             .map(default_hello_params)
             .unwrap_or_default(),
         vault: None,
+        ..hello
     }
 }
 
@@ -528,8 +513,7 @@ fn find_workloads(names: &[String]) -> Result<Vec<&'static dyn Workload>, Exit> 
         }
         None => {
             let known = workloads::driven().map(|workload| workload.name());
-            output::error(params::Error::unknown("workload", name, known));
-            Err(Exit::Usage)
+            Err(usage_error(params::Error::unknown("workload", name, known)))
         }
     };
     names.iter().map(find).collect()

@@ -4,6 +4,7 @@ use std::fs;
 
 use report::result::Exit;
 
+use super::usage_error;
 use crate::cli::DocsArgs;
 use crate::docs::{PAGES, all_pages, generated_pages};
 use crate::output;
@@ -15,8 +16,7 @@ pub fn docs(args: &DocsArgs) -> Exit {
             let path = dir.join(topic).with_extension("md");
             let parent = fs::create_dir_all(path.parent().unwrap_or(dir));
             if let Err(error) = parent.and_then(|()| fs::write(&path, text)) {
-                output::error(format_args!("{}: {error}", path.display()));
-                return Exit::Usage;
+                return usage_error(format_args!("{}: {error}", path.display()));
             }
         }
         return Exit::Passed;
@@ -28,15 +28,10 @@ pub fn docs(args: &DocsArgs) -> Exit {
         return Exit::Passed;
     };
     let pages = all_pages();
-    match pages.get(topic) {
-        Some(page) => {
-            output::print(page);
-            Exit::Passed
-        }
-        None => {
-            let known = pages.keys().map(String::as_str);
-            output::error(params::Error::unknown("topic", topic, known));
-            Exit::Usage
-        }
-    }
+    let Some(page) = pages.get(topic) else {
+        let known = pages.keys().map(String::as_str);
+        return usage_error(params::Error::unknown("topic", topic, known));
+    };
+    output::print(page);
+    Exit::Passed
 }

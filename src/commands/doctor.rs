@@ -27,16 +27,16 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
     if let Some(file) = &args.machines {
         return report_ssh_hosts(file, args.json).await;
     }
-    let probed = probe_this_host().await;
+    let capabilities = cluster::capabilities(None).await;
+    let (statuses, systems) = match &capabilities {
+        Ok(local) => tokio::join!(backends::probe_all(local), probe_installed_systems()),
+        Err(_) => Default::default(),
+    };
     // The probes have cleaned up by now.
     if let Some(exit) = *interrupt.borrow() {
         return Err(exit);
     }
-    let HostReport {
-        capabilities,
-        statuses,
-        systems,
-    } = probed.map_err(harness_error)?;
+    let capabilities = capabilities.map_err(harness_error)?;
     let usable = statuses.iter().find(|status| status.works == Some(true));
     if args.json {
         let systems = systems.iter().map(|(name, version)| match version {
@@ -62,38 +62,22 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
     usable.map(|_| Exit::Passed).ok_or(Exit::Harness)
 }
 
-/// The capabilities, backends and installed systems of this host.
-struct HostReport {
-    capabilities: Vec<cluster::Capability>,
-    statuses: Vec<BackendStatus>,
-    systems: Vec<SystemVersion>,
-}
-
 /// A system, and its version if it is installed.
 type SystemVersion = (&'static str, Result<String, LookError>);
 
-async fn probe_this_host() -> Result<HostReport, cluster::Error> {
-    let capabilities = cluster::capabilities(None).await?;
+async fn probe_installed_systems() -> Vec<SystemVersion> {
     let exe = own_executable().unwrap_or_default();
     let systems = systems::SYSTEMS.iter().map(async |system| {
         let info = system.look(system.defaults(), &exe, WITHIN, &here).await;
         (system.name(), info.map(|info| info.version))
     });
-    let (statuses, systems) = tokio::join!(backends::probe_all(&capabilities), join_all(systems));
-    Ok(HostReport {
-        capabilities,
-        statuses,
-        systems,
-    })
+    join_all(systems).await
 }
 
 /// Prints the capabilities of each SSH host, and remedies for missing ones. Exits with 4 if a host
 /// is unusable.
 async fn report_ssh_hosts(file: &Path, as_json: bool) -> CommandResult {
-    let machines = machines::load(file).map_err(|error| {
-        suite::print_error(&error);
-        Exit::Usage
-    })?;
+    let machines = machines::load(file).map_err(suite::print_error)?;
     let probes = cluster::look(&machines).await.map_err(harness_error)?;
     let mut statuses = Vec::new();
     for (host, look) in machines.iter().zip(&probes) {

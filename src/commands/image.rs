@@ -9,7 +9,7 @@ use std::process::Stdio;
 use cluster::GuestImage;
 use report::result::Exit;
 use systems::System;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 use super::{CommandResult, harness_error, usage_error};
 use crate::backend::{VM, default_image_name, default_vm_image};
@@ -24,12 +24,8 @@ const MMDEBSTRAP_HINT: &str = "\n  apt install mmdebstrap";
 /// Why an image could not be built.
 #[derive(Debug, thiserror::Error)]
 enum ImageError {
-    #[error("cannot run `{program}`: {error}{hint}")]
-    Start {
-        program: String,
-        error: std::io::Error,
-        hint: &'static str,
-    },
+    #[error("cannot run `{0}`: {1}{2}")]
+    Start(String, std::io::Error, &'static str),
     #[error("`{0}` failed: {1}")]
     Failed(String, std::process::ExitStatus),
     #[error("cannot write {0}: {1}")]
@@ -59,11 +55,9 @@ pub async fn image(args: ImageArgs) -> CommandResult {
         }),
     };
     let system = found.map_err(usage_error)?;
-    let suffix = |separator: char| {
-        release
-            .as_ref()
-            .map(|name| format!("{separator}{name}"))
-            .unwrap_or_default()
+    let suffix = |separator: char| match &release {
+        Some(name) => format!("{separator}{name}"),
+        None => String::new(),
     };
     let guests = (backend == VM).then(|| {
         let mut image = default_vm_image(&system);
@@ -131,11 +125,7 @@ async fn build_vm_image(
     // Skip the initrd that the kernel package would generate; it is not needed.
     make.env("INITRD", "No").env("SCHISM_IMAGE", new.path());
     make.stdin(Stdio::null()).stdout(Stdio::null());
-    wait_for_success(
-        MMDEBSTRAP,
-        spawn_program(MMDEBSTRAP, &mut make, MMDEBSTRAP_HINT)?,
-    )
-    .await?;
+    run_to_success(&mut make, MMDEBSTRAP_HINT).await?;
     let made = GuestImage {
         folder: new.path().to_owned(),
     };
@@ -157,15 +147,13 @@ async fn mmdebstrap_command(packages: &[String]) -> Command {
     make
 }
 
-async fn wait_for_success(program: &str, mut child: Child) -> Result<(), ImageError> {
-    let status = child.wait().await.map_err(|error| ImageError::Start {
-        program: program.to_owned(),
-        error,
-        hint: "",
-    })?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(ImageError::Failed(program.to_owned(), status)),
+/// Runs a command, and fails unless it succeeds. `hint` is shown if it cannot start.
+async fn run_to_success(command: &mut Command, hint: &'static str) -> Result<(), ImageError> {
+    let program = command.as_std().get_program().display().to_string();
+    match command.status().await {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(ImageError::Failed(program, status)),
+        Err(error) => Err(ImageError::Start(program, error, hint)),
     }
 }
 
@@ -176,11 +164,7 @@ async fn build_container_image(
     engine: &str,
 ) -> Result<(), ImageError> {
     let mut version = host_command(engine);
-    wait_for_success(
-        engine,
-        spawn_program(engine, version.arg("version").stdout(Stdio::null()), "")?,
-    )
-    .await?;
+    run_to_success(version.arg("version").stdout(Stdio::null()), "").await?;
     let failed = |error| ImageError::Write(std::env::temp_dir().display().to_string(), error);
     let dir = tempfile::tempdir().map_err(failed)?;
     // With a pipe, a failed build would replace the image with an empty one.
@@ -190,18 +174,14 @@ async fn build_container_image(
         .args(write_apt_sources(release, dir.path()).map_err(failed)?);
     make.stdin(Stdio::null())
         .stdout(archive.try_clone().map_err(failed)?);
-    wait_for_success(
-        MMDEBSTRAP,
-        spawn_program(MMDEBSTRAP, &mut make, MMDEBSTRAP_HINT)?,
-    )
-    .await?;
+    run_to_success(&mut make, MMDEBSTRAP_HINT).await?;
     archive.rewind().map_err(failed)?;
     let mut import = host_command(engine);
     import
         .args(["import", "-", image])
         .stdin(archive)
         .stdout(Stdio::null());
-    wait_for_success(engine, spawn_program(engine, &mut import, "")?).await
+    run_to_success(&mut import, "").await
 }
 
 #[expect(
@@ -214,26 +194,12 @@ fn host_command(program: &str) -> Command {
     command
 }
 
-fn spawn_program(
-    program: &str,
-    command: &mut Command,
-    hint: &'static str,
-) -> Result<Child, ImageError> {
-    command.spawn().map_err(|error| ImageError::Start {
-        program: program.to_owned(),
-        error,
-        hint,
-    })
-}
-
 /// This host's APT `Acquire` options, such as proxies and relaxed checks.
 async fn apt_options() -> Vec<String> {
-    let dumped = host_command("apt-config")
-        .args(["dump", "Acquire"])
-        .output()
-        .await;
-    let text = dumped.map(|dumped| String::from_utf8_lossy(&dumped.stdout).into_owned());
-    let text = text.unwrap_or_default();
+    let mut dump = host_command("apt-config");
+    let dumped = dump.args(["dump", "Acquire"]).output().await;
+    let bytes = dumped.map(|dumped| dumped.stdout).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
     let set = text.lines().filter(|line| !line.ends_with("\"\";"));
     set.map(str::to_owned).collect()
 }

@@ -30,8 +30,7 @@ pub fn list(args: &ListArgs) -> Exit {
         };
         let Some(row) = rows.iter().find(|row| row[0] == *name) else {
             let known = rows.iter().map(|row| row[0].as_str());
-            output::error(params::Error::unknown(head[0], name, known));
-            return Exit::Usage;
+            return super::usage_error(params::Error::unknown(head[0], name, known));
         };
         match item_details(args.what, name) {
             Some(text) if args.markdown => output::line(text),
@@ -93,12 +92,7 @@ fn markdown_section<'a>(page: &'a str, name: &str) -> Option<&'a str> {
 }
 
 fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>) {
-    let text = |words: &[&str]| {
-        words
-            .iter()
-            .map(|&word| word.to_owned())
-            .collect::<Vec<_>>()
-    };
+    let text = |words: &[&str]| Vec::from_iter(words.iter().map(ToString::to_string));
     match what {
         ListWhat::Workloads => (
             &["workload", "description"],
@@ -111,18 +105,7 @@ fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>)
             &["fault", "description"],
             nemeses::FAULTS
                 .iter()
-                .map(|fault| {
-                    let aliases = nemeses::ALIASES
-                        .iter()
-                        .filter(|(_, name)| *name == fault.name());
-                    let aliases: Vec<String> = aliases
-                        .map(|(alias, _)| format!(" (alias `{alias}`)"))
-                        .collect();
-                    text(&[
-                        fault.name(),
-                        &format!("{}{}", fault.about(), aliases.concat()),
-                    ])
-                })
+                .map(|&fault| fault_row(fault))
                 .collect(),
         ),
         ListWhat::Checkers => (
@@ -151,6 +134,14 @@ fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>)
                 .collect(),
         ),
     }
+}
+
+fn fault_row(fault: &dyn nemeses::Fault) -> Vec<String> {
+    let mut about = fault.about().to_owned();
+    for (alias, _) in nemeses::ALIASES.iter().filter(|one| one.1 == fault.name()) {
+        about += &format!(" (alias `{alias}`)");
+    }
+    vec![fault.name().to_owned(), about]
 }
 
 /// A suite's name and description.

@@ -40,15 +40,20 @@ use crate::suite::{self, Suite};
 pub type CommandResult = Result<Exit, Exit>;
 
 /// Prints an error, and returns the exit code for invalid input.
-fn usage_error(error: impl Display) -> Exit {
+pub fn usage_error(error: impl Display) -> Exit {
     output::error(error);
     Exit::Usage
 }
 
 /// Prints an error, and returns the exit code for a harness failure.
-fn harness_error(error: impl Display) -> Exit {
+pub fn harness_error(error: impl Display) -> Exit {
     output::error(error);
     Exit::Harness
+}
+
+/// The exit code for the result of a program. An error is printed as a harness failure.
+pub fn exit_code_of(result: Result<(), impl Display>) -> Exit {
+    result.map_or_else(harness_error, |()| Exit::Passed)
 }
 
 /// Parses the duration given for a flag into nanoseconds, and prints its error.
@@ -64,11 +69,9 @@ fn read_suite(spec: &Path) -> Result<Suite, Exit> {
 
 /// Prints an error with its location, and returns the exit code for it.
 fn spec_error(error: params::SpecError) -> Exit {
-    suite::print_error(&error);
-    match error.selects_nothing {
-        true => Exit::Nothing,
-        false => Exit::Usage,
-    }
+    let selects_nothing = error.selects_nothing;
+    let exit = suite::print_error(error);
+    if selects_nothing { Exit::Nothing } else { exit }
 }
 
 /// Whether the argument names a system's directory. A built-in system takes precedence over a

@@ -213,29 +213,17 @@ fn assign_backends(suite: &mut Suite, selection: &Selection<'_>) -> Result<(), E
 
 /// Assigns hosts to the nodes of the cells on the SSH backend.
 fn assign_hosts(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
-    let mut listed = None;
-    for cell in &mut suite.cells {
-        if !matches!(cell.backend, Backend::Machines(_)) {
-            continue;
-        }
-        let Some(file) = file else {
-            return Err(usage_error(
-                "the ssh backend needs hosts: list them with `--machines FILE`",
-            ));
-        };
-        if listed.is_none() {
-            listed = Some(machines::load(file).map_err(|error| {
-                suite::print_error(&error);
-                Exit::Usage
-            })?);
-        }
-        let assigned = machines::assign(
-            listed.as_deref().unwrap_or_default(),
-            &cell.roster_with_spares(),
-        );
-        cell.backend = Backend::Machines(
-            assigned.map_err(|why| usage_error(format_args!("{}: {why}", file.display())))?,
-        );
+    let is_remote = |cell: &Cell| matches!(cell.backend, Backend::Machines(_));
+    if !suite.cells.iter().any(is_remote) {
+        return Ok(());
+    }
+    let missing = || usage_error("the ssh backend needs hosts: list them with `--machines FILE`");
+    let file = file.ok_or_else(missing)?;
+    let listed = machines::load(file).map_err(suite::print_error)?;
+    for cell in suite.cells.iter_mut().filter(|cell| is_remote(cell)) {
+        let assigned = machines::assign(&listed, &cell.roster_with_spares())
+            .map_err(|why| usage_error(format_args!("{}: {why}", file.display())))?;
+        cell.backend = Backend::Machines(assigned);
     }
     Ok(())
 }

@@ -26,6 +26,10 @@ fn unreadable_error(error: impl ToString) -> RecheckError {
     RecheckError::Unreadable(error.to_string())
 }
 
+fn stored_property<'a>(run: &'a RunResult, name: &str) -> Option<&'a Property> {
+    run.properties.iter().find(|stored| stored.name == name)
+}
+
 pub(super) struct Rechecked {
     pub(super) kept: PublishedRun,
     /// Why custom checkers gave no verdict. `kept` then holds their recorded results, so that the
@@ -44,11 +48,7 @@ fn restore_recorded_result(
         return None;
     };
     let why = format!("custom checker {}: {reason}", property.name);
-    let Some(stored) = run
-        .properties
-        .iter()
-        .find(|stored| stored.name == property.name)
-    else {
+    let Some(stored) = stored_property(run, &property.name) else {
         return Some(why);
     };
     property.checked = stored.checked.clone();
@@ -81,23 +81,14 @@ pub(super) async fn recheck(
     let asserts = history.header.asserts.clone().unwrap_or_default();
     let mut properties = check::run(&history, &selected, Limits::default(), &asserts).await;
     let mut unconfirmed = Vec::new();
-    for mut property in custom::run(
-        &history,
-        &custom::from_header(&history.header),
-        &asserts,
-        permission,
-    )
-    .await
-    {
+    let custom_checkers = custom::from_header(&history.header);
+    for mut property in custom::run(&history, &custom_checkers, &asserts, permission).await {
         unconfirmed.extend(restore_recorded_result(&mut property, run, permission));
         properties.push(property);
     }
     // Publishing the same runs twice gives the same files.
     for property in &mut properties {
-        let stored = run
-            .properties
-            .iter()
-            .find(|stored| stored.name == property.name);
+        let stored = stored_property(run, &property.name);
         property.took_ms = stored.map_or(0, |stored| stored.took_ms);
     }
     let judged = check::rejudge(&history, properties, run);

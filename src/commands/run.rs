@@ -52,15 +52,8 @@ pub async fn run(args: RunArgs) -> CommandResult {
         ));
         return Err(Exit::Nothing);
     }
-    let ran = run_suite(
-        &suite,
-        &options,
-        &interrupt,
-        Progress::new(),
-        GithubErrors::if_in_github_actions(),
-    )
-    .await;
-    let exit = match ran {
+    let github = GithubErrors::if_in_github_actions();
+    let exit = match run_suite(&suite, &options, &interrupt, Progress::new(), github).await {
         Ok(ended) => {
             shrink_new_violations(&suite, args.backend.machines, &options, &ended, &interrupt)
                 .await;

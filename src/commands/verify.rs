@@ -38,12 +38,12 @@ pub async fn verify(args: VerifyArgs) -> Exit {
         match status {
             FileStatus::Same => {}
             FileStatus::Changed => {
-                report.report_problem(Exit::Violation, name, "it was changed: its digest differs")
+                report.report_mismatch(name, "it was changed: its digest differs")
             }
             FileStatus::Gone if name.contains(HISTORY) => {
                 report.report_problem(Exit::Inconclusive, name, "it is missing")
             }
-            FileStatus::Gone => report.report_problem(Exit::Violation, name, "it is missing"),
+            FileStatus::Gone => report.report_mismatch(name, "it is missing"),
         }
     }
     let ids = report.run_ids();
@@ -79,11 +79,11 @@ impl Verification<'_> {
         };
         match read_toml(&dir.join(ABOUT)) {
             Ok(about) => report.about = about.unwrap_or_default(),
-            Err(error) => report.report_problem(Exit::Violation, ABOUT, &error.to_string()),
+            Err(error) => report.report_mismatch(ABOUT, &error.to_string()),
         }
         match Manifest::read(dir) {
             Ok(manifest) => report.manifest = manifest,
-            Err(error) => report.report_problem(Exit::Violation, MANIFEST, &error.to_string()),
+            Err(error) => report.report_mismatch(MANIFEST, &error.to_string()),
         }
         report
     }
@@ -91,6 +91,10 @@ impl Verification<'_> {
     fn report_problem(&mut self, exit: Exit, what: &str, why: &str) {
         output::line(printable(&format!("{what}: {why}")));
         self.exit = Exit::worst([self.exit, exit]);
+    }
+
+    fn report_mismatch(&mut self, what: &str, why: &str) {
+        self.report_problem(Exit::Violation, what, why);
     }
 
     fn read_page(&self, name: &str) -> String {
@@ -122,8 +126,7 @@ impl Verification<'_> {
     async fn check_run(&mut self, id: &str, permission: Permission) -> Option<PublishedRun> {
         let dir = self.dir.join(RUNS).join(id);
         let Ok(Some(stored)) = results::read_result(&dir) else {
-            self.report_problem(
-                Exit::Violation,
+            self.report_mismatch(
                 &format!("{RUNS}/{id}"),
                 "the report cites this run, but its result is missing or unreadable",
             );
@@ -141,16 +144,11 @@ impl Verification<'_> {
                 return Some(PublishedRun::new(stored));
             }
             Err(error) => {
-                let is_missing = matches!(error, RecheckError::Missing(_));
-                self.report_problem(
-                    if is_missing {
-                        Exit::Inconclusive
-                    } else {
-                        Exit::Violation
-                    },
-                    &name,
-                    &error.to_string(),
-                );
+                let exit = match error {
+                    RecheckError::Missing(_) => Exit::Inconclusive,
+                    _ => Exit::Violation,
+                };
+                self.report_problem(exit, &name, &error.to_string());
                 return Some(PublishedRun::new(stored));
             }
         };
@@ -165,7 +163,7 @@ impl Verification<'_> {
                 true => output::eprintln(printable(&format!(
                     "warning: {name}, which is voided: {why}"
                 ))),
-                false => self.report_problem(Exit::Violation, &name, &why),
+                false => self.report_mismatch(&name, &why),
             }
         }
         Some(kept)
@@ -181,7 +179,7 @@ impl Verification<'_> {
             );
         }
         for (page, why) in manifest.differences(self.dir, self.about.clone(), runs) {
-            self.report_problem(Exit::Violation, page, &why);
+            self.report_mismatch(page, &why);
         }
     }
 
@@ -196,14 +194,10 @@ impl Verification<'_> {
             let page = self.read_page(name);
             // Only releases that write a manifest link to plan files.
             if page.contains("/plan.toml") {
-                return self.report_problem(Exit::Violation, MANIFEST, "it is missing");
+                return self.report_mismatch(MANIFEST, "it is missing");
             }
             if has_violation && !page.contains("✗ violated") {
-                self.report_problem(
-                    Exit::Violation,
-                    name,
-                    "it shows no violation, but the histories do",
-                );
+                self.report_mismatch(name, "it shows no violation, but the histories do");
             }
         }
         output::eprintln(format_args!(

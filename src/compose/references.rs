@@ -29,12 +29,11 @@ pub(super) struct References(pub(super) BTreeMap<String, Reference>);
 
 impl References {
     /// Registers a reference, and returns its placeholder; an empty value needs none.
-    pub(super) fn add(&mut self, reference: Reference) -> String {
-        if reference.value.is_empty() {
+    pub(super) fn add(&mut self, variable: &str, value: String, command: String) -> String {
+        if value.is_empty() {
             return String::new();
         }
-        let plain = reference
-            .variable
+        let plain = variable
             .to_ascii_uppercase()
             .replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let mut names = (1..=self.0.len() + 1).map(|number| match number {
@@ -44,12 +43,20 @@ impl References {
         let is_free = |name: &String| {
             self.0
                 .get(name)
-                .is_none_or(|other| other.command == reference.command)
+                .is_none_or(|other| other.command == command)
         };
         let name = names
             .find(is_free)
             .expect("there are more names than references");
-        self.0.insert(name.clone(), reference);
+        let variable = variable.to_owned();
+        self.0.insert(
+            name.clone(),
+            Reference {
+                variable,
+                value,
+                command,
+            },
+        );
         format!("{REFERENCE_MARK}{name}{REFERENCE_MARK}")
     }
 

@@ -47,26 +47,17 @@ pub(super) fn render(
 ) -> Conversion {
     let (servers, product) = (&groups[0].services, groups[0].product);
     let mut client = choose_client(product, language, &mut omissions);
-    client
-        .keys
-        .insert("nodes".to_owned(), (servers.len() as i64).into());
-    client
-        .keys
-        .extend(port_setting(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
+    let keys = &mut client.keys;
+    keys.insert("nodes".to_owned(), (servers.len() as i64).into());
+    keys.extend(port_setting(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
     let stages = group::start_order(groups);
     if !stages.is_empty() {
-        client.keys.insert("start-order".to_owned(), stages.into());
+        keys.insert("start-order".to_owned(), stages.into());
     }
     let mut scripts = Scripts::new(groups);
     let mut system = client.keys.to_string() + &render_services(groups, &mut scripts);
-    let nodes = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().cloned()).into();
-    system += &render_table(
-        "hosts",
-        hosts
-            .iter()
-            .map(|(name, its)| (name.clone(), nodes(its)))
-            .collect(),
-    );
+    let hosts = Table::try_from(hosts).expect("lists of strings");
+    system += &render_table("hosts", hosts);
     system += &render_table("params", client.params);
     if let Some(ms) = product.and_then(|product| product.election_timeout_ms(&servers[0])) {
         system += &format!(
@@ -148,17 +139,10 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String
     if let [servers] = groups {
         return start(servers);
     }
-    let mut text = String::new();
-    for (at, (group, is_needed)) in groups
-        .iter()
-        .zip(group::needed_by_servers(groups))
-        .enumerate()
-    {
+    let mut text = format!("\n[services.server]\n{}", start(&groups[0]));
+    let needed = group::needed_by_servers(groups);
+    for (group, is_needed) in groups.iter().zip(needed).skip(1) {
         let role = &group.role;
-        if at == 0 {
-            text += &format!("\n[services.server]\n{}", start(group));
-            continue;
-        }
         let mut keys = Table::new();
         keys.insert("nodes".to_owned(), (group.services.len() as i64).into());
         keys.insert("image".to_owned(), group.services[0].image.as_str().into());
@@ -195,19 +179,16 @@ fn reference_tables(
             || services
                 .flat_map(Service::settings)
                 .any(|(setting, text)| text.contains(&marked) && is_credential(setting, value));
-        let (table, what) = match (is_secret, can_mask) {
-            (true, true) => (
-                &mut secrets,
-                "the value is a secret: each run reads it again, and masks it",
-            ),
-            (true, false) => (
-                &mut environment,
-                "each run reads the value again, but it is too short or common to be masked",
-            ),
-            (false, _) => (
-                &mut environment,
-                "each run reads the value again; to mask it, move it to `[secrets]`",
-            ),
+        let what = match (is_secret, can_mask) {
+            (true, true) => "the value is a secret: each run reads it again, and masks it",
+            (true, false) => {
+                "each run reads the value again, but it is too short or common to be masked"
+            }
+            (false, _) => "each run reads the value again; to mask it, move it to `[secrets]`",
+        };
+        let table = match is_secret && can_mask {
+            true => &mut secrets,
+            false => &mut environment,
         };
         table.insert(name.to_lowercase(), reference.command.as_str().into());
         omissions.add(&reference.variable, what);
@@ -310,20 +291,15 @@ fn render_summary(groups: &[ServiceGroup], omissions: &Omissions) -> String {
         nodes.collect::<Vec<_>>().join(", ")
     };
     let mut lines = vec![format!("Nodes: {}", nodes(&groups[0]))];
-    lines.extend(
-        groups[1..]
-            .iter()
-            .map(|group| format!("Role {}: {}", group.role, nodes(group))),
-    );
+    for group in &groups[1..] {
+        lines.push(format!("Role {}: {}", group.role, nodes(group)));
+    }
     if !omissions.0.is_empty() {
         lines.push("Not carried over, or to be reviewed:".to_owned());
     }
-    lines.extend(
-        omissions
-            .0
-            .iter()
-            .map(|(what, subjects)| format!("  - {}: {what}", subjects.join(", "))),
-    );
+    for (what, subjects) in &omissions.0 {
+        lines.push(format!("  - {}: {what}", subjects.join(", ")));
+    }
     lines
         .iter()
         .map(|line| line.replace(char::is_control, " ") + "\n")

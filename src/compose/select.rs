@@ -86,7 +86,7 @@ impl Project<'_> {
 }
 
 fn validated_services(root: &Node) -> Result<&[NamedService], ComposeError> {
-    let all = root.get("services").map_or(&[][..], Node::entries);
+    let all = root.entries_of("services");
     let extends = all.iter().find_map(|(_, service)| service.get("extends"));
     if let Some(node) = root.get("include").or(extends) {
         return Err(node.error(format!(

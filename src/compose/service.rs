@@ -132,12 +132,7 @@ impl Project<'_> {
                 self.omissions.add(name, format!("`{key}`: {why}"));
             }
         }
-        let networks = || {
-            node.get("networks")
-                .into_iter()
-                .flat_map(Node::entries)
-                .map(|(_, network)| network)
-        };
+        let networks = || node.entries_of("networks").iter().map(|entry| &entry.1);
         let aliases = networks()
             .flat_map(|network| network.items_of("aliases"))
             .map(|alias| alias.text().ok());
@@ -284,16 +279,10 @@ impl Project<'_> {
                 );
             }
         }
-        for (name, value) in node
-            .get("environment")
-            .map(parse_environment)
-            .transpose()?
-            .unwrap_or_default()
-        {
-            if let Some(value) = value
-                .map(str::to_owned)
-                .or_else(|| self.variables.get(name))
-            {
+        let assignments = node.get("environment").map(parse_environment).transpose()?;
+        for (name, value) in assignments.unwrap_or_default() {
+            let value = value.map(str::to_owned);
+            if let Some(value) = value.or_else(|| self.variables.get(name)) {
                 environment.insert(name.to_owned(), value);
             } else {
                 environment.remove(name);
@@ -394,11 +383,7 @@ fn parse_environment(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeEr
 
 /// The keys of a mapping, or the items of a list.
 fn keys_or_items(service: &Node, key: &str) -> Vec<String> {
-    let keys = service
-        .get(key)
-        .into_iter()
-        .flat_map(Node::entries)
-        .map(|(name, _)| name.as_str());
+    let keys = service.entries_of(key).iter().map(|entry| entry.0.as_str());
     let items = service
         .items_of(key)
         .iter()

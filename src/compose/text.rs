@@ -16,16 +16,8 @@ pub(super) static WORD: LazyLock<Regex> =
 pub(super) fn read_text(path: &Path) -> Result<String, SpecError> {
     let bytes = std::fs::read(path).map_err(|error| SpecError::unreadable(path, &error))?;
     let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(
-            &bytes
-                .as_chunks()
-                .0
-                .iter()
-                .copied()
-                .map(unit)
-                .collect::<Vec<_>>(),
-        )
-        .ok()
+        let units = bytes.as_chunks().0.iter().copied().map(unit);
+        String::from_utf16(&Vec::from_iter(units)).ok()
     };
     let text = match bytes[..] {
         [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::error::FLATTEN;
-use super::references::{Reference, References};
+use super::references::References;
 use super::text::read_text;
 
 const NESTING_MAX: usize = 32;
@@ -108,12 +108,7 @@ impl Variables {
                 env_file_command(name, self.project_file.as_deref().into_iter())
             );
         }
-        let variable = name.to_owned();
-        Some(self.references.add(Reference {
-            variable,
-            value,
-            command,
-        }))
+        Some(self.references.add(name, value, command))
     }
 
     /// The entries of a service's `env_file`, as references.
@@ -127,14 +122,8 @@ impl Variables {
         let project_file = self.project_file.as_deref().filter(|file| *file != path);
         let refer = |(variable, value): (String, String)| {
             let command = env_file_command(&variable, project_file.into_iter().chain([path]));
-            (
-                variable.clone(),
-                self.references.add(Reference {
-                    variable,
-                    value,
-                    command,
-                }),
-            )
+            let placeholder = self.references.add(&variable, value, command);
+            (variable, placeholder)
         };
         Ok(entries?.into_iter().map(refer).collect())
     }

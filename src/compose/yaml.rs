@@ -47,6 +47,10 @@ impl Node {
         }
     }
 
+    pub(super) fn entries_of(&self, key: &str) -> &[(String, Node)] {
+        self.get(key).map_or(&[], Node::entries)
+    }
+
     pub(super) fn items_of(&self, key: &str) -> &[Node] {
         self.get(key).map_or(&[], Node::items)
     }

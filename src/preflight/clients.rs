@@ -39,23 +39,18 @@ pub async fn check_clients(suite: &Suite, may_start: bool) -> ClientReview {
         ..ClientReview::default()
     };
     for cell in suite.cells.iter().filter(|cell| !cell.is_observed()) {
-        if let Some(can) = review
-            .supported_functions(cell, &cell.system, &cell.system_params)
-            .await
-        {
-            review
-                .errors
-                .extend(check_system_functions(suite, cell, &can));
+        let system = review.supported_functions(cell, &cell.system, &cell.system_params);
+        if let Some(can) = system.await {
+            let errors = check_system_functions(suite, cell, &can);
+            review.errors.extend(errors);
         }
-        if cell.has_resource()
-            && !cell.resource.is_built_in()
-            && let Some(can) = review
-                .supported_functions(cell, &cell.resource, &cell.resource_params)
-                .await
-        {
-            review
-                .errors
-                .extend(check_resource_functions(suite, cell, &can));
+        if !cell.has_resource() || cell.resource.is_built_in() {
+            continue;
+        }
+        let resource = review.supported_functions(cell, &cell.resource, &cell.resource_params);
+        if let Some(can) = resource.await {
+            let error = check_resource_functions(suite, cell, &can);
+            review.errors.extend(error);
         }
     }
     review

@@ -130,11 +130,8 @@ pub(super) async fn read_version(
     }
     for service in services {
         if let Ok(inspection) = node.inspect(service.control()).await
-            && let Ok(output) = inspect::run_script(
-                node,
-                &format!("sha256sum /proc/{}/exe", inspection.main.pid),
-            )
-            .await
+            && let script = format!("sha256sum /proc/{}/exe", inspection.main.pid)
+            && let Ok(output) = inspect::run_script(node, &script).await
             && let Some((digest, _)) = output.split_once(' ')
         {
             facts
@@ -179,28 +176,17 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
         .filter(|_| !was_halted)
         .map(ToString::to_string);
     let restored = async {
-        let programs = [clients::CLIENT_SERVICE, observe::OBSERVER];
-        let writers = cluster
-            .nodes()
-            .iter()
-            .flat_map(|node| programs.map(|name| (node, name)));
-        let is_ours = |(node, name): &(&Node, &str)| {
-            *name == observe::OBSERVER || !cell.is_attached(node.name())
-        };
+        let mut kills = Vec::new();
+        for node in cluster.nodes() {
+            if !cell.is_attached(node.name()) {
+                kills.push(node.kill(clients::CLIENT_SERVICE, nix::libc::SIGKILL));
+            }
+            kills.push(node.kill(observe::OBSERVER, nix::libc::SIGKILL));
+        }
         // Ignore errors: each of these programs runs only on some nodes.
-        join_all(
-            writers
-                .filter(is_ours)
-                .map(|(node, name)| node.kill(name, nix::libc::SIGKILL))
-                .collect::<Vec<_>>(),
-        )
-        .await;
-        let detached = join_all(
-            attached_servers(&attach, cluster)
-                .map(|(node, _)| node.detach())
-                .collect::<Vec<_>>(),
-        )
-        .await;
+        join_all(kills).await;
+        let servers = attached_servers(&attach, cluster);
+        let detached = join_all(Vec::from_iter(servers.map(|(node, _)| node.detach()))).await;
         let errors = detached
             .into_iter()
             .filter_map(Result::err)
@@ -211,13 +197,8 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
     let mut errors: Vec<String> =
         restored.unwrap_or_else(|_| vec![format!("timed out after {DETACH_WITHIN:?}")]);
     if errors.is_empty() && !was_halted {
-        errors.extend(
-            attach
-                .health
-                .wait_for_recovery(Duration::from_nanos(cell.settle))
-                .await
-                .err(),
-        );
+        let within = Duration::from_nanos(cell.settle);
+        errors.extend(attach.health.wait_for_recovery(within).await.err());
     }
     match errors.first() {
         None => journal.record_success("detach"),

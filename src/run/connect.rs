@@ -21,7 +21,7 @@ pub(super) async fn connect_clients(
     journal: &mut Journal,
 ) -> Result<Clients, Abort> {
     journal.announce_stage("clients");
-    let started = start_clients(run, cluster, &system.client_script, &system.hello).await;
+    let started = start_clients(run, cluster, system).await;
     let clients = started.map_err(failure_of("clients"))?;
     journal.record_success("clients");
     Ok(clients)
@@ -30,20 +30,18 @@ pub(super) async fn connect_clients(
 async fn start_clients(
     run: &RunContext,
     cluster: &Cluster,
-    client: &str,
-    hello: &Hello,
+    system: &RunningSystem,
 ) -> Result<Clients, StageError> {
     let (to_driver, incoming) = mpsc::channel(256);
     let functions = run.cell.workload.functions(&run.cell.workload_params);
     let functions: Vec<&str> = functions.into_iter().map(|(name, _)| name).collect();
-    let spec = client_spec(run, cluster, client)?;
+    let spec = client_spec(run, cluster, &system.client_script)?;
     let (mut links, mut launchers) = (Vec::new(), BTreeMap::new());
     for (index, name) in run.layout.clients.iter().enumerate() {
-        let node = cluster.node(name);
-        let node = node.ok_or_else(|| StageError::NoNode(name.clone()))?;
+        let node = deploy::find_node(cluster, name)?;
         let hello = Hello {
             seed: run.stream_seed(name),
-            ..hello.clone()
+            ..system.hello.clone()
         };
         let mut launcher = clients::ClientLauncher::new(
             spec.clone(),

@@ -9,7 +9,7 @@ mod startup;
 
 pub use definition::{NodeDefinition, bind_to_cluster};
 pub use diagnostics::{client_error, ensure_no_exits, log_tail, log_tails};
-pub use layout::{Layout, template_server};
+pub use layout::{Layout, find_node, template_server};
 pub use programs::{
     EVENTS, HELPERS, Programs, VERSION, client_script, copy_system, executable_on, log_file,
     own_executable, programs_by_node, service_names, shell_service,

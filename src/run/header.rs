@@ -36,37 +36,29 @@ pub(super) fn history_header(
         let bound_ms = lease_ms.unwrap_or(election_ms) + election_ms;
         map.entry("bound_ms").or_insert(json!(bound_ms));
     }
-    map.insert(
-        "op_timeout_ms".to_owned(),
-        json!(cell.op_timeout / 1_000_000),
-    );
+    let mut set = |name: &str, value: Value| map.insert(name.to_owned(), value);
+    set("op_timeout_ms", json!(cell.op_timeout / 1_000_000));
     if cell.has_resource() {
         let slack = cell.system.lease_slack(&cell.system_params);
-        map.insert("lease_expiry_factor".to_owned(), json!(slack.expiry_factor));
-        map.insert(
-            "lock_delay_ms".to_owned(),
-            json!(slack.lock_delay_ns / 1_000_000),
-        );
-        map.insert(RESOURCE_MUST_NOT.to_owned(), json!(cell.resource.bad_log()));
+        set("lease_expiry_factor", json!(slack.expiry_factor));
+        set("lock_delay_ms", json!(slack.lock_delay_ns / 1_000_000));
+        set(RESOURCE_MUST_NOT, json!(cell.resource.bad_log()));
     }
     if !run.layout.roles.is_empty() {
-        map.insert(checkers::ROLE_NODES.to_owned(), json!(run.layout.roles));
+        set(checkers::ROLE_NODES, json!(run.layout.roles));
     }
     if let Some(renews) = renews {
-        map.insert("renews".to_owned(), json!(renews));
+        set("renews", json!(renews));
     }
     if cell.asserts_all {
-        map.insert(ASSERTS_ALL.to_owned(), json!(true));
+        set(ASSERTS_ALL, json!(true));
     }
     if !run.suite_cell.random_faults.is_empty() {
-        map.insert(
-            Obligations::RANDOM_FAULTS.to_owned(),
-            json!(random_fault_ids(run)),
-        );
+        set(Obligations::RANDOM_FAULTS, json!(random_fault_ids(run)));
     }
     let functions = nonstandard_function_meanings(cell.workload, params);
     if !functions.is_empty() {
-        map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
+        set(FUNCTIONS, Value::Object(functions));
     }
     map.extend([cell.declaration().operations.to_param()]);
     if cell.is_asserted("stale-writes") {

@@ -274,12 +274,8 @@ mod tests {
     fn contended_tracker() -> HolderTracker {
         let board = HolderTracker::default();
         for (client, thread, key) in [("c1", 0, "L0"), ("c2", 1, "L1"), ("c3", 2, "L1")] {
-            board.observe(
-                client,
-                thread,
-                Meaning::Acquire,
-                &event(Kind::Invoke, key, 0, None),
-            );
+            let request = event(Kind::Invoke, key, 0, None);
+            board.observe(client, thread, Meaning::Acquire, &request);
         }
         board.observe("c2", 1, Meaning::Acquire, &event(Kind::Ok, "L1", 5, None));
         board.observe("c1", 0, Meaning::Acquire, &event(Kind::Ok, "L0", 6, None));
@@ -294,12 +290,8 @@ mod tests {
             (4, "not-held", Some("c2")),
             (5, "not-held: expired", None),
         ] {
-            board.observe(
-                "c2",
-                1,
-                Meaning::Renew,
-                &event(Kind::Fail, "L1", token, Some(error)),
-            );
+            let failure = event(Kind::Fail, "L1", token, Some(error));
+            board.observe("c2", 1, Meaning::Renew, &failure);
             assert_eq!(board.holder().as_deref(), holder, "{token} {error}");
         }
     }

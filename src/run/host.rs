@@ -98,9 +98,17 @@ impl HostMonitor {
             oom_kills: 0,
         });
         let problems = ProblemLog { began_ns, sink };
+        let own = HarnessMonitor {
+            rhythm: Rhythm::default(),
+            problems: problems.clone(),
+            dir: dir.to_owned(),
+            full_since_ns: None,
+            was_full: false,
+            longest_ns: 0,
+        };
         let mut monitor = MonitorTask {
             nodes: watched.collect(),
-            own: Arc::new(Mutex::new(HarnessMonitor::new(dir, problems.clone()))),
+            own: Arc::new(Mutex::new(own)),
             problems,
             health: HostHealth::default(),
         };
@@ -351,17 +359,6 @@ struct HarnessMonitor {
 }
 
 impl HarnessMonitor {
-    fn new(dir: &Path, problems: ProblemLog) -> HarnessMonitor {
-        HarnessMonitor {
-            rhythm: Rhythm::default(),
-            problems,
-            dir: dir.to_owned(),
-            full_since_ns: None,
-            was_full: false,
-            longest_ns: 0,
-        }
-    }
-
     fn heartbeat(&mut self) {
         let last_ns = self.rhythm.last_ns();
         self.rhythm.beat();
@@ -442,15 +439,10 @@ mod tests {
             suspended_ns: 0,
         };
         let injected = [1000 * MS..5000 * MS, 9000 * MS..u64::MAX];
-        assert_eq!(subtract_suspensions(gap(960, 5010), &injected), []);
-        assert_eq!(
-            subtract_suspensions(gap(6000, 6100), &injected),
-            [gap(6000, 6100)]
-        );
-        assert_eq!(
-            subtract_suspensions(gap(500, 9500), &injected),
-            [gap(500, 1000), gap(5000, 9000)]
-        );
+        let stalls = |from, until| subtract_suspensions(gap(from, until), &injected);
+        assert_eq!(stalls(960, 5010), []);
+        assert_eq!(stalls(6000, 6100), [gap(6000, 6100)]);
+        assert_eq!(stalls(500, 9500), [gap(500, 1000), gap(5000, 9000)]);
     }
 
     #[test]

@@ -71,12 +71,9 @@ impl SystemFacts {
         };
         let mut options = BTreeSet::new();
         for node in cluster.nodes() {
-            options.extend(
-                cluster
-                    .container(node.name())
-                    .into_iter()
-                    .flat_map(|(_, options)| options),
-            );
+            if let Some((_, own)) = cluster.container(node.name()) {
+                options.extend(own);
+            }
         }
         let options = Vec::from_iter(options).join(" ");
         let facts = [
@@ -92,14 +89,10 @@ impl SystemFacts {
         self.image = facts
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
-        for role in run
-            .cell
-            .system
-            .roles()
-            .iter()
-            .filter(|role| role.image.is_some())
-        {
-            if let Some((image, _)) = cluster.container(&role.nodes[0]) {
+        for role in run.cell.system.roles() {
+            if role.image.is_some()
+                && let Some((image, _)) = cluster.container(&role.nodes[0])
+            {
                 let value = format!("{} ({})", image.name, image.id);
                 self.image.insert(format!("image-of-{}", role.name), value);
             }
@@ -132,11 +125,7 @@ impl SystemFacts {
 /// Notes the settings of the image that the start script bypasses.
 async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
     let settings = cluster.image().map(entrypoint_settings).unwrap_or_default();
-    let first = run
-        .layout
-        .servers
-        .first()
-        .and_then(|name| cluster.node(name));
+    let first = run.layout.server_nodes(cluster).next();
     let Some(node) = first.filter(|_| !settings.is_empty()) else {
         return;
     };
@@ -157,8 +146,7 @@ async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut
 
 /// Runs a script on the first server, and returns its output; empty after a timeout.
 async fn run_on_first_server(run: &RunContext, cluster: &Cluster, line: &str) -> String {
-    let first = run.layout.servers.first();
-    let Some(node) = first.and_then(|name| cluster.node(name)) else {
+    let Some(node) = run.layout.server_nodes(cluster).next() else {
         return String::new();
     };
     let secrets = run.cell.system.secrets();
@@ -203,12 +191,7 @@ mod tests {
     fn digests_are_keyed_by_file_name() {
         let output = "ab12  /usr/bin/etcd\nsha256sum: /x: No such file\ncd34  /opt/my jars/a.jar\n";
         let digests = super::parse_digests(output);
-        let expected = [("a.jar", "cd34"), ("etcd", "ab12")];
-        assert!(
-            digests
-                .iter()
-                .map(|(name, sum)| (name.as_str(), sum.as_str()))
-                .eq(expected)
-        );
+        assert_eq!(Vec::from_iter(digests.keys()), ["a.jar", "etcd"]);
+        assert_eq!(Vec::from_iter(digests.values()), ["cd34", "ab12"]);
     }
 }

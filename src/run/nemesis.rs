@@ -3,52 +3,31 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use cluster::Cluster;
-use history::Event;
-use history::clock::Clock;
 use nemeses::{
     ConsensusGroup, Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan,
     Targets,
 };
 use policy::{Observation, RefusedHeal};
 use report::result::FaultOutcome;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
+use super::context::RunContext;
 use super::deploy;
 use super::error::StageError;
 use super::fault_events::FaultEvents;
 use super::holders::HolderTracker;
-use super::live_system::{LiveHistory, LiveSystem};
+use super::live_system::LiveHistory;
 use super::observe::LeaderTracker;
 use super::observed::ObservedLog;
-use super::state::RunState;
-use crate::events::{CellEvent, CellEvents};
-use crate::suite::{Cell, VAULT};
+use super::recording::SharedState;
+use crate::events::CellEvent;
+use crate::suite::VAULT;
 
 const SECOND: u64 = 1_000_000_000;
-
-pub struct Setup<'a> {
-    pub cell: &'a Cell,
-    pub system: Arc<LiveSystem>,
-    pub cluster: &'a Cluster,
-    pub programs: deploy::Programs,
-    pub clock: Clock,
-    /// The seed for choosing among possible targets.
-    pub seed: u64,
-    pub ledger: &'a Path,
-    /// The state that targets and triggers read.
-    pub state: RunState,
-    /// The operations of an observed application.
-    pub application: Option<ObservedLog>,
-    /// The channel to the recorder.
-    pub sink: mpsc::UnboundedSender<Event>,
-    pub events: CellEvents,
-}
 
 /// The faults whose healing the system refused, each with the reason.
 type RefusedHeals = Vec<(u64, String)>;
@@ -59,8 +38,8 @@ pub struct NemesisTask {
     /// healed.
     elastic: Option<Arc<Nemesis>>,
     fault_events: Arc<Mutex<FaultEvents>>,
-    stop: Option<oneshot::Sender<()>>,
-    task: Option<tokio::task::JoinHandle<(NemesisOutcome, RefusedHeals)>>,
+    stop: oneshot::Sender<()>,
+    task: tokio::task::JoinHandle<(NemesisOutcome, RefusedHeals)>,
 }
 
 /// The fault outcomes and errors of the nemesis after healing.
@@ -75,24 +54,23 @@ pub struct NemesisReport {
 
 impl NemesisTask {
     /// Builds the plan and starts the nemesis.
-    pub fn start(setup: Setup<'_>) -> Result<NemesisTask, StageError> {
-        let cell = setup.cell;
+    pub fn start(run: &RunContext, shared: &SharedState<'_>) -> Result<NemesisTask, StageError> {
+        let (cell, system, state) = (&run.cell, &shared.system, &shared.state);
+        let (run_clock, ledger) = (shared.clock, run.dir.join("faults.jsonl"));
         let faults = cell.faults.clone();
-        let plan = Plan::new(cell.roster(), setup.seed, faults, cell.max_harmed)?;
-        let file = File::create(setup.ledger).map_err(StageError::file(setup.ledger))?;
-        let clock: nemeses::Clock = Arc::new({
-            let clock = setup.clock;
-            move || clock.now()
-        });
-        setup.system.plan.get_or_init(|| plan.faults().to_vec());
-        let history = setup.ledger.with_file_name("history.jsonl");
-        setup
-            .system
-            .recording
-            .get_or_init(|| LiveHistory::new(history, setup.state.clone()));
-        let run_clock = setup.clock;
-        let access = OnCluster::new(setup.cluster, setup.system.clone(), &clock);
-        let mut processes = setup.programs;
+        let plan = Plan::new(
+            cell.roster(),
+            run.stream_seed("plan"),
+            faults,
+            cell.max_harmed,
+        )?;
+        let file = File::create(&ledger).map_err(StageError::file(&ledger))?;
+        let clock: nemeses::Clock = Arc::new(move || run_clock.now());
+        system.plan.get_or_init(|| plan.faults().to_vec());
+        let history = LiveHistory::new(run.history_path(), state.clone());
+        system.recording.get_or_init(|| history);
+        let access = OnCluster::new(shared.cluster, system.clone(), &clock);
+        let mut processes = shared.programs.clone();
         processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
         let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
         let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
@@ -100,12 +78,12 @@ impl NemesisTask {
         let targets = LiveTargets {
             processes,
             fault_events: fault_events.clone(),
-            leaders: setup.state.leaders,
-            holder: setup.state.holders,
-            application: setup.application,
+            leaders: state.leaders.clone(),
+            holder: state.holders.clone(),
+            application: shared.application.clone(),
         };
-        let (refusals, supervisor) = (setup.sink.clone(), setup.system.supervisor().clone());
-        let (sink, events) = (setup.sink, setup.events);
+        let (refusals, supervisor) = (shared.sink.clone(), system.supervisor().clone());
+        let (sink, events) = (shared.sink.clone(), run.events.clone());
         supervisor.mark_workload_start();
         let nemesis = Nemesis::new(
             plan,
@@ -140,11 +118,8 @@ impl NemesisTask {
                 }
             }),
         );
-        setup
-            .system
-            .supervisor()
-            .set_restart_veto(nemesis.keeps_down());
-        let nemesis = Arc::new(nemesis.with_system(setup.system, setup.state.occurrences));
+        system.supervisor().set_restart_veto(nemesis.keeps_down());
+        let nemesis = Arc::new(nemesis.with_system(system.clone(), state.occurrences.clone()));
         let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
@@ -164,8 +139,8 @@ impl NemesisTask {
             time_limit,
             elastic,
             fault_events,
-            stop: Some(stop),
-            task: Some(task),
+            stop,
+            task,
         })
     }
 
@@ -186,12 +161,9 @@ impl NemesisTask {
     }
 
     /// Stops the nemesis and waits until all faults are healed.
-    pub async fn heal(&mut self) -> NemesisReport {
-        drop(self.stop.take());
-        let joined = match self.task.take() {
-            Some(task) => task.await.map_err(|error| error.to_string()),
-            None => Err("the nemesis was already stopped".to_owned()),
-        };
+    pub async fn heal(self) -> NemesisReport {
+        drop(self.stop);
+        let joined = self.task.await.map_err(|error| error.to_string());
         let events = std::mem::take(&mut *lock(&self.fault_events));
         match joined {
             Ok((finished, refused)) => healing_report(finished, &refused, events),
@@ -213,27 +185,17 @@ fn healing_report(
     refused: &RefusedHeals,
     events: FaultEvents,
 ) -> NemesisReport {
-    let mut heal_error: Vec<String> = finished
-        .unhealed
-        .iter()
-        .map(|left| format!("{}: {}", left.what, left.reason))
-        .collect();
-    heal_error.extend(
-        finished
-            .ledger
-            .map(|error| format!("faults.jsonl: {error}")),
-    );
+    let unhealed = finished.unhealed.iter();
+    let unhealed = unhealed.map(|left| format!("{}: {}", left.what, left.reason));
+    let ledger = finished.ledger.map(|why| format!("faults.jsonl: {why}"));
+    let mut heal_error: Vec<String> = unhealed.chain(ledger).collect();
     let outcomes: Vec<FaultOutcome> = finished
         .outcomes
         .into_iter()
         .map(to_report_outcome)
         .collect();
-    let is_ours = |fault: &&FaultOutcome| refused.iter().all(|(id, _)| *id != fault.id);
-    for fault in outcomes
-        .iter()
-        .filter(|fault| !fault.healed)
-        .filter(is_ours)
-    {
+    let is_ours = |fault: &FaultOutcome| refused.iter().all(|(id, _)| *id != fault.id);
+    for fault in outcomes.iter().filter(|one| !one.healed && is_ours(one)) {
         heal_error.push(format!(
             "fault {} was not healed: {}",
             fault.id, fault.evidence

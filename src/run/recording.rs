@@ -56,11 +56,7 @@ impl<'a> Recording<'a> {
         clients: Clients,
         journal: &mut Journal,
     ) -> Result<Recording<'a>, Abort> {
-        let Testbed {
-            cluster,
-            exits,
-            facts,
-        } = testbed;
+        let (cluster, exits) = (&testbed.cluster, &testbed.exits);
         let application = tokio::select! {
             started = Application::start(&run.cell, cluster, exits) => started.map_err(failure_of("events"))?,
             () = run.cancelled() => return Err(Abort::Interrupted),
@@ -69,7 +65,7 @@ impl<'a> Recording<'a> {
         journal.clock_zero = Some(results::wall_clock());
         let placement = run.cell.workload.placement(&run.cell.workload_params);
         let renews = clients.links.last().and_then(|link| link.hello.renews);
-        let header = history_header(run, placement, &facts.version, renews);
+        let header = history_header(run, placement, &testbed.facts.version, renews);
         let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;

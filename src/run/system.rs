@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster::Cluster;
 use cluster::actions::Action;
-use systems::protocol::{Hello, PROTOCOL, VaultAddr};
+use systems::protocol::Hello;
 use tokio::sync::oneshot;
 
 use super::context::RunContext;
@@ -32,11 +32,7 @@ pub(super) async fn start(
     testbed: &mut Testbed,
     journal: &mut Journal,
 ) -> Result<RunningSystem, Abort> {
-    let Testbed {
-        cluster,
-        exits,
-        facts,
-    } = testbed;
+    let (cluster, exits, facts) = (&testbed.cluster, &testbed.exits, &mut testbed.facts);
     let (cell, layout) = (&run.cell, &run.layout);
     journal.announce_stage("system");
     ports::ensure_free(cell, layout, cluster)
@@ -53,7 +49,8 @@ pub(super) async fn start(
     let client = deploy::client_script(&cell.system, &cell.system_params, &dir, cluster)
         .map_err(&failure)?;
     let lost_node = exits::watch_agent_loss(cluster);
-    let hello = attached::attach(cell, cluster, &client, build_hello(run, cluster), journal);
+    let hello = layout.client_hello(cell, cluster);
+    let hello = attached::attach(cell, cluster, &client, hello, journal);
     let hello = hello.await.map_err(&failure)?;
     let within = Duration::from_nanos(cell.start_within);
     let started = deploy::start(cell, layout, cluster, exits, &client, &hello, within);
@@ -110,18 +107,4 @@ async fn prepare_nodes(
         }
     }
     Ok(())
-}
-
-/// The handshake request for clients.
-fn build_hello(run: &RunContext, cluster: &Cluster) -> Hello {
-    let vault = run.layout.resource_addr(&run.cell, cluster);
-    Hello {
-        protocol: PROTOCOL,
-        system: run.cell.system.name().to_owned(),
-        nodes: run.layout.server_addrs(&run.cell, cluster),
-        workload: run.cell.workload.name().to_owned(),
-        seed: 0,
-        params: run.cell.workload.header_params(&run.cell.workload_params),
-        vault: vault.map(|addr| VaultAddr { addr }),
-    }
 }

@@ -80,15 +80,9 @@ impl Testbed {
         journal: &mut Journal,
         abort: Option<Abort>,
     ) -> SystemFacts {
-        let Testbed {
-            facts,
-            cluster,
-            exits,
-        } = self;
-        journal
-            .notes
-            .extend(exits.supervisor().restart_loop_notes());
-        exits.supervisor().shut_down();
+        let (cluster, supervisor) = (self.cluster, self.exits.supervisor());
+        journal.notes.extend(supervisor.restart_loop_notes());
+        supervisor.shut_down();
         if let Some(abort) = abort {
             journal.record_abort(abort);
         }
@@ -118,7 +112,7 @@ impl Testbed {
             let top = dir.split_once('/').map_or(dir.as_str(), |(top, _)| top);
             let _ = std::fs::remove_dir_all(run.dir.join(top));
         }
-        facts
+        self.facts
     }
 }
 

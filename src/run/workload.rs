@@ -20,7 +20,7 @@ use super::error::StageError;
 use super::fail_fast::FailFast;
 use super::fault_events::FaultEvents;
 use super::journal::Journal;
-use super::nemesis;
+use super::nemesis::NemesisTask;
 use super::recording::{Recording, SharedState};
 use crate::events::{CellEvent, CellEvents};
 
@@ -97,21 +97,7 @@ async fn inject_faults(
     journal: &mut Journal,
 ) -> Result<(), StageError> {
     fit_plan_to_lease(run, shared, journal).await;
-    let running = nemesis
-        .nemesis
-        .insert(nemesis::NemesisTask::start(nemesis::Setup {
-            cell: &run.cell,
-            system: shared.system.clone(),
-            cluster: shared.cluster,
-            programs: shared.programs.clone(),
-            clock: shared.clock,
-            seed: run.stream_seed("plan"),
-            ledger: &run.dir.join("faults.jsonl"),
-            state: shared.state.clone(),
-            application: shared.application.clone(),
-            sink: shared.sink.clone(),
-            events: run.events.clone(),
-        })?);
+    let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
     while shared.clock.now() < running.time_limit(shared.clock.now()) {
         run.cell.time_limit = running.time_limit(shared.clock.now());
         run.events.emit(CellEvent::TimeLimit(run.cell.time_limit));

@@ -157,10 +157,8 @@ impl Context<'_> {
         Expect::parse_with(text.get_ref(), cell.custom_checkers.keys())
             .map(Some)
             .map_err(|error| {
-                let mut error = self.error_at(text.span(), error.to_string());
-                error.help =
-                    Some("use \"valid\", or \"invalid:\" followed by property names".to_owned());
-                error
+                self.error_at(text.span(), error.to_string())
+                    .help("use \"valid\", or \"invalid:\" followed by property names")
             })
     }
 

@@ -76,11 +76,10 @@ impl Context<'_> {
         names: impl Iterator<Item = &'a str> + Clone,
     ) -> Result<T, SpecError> {
         found.ok_or_else(|| {
-            let mut error =
-                self.error_at(name.span(), format!("unknown {what} `{}`", name.get_ref()));
             let known = || format!("known: {}", names.clone().collect::<Vec<_>>().join(", "));
-            error.help = did_you_mean(name.get_ref(), names.clone()).or_else(|| Some(known()));
-            error
+            let help = did_you_mean(name.get_ref(), names.clone()).unwrap_or_else(known);
+            let message = format!("unknown {what} `{}`", name.get_ref());
+            self.error_at(name.span(), message).help(help)
         })
     }
 
@@ -127,25 +126,31 @@ impl Context<'_> {
         declared: &[Param],
         given: &RawParams,
     ) -> Result<Params, SpecError> {
+        let default_of = |name: &str| Some(declared.iter().find(|one| one.name == name)?.default());
+        self.resolve_entries(given, default_of, |values| {
+            Params::resolve(declared, values)
+        })
+    }
+
+    /// Resolves each entry alone, so that an error points to it, and then all of them together.
+    fn resolve_entries(
+        &self,
+        given: &RawParams,
+        default_of: impl Fn(&str) -> Option<Value>,
+        resolve: impl Fn(Vec<(String, Value)>) -> Result<Params, params::Error>,
+    ) -> Result<Params, SpecError> {
         let mut values = Vec::new();
         for (name, value) in given {
             let entry = (name.get_ref().clone(), toml_to_json(value.get_ref()));
-            Params::resolve(declared, [entry.clone()]).map_err(|error| {
+            resolve(vec![entry.clone()]).map_err(|error| {
                 let unknown = matches!(error, params::Error::Unknown { .. });
                 let span = if unknown { name.span() } else { value.span() };
-                let default = declared
-                    .iter()
-                    .find(|param| param.name == entry.0)
-                    .map(Param::default);
-                suggest_unit(
-                    self.error_at(span, error.to_string()),
-                    default.as_ref(),
-                    &entry.1,
-                )
+                let error = self.error_at(span, error.to_string());
+                suggest_unit(error, default_of(&entry.0).as_ref(), &entry.1)
             })?;
             values.push(entry);
         }
-        Params::resolve(declared, values).map_err(|error| self.error_at(0..0, error.to_string()))
+        resolve(values).map_err(|error| self.error_at(0..0, error.to_string()))
     }
 
     /// Checks the parameters of a system, which are declared by their defaults.
@@ -154,27 +159,13 @@ impl Context<'_> {
         system: &System,
         given: &RawParams,
     ) -> Result<Params, SpecError> {
-        let mut values = Vec::new();
-        for (name, value) in given {
-            let entry = (name.get_ref().clone(), toml_to_json(value.get_ref()));
-            system.params([entry.clone()]).map_err(|error| {
-                let unknown = matches!(error, params::Error::Unknown { .. });
-                let span = if unknown { name.span() } else { value.span() };
-                let default = system.defaults().iter().find(|(name, _)| *name == entry.0);
-                let shown = suggest_unit(
-                    self.error_at(span, error.to_string()),
-                    default.map(|(_, value)| value),
-                    &entry.1,
-                );
-                match unknown && system.defaults().iter().next().is_none() {
-                    true => shown.help(format!("{} declares no parameters", system.name())),
-                    false => shown,
-                }
-            })?;
-            values.push(entry);
-        }
-        let params = system.params(values);
-        params.map_err(|error| self.error_at(0..0, error.to_string()))
+        let defaults = || system.defaults().iter();
+        let default_of = |name: &str| Some(defaults().find(|one| one.0 == name)?.1.clone());
+        let params = self.resolve_entries(given, default_of, |values| system.params(values));
+        params.map_err(|error| match defaults().next() {
+            None => error.help(format!("{} declares no parameters", system.name())),
+            Some(_) => error,
+        })
     }
 
     /// Validates parameters against all checkers, because a suite's defaults apply to cells with

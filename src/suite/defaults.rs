@@ -42,16 +42,10 @@ impl Cell {
             self.add_threads_per_server(name);
         }
         if raw.settle.is_none() {
-            self.settle = self
-                .settle
-                .max(4 * self.timing().election_timeout_ns.unwrap_or(0))
-                .max(
-                    2 * self
-                        .timing()
-                        .ttl_ns
-                        .filter(|_| self.is_observed())
-                        .unwrap_or(0),
-                );
+            let timing = self.timing();
+            let election_ns = timing.election_timeout_ns.unwrap_or(0);
+            let lease_ns = timing.ttl_ns.filter(|_| self.is_observed()).unwrap_or(0);
+            self.settle = self.settle.max(4 * election_ns).max(2 * lease_ns);
         }
         self.schedule.derives_op_timeout = raw.op_timeout.is_none();
         self.schedule.derives_time_limit = raw.time_limit.is_none();
@@ -178,16 +172,16 @@ impl Cell {
             .find_map(|(other, value)| (other == name).then_some(value))
     }
 
-    pub(super) fn set_workload_param(&mut self, name: &str, value: impl Into<Value>) {
-        let others = self
-            .workload_params
-            .iter()
-            .filter(|(other, _)| *other != name);
+    /// The workload's parameters with one value replaced.
+    pub fn workload_params_with(&self, name: &str, value: Value) -> Result<Params, params::Error> {
+        let others = self.workload_params.iter().filter(|other| other.0 != name);
         let others = others.map(|(other, value)| (other.to_owned(), value.clone()));
-        let params = Params::resolve(
-            self.workload.params(),
-            others.chain([(name.to_owned(), value.into())]),
-        );
+        let given = others.chain([(name.to_owned(), value)]);
+        Params::resolve(self.workload.params(), given)
+    }
+
+    pub(super) fn set_workload_param(&mut self, name: &str, value: impl Into<Value>) {
+        let params = self.workload_params_with(name, value.into());
         self.workload_params = params.expect("derived values are within their bounds");
     }
 }

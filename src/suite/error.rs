@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 use params::SpecError;
+use report::result::Exit;
 
 /// Renders the error with its source line; as plain text if `styled` is false.
 pub fn render(error: &SpecError, styled: bool) -> String {
@@ -31,7 +32,8 @@ pub fn render(error: &SpecError, styled: bool) -> String {
     renderer.render(&[group]).to_string()
 }
 
-/// Prints the error to standard error, styled if that is a terminal.
-pub fn print_error(error: &SpecError) {
-    crate::output::eprintln(render(error, std::io::stderr().is_terminal()));
+/// Prints the error to standard error, styled on a terminal, and returns the usage exit code.
+pub fn print_error(error: SpecError) -> Exit {
+    crate::output::eprintln(render(&error, std::io::stderr().is_terminal()));
+    Exit::Usage
 }

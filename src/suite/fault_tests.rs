@@ -1,6 +1,6 @@
 //! Tests of triggers, of faults that depend on the system, and of version 3 of the plan generator.
 
-use super::settings_tests::{cell, source};
+use super::settings_tests::{cell, parse_error};
 use super::*;
 
 #[test]
@@ -54,12 +54,7 @@ fn invalid_fault_entries_are_rejected() {
         ("{ fault = 'add-member' }", "membership hooks"),
         ("{ fault = 'wipe', target = 'clients' }", "cannot target"),
     ] {
-        let error = parse(
-            "s.toml",
-            &source("register", &format!("faults = [{faults}]")),
-        )
-        .err();
-        let error = error.map(|error| error.message).unwrap_or_default();
+        let error = parse_error("register", &format!("faults = [{faults}]")).message;
         assert!(error.contains(message), "{faults}: {error}");
     }
 }
@@ -76,14 +71,8 @@ fn a_stored_plan_keeps_triggers_and_changed_parameters() {
         .with_drawn_plan(1)
         .unwrap();
     assert_eq!(again.to_toml(1, &[]), plan);
-    assert_eq!(
-        again
-            .faults
-            .iter()
-            .filter(|fault| fault.trigger.is_some())
-            .count(),
-        4
-    );
+    let triggers = again.faults.iter().filter_map(|one| one.trigger.as_ref());
+    assert_eq!(triggers.count(), 4);
     assert_eq!(again.timing().election_timeout_ns, Some(4_000_000_000));
 }
 
@@ -94,22 +83,10 @@ fn random_plans_keep_their_rate_vary_parameters_and_damage_one_server() {
     for seed in 0..20 {
         let faults = cell("register", rest).with_drawn_plan(seed).unwrap().faults;
         assert!((190..=205).contains(&faults.len()), "{}", faults.len());
-        let of = |name| {
-            faults
-                .iter()
-                .filter(|fault| fault.fault.name() == name)
-                .collect::<Vec<_>>()
-        };
-        assert!(
-            of("slow")
-                .windows(2)
-                .any(|pair| pair[0].params != pair[1].params)
-        );
-        assert!(
-            of("wipe")
-                .windows(2)
-                .all(|pair| pair[0].target() == pair[1].target())
-        );
+        let of = |name| Vec::from_iter(faults.iter().filter(|one| one.fault.name() == name));
+        let (slow, wipes) = (of("slow"), of("wipe"));
+        assert!(slow.iter().any(|fault| fault.params != slow[0].params));
+        assert!(wipes.iter().all(|wipe| wipe.target() == wipes[0].target()));
     }
 }
 

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use nemeses::{
-    FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement, Roster,
-};
+use nemeses::{FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement};
 use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
@@ -60,13 +58,12 @@ impl Context<'_> {
         if raw.op_timeout.is_none() {
             cell.extend_op_timeout_for_resource_pause();
         }
-        let roster = cell.roster();
         let all = entries.first().map_or(0, |first| first.span().start)
             ..entries.last().map_or(0, |last| last.span().end);
-        Plan::new(roster.clone(), 0, cell.faults.clone(), cell.max_harmed)
+        Plan::new(cell.roster(), 0, cell.faults.clone(), cell.max_harmed)
             .map_err(|error| self.nemesis_error(&error, all))?;
         for (entry, planned) in origins.into_iter().zip(&cell.faults) {
-            self.check_injectable(entry, planned, &roster, cell.time_limit, cell.has_holders())?;
+            self.check_injectable(entry, planned, cell)?;
         }
         if let Some(random) = &raw.random_faults {
             self.resolve_random_faults(random, cell)?;
@@ -140,10 +137,8 @@ impl Context<'_> {
     ) -> Result<(), SpecError> {
         let (fault, target) = (planned.fault, planned.target());
         let needs = |requirement| fault.requirements().contains(&requirement);
-        let (on_clients, on_resource) = (
-            planned.is_aimed_at_clients(&cell.roster()),
-            planned.may_target(VAULT, &cell.roster()),
-        );
+        let on_clients = planned.is_aimed_at_clients(&cell.roster());
+        let on_resource = planned.may_target(VAULT, &cell.roster());
         if (needs(Requirement::Servers) && (on_clients || on_resource))
             || (needs(Requirement::DataDir) && on_clients)
         {
@@ -304,32 +299,26 @@ impl Context<'_> {
         &self,
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,
-        roster: &Roster,
-        time_limit: u64,
-        has_holders: bool,
+        cell: &Cell,
     ) -> Result<(), SpecError> {
         let raw = entry.get_ref();
-        if planned.at_ns >= time_limit {
-            let limit = params::format_ns(time_limit);
+        if planned.at_ns >= cell.time_limit {
+            let limit = params::format_ns(cell.time_limit);
             let message = format!("the run ends after {limit}, before this fault is injected");
-            let mut error =
-                self.error_at(raw.at.as_ref().map_or(entry.span(), Spanned::span), message);
-            error.help = Some("lower `at`, or raise `time-limit`".to_owned());
-            return Err(error);
+            let error = self.error_at(raw.at.as_ref().map_or(entry.span(), Spanned::span), message);
+            return Err(error.help("lower `at`, or raise `time-limit`"));
         }
-        if planned.needs_holder(roster) && !has_holders {
+        if planned.needs_holder(&cell.roster()) && !cell.has_holders() {
             let span = raw.target.as_ref().map_or(entry.span(), Spanned::span);
-            let mut error = self.error_at(span, "this workload has no lock holders");
+            let error = self.error_at(span, "this workload has no lock holders");
             let with_holders = workloads::WORKLOADS.iter().filter(|workload| {
                 let params = Params::resolve(workload.params(), []);
                 params.is_ok_and(|params| workload.vault(&params).is_some())
             });
             let names: Vec<&str> = with_holders.map(|workload| workload.name()).collect();
             let names = names.join(", ");
-            error.help = Some(format!(
-                "target `clients`, or use a workload with holders: {names}"
-            ));
-            return Err(error);
+            let help = format!("target `clients`, or use a workload with holders: {names}");
+            return Err(error.help(help));
         }
         Ok(())
     }
@@ -345,12 +334,8 @@ impl Context<'_> {
         raw: &Spanned<RawRandom>,
         cell: &mut Cell,
     ) -> Result<(), SpecError> {
-        let RawRandom {
-            faults,
-            version,
-            rate,
-        } = raw.get_ref();
-        for name in faults {
+        let (version, rate) = (&raw.get_ref().version, &raw.get_ref().rate);
+        for name in &raw.get_ref().faults {
             let fault = self.find_fault(name, cell)?;
             if let Some((message, remedy)) = unmet_requirement(fault, &cell.system) {
                 return Err(self.error_at(name.span(), message).help(remedy));

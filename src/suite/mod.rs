@@ -138,15 +138,12 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
             return Err(context.error_at(include.span(), message));
         }
         let included = read(&here.join(include.get_ref()), true)?;
-        for cell in included.cells {
+        for mut cell in included.cells {
             context.ids.borrow_mut().add(&cell.id).map_err(|why| {
                 context.error_at(include.span(), format!("cell `{}`: {why}", cell.id))
             })?;
-            let suite_name = suite.name.clone();
-            suite.cells.push(Cell {
-                suite: suite_name,
-                ..cell
-            });
+            cell.suite.clone_from(&suite.name);
+            suite.cells.push(cell);
         }
         suite.warnings.extend(included.warnings);
         suite.without.extend(included.without);
@@ -182,9 +179,8 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
     suite.warnings.extend(usage.check(&context)?);
     if suite.cells.is_empty() {
         let mut error = context.error_at(0..0, "the suite has no cell");
-        error.help = Some("add a [[cell]] with an id, a workload and a system".to_owned());
         error.selects_nothing = true;
-        return Err(error);
+        return Err(error.help("add a [[cell]] with an id, a workload and a system"));
     }
     suite.identity.suite_digest = Some(plan_file::suite_digest(&suite.cells));
     suite.identity.partial = plan_file::is_stored_plan(&suite.cells, path, source);

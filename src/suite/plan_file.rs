@@ -36,15 +36,12 @@ impl Cell {
         put("id", self.id.clone().into());
         put("workload", self.workload.name().into());
         put("workload-params", params_table(&self.workload_params));
-        put(
-            "system",
-            system_reference(&self.system, &self.system_dir()).into(),
-        );
+        put("system", system_reference(&self.system, &self.system_dir()));
         put("system-params", params_table(&self.system_params));
         if self.has_resource() {
             put(
                 "resource",
-                system_reference(&self.resource, &self.resource_dir()).into(),
+                system_reference(&self.resource, &self.resource_dir()),
             );
             put("resource-params", params_table(&self.resource_params));
         }
@@ -74,14 +71,8 @@ impl Cell {
             }
         }
         if !self.known.is_empty() {
-            put(
-                "known",
-                self.known
-                    .iter()
-                    .map(known_table)
-                    .collect::<Vec<_>>()
-                    .into(),
-            );
+            let known = self.known.iter().map(known_table);
+            put("known", Vec::from_iter(known).into());
         }
         if let Some(max) = self.max_harmed {
             put("max-harmed", int(max as u64));
@@ -149,38 +140,39 @@ pub(super) fn is_stored_plan(cells: &[Cell], path: &str, source: &str) -> bool {
 
 /// The value of `system` or `resource` in a plan. A custom system's copy is stored next to the
 /// plan.
-fn system_reference(system: &System, dir: &str) -> String {
+fn system_reference(system: &System, dir: &str) -> toml::Value {
     match system.is_built_in() {
-        true => system.name().to_owned(),
-        false => format!("./{dir}"),
+        true => system.name().into(),
+        false => format!("./{dir}").into(),
     }
 }
 
 /// One entry for all repetitions of a fault, with their resolved targets.
 fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
-    let fault = series[0].0;
-    let hits: Vec<&str> = series.iter().map(|&(_, hit)| hit).collect();
-    let mut entry = fault_table(fault, hits.join(" ").trim());
+    let (fault, raw) = (series[0].0, series[0].0.to_raw());
+    let hits = Vec::from_iter(series.iter().map(|&(_, hit)| hit)).join(" ");
+    let hit = Some(hits.trim()).filter(|hit| !hit.is_empty());
+    let params = Some(json_table(&raw.params)).filter(|params| !params.is_empty());
+    let mut table = Table::new();
     let mut put = |name: &str, value: Option<toml::Value>| {
-        if let Some((table, value)) = entry.as_table_mut().zip(value) {
-            table.insert(name.to_owned(), value);
-        }
+        table.extend(value.map(|value| (name.to_owned(), value)));
     };
+    put("at", Some(raw.at.into()));
+    put("fault", Some(raw.fault.into()));
+    put("target", raw.target.map(Into::into));
+    put("hit", hit.map(Into::into));
+    put("for", raw.lasts.map(Into::into));
+    put("params", params.map(Into::into));
     put("name", fault.name.clone().map(Into::into));
-    put(
-        "system-params",
-        fault
-            .system_params
-            .iter()
-            .next()
-            .map(|_| params_table(&fault.system_params)),
-    );
+    if fault.system_params.iter().next().is_some() {
+        put("system-params", Some(params_table(&fault.system_params)));
+    }
     if let Some(trigger) = &fault.trigger {
         put("on", toml::Value::try_from(&trigger.on).ok());
         put("delay", Some(exact_ns(trigger.delay_ns).into()));
         put("repeat", Some(int(series.len() as u64)));
     }
-    entry
+    table.into()
 }
 
 fn known_table(known: &Known) -> toml::Value {
@@ -191,27 +183,6 @@ fn known_table(known: &Known) -> toml::Value {
         ("expires", known.expires.to_string()),
     ];
     Table::from_iter(entries.map(|(name, value)| (name.to_owned(), value.into()))).into()
-}
-
-fn fault_table(planned: &PlannedFault, hit: &str) -> toml::Value {
-    let raw = planned.to_raw();
-    let mut table = Table::new();
-    table.insert("at".to_owned(), raw.at.into());
-    table.insert("fault".to_owned(), raw.fault.into());
-    if let Some(target) = raw.target {
-        table.insert("target".to_owned(), target.into());
-    }
-    if !hit.is_empty() {
-        table.insert("hit".to_owned(), hit.into());
-    }
-    if let Some(lasts) = raw.lasts {
-        table.insert("for".to_owned(), lasts.into());
-    }
-    let params = json_table(&raw.params);
-    if !params.is_empty() {
-        table.insert("params".to_owned(), params.into());
-    }
-    table.into()
 }
 
 fn params_table(params: &Params) -> toml::Value {

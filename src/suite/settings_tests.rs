@@ -5,7 +5,7 @@ use super::*;
 
 const SECOND: u64 = 1_000_000_000;
 
-pub(super) fn source(workload: &str, rest: &str) -> String {
+fn source(workload: &str, rest: &str) -> String {
     format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nworkload = '{workload}'\n{rest}")
 }
 
@@ -15,6 +15,10 @@ pub(super) fn cell(workload: &str, rest: &str) -> Cell {
         .unwrap_or_else(|error| panic!("{error}"))
         .cells
         .remove(0)
+}
+
+pub(super) fn parse_error(workload: &str, rest: &str) -> SpecError {
+    parse("s.toml", &source(workload, rest)).expect_err(rest)
 }
 
 #[test]
@@ -69,9 +73,7 @@ fn a_setting_without_effect_is_refused() {
             "duplicate cell id `a`",
         ),
     ] {
-        let error = parse("s.toml", &source(workload, rest))
-            .unwrap_err()
-            .to_string();
+        let error = parse_error(workload, rest).to_string();
         assert!(error.contains(message), "{rest}: {error}");
     }
 }
@@ -80,13 +82,8 @@ fn a_setting_without_effect_is_refused() {
 fn unused_default_is_an_error_but_only_a_warning_in_a_stored_plan() {
     let unused = "[defaults]\nchecker-params = { slack_ms = 1 }\n";
     assert!(parse("s.toml", &source("set", unused)).is_err());
-    assert_eq!(
-        parse("run/plan.toml", &source("set", unused))
-            .unwrap()
-            .warnings
-            .len(),
-        1
-    );
+    let stored = parse("run/plan.toml", &source("set", unused)).unwrap();
+    assert_eq!(stored.warnings.len(), 1);
     let used = format!("{unused}[[cell]]\nid = 'b'\nsystem = 'conclave'\nworkload = 'lock'");
     assert!(cell("set", &used).checker_params.is_empty());
 }
@@ -103,16 +100,9 @@ fn cell_settings_configure_checkers_resource_and_backend() {
             .contains(&"split-brain")
     );
     assert!(cell("leader", "checker-params = { max_terms = 3 }").is_asserted("election-churn"));
-    assert!(
-        !cell("lock", "resource = 'vault'")
-            .resource_params
-            .bool("fencing")
-    );
-    assert!(
-        cell("lock", "resource-params = { fencing = true }")
-            .resource_params
-            .bool("fencing")
-    );
+    let is_fenced = |rest| cell("lock", rest).resource_params.bool("fencing");
+    assert!(!is_fenced("resource = 'vault'"));
+    assert!(is_fenced("resource-params = { fencing = true }"));
     let joined = cell(
         "set",
         "coverage = { required = ['add'] }\n[defaults]\ncoverage = { min-ok = 7 }",
@@ -127,7 +117,8 @@ fn cell_settings_configure_checkers_resource_and_backend() {
 
 #[test]
 fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
-    let seconds = |cell: Cell| {
+    let seconds = |cell: &Cell, ttl_ns| {
+        let cell = cell.with_granted_ttl(ttl_ns);
         let faults = cell
             .faults
             .iter()
@@ -138,22 +129,16 @@ fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
         "lock",
         "faults = [{ fault = 'freeze', target = 'holder' }, { fault = 'kill', for = '1s' }]",
     );
+    assert_eq!(seconds(&open, 0), (vec![(2, 6), (10, 1)], 20));
     assert_eq!(
-        seconds(open.with_granted_ttl(0)),
-        (vec![(2, 6), (10, 1)], 20)
-    );
-    assert_eq!(
-        seconds(open.with_granted_ttl(10 * SECOND - 1)),
+        seconds(&open, 10 * SECOND - 1),
         (vec![(2, 20), (24, 1)], 30)
     );
     let fixed = cell(
         "lock",
         "time-limit = '9s'\nfaults = [{ at = '1s', fault = 'freeze', for = '40s' }]",
     );
-    assert_eq!(
-        seconds(fixed.with_granted_ttl(10 * SECOND)),
-        (vec![(1, 40)], 9)
-    );
+    assert_eq!(seconds(&fixed, 10 * SECOND), (vec![(1, 40)], 9));
 }
 
 #[test]
@@ -163,13 +148,8 @@ fn default_thread_count_scales_with_servers_and_locks() {
         cell.workload.placement(&cell.workload_params).threads()
     };
     assert_eq!(threads("register", "nodes = 7"), 21);
-    assert_eq!(
-        threads(
-            "register",
-            "nodes = 7\nworkload-params = { clients = 1, processes = 1 }"
-        ),
-        1
-    );
+    let explicit = "nodes = 7\nworkload-params = { clients = 1, processes = 1 }";
+    assert_eq!(threads("register", explicit), 1);
     assert_eq!(threads("lock", ""), 3);
     assert_eq!(threads("lock", "workload-params = { keys = 3 }"), 6);
 }
@@ -260,10 +240,7 @@ fn duration_without_a_unit_gets_a_hint() {
         "system-params = { heartbeat = 30 }",
         "faults = [{ fault = 'cut', for = 30 }]",
     ] {
-        let help = parse("s.toml", &source("lock", rest))
-            .unwrap_err()
-            .help
-            .unwrap_or_default();
+        let help = parse_error("lock", rest).help.unwrap_or_default();
         assert!(
             help.contains("needs a unit") && help.contains("30s"),
             "{rest}: {help}"

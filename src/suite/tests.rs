@@ -161,14 +161,8 @@ fn version_1_draws_the_same_plan_in_every_release() {
     let plan = |seed| -> Vec<String> {
         let faults = cell.with_drawn_plan(seed).unwrap().faults;
         let line = |raw: RawFault| {
-            let text = |field: Option<String>| field.unwrap_or_default();
-            format!(
-                "{} {} {} {}",
-                raw.at,
-                raw.fault,
-                text(raw.target),
-                text(raw.lasts)
-            )
+            let [target, lasts] = [raw.target, raw.lasts].map(Option::unwrap_or_default);
+            format!("{} {} {target} {lasts}", raw.at, raw.fault)
         };
         faults.iter().map(|fault| line(fault.to_raw())).collect()
     };
@@ -212,13 +206,7 @@ const MATRIX: &str = r#"
 fn matrix_has_a_cell_for_each_combination() {
     let suite = parse("s.toml", MATRIX).unwrap();
     let cells = suite.cells.iter();
-    let cells = cells.map(|cell| {
-        (
-            cell.id.as_str(),
-            cell.nodes,
-            cell.time_limit / 1_000_000_000,
-        )
-    });
+    let cells = cells.map(|cell| (&*cell.id, cell.nodes, cell.time_limit / 1_000_000_000));
     let expected = [
         ("a/calm", 5, 9),
         ("a/cut", 3, 8),

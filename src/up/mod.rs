@@ -41,15 +41,8 @@ pub async fn send(
 
 pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, Vec<u8>)> {
     let (tag, length) = (from.read_u8().await?, from.read_u32().await?);
-    let kinds = [
-        Kind::Start,
-        Kind::Stdin,
-        Kind::Stdout,
-        Kind::Stderr,
-        Kind::Exit,
-        Kind::Error,
-    ];
-    let kind = kinds
+    use Kind::{Error, Exit, Start, Stderr, Stdin, Stdout};
+    let kind = [Start, Stdin, Stdout, Stderr, Exit, Error]
         .into_iter()
         .find(|&kind| kind as u8 == tag && length <= FRAME_BYTES_MAX)
         .ok_or(io::ErrorKind::InvalidData)?;

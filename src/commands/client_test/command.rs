@@ -128,16 +128,13 @@ impl ClientCommand {
     ) -> Result<CheckResults, Box<dyn Error>> {
         let refusing = MockServer::start(Behavior::Refuses)?;
         let hello = self.hello(workload, &refusing);
-        let mut findings = vec![
-            (
-                "exits with 0 at the end of input",
-                self.check_exit(&hello, "").await?,
-            ),
-            (
-                "exits with an error on malformed input",
-                self.check_exit(&hello, "{\"x\":\n").await?,
-            ),
-        ];
+        let mut findings = Vec::new();
+        for (what, garbage) in [
+            ("exits with 0 at the end of input", ""),
+            ("exits with an error on malformed input", "{\"x\":\n"),
+        ] {
+            findings.push((what, self.check_exit(&hello, garbage).await?));
+        }
         let (client, offer) = match self.connect(&hello).await {
             Ok(connected) => connected,
             Err(error) => return Ok(vec![("handshake", Some(error.to_string()))]),
@@ -153,14 +150,11 @@ impl ClientCommand {
                 (false, true) => ((checks.update)(1), &["info", "fail"]),
                 (false, false) => ((checks.update)(1), &["info"]),
             };
-        findings.push((
-            "an unknown function",
-            expect_reply_type(&client, 1, &call("no-such-function", ()), &["fail"]).await,
-        ));
-        findings.push((
-            "a refused connection",
-            expect_reply_type(&client, 1, &update, &["info", "fail"]).await,
-        ));
+        let unknown = call("no-such-function", ());
+        let failure = expect_reply_type(&client, 1, &unknown, &["fail"]).await;
+        findings.push(("an unknown function", failure));
+        let failure = expect_reply_type(&client, 1, &update, &["info", "fail"]).await;
+        findings.push(("a refused connection", failure));
 
         let silent = MockServer::start(Behavior::NeverReplies)?;
         let client = Arc::new(self.connect(&self.hello(workload, &silent)).await?.0);
@@ -168,12 +162,8 @@ impl ClientCommand {
             (silent.requests() == 0)
                 .then(|| "nothing was sent to the address in the hello".to_owned())
         };
-        findings.push((
-            "a server that never replies",
-            expect_reply_type(&client, 0, &update, allowed_without_response)
-                .await
-                .or_else(unsent),
-        ));
+        let failure = expect_reply_type(&client, 0, &update, allowed_without_response).await;
+        findings.push(("a server that never replies", failure.or_else(unsent)));
         let mut calls = JoinSet::new();
         for thread in 1..=offer.max_in_flight.min(CONCURRENT_MAX) {
             let (client, update) = (Arc::clone(&client), update.clone());
@@ -181,23 +171,17 @@ impl ClientCommand {
                 expect_reply_type(&client, thread.into(), &update, &["info", "fail"]).await
             });
         }
-        findings.push((
-            "concurrent operations",
-            calls.join_all().await.into_iter().flatten().next(),
-        ));
+        let failure = calls.join_all().await.into_iter().flatten().next();
+        findings.push(("concurrent operations", failure));
 
         let closing = MockServer::start(Behavior::Disconnects)?;
         let (client, _) = self.connect(&self.hello(workload, &closing)).await?;
-        findings.push((
-            "a broken connection",
-            expect_reply_type(&client, 1, &update, allowed_without_response).await,
-        ));
+        let failure = expect_reply_type(&client, 1, &update, allowed_without_response).await;
+        findings.push(("a broken connection", failure));
         tokio::time::sleep(SHORT_TIMEOUT).await;
         let sent = closing.requests();
-        findings.push((
-            "does not retry",
-            (sent > 1).then(|| format!("one operation sent {sent} requests")),
-        ));
+        let failure = (sent > 1).then(|| format!("one operation sent {sent} requests"));
+        findings.push(("does not retry", failure));
         findings.push(("prints only protocol messages", client.trouble()));
         Ok(findings)
     }

@@ -8,7 +8,8 @@ use futures_util::future::join_all;
 use nemeses::{Capabilities, Fault, Lack};
 use serde_json::{Value, json};
 
-use crate::{backend, preflight};
+use crate::backend;
+use crate::preflight::{self, default_params};
 
 /// The result of probing a backend or an SSH host.
 pub struct BackendStatus {
@@ -76,44 +77,30 @@ impl BackendStatus {
     /// On a usable backend, tries each fault's node action, and records the unsupported ones.
     pub async fn probe_fault_actions(mut self, backend: &Backend) -> BackendStatus {
         let faults = nemeses::FAULTS.iter().filter(|_| self.works == Some(true));
-        let (names, actions): (Vec<_>, Vec<_>) = faults
-            .filter_map(|&fault| {
-                Some((
-                    fault.name(),
-                    fault.action(&preflight::default_params(fault))?,
-                ))
-            })
-            .unzip();
-        let reasons = names
-            .into_iter()
-            .zip(preflight::actions::probe_actions(backend, &actions).await);
-        self.refused = reasons
-            .filter_map(|(name, reason)| Some((name, reason?)))
-            .collect();
+        let actions =
+            faults.filter_map(|&fault| Some((fault.name(), fault.action(&default_params(fault))?)));
+        let (names, actions): (Vec<_>, Vec<_>) = actions.unzip();
+        let reasons = preflight::actions::probe_actions(backend, &actions).await;
+        for (name, reason) in names.into_iter().zip(reasons) {
+            self.refused.extend(reason.map(|reason| (name, reason)));
+        }
         self
     }
 
     /// Each fault, with the missing capability if it is unsupported.
     pub fn fault_support(&self) -> impl Iterator<Item = (&'static dyn Fault, Option<Lack>)> {
         nemeses::FAULTS.iter().map(|&fault| {
-            let refused = nemeses::refuse(fault, &preflight::default_params(fault), &self.can);
-            (
-                fault,
-                refused
-                    .into_iter()
-                    .next()
-                    .map(|refused| refused.lack)
-                    .or_else(|| {
-                        let (_, reason) = self
-                            .refused
-                            .iter()
-                            .find(|(name, _)| *name == fault.name())?;
-                        Some(Lack {
-                            reason: reason.clone(),
-                            change: None,
-                        })
-                    }),
-            )
+            let refused = nemeses::refuse(fault, &default_params(fault), &self.can);
+            let lack = refused.into_iter().next().map(|refused| refused.lack);
+            (fault, lack.or_else(|| self.action_refusal(fault)))
+        })
+    }
+
+    fn action_refusal(&self, fault: &dyn Fault) -> Option<Lack> {
+        let (_, reason) = self.refused.iter().find(|one| one.0 == fault.name())?;
+        Some(Lack {
+            reason: reason.clone(),
+            change: None,
         })
     }
 
@@ -154,11 +141,7 @@ pub async fn probe_all(local: &[cluster::Capability]) -> Vec<BackendStatus> {
 /// Probes a container engine by starting a cluster, if an image is available.
 async fn probe_engine(engine: &str) -> BackendStatus {
     if !is_installed(engine) {
-        let package = if engine == "docker" {
-            "docker.io"
-        } else {
-            engine
-        };
+        let package = engine.replace("docker", "docker.io");
         let install = Remedy::command("as root", format!("apt install {package}"));
         return BackendStatus::new(engine, false, "not installed").with_remedy(install);
     }

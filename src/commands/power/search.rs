@@ -58,15 +58,8 @@ pub(super) async fn run_until_all_detected(
         let undetected = bugs.values().filter(|bug| bug.detected.is_none()).count();
         suite.cells = next_batch(&mut queue, (undetected / jobs).max(1) * jobs);
         options.deadline = Some(within_ns.saturating_sub(clock.now()));
-        let ended = match run_suite(
-            &suite,
-            &options,
-            interrupt,
-            Progress::without_summary(),
-            None,
-        )
-        .await
-        {
+        let progress = Progress::without_summary();
+        let ended = match run_suite(&suite, &options, interrupt, progress, None).await {
             Ok(ended) => ended,
             Err(exit) => return exit,
         };

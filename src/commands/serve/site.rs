@@ -240,9 +240,7 @@ fn suite_run_page(dir: &Path) -> Option<Reply> {
     let night = Night::read(dir)?;
     let trends = Trends::read(dir.parent()?, NIGHTS_SHOWN);
     let unfinished = SuiteProgress::of(dir, &night, wall_clock());
-    let is_live = unfinished
-        .as_ref()
-        .is_some_and(|unfinished| unfinished.is_going_on);
+    let is_live = unfinished.as_ref().is_some_and(|run| run.is_going_on);
     let html = report::index::render(&night, night.exit(), &trends, unfinished.as_ref());
     Some(Reply::Page { html, is_live })
 }
@@ -304,8 +302,7 @@ fn serve_file(path: &Path) -> Reply {
         .read(true)
         .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK)
         .open(path);
-    let opened = opened.and_then(|file| Ok((file.metadata()?, file)));
-    let (about, file) = match opened {
+    let (about, file) = match opened.and_then(|file| Ok((file.metadata()?, file))) {
         Ok(opened) => opened,
         Err(error) => return Reply::refused(403, &format!("This file cannot be read: {error}.")),
     };

@@ -6,8 +6,9 @@ use std::path::Path;
 use cluster::{Cluster, Node};
 use report::result::NodeInfo;
 use systems::Server;
-use systems::protocol::NodeAddr;
+use systems::protocol::{Hello, NodeAddr, PROTOCOL, VaultAddr};
 
+use crate::run::error::StageError;
 use crate::suite::{Cell, VAULT};
 
 /// The nodes of a cell, by role.
@@ -88,29 +89,31 @@ impl Layout {
 
     /// The servers' names, addresses and directories, for the system's templates.
     pub fn template_servers(&self, cluster: &Cluster) -> Vec<Server> {
-        self.servers
-            .iter()
-            .filter_map(|name| cluster.node(name))
-            .map(template_server)
-            .collect()
+        self.server_nodes(cluster).map(template_server).collect()
     }
 
-    /// The servers' addresses, for the client handshake.
-    pub fn server_addrs(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeAddr> {
-        let view = |server: Server| NodeAddr {
-            addr: server.port(cell.system.port_of(&server.name)).to_string(),
-            id: server.name,
-        };
-        self.template_servers(cluster)
-            .into_iter()
-            .map(view)
-            .collect()
+    pub fn server_nodes<'a>(&self, cluster: &'a Cluster) -> impl Iterator<Item = &'a Node> {
+        self.servers.iter().filter_map(|name| cluster.node(name))
     }
 
-    /// The address of the protected resource, if there is one.
-    pub fn resource_addr(&self, cell: &Cell, cluster: &Cluster) -> Option<String> {
-        let node = cluster.node(VAULT).filter(|_| self.vault)?;
-        Some(template_server(node).port(cell.resource.port()).to_string())
+    /// The handshake request for the clients of a cell, with the seed 0.
+    pub fn client_hello(&self, cell: &Cell, cluster: &Cluster) -> Hello {
+        let addr_of = |node: &Node, port| template_server(node).port(port).to_string();
+        let nodes = self.server_nodes(cluster).map(|node| NodeAddr {
+            id: node.name().to_owned(),
+            addr: addr_of(node, cell.system.port_of(node.name())),
+        });
+        let resource = cluster.node(VAULT).filter(|_| self.vault);
+        let resource = resource.map(|node| addr_of(node, cell.resource.port()));
+        Hello {
+            protocol: PROTOCOL,
+            system: cell.system.name().to_owned(),
+            nodes: nodes.collect(),
+            workload: cell.workload.name().to_owned(),
+            seed: 0,
+            params: cell.workload.header_params(&cell.workload_params),
+            vault: resource.map(|addr| VaultAddr { addr }),
+        }
     }
 
     /// Deletes the nodes' files, except for their logs.
@@ -140,6 +143,11 @@ fn delete_all_but_logs(dir: &Path) -> bool {
         is_empty &= is_gone;
     }
     is_empty
+}
+
+pub fn find_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError> {
+    let node = cluster.node(name);
+    node.ok_or_else(|| StageError::NoNode(name.to_owned()))
 }
 
 /// A node's name, address and directory, for templates.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Cluster, Node};
+use cluster::Cluster;
 
 use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
@@ -14,7 +14,7 @@ use crate::run::observe::{LeaderTracker, Observer};
 use crate::suite::Cell;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
-const RESPONSE_WITHIN: Duration = Duration::from_millis(1000);
+pub(super) const RESPONSE_WITHIN: Duration = Duration::from_millis(1000);
 
 /// The client processes on the servers, which report readiness and the leader.
 pub type Observers = Vec<Arc<tokio::sync::Mutex<Observer>>>;
@@ -58,21 +58,6 @@ pub async fn has_leader(observers: &Observers) -> bool {
         }
     }
     groups.values().all(|&is_known| is_known)
-}
-
-pub(super) async fn wait_for_port(
-    cluster: &Cluster,
-    node: &Node,
-    port: std::net::SocketAddr,
-    exits: &Exits,
-) -> Result<(), StageError> {
-    loop {
-        ensure_no_exits(cluster, exits).await?;
-        if port.port() == 0 || node.connect(port, RESPONSE_WITHIN).await.is_ok() {
-            return Ok(());
-        }
-        tokio::time::sleep(POLL).await;
-    }
 }
 
 /// Waits until every server that is not permanently `down` is ready, a leader is known, and no

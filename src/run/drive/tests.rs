@@ -46,6 +46,11 @@ impl FakeClient {
             .await;
     }
 
+    async fn reply_to_next(&mut self) {
+        let id = self.next_id().await;
+        self.reply_ok(id).await;
+    }
+
     async fn close(&self) {
         let _ = self.output.send((0, FromClient::Closed)).await;
     }
@@ -116,6 +121,17 @@ impl Fixture {
         )
     }
 
+    /// Runs a generator concurrently with `client`, and returns the statistics and the history.
+    async fn run(
+        mut self,
+        generator: Box<dyn Generator>,
+        client: impl Future,
+    ) -> (DriveStats, History) {
+        let (_never, mut cancel) = watch::channel(false);
+        tokio::join!(self.driver.run(generator, &mut cancel), client);
+        self.finish()
+    }
+
     fn finish(self) -> (DriveStats, History) {
         let (recorder, stats) = self.driver.finish();
         recorder.finish().unwrap();
@@ -129,14 +145,9 @@ async fn drive_against(
     generator: impl Generator + Clone + 'static,
     client: impl AsyncFnOnce(&mut FakeClient),
 ) -> (DriveStats, History) {
-    let (mut fixture, mut fake) = Fixture::new(100_000_000);
-    let (_never, mut cancel) = watch::channel(false);
+    let (fixture, mut fake) = Fixture::new(100_000_000);
     let generator = generator.time_limit(20_000_000_000).boxed();
-    tokio::join!(
-        fixture.driver.run(generator, &mut cancel),
-        client(&mut fake)
-    );
-    fixture.finish()
+    fixture.run(generator, client(&mut fake)).await
 }
 
 fn reads(count: u64) -> impl Generator + Clone + 'static {
@@ -144,26 +155,23 @@ fn reads(count: u64) -> impl Generator + Clone + 'static {
 }
 
 /// The kind and error of each completion, in order.
-fn completions(history: &History) -> Vec<(Kind, Option<String>)> {
-    let ends = history
-        .events()
-        .filter(|event| event.kind() != Kind::Invoke && !event.is_observer());
-    ends.map(|event| (event.kind(), event.error().map(str::to_owned)))
-        .collect()
+fn completions(history: &History) -> Vec<String> {
+    let events = history.events();
+    let ends = events.filter(|event| event.kind() != Kind::Invoke && !event.is_observer());
+    ends.map(|event| match event.error() {
+        Some(error) => format!("{:?}: {error}", event.kind()),
+        None => format!("{:?}", event.kind()),
+    })
+    .collect()
 }
 
-fn completion(kind: Kind, error: &str) -> (Kind, Option<String>) {
-    (kind, Some(error.to_owned()))
-}
-
-const OK: (Kind, Option<String>) = (Kind::Ok, None);
+const OK: &str = "Ok";
 
 #[tokio::test]
 async fn conforming_client_has_no_protocol_errors() {
     let (stats, history) = drive_against(reads(3), async |client| {
         for _ in 0..3 {
-            let id = client.next_id().await;
-            client.reply_ok(id).await;
+            client.reply_to_next().await;
         }
     })
     .await;
@@ -191,7 +199,7 @@ async fn responses_may_be_split_or_batched() {
     })
     .await;
     assert_eq!(stats.protocol_errors, [""; 0]);
-    assert_eq!(completions(&history), [OK, (Kind::Info, None), OK]);
+    assert_eq!(completions(&history), [OK, "Info", OK]);
 }
 
 #[tokio::test]
@@ -200,8 +208,7 @@ async fn duplicate_response_is_a_protocol_error() {
         let id = client.next_id().await;
         client.reply_ok(id).await;
         client.reply_ok(id).await;
-        let id = client.next_id().await;
-        client.reply_ok(id).await;
+        client.reply_to_next().await;
     })
     .await;
     assert_eq!(
@@ -231,8 +238,7 @@ async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
     let (stats, history) = drive_against(reads(2), async |client| {
         client.next_id().await;
         client.send_output("panicked at src/main.rs:3\n").await;
-        let id = client.next_id().await;
-        client.reply_ok(id).await;
+        client.reply_to_next().await;
     })
     .await;
     assert_eq!(stats.protocol_errors.len(), 1);
@@ -241,10 +247,7 @@ async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
         "{:?}",
         stats.protocol_errors
     );
-    assert_eq!(
-        completions(&history),
-        [OK, completion(Kind::Info, "no answer")]
-    );
+    assert_eq!(completions(&history), [OK, "Info: no answer"]);
     // After an indeterminate operation its process is not used again.
     let processes: Vec<_> = history
         .events()
@@ -273,13 +276,12 @@ async fn a_late_reply_completes_its_operation() {
 async fn an_operation_does_not_time_out_while_its_client_is_paused() {
     let (mut fixture, mut fake) = Fixture::new(1);
     fixture.driver.record_external(pause(true));
-    let (_never, mut cancel) = watch::channel(false);
-    tokio::join!(fixture.driver.run(reads(1).boxed(), &mut cancel), async {
+    let client = async {
         let id = fake.next_id().await;
         tokio::time::sleep(Duration::from_nanos(2 * RESPONSE_SLACK)).await;
         fake.reply_ok(id).await;
-    });
-    let (stats, _) = fixture.finish();
+    };
+    let (stats, _) = fixture.run(reads(1).boxed(), client).await;
     assert_eq!((stats.ok, stats.late), (1, 0));
 }
 
@@ -291,11 +293,8 @@ async fn client_exit_makes_open_operations_indeterminate_and_fails_later_ones_af
     })
     .await;
     assert_eq!(stats.protocol_errors, [""; 0]);
-    let dead = completion(Kind::Fail, "client is dead");
-    assert_eq!(
-        completions(&history),
-        [completion(Kind::Info, "client died"), dead.clone(), dead]
-    );
+    let dead = "Fail: client is dead";
+    assert_eq!(completions(&history), ["Info: client died", dead, dead]);
     assert!(
         history.end() >= 2 * DEAD_CLIENT_DELAY,
         "operations on a dead client must be rate-limited"
@@ -312,7 +311,7 @@ async fn cancellation_makes_open_operations_indeterminate_immediately() {
     });
     let (stats, history) = fixture.finish();
     assert!(stats.cancelled);
-    assert_eq!(completions(&history), [completion(Kind::Info, "cancelled")]);
+    assert_eq!(completions(&history), ["Info: cancelled"]);
 }
 
 #[tokio::test]
@@ -329,10 +328,7 @@ async fn a_restarted_client_gets_new_ids_and_process_numbers() {
     })
     .await;
     assert_eq!(stats.protocol_errors, [""; 0]);
-    assert_eq!(
-        completions(&history),
-        [completion(Kind::Info, "client died"), OK]
-    );
+    assert_eq!(completions(&history), ["Info: client died", OK]);
     let last = history.ops().next_back().unwrap();
     assert_eq!(*last.invoke.process(), Process::Number(1));
 }
@@ -384,15 +380,14 @@ async fn operation_resumes_from_its_barrier_only_after_a_verified_pause() {
     ] {
         let (mut fixture, mut fake) = Fixture::new(3_600_000_000_000);
         fixture.set_barrier(until_ns, event);
-        let (_never, mut cancel) = watch::channel(false);
-        tokio::join!(fixture.driver.run(reads(1).boxed(), &mut cancel), async {
+        let client = async {
             for expected in ["before", second] {
                 let (id, f) = fake.request().await;
                 assert_eq!(f, expected);
                 fake.reply_ok(id).await;
             }
-        });
-        let (stats, history) = fixture.finish();
+        };
+        let (stats, history) = fixture.run(reads(1).boxed(), client).await;
         assert_eq!((history.ops().count(), stats.ok), (1, 1));
     }
 }
@@ -401,15 +396,11 @@ async fn operation_resumes_from_its_barrier_only_after_a_verified_pause() {
 async fn operation_that_reaches_its_barrier_after_timing_out_fails() {
     let (mut fixture, mut fake) = Fixture::new(1);
     fixture.set_barrier(u64::MAX, None);
-    let (_never, mut cancel) = watch::channel(false);
-    tokio::join!(fixture.driver.run(reads(2).boxed(), &mut cancel), async {
+    let client = async {
         for id in [fake.next_id().await, fake.next_id().await] {
             fake.reply_ok(id).await;
         }
-    });
-    let (_, history) = fixture.finish();
-    assert_eq!(
-        completions(&history),
-        [completion(Kind::Fail, "client-blocked"), OK]
-    );
+    };
+    let (_, history) = fixture.run(reads(2).boxed(), client).await;
+    assert_eq!(completions(&history), ["Fail: client-blocked", OK]);
 }

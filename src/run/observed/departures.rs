@@ -143,19 +143,14 @@ impl<'a> HolderNode<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::run::exits::observer_event;
 
     const S: u64 = 1_000_000_000;
 
     fn exit(second: u64, service: &str) -> Event {
-        let value = json!({ "service": service });
-        Event::new(
-            second * S,
-            Process::observer(),
-            Kind::Info,
-            EXPECTED_EXIT,
-            value,
-        )
-        .with_node("n1")
+        let mut event = observer_event(EXPECTED_EXIT, "n1", json!({ "service": service }));
+        event.time = second * S;
+        event
     }
 
     /// The values of the `lost` events of a node that acquires the lock at 0 s, and performs
@@ -175,26 +170,19 @@ mod tests {
 
     #[test]
     fn only_an_exit_of_the_holder_service_loses_the_lock() {
-        assert_eq!(
-            lost_event_values(&["app"], &mut [exit(1, "app")], "put"),
-            [Value::Null]
-        );
-        assert!(lost_event_values(&["app"], &mut [exit(1, "sidecar")], "put").is_empty());
+        let after_exit = |service| lost_event_values(&["app"], &mut [exit(1, service)], "put");
+        assert_eq!(after_exit("app"), [Value::Null]);
+        assert!(after_exit("sidecar").is_empty());
     }
 
     #[test]
     fn exit_of_a_possible_holder_is_an_uncertain_lock_loss() {
         let both = ["app", "sidecar"];
         let doubt = |until_ns: u64| json!({ "until_ns": until_ns, "service": "sidecar" });
-        assert_eq!(
-            lost_event_values(&both, &mut [exit(1, "sidecar")], "release"),
-            [doubt(5 * S)]
-        );
-        assert_eq!(
-            lost_event_values(&both, &mut [exit(1, "sidecar")], "put"),
-            [doubt(u64::MAX)]
-        );
-        assert!(lost_event_values(&both, &mut [exit(1, "sidecar")], "renew").is_empty());
+        let after_sidecar_exit = |f| lost_event_values(&both, &mut [exit(1, "sidecar")], f);
+        assert_eq!(after_sidecar_exit("release"), [doubt(5 * S)]);
+        assert_eq!(after_sidecar_exit("put"), [doubt(u64::MAX)]);
+        assert!(after_sidecar_exit("renew").is_empty());
         assert_eq!(
             lost_event_values(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
             [doubt(2 * S - EXIT_DELAY_NS), Value::Null]

@@ -47,19 +47,14 @@ pub fn merge_observed(
         .zip(&actors)
         .map(|(thread, node): (u32, _)| (thread.to_string(), json!(node)))
         .collect();
-    header
-        .params
-        .insert("threads".to_owned(), actors.len().into());
-    header.params.insert("clients".to_owned(), clients.into());
-    header
-        .params
-        .insert(policy::EVENT_SOURCES.to_owned(), json!(sources));
+    let params = &mut header.params;
+    params.insert("threads".to_owned(), actors.len().into());
+    params.insert("clients".to_owned(), clients.into());
+    params.insert(policy::EVENT_SOURCES.to_owned(), json!(sources));
     if log.sources > 1 {
         // Logs commonly have millisecond timestamps.
-        header
-            .params
-            .entry("clock_error_ms")
-            .or_insert((1 + state.clock_error_ns.div_ceil(1_000_000)).into());
+        let error_ms = 1 + state.clock_error_ns.div_ceil(1_000_000);
+        params.entry("clock_error_ms").or_insert(error_ms.into());
     }
     drop_inapplicable_checkers(cell, &operations, &mut header);
     let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
@@ -260,17 +255,11 @@ mod tests {
     fn ok_event_summaries(lines: &str) -> Result<Vec<String>, String> {
         let events = parse_events(lines, true)?;
         let ok = events.iter().filter(|event| event.kind == Kind::Ok);
-        Ok(ok
-            .map(|event| {
-                format!(
-                    "{} {} {} {}",
-                    event.time / 1_000_000_000,
-                    event.process,
-                    event.f,
-                    event.value
-                )
-            })
-            .collect())
+        let summary = |event: &Event| {
+            let second = event.time / 1_000_000_000;
+            format!("{second} {} {} {}", event.process, event.f, event.value)
+        };
+        Ok(ok.map(summary).collect())
     }
 
     #[test]

@@ -114,23 +114,13 @@ mod tests {
 
     #[test]
     fn recovery_requires_exceeding_the_previous_uptime() {
-        let failure = "exit status 1";
-        assert!(has_recovered(failure, 50, &[("n1", 9_000), ("n1", 9_500)]));
-        assert!(!has_recovered(
-            failure,
-            50,
-            &[("n1", 19_000), ("n1", 19_500)]
-        ));
-        assert!(!has_recovered(
-            failure,
-            4_000,
-            &[("n1", 13_000), ("n1", 17_000)]
-        ));
-        assert!(!has_recovered(failure, 6_000, &[("n1", 15_000)]));
-        assert!(
-            has_recovered(failure, 8_000, &[("n1", 15_000)]),
-            "the second fault may have ended it"
-        );
+        let recovers = |uptime_ms, exits: &[_]| has_recovered("exit status 1", uptime_ms, exits);
+        assert!(recovers(50, &[("n1", 9_000), ("n1", 9_500)]));
+        assert!(!recovers(50, &[("n1", 19_000), ("n1", 19_500)]));
+        assert!(!recovers(4_000, &[("n1", 13_000), ("n1", 17_000)]));
+        assert!(!recovers(6_000, &[("n1", 15_000)]));
+        // The second fault may have killed this process.
+        assert!(recovers(8_000, &[("n1", 15_000)]));
     }
 
     #[test]

@@ -87,7 +87,7 @@ impl RecoveryPhase {
         self.healing.get_or_insert_with(|| {
             tokio::spawn(async move {
                 match nemesis {
-                    Some(mut nemesis) => nemesis.heal().await,
+                    Some(nemesis) => nemesis.heal().await,
                     None => NemesisReport::default(),
                 }
             })
