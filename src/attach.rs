@@ -47,7 +47,7 @@ impl Cell {
 pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
     let file = AttachFile::load(path).map_err(print_error)?;
     let listed = machines::load(machines).map_err(print_error)?;
-    let hosts = servers_and_client_hosts(file.servers(&listed).map_err(print_error)?, &listed);
+    let hosts = servers_and_client_hosts(file.server_hosts(&listed).map_err(print_error)?, &listed);
     let mut is_refused = false;
     for cell in &mut suite.cells {
         let mut refusals = safety::rejection_reasons(cell, &file).map_err(print_error)?;

@@ -197,7 +197,7 @@ mod tests {
         ]
     "#;
 
-    fn plan() -> Cell {
+    fn sample_plan() -> Cell {
         let mut suite = crate::suite::parse("s.toml", PLAN).unwrap();
         suite.cells.remove(0)
     }
@@ -220,13 +220,13 @@ mod tests {
     #[tokio::test]
     async fn faults_clients_and_time_that_are_not_needed_are_removed() {
         let mut tried = 0;
-        let found = minimize(plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
+        let found = minimize(sample_plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
             tried += 1;
             fake_trial(cell)
         });
         let found = found.await;
         assert_eq!(describe_size(&found), "1 fault, 5s, 2 clients");
-        assert_eq!(found.required(), ["freeze", "acquire"]);
+        assert_eq!(found.required_coverage(), ["freeze", "acquire"]);
         assert!(tried < 30, "{tried}");
         // The minimized plan round-trips like any other.
         let text = found.to_toml(1, &[]);
@@ -237,7 +237,7 @@ mod tests {
     #[tokio::test]
     async fn running_out_of_time_returns_the_smallest_plan_so_far() {
         let mut left = 2;
-        let found = minimize(plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
+        let found = minimize(sample_plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
             left -= 1;
             match left {
                 0 => TrialOutcome::Stopped,

@@ -67,7 +67,7 @@ impl AttachFile {
     }
 
     /// The entries of the machines file that the attach file's `hosts` names as servers.
-    pub(super) fn servers(&self, listed: &[Machine]) -> Result<Vec<Machine>, SpecError> {
+    pub(super) fn server_hosts(&self, listed: &[Machine]) -> Result<Vec<Machine>, SpecError> {
         let mut servers: Vec<Machine> = Vec::new();
         for name in &self.settings.hosts {
             let Some(host) = listed.iter().find(|host| host.name() == name.get_ref()) else {

@@ -55,7 +55,7 @@ pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<St
             cell.system.name()
         )]);
     }
-    let mut refusals = Vec::from_iter(fault_refusals(cell, file)?);
+    let mut refusals = Vec::from_iter(fault_rejections(cell, file)?);
     if !needs_no_start_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
@@ -101,7 +101,7 @@ fn is_same_setting(one: &Value, other: &Value) -> bool {
     one == other || duration(one).is_some_and(|ns| Some(ns) == duration(other))
 }
 
-fn fault_refusals(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, SpecError> {
+fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, SpecError> {
     let allowed = &file.settings.allow_faults;
     for name in allowed {
         let why = match fault_permission(cell, name.get_ref()) {

@@ -14,7 +14,7 @@ use systems::secrets::Secrets;
 use systems::transport::TransportError;
 
 /// The pairs of image name and system digest for which the client does not start in the image.
-fn clients_needing_host() -> MutexGuard<'static, BTreeSet<(String, String)>> {
+fn host_client_cache() -> MutexGuard<'static, BTreeSet<(String, String)>> {
     static RESULTS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
     RESULTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -28,7 +28,7 @@ pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
 
 /// Whether a system's client does not start in this image, and so needs the host's programs.
 pub(super) fn needs_host_programs(system: &System, image: &str) -> bool {
-    clients_needing_host().contains(&(image.to_owned(), system.folder().digest()))
+    host_client_cache().contains(&(image.to_owned(), system.folder().digest()))
 }
 
 /// Wraps a client command to run with the host's programs, if the cluster's image lacks them.
@@ -123,7 +123,7 @@ pub async fn probe_system(
         }
         client => client?,
     };
-    clients_needing_host().insert((engine.image.clone(), system.folder().digest()));
+    host_client_cache().insert((engine.image.clone(), system.folder().digest()));
     Ok(SystemInfo { version, client })
 }
 

@@ -196,7 +196,7 @@ fn read_claims(run: &Path, system: &str) -> Result<Facts, PublishError> {
         .map(PathBuf::from);
     if let Some(built_in) = systems::find(system).filter(|_| source.is_none()) {
         let text = built_in.folder().text(CLAIMS).unwrap_or_default();
-        return parse(&format!("systems/{system}/{CLAIMS}"), &text);
+        return parse_toml(&format!("systems/{system}/{CLAIMS}"), &text);
     }
     // The results may have moved to another checkout since the run.
     let source = source
@@ -213,7 +213,7 @@ fn read_claims(run: &Path, system: &str) -> Result<Facts, PublishError> {
 pub(super) fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, PublishError> {
     let name = path.display().to_string();
     match std::fs::read_to_string(path) {
-        Ok(text) => parse(&name, &text).map(Some),
+        Ok(text) => parse_toml(&name, &text).map(Some),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(PublishError::Files(Error::Io {
             path: path.to_owned(),
@@ -222,7 +222,7 @@ pub(super) fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, P
     }
 }
 
-fn parse<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, PublishError> {
+fn parse_toml<T: DeserializeOwned>(path: &str, text: &str) -> Result<T, PublishError> {
     toml::from_str(text).map_err(|error| PublishError::Text {
         path: path.to_owned(),
         error,

@@ -42,7 +42,7 @@ impl ServiceGroup {
     }
 
     /// The port to probe for readiness, if it is known and the same on all nodes of the group.
-    pub(super) fn port(&self) -> Option<u16> {
+    pub(super) fn readiness_port(&self) -> Option<u16> {
         let port_of = |service: &Service| {
             self.product
                 .map(|product| product.client_port(service))

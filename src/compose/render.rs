@@ -150,7 +150,7 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String
             keys.insert("quorum".to_owned(), 0.into());
         }
         if let Some(port) = group
-            .port()
+            .readiness_port()
             .filter(|_| groups.iter().any(|other| other.starts_after(group)))
         {
             keys.insert("ports".to_owned(), vec![i64::from(port)].into());

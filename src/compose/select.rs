@@ -6,7 +6,7 @@ use super::error::{ComposeError, FLATTEN};
 use super::group::ServiceGroup;
 use super::product::Product;
 use super::project::Project;
-use super::service::{Service, origin};
+use super::service::{Service, image_origin};
 use super::text::WORD;
 use super::yaml::Node;
 
@@ -96,7 +96,7 @@ fn validated_services(root: &Node) -> Result<&[NamedService], ComposeError> {
     if all.is_empty() {
         return Err(root.error("expected a Compose file with a mapping `services`"));
     }
-    match all.iter().find(|(_, node)| origin(node).is_none()) {
+    match all.iter().find(|(_, node)| image_origin(node).is_none()) {
         Some((name, node)) => Err(node.error(format!("service `{name}` needs `image` or `build`"))),
         None => Ok(all),
     }
@@ -120,7 +120,7 @@ fn find_named_services<'a>(
         }
         if let Some((first, _)) = chosen
             .first()
-            .filter(|(_, node)| origin(node) != origin(&entry.1))
+            .filter(|(_, node)| image_origin(node) != image_origin(&entry.1))
         {
             return Err(error(format!(
                 "`{first}` and `{name}` have different images, but all servers use one"

@@ -157,7 +157,7 @@ impl Project<'_> {
         let mut service = Service {
             name: name.to_owned(),
             node: String::new(),
-            origin: origin(node).unwrap_or_default(),
+            origin: image_origin(node).unwrap_or_default(),
             depends_on: keys_or_items(node, "depends_on"),
             qualified_names: self.qualified_names(&aliases, node),
             plain_argv: argv
@@ -173,7 +173,7 @@ impl Project<'_> {
                 .filter_map(|network| network.text_of("ipv4_address"))
                 .map(str::to_owned)
                 .collect(),
-            environment: self.environment(name, node)?,
+            environment: self.read_environment(name, node)?,
             argv,
             working_dir: node
                 .get("entrypoint")
@@ -240,7 +240,7 @@ impl Project<'_> {
                 .map(|word| word.replace('\0', "#"))
                 .collect::<Vec<_>>())
         };
-        let end = first_operator(line).inspect(|_| {
+        let end = find_shell_operator(line).inspect(|_| {
             self.omissions.add(service, "the command from its first unquoted `;`, `&`, `|`, `<` or `>`, which Compose drops too");
         });
         let line = &line[..end.unwrap_or(line.len())];
@@ -260,7 +260,7 @@ impl Project<'_> {
         split(&parts.join(&mark))
     }
 
-    fn environment(
+    fn read_environment(
         &mut self,
         service: &str,
         node: &Node,
@@ -316,7 +316,7 @@ impl Project<'_> {
             let text = match source.starts_with(['.', '/', '~'])
                 || volume.text_of("type") == Some("bind")
             {
-                true => self.mounted_text(source),
+                true => self.read_mount(source),
                 false if volume.text_of("type") == Some("tmpfs") => Err(TMPFS),
                 false => Err(
                     "data stays in the container, where it survives kills; disk faults need `data` in system.toml",
@@ -332,7 +332,7 @@ impl Project<'_> {
         Ok(files)
     }
 
-    fn mounted_text(&self, source: &str) -> Result<String, &'static str> {
+    fn read_mount(&self, source: &str) -> Result<String, &'static str> {
         let path = self
             .dir
             .join(source)
@@ -392,7 +392,7 @@ fn keys_or_items(service: &Node, key: &str) -> Vec<String> {
 }
 
 /// The position of the first shell operator outside quotes.
-fn first_operator(line: &str) -> Option<usize> {
+fn find_shell_operator(line: &str) -> Option<usize> {
     let (mut quote, mut chars) = (None, line.char_indices());
     while let Some((at, c)) = chars.next() {
         match (quote, c) {
@@ -431,7 +431,7 @@ fn replica_count(service: &Node) -> Result<usize, ComposeError> {
 }
 
 /// The image's repository, or the build context with its Dockerfile.
-pub(super) fn origin(service: &Node) -> Option<String> {
+pub(super) fn image_origin(service: &Node) -> Option<String> {
     let built = || {
         let build = service.get("build")?;
         let context = build

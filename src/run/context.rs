@@ -76,7 +76,7 @@ impl RunContext {
     }
 
     /// Waits until the run is cancelled. Never returns if the sender is dropped first.
-    pub async fn cancelled(&self) {
+    pub async fn until_cancelled(&self) {
         let mut cancel = self.cancel.clone();
         if cancel.wait_for(|&cancelled| cancelled).await.is_err() {
             std::future::pending::<()>().await;

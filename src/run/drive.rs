@@ -337,7 +337,7 @@ impl Driver {
     /// Queues a request for a thread's open operation, and starts its timeout.
     fn queue_request(&mut self, index: usize, f: &str, now: u64) {
         let client = self.threads[index].client;
-        let deadline = self.deadline(client, now);
+        let deadline = self.op_deadline(client, now);
         let id = self.issued * self.threads.len() as u64 + index as u64;
         let Some(open) = &mut self.threads[index].open else {
             return;
@@ -359,7 +359,7 @@ impl Driver {
     }
 
     /// The deadline of an operation that is sent to a client now.
-    fn deadline(&self, client: usize, now: u64) -> u64 {
+    fn op_deadline(&self, client: usize, now: u64) -> u64 {
         let interceptor = self.interceptor.as_deref();
         let extra_ns = interceptor.map_or(0, Interceptor::extra_time_ns);
         match self.paused_by[client] {
@@ -394,7 +394,7 @@ impl Driver {
                 && open.deadline <= now
             {
                 if self.clients[self.threads[index].client].is_dead {
-                    self.fail_unsent(index, script.as_deref_mut());
+                    self.fail_unsent_op(index, script.as_deref_mut());
                 } else if self.release_barrier(index, Release::Abandoned).is_none() {
                     self.time_out(index, "no answer", script.as_deref_mut());
                 }
@@ -426,7 +426,7 @@ impl Driver {
         match PauseEvent::parse(&event.value) {
             Some(PauseEvent::Begin(pause)) => {
                 if let Some(is_at_barrier) = self.begin_pause(&pause) {
-                    pause::record_barrier(&mut event.value, is_at_barrier);
+                    pause::set_barrier_flag(&mut event.value, is_at_barrier);
                 }
             }
             Some(PauseEvent::End { fault }) => self.resume_clients(|other| other == fault),
@@ -478,7 +478,7 @@ impl Driver {
 
     fn set_paused(&mut self, client: usize, fault: Option<u64>) {
         self.paused_by[client] = fault;
-        let deadline = self.deadline(client, self.clock.now());
+        let deadline = self.op_deadline(client, self.clock.now());
         let threads = self
             .threads
             .iter_mut()

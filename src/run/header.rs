@@ -67,7 +67,7 @@ pub(super) fn history_header(
     map.insert("min_ok".to_owned(), json!(cell.min_ok));
     map.insert(
         "required".to_owned(),
-        json!(required_coverage(&map, &cell.required())),
+        json!(merge_required_coverage(&map, &cell.required_coverage())),
     );
     let threads = placement.client_nodes * placement.processes_per_node;
     map.insert("threads".to_owned(), json!(threads));
@@ -108,7 +108,7 @@ fn nonstandard_function_meanings(workload: &dyn Workload, params: &Params) -> Ma
 
 /// The functions and faults that must occur: those that the workload requires, and those of the
 /// cell.
-fn required_coverage(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
+fn merge_required_coverage(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
     let own = workload
         .get("required")
         .and_then(Value::as_array)

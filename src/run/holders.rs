@@ -15,13 +15,13 @@ const WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// The holders of all locks, shared by the recorder, the driver and the nemesis.
 #[derive(Debug, Clone, Default)]
 pub struct HolderTracker {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<HolderState>>,
     /// The lease of the first grant in nanoseconds; 0 if the client reported none.
     granted_ttl: watch::Sender<Option<u64>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct HolderState {
     locks: BTreeMap<String, Lock>,
     /// Faults that wait for a holder to start a write.
     waiting: Vec<WaitingFault>,
@@ -70,7 +70,7 @@ impl WaitingFault {
     }
 }
 
-impl State {
+impl HolderState {
     /// The request that a reply completes; `None` if the thread has abandoned it for a newer one.
     fn matching_request(&self, thread: usize, reply: &Event) -> Option<&LeaseRequest> {
         self.requests
@@ -236,7 +236,7 @@ impl HolderTracker {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, HolderState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -50,8 +50,8 @@ async fn serve_commands(
     loop {
         tokio::select! {
             biased;
-            () = run.cancelled() => return Ok(()),
-            Some(event) = events.next() => report_event(&event.node, event.kind)?,
+            () = run.until_cancelled() => return Ok(()),
+            Some(event) = events.next() => report_node_event(&event.node, event.kind)?,
             stream = listener.accept() => {
                 let stream = stream.map_err(failure_of("cluster"))?;
                 sessions.push(session::serve(stream, cluster, run.cell.system.secrets()));
@@ -83,7 +83,7 @@ fn print_nodes(run: &RunContext, facts: &SystemFacts) {
     ));
 }
 
-fn report_event(node: &str, event: NodeEventKind) -> Result<(), Abort> {
+fn report_node_event(node: &str, event: NodeEventKind) -> Result<(), Abort> {
     match event {
         NodeEventKind::AgentLost { .. } => {
             return Err(Abort::Failed(

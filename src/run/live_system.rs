@@ -176,7 +176,7 @@ impl LiveSystem {
         Ok(())
     }
 
-    fn fault(&self, id: u64) -> Result<&PlannedFault, String> {
+    fn planned_fault(&self, id: u64) -> Result<&PlannedFault, String> {
         let fault = self.plan.get().and_then(|plan| plan.get(id as usize - 1));
         fault.ok_or_else(|| format!("the plan has no fault {id}"))
     }
@@ -228,7 +228,7 @@ impl LiveSystem {
         Ok(())
     }
 
-    fn render(
+    fn render_hook(
         &self,
         hook: &Hook,
         node: &str,
@@ -248,11 +248,16 @@ impl LiveSystem {
             .version_line(params, &self.executable)
             .ok()??;
         let within = Duration::from_nanos(self.cell.start_within);
-        systems::look::version_in(&self.run(node, script, within).await.ok()?)
+        systems::look::version_in(&self.run_script(node, script, within).await.ok()?)
     }
 
     /// Runs a script on a node, and returns its standard output if it succeeds.
-    async fn run(&self, node: &str, script: String, timeout: Duration) -> Result<String, String> {
+    async fn run_script(
+        &self,
+        node: &str,
+        script: String,
+        timeout: Duration,
+    ) -> Result<String, String> {
         let env = self.cell.system.secrets().env().to_vec();
         let output = self.nodes[node]
             .run(ShellCommand {
@@ -300,13 +305,13 @@ impl Deployment for LiveSystem {
     }
 
     fn script(&self, fault: u64, node: &str) -> Result<Action, String> {
-        let planned = self.fault(fault)?;
+        let planned = self.planned_fault(fault)?;
         let custom = self
             .cell
             .system
             .fault(planned.fault.name())
             .ok_or("the system does not define this fault")?;
-        let render = |hook| self.render(hook, node, None, &planned.params);
+        let render = |hook| self.render_hook(hook, node, None, &planned.params);
         Ok(Action::Script(Script {
             inject: render(&custom.inject)?,
             verify: render(&custom.verify)?,
@@ -317,13 +322,13 @@ impl Deployment for LiveSystem {
     }
 
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String> {
-        let planned = self.fault(fault)?;
+        let planned = self.planned_fault(fault)?;
         let excuse = match planned.fault.damages_data() || planned.effect().excuses_crashes() {
             true => ExpectedKind::Panics,
             false => ExpectedKind::FatalErrors,
         };
         self.expected_errors
-            .set(&self.nodes[node], Some(fault), expected.then_some(excuse))
+            .set_expected(&self.nodes[node], Some(fault), expected.then_some(excuse))
             .await
             .map_err(error_text)
     }
@@ -364,7 +369,7 @@ impl Deployment for LiveSystem {
     }
 
     async fn reconfigure(&self, fault: u64, node: &str) -> Result<(), String> {
-        let changes = &self.fault(fault)?.system_params;
+        let changes = &self.planned_fault(fault)?.system_params;
         let (before, members) = (self.params(node), self.member_names());
         let after = before.merged(changes);
         // Starting a program that is not installed would look like a crash.

@@ -107,7 +107,7 @@ impl NemesisTask {
                         + match event.phase {
                             Phase::Begin => planned
                                 .duration_and_recovery_ns(&planned.faults[event.id as usize - 1]),
-                            Phase::End => planned.recovery_ns(),
+                            Phase::End => planned.post_heal_ns(),
                         };
                     limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
                 }

@@ -95,7 +95,7 @@ impl Application {
         self.log.ensure_no_error()?;
         if let Some(healed_ms) = healed_ms {
             self.log
-                .sleep_until(healed_ms * 1_000_000 + cell.recovery_ns())
+                .sleep_until(healed_ms * 1_000_000 + cell.post_heal_ns())
                 .await;
         }
         let since_ns = self.log.now_ns();
@@ -128,7 +128,7 @@ impl Application {
                     Some(_) => "`run` must exit at the end of its input",
                     None => "without `follow`, an idle source must print `{}` every second",
                 };
-                self.log.fail(format!(
+                self.log.record_error(format!(
                     "a source went silent, so events may be missing: {remedy}"
                 ));
             }

@@ -59,7 +59,7 @@ impl<'a> Recording<'a> {
         let (cluster, exits) = (&testbed.cluster, &testbed.exits);
         let application = tokio::select! {
             started = Application::start(&run.cell, cluster, exits) => started.map_err(failure_of("events"))?,
-            () = run.cancelled() => return Err(Abort::Interrupted),
+            () = run.until_cancelled() => return Err(Abort::Interrupted),
         };
         let clock = Clock::start();
         journal.clock_zero = Some(results::wall_clock());
@@ -96,7 +96,7 @@ impl<'a> Recording<'a> {
             ok: Arc::default(),
         };
         if let Some(log) = &shared.application {
-            log.begin(clock, shared.state.clone(), shared.ok.clone());
+            log.begin_history(clock, shared.state.clone(), shared.ok.clone());
         }
         exits.start_recording(shared.sink.clone(), shared.programs.clone());
         let host_monitor = HostMonitor::start(

@@ -128,7 +128,7 @@ async fn await_recovery(
         settled = settled => {
             settled.map_or_else(|why| Recovery::Failed(why.to_string()), |()| Recovery::Ready)
         }
-        () = run.cancelled() => Recovery::Failed("the run was interrupted".to_owned()),
+        () = run.until_cancelled() => Recovery::Failed("the run was interrupted".to_owned()),
     }
 }
 

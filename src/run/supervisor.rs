@@ -41,27 +41,27 @@ pub struct ServicePolicy {
 pub struct Supervisor(Arc<Mutex<State>>);
 
 /// A node and a service.
-type Key = (String, String);
+type ServiceKey = (String, String);
 /// A process id and when it was started.
 type LatestStart = Option<(i32, Instant)>;
 type KeepsDown = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
 #[derive(Default)]
 struct State {
-    policies: BTreeMap<Key, ServicePolicy>,
+    policies: BTreeMap<ServiceKey, ServicePolicy>,
     /// The latest start of each service. An entry is locked while its service starts.
-    starts: BTreeMap<Key, Arc<tokio::sync::Mutex<LatestStart>>>,
+    starts: BTreeMap<ServiceKey, Arc<tokio::sync::Mutex<LatestStart>>>,
     /// The reason why each service is not yet fully started.
-    pending: BTreeMap<Key, String>,
+    pending: BTreeMap<ServiceKey, String>,
     /// When each service was last started.
-    started: BTreeMap<Key, Instant>,
+    started: BTreeMap<ServiceKey, Instant>,
     expected: ExitLog,
     is_set_up: bool,
     keeps_down: Option<KeepsDown>,
     tasks: JoinSet<()>,
 }
 
-fn key(node: &str, service: &str) -> Key {
+fn key(node: &str, service: &str) -> ServiceKey {
     (node.to_owned(), service.to_owned())
 }
 
@@ -94,7 +94,7 @@ impl Supervisor {
     }
 
     /// Why a service outside the `down` nodes is not fully started, if there is one.
-    pub fn pending_reason(&self, down: &[String]) -> Option<String> {
+    pub fn not_started_reason(&self, down: &[String]) -> Option<String> {
         let state = self.state();
         let ((node, service), why) = state
             .pending
@@ -131,7 +131,7 @@ impl Supervisor {
 
     /// One sentence for each service that may be in a restart loop.
     pub fn restart_loop_notes(&self) -> Vec<String> {
-        let mut counts: BTreeMap<Key, usize> = BTreeMap::new();
+        let mut counts: BTreeMap<ServiceKey, usize> = BTreeMap::new();
         for exit in &self.state().expected.exits {
             *counts.entry(key(&exit.node, &exit.service)).or_default() += 1;
         }
@@ -185,7 +185,7 @@ impl Supervisor {
         true
     }
 
-    async fn restart_after_exit(self, key: Key, node: Node, pid: i32) {
+    async fn restart_after_exit(self, key: ServiceKey, node: Node, pid: i32) {
         let Some((_, started)) = *self.latest_start(&key).await else {
             return;
         };
@@ -208,7 +208,7 @@ impl Supervisor {
 
     async fn start_locked(
         &self,
-        key: &Key,
+        key: &ServiceKey,
         latest: &mut LatestStart,
     ) -> Result<(), cluster::Error> {
         let policy = self.state().policies.get(key).cloned();
@@ -231,7 +231,7 @@ impl Supervisor {
     }
 
     /// Retries `after-start` until it succeeds or the service is started again.
-    async fn run_hook(self, key: Key, policy: ServicePolicy, script: String, pid: i32) {
+    async fn run_hook(self, key: ServiceKey, policy: ServicePolicy, script: String, pid: i32) {
         while !self.state().is_set_up {
             sleep(RETRY_AFTER / 4).await;
         }
@@ -259,12 +259,12 @@ impl Supervisor {
         }
     }
 
-    fn is_kept_down(&self, (node, service): &Key) -> bool {
+    fn is_kept_down(&self, (node, service): &ServiceKey) -> bool {
         let keeps_down = self.state().keeps_down.clone();
         keeps_down.is_some_and(|keeps_down| keeps_down(node, service))
     }
 
-    async fn latest_start(&self, key: &Key) -> tokio::sync::OwnedMutexGuard<LatestStart> {
+    async fn latest_start(&self, key: &ServiceKey) -> tokio::sync::OwnedMutexGuard<LatestStart> {
         let start = self.state().starts.entry(key.clone()).or_default().clone();
         start.lock_owned().await
     }

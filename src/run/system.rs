@@ -56,7 +56,7 @@ pub(super) async fn start(
     let started = deploy::start(cell, layout, cluster, exits, &client, &hello, within);
     let observers = tokio::select! {
         started = started => started.map_err(&failure)?,
-        () = run.cancelled() => return Err(Abort::Interrupted),
+        () = run.until_cancelled() => return Err(Abort::Interrupted),
     };
     let actions: Vec<Action> = actions.iter().filter_map(Action::at_readiness).collect();
     prepare_nodes(run, cluster, &actions)

@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::context::{Context, toml_to_json};
 use super::raw::{RawCell, RawKnown, RawKnowns, RawParams};
-use super::usage::Usage;
+use super::usage::SettingUsage;
 use super::{Cell, Expect};
 
 /// The checkers that run in this scope.
@@ -95,12 +95,12 @@ impl Context<'_> {
         &self,
         raw: &RawCell,
         cell: &mut Cell,
-        usage: &mut Usage,
+        usage: &mut SettingUsage,
     ) -> Result<(), SpecError> {
         self.check_log_patterns(&raw.checker_params)?;
         cell.checker_params = self.checker_params(&raw.checker_params)?;
         if let Some(asserts) = &raw.asserts {
-            cell.asserts = self.checker_names(asserts, cell)?;
+            cell.asserts = self.canonical_checker_names(asserts, cell)?;
             let mut names = cell.asserts.iter();
             let unlimited = names.find_map(|name| Some((name, cell.unset_thresholds(name)?)));
             usage.record(asserts.span(), unlimited.is_none(), || {
@@ -217,7 +217,7 @@ impl Context<'_> {
     }
 
     /// The canonical names of checkers.
-    fn checker_names(
+    fn canonical_checker_names(
         &self,
         names: &Spanned<Vec<String>>,
         cell: &Cell,
@@ -239,7 +239,7 @@ impl Context<'_> {
 }
 
 /// Removes the parameters that none of the cell's checkers reads.
-fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut Usage) {
+fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut SettingUsage) {
     let checked = cell.checkers();
     for name in raw.checker_params.keys() {
         let is_read = checked

@@ -137,7 +137,7 @@ impl Cell {
     }
 
     /// The functions and faults that must occur.
-    pub fn required(&self) -> Vec<String> {
+    pub fn required_coverage(&self) -> Vec<String> {
         self.required.clone().unwrap_or_default()
     }
 

@@ -84,7 +84,7 @@ impl Context<'_> {
     }
 
     /// Reads a duration in nanoseconds, and checks its bounds.
-    pub(super) fn duration(
+    pub(super) fn parse_duration(
         &self,
         text: Option<&Spanned<String>>,
         field: &Param,
@@ -98,7 +98,7 @@ impl Context<'_> {
     }
 
     /// Reads a count, and checks its bounds.
-    pub(super) fn count(
+    pub(super) fn parse_count(
         &self,
         count: Option<&Spanned<u64>>,
         field: &Param,
@@ -121,7 +121,7 @@ impl Context<'_> {
     }
 
     /// Validates a table of parameters against their declarations. An error points to the entry.
-    pub(super) fn params(
+    pub(super) fn resolve_params(
         &self,
         declared: &[Param],
         given: &RawParams,

@@ -27,7 +27,7 @@ impl Cell {
                 let ns = |name| self.workload_params.duration_ns(name);
                 self.set_workload_param("drift", exact_ns(ns("drift").min(ns("ttl") / 4)));
             }
-            if self.needs_contention() {
+            if self.needs_lock_contention() {
                 self.schedule.derives_handovers =
                     is_default("writes-per-hold") && is_default("handovers");
                 if is_default("clients") && self.workload_param("keys").is_some() {
@@ -110,7 +110,7 @@ impl Cell {
     }
 
     /// Whether the cell's properties need clients that compete for a lock.
-    pub(super) fn needs_contention(&self) -> bool {
+    pub(super) fn needs_lock_contention(&self) -> bool {
         let subject = match &self.expect {
             Some(Expect::Invalid(names)) => names,
             Some(Expect::Valid) | None => &self.asserts,

@@ -11,7 +11,7 @@ use super::context::{Context, toml_to_json};
 use super::fault_catalog::unmet_requirement;
 use super::raw::{RawCell, RawFault, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
-use super::usage::Usage;
+use super::usage::SettingUsage;
 use super::{Cell, VAULT, fields};
 use crate::run::clients::CLIENT_SERVICE;
 use crate::run::deploy::service_names;
@@ -22,7 +22,7 @@ impl Context<'_> {
         &self,
         raw: &RawCell,
         cell: &mut Cell,
-        usage: &mut Usage,
+        usage: &mut SettingUsage,
     ) -> Result<(), SpecError> {
         let entries = raw.faults.as_deref().unwrap_or_default();
         let mut written = Vec::new();
@@ -36,7 +36,7 @@ impl Context<'_> {
             planned.system_params = self.resolve_restart_params(entry, &planned, cell)?;
             self.check_fault_support(entry, &planned, cell)?;
             self.check_target_process(entry, &planned, cell)?;
-            for _ in 0..self.count(raw.repeat.as_ref(), &fields::REPEAT)? {
+            for _ in 0..self.parse_count(raw.repeat.as_ref(), &fields::REPEAT)? {
                 cell.faults.push(planned.clone());
                 cell.schedule.faults.push(DerivedTimes {
                     start: raw.at.is_none() && raw.on.is_none(),
@@ -48,7 +48,7 @@ impl Context<'_> {
         }
         self.check_triggers(entries, &written, cell)?;
         cell.schedule.jitter_ns =
-            self.duration(raw.fault_jitter.as_ref(), &fields::FAULT_JITTER)?;
+            self.parse_duration(raw.fault_jitter.as_ref(), &fields::FAULT_JITTER)?;
         if let Some(jitter) = &raw.fault_jitter {
             usage.record(jitter.span(), !entries.is_empty(), || {
                 "`fault-jitter` needs `faults`".to_owned()
@@ -70,7 +70,7 @@ impl Context<'_> {
         }
         cell.spares = cell.spares_needed();
         if let Some(spares) = &raw.spares {
-            let count = self.count(Some(spares), &fields::SPARES)?;
+            let count = self.parse_count(Some(spares), &fields::SPARES)?;
             let unused = || "`spares` needs an `add-member` or `replace-member` fault".to_owned();
             if usage.record(spares.span(), cell.spares > 0, unused) {
                 cell.spares = count;
@@ -239,14 +239,14 @@ impl Context<'_> {
         &self,
         entry: &Spanned<RawFault>,
         cell: &Cell,
-        usage: &mut Usage,
+        usage: &mut SettingUsage,
     ) -> Result<PlannedFault, SpecError> {
         let (raw, roster) = (entry.get_ref(), &cell.roster());
         let fault = self.find_fault(&raw.fault, cell)?;
-        self.params(&nemeses::declared(fault), &raw.params)?;
-        let at_ns = self.duration(raw.at.as_ref(), &fields::AT)?;
+        self.resolve_params(&nemeses::declared(fault), &raw.params)?;
+        let at_ns = self.parse_duration(raw.at.as_ref(), &fields::AT)?;
         if let Some(lasts) = raw.r#for.as_ref().filter(|lasts| lasts.get_ref() != "end") {
-            self.duration(Some(lasts), &fields::FOR)?;
+            self.parse_duration(Some(lasts), &fields::FOR)?;
         }
         // An application's replicas need not talk to each other, so a partition among them may do nothing.
         let is_about_holder = ["freeze", "kill", "restart", "cut"].contains(&fault.name());
@@ -343,10 +343,10 @@ impl Context<'_> {
             cell.random_faults.push(fault.name().to_owned());
         }
         if version.is_some() {
-            cell.schedule.generator = Some(self.count(version.as_ref(), &fields::VERSION)?);
+            cell.schedule.generator = Some(self.parse_count(version.as_ref(), &fields::VERSION)?);
         }
         if rate.is_some() {
-            cell.schedule.rate = Some(self.count(rate.as_ref(), &fields::RATE)? as u64);
+            cell.schedule.rate = Some(self.parse_count(rate.as_ref(), &fields::RATE)? as u64);
         }
         let newer = cell
             .random_faults

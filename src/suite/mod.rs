@@ -44,7 +44,7 @@ pub use origin::Setting;
 pub use policy::Expect;
 use raw::RawSuite;
 pub use schedule::fresh_seed;
-use usage::Usage;
+use usage::SettingUsage;
 
 #[derive(Debug, Default)]
 pub struct Suite {
@@ -123,9 +123,9 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
     let mut suite = Suite {
         name,
         about: std::mem::take(&mut raw.about),
-        jobs: context.count(raw.jobs.as_ref(), &fields::JOBS)?,
-        deadline: context.duration(raw.deadline.as_ref(), &fields::DEADLINE)?,
-        follow_up: context.duration(raw.follow_up.as_ref(), &fields::FOLLOW_UP)?,
+        jobs: context.parse_count(raw.jobs.as_ref(), &fields::JOBS)?,
+        deadline: context.parse_duration(raw.deadline.as_ref(), &fields::DEADLINE)?,
+        follow_up: context.parse_duration(raw.follow_up.as_ref(), &fields::FOLLOW_UP)?,
         without: (raw.without.iter())
             .map(|(begin, why)| (begin.get_ref().clone(), why.clone()))
             .collect(),
@@ -162,7 +162,7 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
         );
         return Err(error.help("move the settings into the included file"));
     }
-    let mut usage = Usage::default();
+    let mut usage = SettingUsage::default();
     let shared_source: Arc<str> = source.into();
     for (cell, span) in cells {
         let origin = Origin {

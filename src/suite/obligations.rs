@@ -37,7 +37,7 @@ impl Cell {
         Obligations {
             workload_ns: self.time_limit,
             faults: faults.collect(),
-            handover: self.needs_contention(),
+            handover: self.needs_lock_contention(),
             election_ns: self.timing().election_timeout_ns,
             optional,
         }
@@ -68,7 +68,7 @@ impl Cell {
         let timing = self.timing();
         let outlasts =
             |ns: Option<u64>| fault.for_ns.unwrap_or(u64::MAX) > ns.unwrap_or(ELECTION_NS);
-        if fault.silences_holder() && self.needs_contention() && outlasts(timing.ttl_ns) {
+        if fault.silences_holder() && self.needs_lock_contention() && outlasts(timing.ttl_ns) {
             return Some(Scenario::Takeover);
         }
         let needs_reads = |name: &String| checkers::needs(name, Situation::IsolatedRead);

@@ -45,9 +45,9 @@ impl Cell {
             );
             put("resource-params", params_table(&self.resource_params));
         }
-        put("nodes", int(self.nodes as u64));
+        put("nodes", toml_int(self.nodes as u64));
         if self.spares_needed() > 0 {
-            put("spares", int(self.spares as u64));
+            put("spares", toml_int(self.spares as u64));
         }
         put("backend", backend::name_of(&self.backend).into());
         if let Backend::Guests(image) = &self.backend {
@@ -60,7 +60,7 @@ impl Cell {
         put("time-limit", exact_ns(self.time_limit).into());
         put("op-timeout", exact_ns(self.op_timeout).into());
         put("settle", exact_ns(self.settle).into());
-        put("seed", int(seed));
+        put("seed", toml_int(seed));
         if !self.asserts_all {
             put("asserts", self.asserts.clone().into());
         }
@@ -75,11 +75,11 @@ impl Cell {
             put("known", Vec::from_iter(known).into());
         }
         if let Some(max) = self.max_harmed {
-            put("max-harmed", int(max as u64));
+            put("max-harmed", toml_int(max as u64));
         }
         let mut coverage = Table::new();
-        coverage.insert("min-ok".to_owned(), int(self.min_ok));
-        coverage.insert("required".to_owned(), self.required().into());
+        coverage.insert("min-ok".to_owned(), toml_int(self.min_ok));
+        coverage.insert("required".to_owned(), self.required_coverage().into());
         put("coverage", coverage.into());
         if !self.checker_params.is_empty() {
             put("checker-params", json_table(&self.checker_params).into());
@@ -170,7 +170,7 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     if let Some(trigger) = &fault.trigger {
         put("on", toml::Value::try_from(&trigger.on).ok());
         put("delay", Some(exact_ns(trigger.delay_ns).into()));
-        put("repeat", Some(int(series.len() as u64)));
+        put("repeat", Some(toml_int(series.len() as u64)));
     }
     table.into()
 }
@@ -197,7 +197,7 @@ fn json_table<'a>(entries: impl IntoIterator<Item = (impl ToString, &'a Value)>)
         .collect()
 }
 
-fn int(number: u64) -> toml::Value {
+fn toml_int(number: u64) -> toml::Value {
     toml::Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 

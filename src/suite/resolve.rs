@@ -15,7 +15,7 @@ use workloads::Workload;
 use super::context::Context;
 use super::raw::RawCell;
 use super::schedule::Schedule;
-use super::usage::Usage;
+use super::usage::SettingUsage;
 use super::{Cell, Suite, VAULT, fields};
 use crate::backend;
 
@@ -88,7 +88,7 @@ impl Context<'_> {
         &self,
         raw: &RawCell,
         vault: Option<workloads::Vault>,
-        usage: &mut Usage,
+        usage: &mut SettingUsage,
     ) -> Result<(Arc<System>, Params), SpecError> {
         const NO_LOCKS: &str = "this workload has no protected resource: it has no locks";
         if let (Some(name), None) = (&raw.resource, vault) {
@@ -137,7 +137,7 @@ impl Context<'_> {
         suite: &Suite,
         raw: &RawCell,
         span: Range<usize>,
-        usage: &mut Usage,
+        usage: &mut SettingUsage,
     ) -> Result<(Cell, Vec<String>), SpecError> {
         let id = self.require_key("id", raw.id.as_ref(), &span)?;
         self.ids
@@ -147,10 +147,10 @@ impl Context<'_> {
         let system =
             self.resolve_system(self.require_key("system", raw.system.as_ref(), &span)?)?;
         let workload = self.resolve_workload(raw, &system)?;
-        let workload_params = self.params(workload.params(), &raw.workload_params)?;
+        let workload_params = self.resolve_params(workload.params(), &raw.workload_params)?;
         let nodes = match (&raw.nodes, system.default_nodes()) {
             (None, Some(declared)) => declared,
-            (given, _) => self.count(given.as_ref(), &fields::NODES)?,
+            (given, _) => self.parse_count(given.as_ref(), &fields::NODES)?,
         };
         let system_params = self.system_params(&system, &raw.system_params)?;
         let misconfigured = |error: SpecError| {
@@ -167,7 +167,7 @@ impl Context<'_> {
                 .map_err(misconfigured)?,
         );
         let max_harmed = raw.max_harmed.as_ref();
-        let max_harmed = max_harmed.map(|max| self.count(Some(max), &fields::MAX_HARMED));
+        let max_harmed = max_harmed.map(|max| self.parse_count(Some(max), &fields::MAX_HARMED));
         let coverage = raw.coverage.clone().unwrap_or_default();
         let declared_min_ok = workload
             .declaration(&workload_params)
@@ -186,10 +186,10 @@ impl Context<'_> {
             resource_params,
             nodes,
             spares: 0,
-            start_within: self.duration(raw.start_within.as_ref(), &fields::START_WITHIN)?,
-            time_limit: self.duration(raw.time_limit.as_ref(), &fields::TIME_LIMIT)?,
-            op_timeout: self.duration(raw.op_timeout.as_ref(), &fields::OP_TIMEOUT)?,
-            settle: self.duration(raw.settle.as_ref(), &fields::SETTLE)?,
+            start_within: self.parse_duration(raw.start_within.as_ref(), &fields::START_WITHIN)?,
+            time_limit: self.parse_duration(raw.time_limit.as_ref(), &fields::TIME_LIMIT)?,
+            op_timeout: self.parse_duration(raw.op_timeout.as_ref(), &fields::OP_TIMEOUT)?,
+            settle: self.parse_duration(raw.settle.as_ref(), &fields::SETTLE)?,
             seed: raw.seed.as_ref().map(|seed| *seed.get_ref()),
             faults: Vec::new(),
             random_faults: Vec::new(),

@@ -100,7 +100,7 @@ impl Cell {
     }
 
     /// How long the workload must go on after a fault is healed, if the time limit is derived.
-    pub fn recovery_ns(&self) -> u64 {
+    pub fn post_heal_ns(&self) -> u64 {
         (5 * SECOND).max(2 * self.timing().election_timeout_ns.unwrap_or(0))
     }
 
@@ -113,7 +113,7 @@ impl Cell {
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
     pub fn duration_and_recovery_ns(&self, fault: &PlannedFault) -> u64 {
-        fault.for_ns.unwrap_or_else(|| self.default_duration_ns()) + self.recovery_ns()
+        fault.for_ns.unwrap_or_else(|| self.default_duration_ns()) + self.post_heal_ns()
     }
 
     pub(super) fn derive_times(&mut self) {

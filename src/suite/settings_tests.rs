@@ -5,12 +5,12 @@ use super::*;
 
 const SECOND: u64 = 1_000_000_000;
 
-fn source(workload: &str, rest: &str) -> String {
+fn suite_text(workload: &str, rest: &str) -> String {
     format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nworkload = '{workload}'\n{rest}")
 }
 
 pub(super) fn cell(workload: &str, rest: &str) -> Cell {
-    let suite = parse("s.toml", &source(workload, rest));
+    let suite = parse("s.toml", &suite_text(workload, rest));
     suite
         .unwrap_or_else(|error| panic!("{error}"))
         .cells
@@ -18,7 +18,7 @@ pub(super) fn cell(workload: &str, rest: &str) -> Cell {
 }
 
 pub(super) fn parse_error(workload: &str, rest: &str) -> SpecError {
-    parse("s.toml", &source(workload, rest)).expect_err(rest)
+    parse("s.toml", &suite_text(workload, rest)).expect_err(rest)
 }
 
 #[test]
@@ -81,8 +81,8 @@ fn a_setting_without_effect_is_refused() {
 #[test]
 fn unused_default_is_an_error_but_only_a_warning_in_a_stored_plan() {
     let unused = "[defaults]\nchecker-params = { slack_ms = 1 }\n";
-    assert!(parse("s.toml", &source("set", unused)).is_err());
-    let stored = parse("run/plan.toml", &source("set", unused)).unwrap();
+    assert!(parse("s.toml", &suite_text("set", unused)).is_err());
+    let stored = parse("run/plan.toml", &suite_text("set", unused)).unwrap();
     assert_eq!(stored.warnings.len(), 1);
     let used = format!("{unused}[[cell]]\nid = 'b'\nsystem = 'conclave'\nworkload = 'lock'");
     assert!(cell("set", &used).checker_params.is_empty());
@@ -108,7 +108,7 @@ fn cell_settings_configure_checkers_resource_and_backend() {
         "coverage = { required = ['add'] }\n[defaults]\ncoverage = { min-ok = 7 }",
     );
     assert_eq!(
-        (joined.min_ok, joined.required()),
+        (joined.min_ok, joined.required_coverage()),
         (7, vec!["add".to_owned()])
     );
     let backend = cell("set", "image = 'mine:1'").backend;

@@ -113,7 +113,7 @@ fn describe_fields(cell: &Cell) -> String {
         checker_params,
         custom_checkers,
     } = cell;
-    let required = cell.required();
+    let required = cell.required_coverage();
     let faults: Vec<RawFault> = faults.iter().map(PlannedFault::to_raw).collect();
     format!(
         "{suite} {id} {} {workload_params:?} {} {system_params:?} {} {resource_params:?} {nodes} \

@@ -44,7 +44,7 @@ impl Context<'_> {
             }
             _ => {}
         }
-        let delay_ns = self.duration(raw.delay.as_ref(), &fields::DELAY)?;
+        let delay_ns = self.parse_duration(raw.delay.as_ref(), &fields::DELAY)?;
         Ok(Some(Trigger {
             on,
             delay_ns,

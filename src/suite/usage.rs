@@ -13,12 +13,12 @@ use super::context::Context;
 
 /// Which settings of a suite file are used, by their position in it.
 #[derive(Default)]
-pub(super) struct Usage {
+pub(super) struct SettingUsage {
     used: BTreeSet<usize>,
     unused: BTreeMap<usize, (Range<usize>, String)>,
 }
 
-impl Usage {
+impl SettingUsage {
     /// Records whether one cell uses a setting, and returns `is_used`.
     pub(super) fn record(
         &mut self,

@@ -127,7 +127,7 @@ impl ClientCommand {
         workload: &dyn Workload,
     ) -> Result<CheckResults, Box<dyn Error>> {
         let refusing = MockServer::start(Behavior::Refuses)?;
-        let hello = self.hello(workload, &refusing);
+        let hello = self.build_hello(workload, &refusing);
         let mut findings = Vec::new();
         for (what, garbage) in [
             ("exits with 0 at the end of input", ""),
@@ -157,9 +157,9 @@ impl ClientCommand {
         findings.push(("a refused connection", failure));
 
         let silent = MockServer::start(Behavior::NeverReplies)?;
-        let client = Arc::new(self.connect(&self.hello(workload, &silent)).await?.0);
+        let client = Arc::new(self.connect(&self.build_hello(workload, &silent)).await?.0);
         let unsent = || {
-            (silent.requests() == 0)
+            (silent.request_count() == 0)
                 .then(|| "nothing was sent to the address in the hello".to_owned())
         };
         let failure = expect_reply_type(&client, 0, &update, allowed_without_response).await;
@@ -175,11 +175,11 @@ impl ClientCommand {
         findings.push(("concurrent operations", failure));
 
         let closing = MockServer::start(Behavior::Disconnects)?;
-        let (client, _) = self.connect(&self.hello(workload, &closing)).await?;
+        let (client, _) = self.connect(&self.build_hello(workload, &closing)).await?;
         let failure = expect_reply_type(&client, 1, &update, allowed_without_response).await;
         findings.push(("a broken connection", failure));
         tokio::time::sleep(SHORT_TIMEOUT).await;
-        let sent = closing.requests();
+        let sent = closing.request_count();
         let failure = (sent > 1).then(|| format!("one operation sent {sent} requests"));
         findings.push(("does not retry", failure));
         findings.push(("prints only protocol messages", client.trouble()));
@@ -191,7 +191,7 @@ impl ClientCommand {
         format!("exec {}", words.join(" "))
     }
 
-    fn hello(&self, workload: &dyn Workload, server: &MockServer) -> Hello {
+    fn build_hello(&self, workload: &dyn Workload, server: &MockServer) -> Hello {
         let addr = server.addr.to_string();
         Hello {
             protocol: PROTOCOL,

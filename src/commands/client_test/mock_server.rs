@@ -52,7 +52,7 @@ impl MockServer {
     }
 
     /// The number of connections that carried a request.
-    pub(super) fn requests(&self) -> usize {
+    pub(super) fn request_count(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 }

@@ -75,7 +75,7 @@ pub async fn wait_until_recovered(
     let mut why = "no leader is known".to_owned();
     let recovered = async {
         let absent = [down, &Layout::new(cell).spares].concat();
-        while let Some(pending) = exits.supervisor().pending_reason(&absent) {
+        while let Some(pending) = exits.supervisor().not_started_reason(&absent) {
             why = pending;
             tokio::time::sleep(POLL).await;
         }

@@ -59,7 +59,7 @@ struct Startup<'a> {
 }
 
 impl Startup<'_> {
-    fn set_pending(&self, what: String) {
+    fn set_wait_reason(&self, what: String) {
         if let Ok(mut pending_reason) = self.pending_reason.lock() {
             *pending_reason = what;
         }
@@ -75,7 +75,7 @@ impl Startup<'_> {
         let servers = layout.template_servers(cluster);
         self.start_services(layout).await?;
         if let Some(node) = cluster.node(VAULT) {
-            self.set_pending(format!("{VAULT} accepts no connections"));
+            self.set_wait_reason(format!("{VAULT} accepts no connections"));
             self.wait_for_port(node, cell.resource.port()).await?;
         }
         let observers = servers.iter().map(async |server| {
@@ -88,12 +88,12 @@ impl Startup<'_> {
                 Err(error) => Err(client_error(node, OBSERVER, error).await),
             }
         });
-        self.set_pending("a client has not completed its handshake".to_owned());
+        self.set_wait_reason("a client has not completed its handshake".to_owned());
         let observers = try_join_all(observers).await?;
         for observer in &observers {
-            wait_ready(cluster, observer, exits, |why| self.set_pending(why)).await?;
+            wait_ready(cluster, observer, exits, |why| self.set_wait_reason(why)).await?;
         }
-        self.set_pending("no node reports a leader".to_owned());
+        self.set_wait_reason("no node reports a leader".to_owned());
         while !has_leader(&observers).await {
             ensure_no_exits(cluster, exits).await?;
             tokio::time::sleep(POLL).await;
@@ -137,8 +137,8 @@ impl Startup<'_> {
         }
         supervisor.mark_setup_done();
         self.start_in_order(&definitions, true).await?;
-        while let Some(why) = supervisor.pending_reason(&[]) {
-            self.set_pending(why);
+        while let Some(why) = supervisor.not_started_reason(&[]) {
+            self.set_wait_reason(why);
             ensure_no_exits(cluster, exits).await?;
             tokio::time::sleep(POLL).await;
         }
@@ -179,7 +179,7 @@ impl Startup<'_> {
                 }
                 let role_ports = system.role_of(name).map(|role| role.ports.clone());
                 for port in role_ports.unwrap_or_else(|| vec![system.port_of(name)]) {
-                    self.set_pending(format!(
+                    self.set_wait_reason(format!(
                     "{name} accepts no connections on port {port}, which `start-order` waits for"
                 ));
                     self.wait_for_port(node, port).await?;
@@ -216,7 +216,7 @@ impl Startup<'_> {
         };
         let script = system.printing_secrets(&definition.hook(&setup.run, None)?);
         let mut secrets = system.secrets().clone();
-        self.set_pending(format!("`setup` on {} has not finished", node.name()));
+        self.set_wait_reason(format!("`setup` on {} has not finished", node.name()));
         loop {
             // An attempt gets the secrets of the previous one. `start-within` limits them all.
             let command = ShellCommand {
@@ -229,7 +229,7 @@ impl Startup<'_> {
             if output.succeeded() {
                 return Ok(system.set_secrets(secrets)?);
             }
-            self.set_pending(secrets.hide(format!("`setup` on {} {output}", node.name())));
+            self.set_wait_reason(secrets.hide(format!("`setup` on {} {output}", node.name())));
             ensure_no_exits(self.cluster, self.exits).await?;
             tokio::time::sleep(RETRY_AFTER).await;
         }

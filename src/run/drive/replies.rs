@@ -49,7 +49,7 @@ impl Driver {
             FromClient::Restarted(link) => {
                 self.handle_client_exit(client, script.as_deref_mut());
                 for index in self.threads_of(client) {
-                    self.fail_unsent(index, script.as_deref_mut());
+                    self.fail_unsent_op(index, script.as_deref_mut());
                 }
                 self.clients[client] = *link;
             }
@@ -84,7 +84,7 @@ impl Driver {
     }
 
     /// Fails an operation that was invoked while its client was down.
-    pub(super) fn fail_unsent(&mut self, index: usize, script: Option<&mut Script>) {
+    pub(super) fn fail_unsent_op(&mut self, index: usize, script: Option<&mut Script>) {
         self.complete_operation(index, Kind::Fail, None, Some("client is dead"), script);
     }
 

@@ -18,11 +18,11 @@ struct FakeClient {
 
 impl FakeClient {
     async fn next_id(&mut self) -> u64 {
-        self.request().await.0
+        self.next_request().await.0
     }
 
     /// The id and function of the next request.
-    async fn request(&mut self) -> (u64, String) {
+    async fn next_request(&mut self) -> (u64, String) {
         loop {
             if let Some(request) = self.waiting.pop_front() {
                 return request;
@@ -56,7 +56,7 @@ impl FakeClient {
     }
 }
 
-fn link(out: mpsc::UnboundedSender<Vec<u8>>) -> ClientLink {
+fn client_link(out: mpsc::UnboundedSender<Vec<u8>>) -> ClientLink {
     let mut transport = Transport::default();
     transport.receive(b"{\"x\":\"hello\",\"client\":\"c\",\"can\":[],\"max_in_flight\":1}\n");
     let Some(Ok(Message::Hello(hello))) = transport.next_message() else {
@@ -71,7 +71,7 @@ fn link(out: mpsc::UnboundedSender<Vec<u8>>) -> ClientLink {
     }
 }
 
-fn pause(verified: bool) -> Event {
+fn pause_event(verified: bool) -> Event {
     let value = serde_json::json!({ "id": 1, "phase": "begin", "target": "c1", "programs": "frozen", "verified": verified });
     Event::new(0, Process::nemesis(), Kind::Info, "freeze", value)
 }
@@ -96,7 +96,7 @@ impl Fixture {
         let driver = Driver::new(Setup {
             clock,
             recorder: Recorder::create(&path, &header, clock).unwrap(),
-            clients: vec![link(out)],
+            clients: vec![client_link(out)],
             incoming,
             external,
             threads: 1,
@@ -150,7 +150,7 @@ async fn drive_against(
     fixture.run(generator, client(&mut fake)).await
 }
 
-fn reads(count: u64) -> impl Generator + Clone + 'static {
+fn read_generator(count: u64) -> impl Generator + Clone + 'static {
     op("read").repeat().limit(count)
 }
 
@@ -169,7 +169,7 @@ const OK: &str = "Ok";
 
 #[tokio::test]
 async fn conforming_client_has_no_protocol_errors() {
-    let (stats, history) = drive_against(reads(3), async |client| {
+    let (stats, history) = drive_against(read_generator(3), async |client| {
         for _ in 0..3 {
             client.reply_to_next().await;
         }
@@ -183,7 +183,7 @@ async fn conforming_client_has_no_protocol_errors() {
 
 #[tokio::test]
 async fn responses_may_be_split_or_batched() {
-    let (stats, history) = drive_against(reads(2), async |client| {
+    let (stats, history) = drive_against(read_generator(2), async |client| {
         let id = client.next_id().await;
         let line = format!("{{\"x\":\"ok\",\"id\":{id},\"value\":1}}\n");
         let (first, second) = line.split_at(7);
@@ -204,7 +204,7 @@ async fn responses_may_be_split_or_batched() {
 
 #[tokio::test]
 async fn duplicate_response_is_a_protocol_error() {
-    let (stats, history) = drive_against(reads(2), async |client| {
+    let (stats, history) = drive_against(read_generator(2), async |client| {
         let id = client.next_id().await;
         client.reply_ok(id).await;
         client.reply_ok(id).await;
@@ -220,7 +220,7 @@ async fn duplicate_response_is_a_protocol_error() {
 
 #[tokio::test]
 async fn response_to_an_unknown_id_is_a_protocol_error() {
-    let (stats, history) = drive_against(reads(1), async |client| {
+    let (stats, history) = drive_against(read_generator(1), async |client| {
         let id = client.next_id().await;
         client.reply_ok(4711).await;
         client.reply_ok(id).await;
@@ -235,7 +235,7 @@ async fn response_to_an_unknown_id_is_a_protocol_error() {
 
 #[tokio::test]
 async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
-    let (stats, history) = drive_against(reads(2), async |client| {
+    let (stats, history) = drive_against(read_generator(2), async |client| {
         client.next_id().await;
         client.send_output("panicked at src/main.rs:3\n").await;
         client.reply_to_next().await;
@@ -259,7 +259,7 @@ async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
 
 #[tokio::test]
 async fn a_late_reply_completes_its_operation() {
-    let (stats, history) = drive_against(reads(2), async |client| {
+    let (stats, history) = drive_against(read_generator(2), async |client| {
         let late = client.next_id().await;
         let id = client.next_id().await;
         client.reply_ok(late).await;
@@ -275,19 +275,19 @@ async fn a_late_reply_completes_its_operation() {
 #[tokio::test]
 async fn an_operation_does_not_time_out_while_its_client_is_paused() {
     let (mut fixture, mut fake) = Fixture::new(1);
-    fixture.driver.record_external(pause(true));
+    fixture.driver.record_external(pause_event(true));
     let client = async {
         let id = fake.next_id().await;
         tokio::time::sleep(Duration::from_nanos(2 * RESPONSE_SLACK)).await;
         fake.reply_ok(id).await;
     };
-    let (stats, _) = fixture.run(reads(1).boxed(), client).await;
+    let (stats, _) = fixture.run(read_generator(1).boxed(), client).await;
     assert_eq!((stats.ok, stats.late), (1, 0));
 }
 
 #[tokio::test]
 async fn client_exit_makes_open_operations_indeterminate_and_fails_later_ones_after_a_delay() {
-    let (stats, history) = drive_against(reads(3), async |client| {
+    let (stats, history) = drive_against(read_generator(3), async |client| {
         client.next_id().await;
         client.close().await;
     })
@@ -316,11 +316,11 @@ async fn cancellation_makes_open_operations_indeterminate_immediately() {
 
 #[tokio::test]
 async fn a_restarted_client_gets_new_ids_and_process_numbers() {
-    let (stats, history) = drive_against(reads(2), async |client| {
+    let (stats, history) = drive_against(read_generator(2), async |client| {
         let old = client.next_id().await;
         let (out, invocations) = mpsc::unbounded_channel();
         client.invocations = invocations;
-        let restarted = FromClient::Restarted(Box::new(link(out)));
+        let restarted = FromClient::Restarted(Box::new(client_link(out)));
         client.output.send((0, restarted)).await.unwrap();
         let id = client.next_id().await;
         assert!(id > old);
@@ -374,20 +374,20 @@ impl Fixture {
 #[tokio::test]
 async fn operation_resumes_from_its_barrier_only_after_a_verified_pause() {
     for (until_ns, event, second) in [
-        (u64::MAX, Some(pause(true)), "after"),
-        (u64::MAX, Some(pause(false)), "read"),
+        (u64::MAX, Some(pause_event(true)), "after"),
+        (u64::MAX, Some(pause_event(false)), "read"),
         (50_000_000, None, "read"),
     ] {
         let (mut fixture, mut fake) = Fixture::new(3_600_000_000_000);
         fixture.set_barrier(until_ns, event);
         let client = async {
             for expected in ["before", second] {
-                let (id, f) = fake.request().await;
+                let (id, f) = fake.next_request().await;
                 assert_eq!(f, expected);
                 fake.reply_ok(id).await;
             }
         };
-        let (stats, history) = fixture.run(reads(1).boxed(), client).await;
+        let (stats, history) = fixture.run(read_generator(1).boxed(), client).await;
         assert_eq!((history.ops().count(), stats.ok), (1, 1));
     }
 }
@@ -401,6 +401,6 @@ async fn operation_that_reaches_its_barrier_after_timing_out_fails() {
             fake.reply_ok(id).await;
         }
     };
-    let (_, history) = fixture.run(reads(2).boxed(), client).await;
+    let (_, history) = fixture.run(read_generator(2).boxed(), client).await;
     assert_eq!(completions(&history), ["Fail: client-blocked", OK]);
 }

@@ -35,7 +35,7 @@ impl LiveSystem {
                 .data_dir()
                 .ok_or("the system declares no `data`")?
         ));
-        self.run(
+        self.run_script(
             name,
             format!("[ ! -d {data} ] || find {data} -mindepth 1 -delete"),
             hooks.timeout,
@@ -170,7 +170,7 @@ impl LiveSystem {
     async fn set_removed(&self, node: &str, removed: bool) -> Result<(), String> {
         self.exits.set_removed(node, removed);
         self.expected_errors
-            .set(
+            .set_expected(
                 &self.nodes[node],
                 None,
                 removed.then_some(ExpectedKind::FatalErrors),
@@ -210,8 +210,8 @@ impl LiveSystem {
         member: Option<&str>,
     ) -> Result<String, String> {
         let member = member.map(|member| deploy::template_server(&self.nodes[member]));
-        let script = self.render(hook, via, member.as_ref(), &Params::default())?;
-        self.run(via, script, self.membership_hooks()?.timeout)
+        let script = self.render_hook(hook, via, member.as_ref(), &Params::default())?;
+        self.run_script(via, script, self.membership_hooks()?.timeout)
             .await
             .map_err(|error| format!("`{name}`: {error}"))
     }

@@ -34,7 +34,7 @@ struct Period {
 
 impl ExpectedErrors {
     /// Starts a period in which these errors are expected in a node's logs, or ends it with `None`.
-    pub async fn set(
+    pub async fn set_expected(
         &self,
         node: &Node,
         cause: Option<u64>,

@@ -60,7 +60,7 @@ impl HolderTiming {
         self.renewals_per_write.into_iter().fold(1, i64::max)
     }
 
-    fn is_write_next(&self) -> bool {
+    fn expects_write_next(&self) -> bool {
         self.renewals >= self.renewals_per_write()
     }
 
@@ -113,7 +113,7 @@ impl PauseTimer {
     /// How much longer to run a holder that has just renewed and will write next; `None` if no
     /// delay remains to be tried.
     fn next_delay_after_renewal(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
-        if !self.timing.is_write_next() || self.entered_ns == self.timing.renewed_ns {
+        if !self.timing.expects_write_next() || self.entered_ns == self.timing.renewed_ns {
             return None;
         }
         let depth_ns = self.depths_ns.pop()?;
@@ -171,12 +171,12 @@ impl ObservedLog {
         if let Some(step) = self.state().aim.next_delay_after_renewal(node, until_ns) {
             return Some(step);
         }
-        if self.state().aim.timing.is_write_next() {
+        if self.state().aim.timing.expects_write_next() {
             self.wait_for_sources(SOURCE_DELAY.1).await;
         }
         self.holder().filter(|holder| holder == node)?;
         let (aim, now_ns) = (&mut self.state().aim, self.now_ns());
-        if aim.timing.is_write_next() {
+        if aim.timing.expects_write_next() {
             aim.placed = Some((node.to_owned(), now_ns));
             return None;
         }
@@ -219,7 +219,7 @@ mod tests {
             ("put", 4010, false),
         ] {
             aim.observe(&op(f, ms));
-            assert_eq!(aim.timing.is_write_next(), is_window, "{f} at {ms}");
+            assert_eq!(aim.timing.expects_write_next(), is_window, "{f} at {ms}");
         }
     }
 }

@@ -147,7 +147,7 @@ mod tests {
 
     const S: u64 = 1_000_000_000;
 
-    fn exit(second: u64, service: &str) -> Event {
+    fn exit_event(second: u64, service: &str) -> Event {
         let mut event = observer_event(EXPECTED_EXIT, "n1", json!({ "service": service }));
         event.time = second * S;
         event
@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn only_an_exit_of_the_holder_service_loses_the_lock() {
-        let after_exit = |service| lost_event_values(&["app"], &mut [exit(1, service)], "put");
+        let after_exit =
+            |service| lost_event_values(&["app"], &mut [exit_event(1, service)], "put");
         assert_eq!(after_exit("app"), [Value::Null]);
         assert!(after_exit("sidecar").is_empty());
     }
@@ -179,12 +180,16 @@ mod tests {
     fn exit_of_a_possible_holder_is_an_uncertain_lock_loss() {
         let both = ["app", "sidecar"];
         let doubt = |until_ns: u64| json!({ "until_ns": until_ns, "service": "sidecar" });
-        let after_sidecar_exit = |f| lost_event_values(&both, &mut [exit(1, "sidecar")], f);
+        let after_sidecar_exit = |f| lost_event_values(&both, &mut [exit_event(1, "sidecar")], f);
         assert_eq!(after_sidecar_exit("release"), [doubt(5 * S)]);
         assert_eq!(after_sidecar_exit("put"), [doubt(u64::MAX)]);
         assert!(after_sidecar_exit("renew").is_empty());
         assert_eq!(
-            lost_event_values(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
+            lost_event_values(
+                &both,
+                &mut [exit_event(1, "sidecar"), exit_event(2, "app")],
+                "put"
+            ),
             [doubt(2 * S - EXIT_DELAY_NS), Value::Null]
         );
     }

@@ -57,7 +57,7 @@ impl FollowedFile {
                 self.log.state().read_until_ns.insert(node, asked_ns);
                 let _ = timeout(2 * POLL, self.log.refresh.notified()).await;
             }
-            let lines = self.complete_lines(generation, &bytes)?;
+            let lines = self.take_complete_lines(generation, &bytes)?;
             if !lines.is_empty() {
                 return Ok(Some(lines.into()));
             }
@@ -73,7 +73,7 @@ impl FollowedFile {
     }
 
     /// Buffers the next bytes of a generation, and returns the lines that they complete.
-    fn complete_lines(&mut self, generation: u64, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    fn take_complete_lines(&mut self, generation: u64, bytes: &[u8]) -> Result<Vec<u8>, String> {
         let mut lines = Vec::new();
         if generation > self.latest_generation && !bytes.is_empty() {
             self.latest_generation = generation;
@@ -115,7 +115,7 @@ impl FollowedFile {
         loop {
             let (generation, bytes) = self.read().await?;
             let is_at_end = generation == self.latest_generation && bytes.len() < FULL_READ_BYTES;
-            lines.extend(self.complete_lines(generation, &bytes)?);
+            lines.extend(self.take_complete_lines(generation, &bytes)?);
             if bytes.is_empty() || is_at_end {
                 break;
             }
@@ -124,7 +124,7 @@ impl FollowedFile {
         if self.partial.values().any(|line| !line.is_empty()) {
             sleep(5 * POLL).await;
             let (generation, bytes) = self.read().await?;
-            lines.extend(self.complete_lines(generation, &bytes)?);
+            lines.extend(self.take_complete_lines(generation, &bytes)?);
             is_growing = !bytes.is_empty();
         }
         if is_growing {

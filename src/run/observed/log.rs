@@ -25,13 +25,13 @@ const ACTIVE_WITHIN: Duration = Duration::from_secs(3);
 pub struct ObservedLog {
     clock: Clock,
     pub(super) sources: usize,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<LogState>>,
     /// Wakes the sources to read their files immediately.
     pub(super) refresh: Arc<Notify>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct LogState {
     /// The nodes that an event's `by` may name.
     pub nodes: Vec<String>,
     /// The operations in order of arrival.
@@ -64,15 +64,15 @@ impl ObservedLog {
             clock: Clock::start(),
             sources,
             refresh: Arc::default(),
-            state: Arc::new(Mutex::new(State {
+            state: Arc::new(Mutex::new(LogState {
                 nodes,
-                ..State::default()
+                ..LogState::default()
             })),
         }
     }
 
     /// Marks the start of the history. From now on grants trigger faults, and successes count in `ok`.
-    pub fn begin(&self, clock: Clock, run: RunState, ok: Arc<AtomicU64>) {
+    pub fn begin_history(&self, clock: Clock, run: RunState, ok: Arc<AtomicU64>) {
         let mut state = self.state();
         state.zero_ns = (clock.instant(0) - self.clock.instant(0)).as_nanos() as i64;
         state.run = Some((run, ok));
@@ -132,7 +132,7 @@ impl ObservedLog {
             .map_or(Ok(()), |error| Err(StageError::Events(error)))
     }
 
-    pub(super) fn fail(&self, error: String) {
+    pub(super) fn record_error(&self, error: String) {
         self.state().error.get_or_insert(error);
     }
 
@@ -162,12 +162,12 @@ impl ObservedLog {
         Ok(())
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, LogState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl LogState {
     fn latest_holder_operation(&self) -> Option<&Operation> {
         self.operations.get(self.claim?)
     }

@@ -48,7 +48,7 @@ impl Source {
         let origin = SourceContext {
             node: node.name().to_owned(),
             has_peers: log.sources > 1,
-            zero_ns: wall_clock_at_zero_ns(&node, log)
+            zero_ns: wall_clock_offset_ns(&node, log)
                 .await
                 .map_err(StageError::node(&node))?,
             earliest_ns: -cell.start_within.cast_signed() - STARTUP_SLACK_NS,
@@ -94,7 +94,7 @@ impl Source {
             let log = deploy::log_tail(&self.node, EVENTS).await;
             self.parser
                 .log
-                .fail(format!("`[events]` on {}: {error}{log}", self.node.name()));
+                .record_error(format!("`[events]` on {}: {error}{log}", self.node.name()));
         }
     }
 
@@ -155,7 +155,7 @@ impl Source {
 
 /// Measures the node's wall clock against the log's clock, using the fastest of several round
 /// trips.
-async fn wall_clock_at_zero_ns(node: &Node, log: &ObservedLog) -> Result<i64, cluster::Error> {
+async fn wall_clock_offset_ns(node: &Node, log: &ObservedLog) -> Result<i64, cluster::Error> {
     let mut best = (i64::MAX, 0);
     for _ in 0..CLOCK_SAMPLES {
         let asked_ns = log.now_ns();
