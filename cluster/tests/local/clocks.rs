@@ -24,8 +24,7 @@ struct LineProcess {
 impl LineProcess {
     async fn new(node: &Node, spec: &ServiceSpec) -> LineProcess {
         let pipe = node.spawn(spec).await.expect("spawned");
-        let rest = Vec::new();
-        let mut process = LineProcess { pipe, rest };
+        let mut process = LineProcess { pipe, rest: vec![] };
         assert_eq!(process.read_line().await, "ready");
         process
     }
@@ -43,12 +42,8 @@ impl LineProcess {
     }
 
     async fn request(&mut self, line: &str) -> String {
-        let line = format!("{line}\n");
-        self.pipe
-            .stdin
-            .write(line)
-            .await
-            .expect("a running process");
+        let written = self.pipe.stdin.write(format!("{line}\n")).await;
+        written.expect("a running process");
         self.read_line().await
     }
 }
@@ -64,11 +59,8 @@ struct Counts {
 
 async fn read_counts(hammer: &mut LineProcess) -> Counts {
     let response = hammer.request("").await;
-    let numbers: Vec<u64> = response
-        .split(' ')
-        .map_while(|word| word.parse().ok())
-        .collect();
-    let [unskewed, forward, back, wrong, signals, ..] = numbers[..] else {
+    let numbers = response.split(' ').map_while(|word| word.parse().ok());
+    let [unskewed, forward, back, wrong, signals, ..] = numbers.collect::<Vec<u64>>()[..] else {
         panic!("{response}");
     };
     assert_eq!(wrong, 0, "{response}");
@@ -99,6 +91,12 @@ async fn counts_after_change(hammer: &mut LineProcess) -> Counts {
     sum
 }
 
+async fn assert_skews(node: &Node, service: &str, offset_ns: i64) -> ClockEvidence {
+    let evidence = node.skew(service, offset_ns).await.expect("skewed");
+    assert_offset(&evidence, offset_ns);
+    evidence
+}
+
 fn assert_offset(evidence: &ClockEvidence, by_ns: i64) {
     assert!(!evidence.processes.is_empty() && evidence.asked_ns <= evidence.at_ns);
     for clock in &evidence.processes {
@@ -108,8 +106,7 @@ fn assert_offset(evidence: &ClockEvidence, by_ns: i64) {
     }
 }
 
-pub(crate) async fn busy_program_reads_the_skewed_time() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn busy_program_reads_the_skewed_time(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     let before = counts_after_change(&mut hammer).await;
@@ -117,14 +114,12 @@ pub(crate) async fn busy_program_reads_the_skewed_time() {
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
 
-    let skewed = n1.skew("hammer", FORWARD_NS).await.expect("skewed");
-    assert_offset(&skewed, FORWARD_NS);
+    let skewed = assert_skews(n1, "hammer", FORWARD_NS).await;
     assert_eq!(skewed.processes[0].threads, 5);
     let forward = counts_after_change(&mut hammer).await;
     assert_eq!((forward.unskewed, forward.back), (0, 0), "{forward:?}");
 
-    let again = n1.skew("hammer", BACK_NS).await.expect("skewed again");
-    assert_offset(&again, BACK_NS);
+    assert_skews(n1, "hammer", BACK_NS).await;
     let back = counts_after_change(&mut hammer).await;
     assert_eq!((back.unskewed, back.forward), (0, 0), "{back:?}");
     assert_offset(&n1.clocks("hammer").await.expect("clock evidence"), BACK_NS);
@@ -135,11 +130,9 @@ pub(crate) async fn busy_program_reads_the_skewed_time() {
     // Restoring is idempotent.
     let clocks = n1.unskew("hammer").await.expect("nothing to do");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
-    env.destroy().await;
 }
 
-pub(crate) async fn busy_program_survives_repeated_skews() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn busy_program_survives_repeated_skews(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     let (mut readings, mut held_ns) = (0, Vec::new());
@@ -160,7 +153,6 @@ pub(crate) async fn busy_program_survives_repeated_skews() {
     );
     let end = counts_after_change(&mut hammer).await;
     assert_eq!((end.forward, end.back), (0, 0), "{end:?}");
-    env.destroy().await;
 }
 
 /// Prints its own wall clock time, that of a forked child, or that of an executed program.
@@ -193,9 +185,7 @@ for line in sys.stdin:
 "#;
 
 fn wall_clock_s() -> i64 {
-    let wall_clock_s =
-        nix::time::clock_gettime(nix::time::ClockId::CLOCK_REALTIME).expect("a clock");
-    wall_clock_s.tv_sec()
+    crate::hammer::clock(libc::CLOCK_REALTIME) / SECOND_NS
 }
 
 /// The clock offset of one of the script's processes, rounded to 20 s to tolerate a busy host.
@@ -205,8 +195,7 @@ async fn ahead_s(python: &mut LineProcess, process: &str) -> i64 {
     (ahead_s + 10).div_euclid(20) * 20
 }
 
-pub(crate) async fn forked_and_executed_children_are_skewed() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn forked_and_executed_children_are_skewed(env: &TestCluster) {
     let n1 = env.node("n1");
     let spec = ServiceSpec {
         argv: ["python3", "-u", "-c", PYTHON].map(str::to_owned).to_vec(),
@@ -215,8 +204,7 @@ pub(crate) async fn forked_and_executed_children_are_skewed() {
     let mut python = LineProcess::new(n1, &spec).await;
     assert_eq!(python.request("execute").await, "executed");
     assert_eq!(ahead_s(&mut python, "other").await, 0);
-    let skewed = n1.skew("python", FORWARD_NS).await.expect("skewed");
-    assert_offset(&skewed, FORWARD_NS);
+    let skewed = assert_skews(n1, "python", FORWARD_NS).await;
     assert_eq!(skewed.processes.len(), 2);
     for process in ["own", "forked", "other"] {
         assert_eq!(ahead_s(&mut python, process).await, 1000, "{process}");
@@ -230,7 +218,7 @@ pub(crate) async fn forked_and_executed_children_are_skewed() {
     let clocks = n1.clocks("python").await.expect("clock evidence");
     assert_offset(&clocks, FORWARD_NS);
     assert!(clocks.late >= 1, "{clocks:?}");
-    assert_offset(&n1.skew("python", BACK_NS).await.expect("skewed"), BACK_NS);
+    assert_skews(n1, "python", BACK_NS).await;
     for process in ["own", "forked", "other"] {
         assert_eq!(ahead_s(&mut python, process).await, -500, "{process}");
     }
@@ -238,20 +226,16 @@ pub(crate) async fn forked_and_executed_children_are_skewed() {
     for process in ["own", "forked", "other"] {
         assert_eq!(ahead_s(&mut python, process).await, 0, "{process}");
     }
-    env.destroy().await;
 }
 
-pub(crate) async fn restarted_service_is_skewed_again() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn restarted_service_is_skewed_again(env: &TestCluster) {
     let n1 = env.node("n1");
     let hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     n1.skew("hammer", FORWARD_NS).await.expect("skewed");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
     drop(hammer);
-    assert_eq!(
-        n1.clocks("hammer").await.expect("clock evidence").processes,
-        []
-    );
+    let clocks = n1.clocks("hammer").await.expect("clock evidence");
+    assert_eq!(clocks.processes, []);
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert_offset(&clocks, FORWARD_NS);
@@ -264,23 +248,14 @@ pub(crate) async fn restarted_service_is_skewed_again() {
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     let seen = counts_after_change(&mut hammer).await;
-    assert_eq!(
-        (seen.forward, seen.back),
-        (0, 0),
-        "the skew outlived its heal"
-    );
-    env.destroy().await;
+    assert_eq!(seen.forward + seen.back, 0, "the skew was not healed");
 }
 
-pub(crate) async fn paused_service_is_skewed_and_stays_paused() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn paused_service_is_skewed_and_stays_paused(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     n1.freeze("hammer").await.expect("frozen");
-    assert_offset(
-        &n1.skew("hammer", FORWARD_NS).await.expect("skewed"),
-        FORWARD_NS,
-    );
+    assert_skews(n1, "hammer", FORWARD_NS).await;
     wait_until("the pause", || async {
         processes(n1, "hammer").await[0].state == 'T'
     })
@@ -288,11 +263,9 @@ pub(crate) async fn paused_service_is_skewed_and_stays_paused() {
     n1.thaw("hammer").await.expect("thawed");
     let seen = counts_after_change(&mut hammer).await;
     assert_eq!((seen.unskewed, seen.back), (0, 0), "{seen:?}");
-    env.destroy().await;
 }
 
-pub(crate) async fn threads_inside_a_patched_prologue_survive() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn threads_inside_a_patched_prologue_survive(env: &TestCluster) {
     let n1 = env.node("n1");
     let response = async |process: &mut LineProcess| -> i64 {
         let ns: i64 = process.read_line().await.parse().expect("nanoseconds");
@@ -300,8 +273,7 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive() {
     };
     // A thread inside the prologue moves to the trampoline, and still returns the true time.
     let mut stopped = LineProcess::new(n1, &program(&["inside", "stopped"])).await;
-    let skewed = n1.skew("inside", FORWARD_NS).await.expect("skewed");
-    assert_offset(&skewed, FORWARD_NS);
+    assert_skews(n1, "inside", FORWARD_NS).await;
     n1.thaw("inside").await.expect("thawed");
     assert_eq!(response(&mut stopped).await, 0);
     n1.kill("inside", libc::SIGKILL).await.expect("killed");
@@ -312,23 +284,14 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive() {
     let mut skewing = Box::pin(n1.skew("inside", FORWARD_NS));
     let early = tokio::time::timeout(Duration::from_millis(200), &mut skewing).await;
     assert!(early.is_err(), "{early:?}");
-    handler
-        .pipe
-        .stdin
-        .write("\n")
-        .await
-        .expect("a running process");
-    assert_offset(
-        &with_timeout("the skew", skewing).await.expect("skewed"),
-        FORWARD_NS,
-    );
+    handler.pipe.stdin.write("\n").await.expect("written");
+    let skewed = with_timeout("the skew", skewing).await.expect("skewed");
+    assert_offset(&skewed, FORWARD_NS);
     assert_eq!(response(&mut handler).await, 0);
     assert_eq!(processes(n1, "inside").await.len(), 2);
-    env.destroy().await;
 }
 
-pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes(env: &TestCluster) {
     let n1 = env.node("n1");
     assert_refused(n1.skew("x", 1).await, RefusalKind::NoSuchService);
     assert_refused(n1.clocks("x").await, RefusalKind::NoSuchService);
@@ -351,5 +314,4 @@ pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes() {
         assert_eq!(clocks.len(), 3);
         assert!(clocks.iter().all(|clock| clock.own), "{clocks:?}");
     }
-    env.destroy().await;
 }

@@ -11,7 +11,6 @@ const THREADS: usize = 4;
 const SECOND_NS: i64 = 1_000_000_000;
 /// The tolerance when comparing clocks on a busy host.
 const NEAR_NS: i64 = 20 * SECOND_NS;
-/// The number of variants of `Kind`.
 const KINDS: usize = 4;
 
 /// The epoch in which readings are counted now.

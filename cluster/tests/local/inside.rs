@@ -51,7 +51,6 @@ pub(crate) fn run(how: &str) {
     }
 }
 
-/// Single-steps the child until it is inside the prologue of `clock_gettime`.
 fn step_into_prologue(child: Pid) {
     // SAFETY: both names are C strings. The vDSO is already mapped, at the same address as in the
     // child.

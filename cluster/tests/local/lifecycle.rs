@@ -24,11 +24,7 @@ const KILLS: u64 = 100;
 /// the arguments of the sandbox and its agents, in the working directory of services, and in their
 /// environment and mounts.
 fn belongs_to_cluster(pid: &str, marker: &str) -> bool {
-    let has = |bytes: Vec<u8>| {
-        bytes
-            .windows(marker.len())
-            .any(|part| part == marker.as_bytes())
-    };
+    let has = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).contains(marker);
     let file = |name: &str| fs::read(format!("/proc/{pid}/{name}")).is_ok_and(has);
     let cwd = fs::read_link(format!("/proc/{pid}/cwd"));
     file("cmdline")
@@ -39,51 +35,27 @@ fn belongs_to_cluster(pid: &str, marker: &str) -> bool {
 
 fn all_processes() -> Vec<String> {
     let entries = fs::read_dir("/proc").expect("/proc");
-    let names = entries
-        .flatten()
-        .map(|entry| entry.file_name().to_string_lossy().into_owned());
-    names
-        .filter(|name| name.bytes().all(|byte| byte.is_ascii_digit()))
-        .collect()
+    let names = entries.flatten().map(|entry| entry.file_name());
+    let pids = names.filter_map(|name| name.to_str()?.parse::<u32>().ok());
+    pids.map(|pid| pid.to_string()).collect()
 }
 
 /// The living processes that belong to a cluster, this one excluded.
 fn cluster_processes(marker: &str) -> Vec<String> {
     let own = std::process::id().to_string();
-    all_processes()
-        .into_iter()
-        .filter(|pid| *pid != own && belongs_to_cluster(pid, marker))
-        .collect()
+    let mut pids = all_processes();
+    pids.retain(|pid| *pid != own && belongs_to_cluster(pid, marker));
+    pids
 }
 
 /// The namespaces of a process, as `net:[4026531840]`.
 fn namespaces(pid: &str) -> BTreeSet<String> {
-    let Ok(entries) = fs::read_dir(format!("/proc/{pid}/ns")) else {
-        return BTreeSet::new();
-    };
-    let links = entries
-        .flatten()
-        .filter_map(|entry| fs::read_link(entry.path()).ok());
-    links
-        .map(|link| link.to_string_lossy().into_owned())
-        .collect()
+    let entries = fs::read_dir(format!("/proc/{pid}/ns"))
+        .into_iter()
+        .flatten();
+    let links = entries.flatten().flat_map(|ns| fs::read_link(ns.path()));
+    links.map(|link| link.display().to_string()).collect()
 }
-
-/// The resources of a cluster that a host-wide scan finds.
-#[derive(Debug, PartialEq, Eq)]
-struct LeakedResources {
-    processes: Vec<String>,
-    namespaces: Vec<String>,
-    interfaces: Vec<String>,
-    mounts: Vec<String>,
-}
-
-const NOTHING: LeakedResources = LeakedResources {
-    processes: Vec::new(),
-    namespaces: Vec::new(),
-    interfaces: Vec::new(),
-    mounts: Vec::new(),
-};
 
 /// Reaps the orphans of killed controllers, because the host's init may be slow to.
 fn reap_orphans() {
@@ -116,26 +88,18 @@ fn find_leaks(
     cluster_namespaces: &BTreeSet<String>,
     processes_then: &BTreeSet<(String, String)>,
     before: &BTreeSet<String>,
-) -> LeakedResources {
+) -> Vec<String> {
     reap_orphans();
     let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
-    let held = all_processes()
-        .iter()
-        .filter(|pid| {
-            process_identity(pid).is_some_and(|process| processes_then.contains(&process))
-        })
-        .flat_map(|pid| namespaces(pid))
-        .collect::<BTreeSet<_>>();
-    LeakedResources {
-        processes: cluster_processes(marker),
-        namespaces: cluster_namespaces.intersection(&held).cloned().collect(),
-        interfaces: interfaces().difference(before).cloned().collect(),
-        mounts: mounts
-            .lines()
-            .filter(|line| line.contains(marker))
-            .map(str::to_owned)
-            .collect(),
-    }
+    let survivors = live_processes();
+    let survivors = survivors.intersection(processes_then);
+    let held = survivors.flat_map(|(pid, _)| namespaces(pid)).collect();
+    let mut leaks = cluster_processes(marker);
+    leaks.extend(cluster_namespaces.intersection(&held).cloned());
+    leaks.extend(interfaces().difference(before).cloned());
+    let mounts = mounts.lines().filter(|line| line.contains(marker));
+    leaks.extend(mounts.map(str::to_owned));
+    leaks
 }
 
 fn interfaces() -> BTreeSet<String> {
@@ -147,10 +111,7 @@ fn interfaces() -> BTreeSet<String> {
 }
 
 fn marker(dir: &Path) -> String {
-    dir.file_name()
-        .expect("a name")
-        .to_string_lossy()
-        .into_owned()
+    dir.file_name().expect("a name").display().to_string()
 }
 
 fn foreign_namespaces(pids: &[String]) -> BTreeSet<String> {
@@ -161,8 +122,7 @@ fn foreign_namespaces(pids: &[String]) -> BTreeSet<String> {
         .collect()
 }
 
-pub(crate) async fn nodes_have_separate_namespaces() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn nodes_have_separate_namespaces(env: &TestCluster) {
     let n2 = env.node("n2");
     let script = "hostname; echo $$; ls -d /proc/[0-9]* | wc -l; cat /proc/net/dev | grep -c :; \
                 grep -c n1 /etc/hosts; cat /proc/sys/net/ipv6/conf/eth0/disable_ipv6";
@@ -176,14 +136,9 @@ pub(crate) async fn nodes_have_separate_namespaces() {
     let output = tail(n2, "look.log", 9).await;
     let output: Vec<&str> = output.lines().collect();
     assert_eq!(output[0], "n2");
-    assert!(
-        output[1].parse::<u32>().expect("a pid") < 20,
-        "its own process ids: {output:?}"
-    );
-    assert!(
-        output[2].parse::<u32>().expect("a number") < 8,
-        "its own processes only: {output:?}"
-    );
+    let number = |line: usize| output[line].parse::<u32>().expect("a number");
+    assert!(number(1) < 20, "its own process ids: {output:?}");
+    assert!(number(2) < 8, "its own processes only: {output:?}");
     assert_eq!(
         output[3..],
         ["2", "1", "1"],
@@ -194,7 +149,6 @@ pub(crate) async fn nodes_have_separate_namespaces() {
     let net = |pid: &String| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let nets: BTreeSet<Option<PathBuf>> = cluster_processes.iter().map(net).collect();
     assert!(nets.len() >= 3, "the sandbox and two nodes: {nets:?}");
-    env.destroy().await;
 }
 
 pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
@@ -217,16 +171,14 @@ pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
         if dropped {
             drop(env);
             wait_until("the exit", || async {
-                find_leaks(&marker, &cluster_namespaces, &processes_then, &before) == NOTHING
+                find_leaks(&marker, &cluster_namespaces, &processes_then, &before).is_empty()
             })
             .await;
         } else {
             let TestCluster { cluster, dir } = env;
             cluster.destroy().await.expect("a clean shutdown");
-            assert_eq!(
-                find_leaks(&marker, &cluster_namespaces, &processes_then, &before),
-                NOTHING
-            );
+            let leaks = find_leaks(&marker, &cluster_namespaces, &processes_then, &before);
+            assert!(leaks.is_empty(), "{leaks:?}");
             assert!(dir.path().join("n1/forever.log").exists(), "files stay");
         }
     }
@@ -245,11 +197,10 @@ pub(crate) fn signal_all(env: &TestCluster, args: &[u8], signal: Signal) {
     }
 }
 
-pub(crate) async fn an_agent_that_dies_is_reported() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn an_agent_that_dies_is_reported(env: &TestCluster) {
     let mut events = env.cluster.events();
     // Nothing inside the node can kill its pid 1, so it is done from outside.
-    signal_all(&env, b"schism\0agent\0n2\0", Signal::SIGKILL);
+    signal_all(env, b"schism\0agent\0n2\0", Signal::SIGKILL);
     let event = next_event(&mut events).await;
     assert_eq!(event.node, "n2");
     assert!(
@@ -265,7 +216,6 @@ pub(crate) async fn an_agent_that_dies_is_reported() {
         .probe_count(0)
         .await
         .expect("a running second node");
-    env.destroy().await;
 }
 
 pub(crate) async fn invalid_sandbox_executable_is_an_error() {
@@ -305,36 +255,26 @@ pub(crate) async fn capability_probes_succeed_or_have_a_remedy() {
 /// The line that the test controller prints when its cluster is up.
 const UP: &str = "up";
 
-/// If the arguments request it, creates a cluster and keeps it busy until killed.
-pub(crate) fn controller() -> bool {
-    let args: Vec<String> = std::env::args().collect();
-    let [_, name, dir] = &args[..] else {
-        return false;
-    };
-    if name != "controller" {
-        return false;
+/// Creates a cluster and keeps it busy until killed.
+pub(crate) async fn run_controller(dir: &str) {
+    let cluster = cluster::create(&spec(3, Path::new(dir)))
+        .await
+        .expect("a cluster");
+    let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
+    let _client = n2
+        .spawn(&shell("client", "exec cat"))
+        .await
+        .expect("spawned");
+    println!("{UP}");
+    loop {
+        start(n1, "service", "sleep 1000 & sleep 1000").await;
+        n1.skew("service", 60_000_000_000).await.expect("skewed");
+        n1.freeze("service").await.expect("frozen");
+        let mut matrix = cluster.network().clear_matrix();
+        matrix.set("n1", "n2", LinkPolicy::CUT).expect("a link");
+        cluster.network().apply(&matrix).await.expect("applied");
+        n1.kill("service", libc::SIGKILL).await.expect("killed");
     }
-    crate::support::run(async {
-        let cluster = cluster::create(&spec(3, Path::new(dir)))
-            .await
-            .expect("a cluster");
-        let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
-        let _client = n2
-            .spawn(&shell("client", "exec cat"))
-            .await
-            .expect("spawned");
-        println!("{UP}");
-        loop {
-            start(n1, "service", "sleep 1000 & sleep 1000").await;
-            n1.skew("service", 60_000_000_000).await.expect("skewed");
-            n1.freeze("service").await.expect("frozen");
-            let mut matrix = cluster.network().clear_matrix();
-            matrix.set("n1", "n2", LinkPolicy::CUT).expect("a link");
-            cluster.network().apply(&matrix).await.expect("applied");
-            n1.kill("service", libc::SIGKILL).await.expect("killed");
-        }
-    });
-    true
 }
 
 fn start_controller(dir: &Path) -> std::process::Child {
@@ -353,7 +293,6 @@ fn start_controller(dir: &Path) -> std::process::Child {
         .expect("a controller")
 }
 
-/// Measures the time from the start of a controller until its cluster is up.
 async fn time_until_up() -> Duration {
     let dir = tempfile::tempdir().expect("a directory");
     let began_ns = monotonic_ns();
@@ -374,10 +313,8 @@ pub(crate) async fn interrupts_do_not_reach_the_sandbox() {
     let mut controller = start_controller(dir.path());
     wait_until("the cluster", || async { is_up(dir.path()) }).await;
     let group = Pid::from_raw(controller.id() as i32);
-    let inside: Vec<String> = cluster_processes(&marker(dir.path()))
-        .into_iter()
-        .filter(|pid| *pid != controller.id().to_string())
-        .collect();
+    let mut inside = cluster_processes(&marker(dir.path()));
+    inside.retain(|pid| *pid != controller.id().to_string());
     assert!(inside.len() >= 5, "{inside:?}");
     for pid in &inside {
         let pid = Pid::from_raw(pid.parse().expect("a pid"));
@@ -421,7 +358,7 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
         let killed_ns = monotonic_ns();
         // An exiting process loses its command line before its namespaces.
         wait_until("the exit", || async {
-            find_leaks(&marker, &cluster_namespaces, &processes_then, &before) == NOTHING
+            find_leaks(&marker, &cluster_namespaces, &processes_then, &before).is_empty()
         })
         .await;
         let took = Duration::from_nanos(monotonic_ns() - killed_ns);

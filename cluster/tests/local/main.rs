@@ -14,47 +14,52 @@ mod vitals;
 
 use std::process::ExitCode;
 
-use support::{Test, run};
+use support::{Test, run, with_cluster};
 
 macro_rules! tests {
-    ($($module:ident::$test:ident,)*) => {
-        &[$((concat!(stringify!($module), "::", stringify!($test)), || run($module::$test())),)*]
+    (@run $test:path) => { run($test()) };
+    (@run $test:path, $nodes:literal) => { run(with_cluster($nodes, $test)) };
+    ($($module:ident::$test:ident $((nodes = $nodes:literal))?,)*) => {
+        &[$((
+            concat!(stringify!($module), "::", stringify!($test)),
+            || tests!(@run $module::$test $(, $nodes)?),
+        ),)*]
     };
 }
 
-/// All tests, in execution order. An unlisted test causes a dead code warning.
+/// All tests in execution order, with their cluster sizes. An unlisted test is reported as dead code.
 const TESTS: &[Test] = tests![
-    services::start_freeze_thaw_kill,
-    services::exits_and_logs_are_reported,
-    services::orphans_belong_to_their_service,
-    services::stop_sends_sigterm_first,
-    services::refusals_have_kinds,
-    services::files_are_uploaded_and_fetched,
-    services::connect_reports_refusal_success_and_timeout,
-    services::streams_are_intact,
-    services::unread_stream_blocks_only_its_producer,
-    clocks::busy_program_reads_the_skewed_time,
-    clocks::busy_program_survives_repeated_skews,
-    clocks::forked_and_executed_children_are_skewed,
-    clocks::restarted_service_is_skewed_again,
-    clocks::paused_service_is_skewed_and_stays_paused,
-    clocks::threads_inside_a_patched_prologue_survive,
-    clocks::skew_is_refused_for_missing_or_unpatchable_processes,
-    network::partitions_affect_only_their_direction,
-    network::multicast_and_broadcast_are_subject_to_each_link,
-    network::matrices_are_swapped_atomically,
-    network::delay_and_jitter_stay_in_bounds_and_in_order,
+    services::start_freeze_thaw_kill(nodes = 1),
+    services::exits_and_logs_are_reported(nodes = 1),
+    services::orphans_belong_to_their_service(nodes = 1),
+    services::stop_sends_sigterm_first(nodes = 1),
+    services::refusals_have_kinds(nodes = 1),
+    services::files_are_uploaded_and_fetched(nodes = 1),
+    services::connect_reports_refusal_success_and_timeout(nodes = 2),
+    services::streams_are_intact(nodes = 1),
+    services::unread_stream_blocks_only_its_producer(nodes = 1),
+    clocks::busy_program_reads_the_skewed_time(nodes = 1),
+    clocks::busy_program_survives_repeated_skews(nodes = 1),
+    clocks::forked_and_executed_children_are_skewed(nodes = 1),
+    clocks::restarted_service_is_skewed_again(nodes = 1),
+    clocks::paused_service_is_skewed_and_stays_paused(nodes = 1),
+    clocks::threads_inside_a_patched_prologue_survive(nodes = 1),
+    clocks::skew_is_refused_for_missing_or_unpatchable_processes(nodes = 1),
+    network::partitions_affect_only_their_direction(nodes = 3),
+    network::multicast_and_broadcast_are_subject_to_each_link(nodes = 3),
+    network::matrices_are_swapped_atomically(nodes = 3),
+    network::delay_and_jitter_stay_in_bounds_and_in_order(nodes = 2),
     network::loss_matches_its_probability_and_is_repeatable,
-    network::partition_drops_frames_in_flight,
-    network::healing_a_delay_releases_frames_in_flight,
-    network::tcp_arrives_intact,
-    network::matrices_of_other_clusters_are_refused,
+    network::partition_drops_frames_in_flight(nodes = 2),
+    network::healing_a_delay_releases_frames_in_flight(nodes = 2),
+    network::tcp_arrives_intact(nodes = 2),
+    network::matrices_of_other_clusters_are_refused(nodes = 2),
     network::measurements_are_plausible,
-    vitals::only_stopped_agents_report_a_gap,
-    vitals::run_queue_delay_is_counted,
-    lifecycle::nodes_have_separate_namespaces,
+    vitals::only_stopped_agents_report_a_gap(nodes = 2),
+    vitals::run_queue_delay_is_counted(nodes = 1),
+    lifecycle::nodes_have_separate_namespaces(nodes = 2),
     lifecycle::nothing_is_left_after_destroy_or_drop,
-    lifecycle::an_agent_that_dies_is_reported,
+    lifecycle::an_agent_that_dies_is_reported(nodes = 2),
     lifecycle::invalid_sandbox_executable_is_an_error,
     lifecycle::capability_probes_succeed_or_have_a_remedy,
     lifecycle::interrupts_do_not_reach_the_sandbox,
@@ -65,7 +70,7 @@ fn main() -> ExitCode {
     if let Some(code) = cluster::dispatch() {
         return code;
     }
-    if programs::dispatch() || lifecycle::controller() {
+    if programs::dispatch() {
         return ExitCode::SUCCESS;
     }
     support::main(TESTS)

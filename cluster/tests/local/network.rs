@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster::clock::monotonic_ns;
 use cluster::{LinkPolicy, Pipe};
 
-use crate::support::{TestCluster, program, wait_for_exit, wait_until};
+use crate::support::{TestCluster, program, read_to_end, wait_for_exit, wait_until};
 
 /// Sends probes over a link and returns how many arrived. It waits until the switch has processed
 /// all of them and the agent has counted those that passed.
@@ -37,15 +37,12 @@ impl TestCluster {
 
     /// Applies a matrix that impairs only these links.
     pub(crate) async fn apply(&self, links: &[(&str, &str, LinkPolicy)]) -> cluster::Applied {
-        let mut matrix = self.cluster.network().clear_matrix();
+        let network = self.cluster.network();
+        let mut matrix = network.clear_matrix();
         for (from, to, policy) in links {
             matrix.set(from, to, *policy).expect("a link");
         }
-        self.cluster
-            .network()
-            .apply(&matrix)
-            .await
-            .expect("applied")
+        network.apply(&matrix).await.expect("applied")
     }
 
     /// Waits until the switch has read the frames that were sent, and delays them.
@@ -69,8 +66,7 @@ impl TestCluster {
     }
 }
 
-pub(crate) async fn partitions_affect_only_their_direction() {
-    let env = TestCluster::new(3).await;
+pub(crate) async fn partitions_affect_only_their_direction(env: &TestCluster) {
     env.assert_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
         .await;
     let first = env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
@@ -83,23 +79,18 @@ pub(crate) async fn partitions_affect_only_their_direction() {
     let healed = env.apply(&[]).await;
     env.assert_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
         .await;
-    assert_eq!(
-        (first.generation, second.generation, healed.generation),
-        (1, 2, 3)
-    );
+    let generations = [first, second, healed].map(|applied| applied.generation);
+    assert_eq!(generations, [1, 2, 3]);
     assert!(first.at_ns < second.at_ns && second.at_ns < healed.at_ns);
 
     let counters = env.counters().await;
     let at = |from, to| {
-        (
-            counters.at(from, to).delivered,
-            counters.at(from, to).dropped,
-        )
+        let link = counters.at(from, to);
+        (link.delivered, link.dropped)
     };
     assert_eq!((at(0, 1), at(1, 0)), ((30, 10), (40, 0)));
     assert_eq!((at(0, 2), at(2, 0)), ((30, 10), (30, 10)));
     assert_eq!(counters.overruns, [0, 0, 0]);
-    env.destroy().await;
 }
 
 async fn read_line(pipe: &mut Pipe) -> String {
@@ -119,26 +110,18 @@ async fn spawn_ready(env: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
 }
 
 /// Closes a program's input and parses the count that it prints.
-async fn finish_and_read_count(mut pipe: Pipe) -> u64 {
+async fn finish_and_read_count(pipe: Pipe) -> u64 {
     drop(pipe.stdin);
-    let mut output = Vec::new();
-    while let Some(chunk) = pipe.stdout.read().await {
-        output.extend_from_slice(&chunk);
-    }
-    String::from_utf8(output)
-        .expect("text")
-        .trim()
-        .parse()
-        .expect("a number")
+    let output = read_to_end(pipe.stdout).await;
+    output.trim().parse().expect("a number")
 }
 
-pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link() {
-    let env = TestCluster::new(3).await;
+pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link(env: &TestCluster) {
     env.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
-    let reached = spawn_ready(&env, "n2", &["count"]).await;
-    let cut_off = spawn_ready(&env, "n3", &["count"]).await;
+    let reached = spawn_ready(env, "n2", &["count"]).await;
+    let cut_off = spawn_ready(env, "n3", &["count"]).await;
     // Every host is a member of this group.
-    let sender = spawn_ready(&env, "n1", &["blast", "224.0.0.1"]).await;
+    let sender = spawn_ready(env, "n1", &["blast", "224.0.0.1"]).await;
     let network = env.cluster.network();
     wait_until("multicast on both links", || async {
         let traffic = network.traffic().await.expect("counts").expect("a switch");
@@ -157,15 +140,10 @@ pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link() {
         counters.at(1, 0).delivered > 0 && counters.at(1, 2).delivered > 0
     })
     .await;
-    env.destroy().await;
 }
 
-pub(crate) async fn matrices_are_swapped_atomically() {
-    let env = TestCluster::new(3).await;
-    let (n2, n3) = (
-        env.node("n2").addr().to_string(),
-        env.node("n3").addr().to_string(),
-    );
+pub(crate) async fn matrices_are_swapped_atomically(env: &TestCluster) {
+    let [n2, n3] = ["n2", "n3"].map(|name| env.node(name).addr().to_string());
     let cut = LinkPolicy::CUT;
     // Both matrices partition n1 > n3; the other listed links change with every swap.
     let isolated = [
@@ -176,9 +154,9 @@ pub(crate) async fn matrices_are_swapped_atomically() {
     ];
     let partial = [("n1", "n3", cut), ("n2", "n1", cut)];
     env.apply(&isolated).await;
-    let leaked = spawn_ready(&env, "n3", &["count"]).await;
-    let passed = spawn_ready(&env, "n2", &["count"]).await;
-    let into_cut = spawn_ready(&env, "n1", &["blast", &n3]).await;
+    let leaked = spawn_ready(env, "n3", &["count"]).await;
+    let passed = spawn_ready(env, "n2", &["count"]).await;
+    let into_cut = spawn_ready(env, "n1", &["blast", &n3]).await;
     let mut other = program(&["blast", &n2]);
     other.name = "other".to_owned();
     let mut into_flapping = env.node("n1").spawn(&other).await.expect("spawned");
@@ -190,21 +168,13 @@ pub(crate) async fn matrices_are_swapped_atomically() {
         env.apply(&partial).await;
         swaps += 2;
     }
-    let (sent, flapped) = (
-        finish_and_read_count(into_cut).await,
-        finish_and_read_count(into_flapping).await,
-    );
-    assert!(
-        sent > 1000 && flapped > 1000,
-        "{sent} and {flapped} datagrams are too few"
-    );
-    let (leaked, passed) = (
-        finish_and_read_count(leaked).await,
-        finish_and_read_count(passed).await,
-    );
+    let sent = finish_and_read_count(into_cut).await;
+    let flapped = finish_and_read_count(into_flapping).await;
+    assert!(sent.min(flapped) > 1000, "too few: {sent} and {flapped}");
+    let leaked = finish_and_read_count(leaked).await;
+    let passed = finish_and_read_count(passed).await;
     assert_eq!(leaked, 0, "of {sent}");
     assert!(passed > 0 && passed < flapped, "{passed} of {flapped}");
-    env.destroy().await;
 }
 
 /// Round trips as `(number, microseconds)`, in order of arrival.
@@ -215,22 +185,19 @@ async fn measure_round_trips(env: &TestCluster, count: u64, gap_ms: u64) -> Vec<
     let round_trips = read_line(&mut pipe).await;
     assert!(pipe.stdout.read().await.is_none());
     wait_for_exit(env.node("n1"), &spec.name).await;
+    let parse = |text: &str| text.parse().expect("a number");
     let pair = |word: &str| {
         let (number, rtt_us) = word.split_once(':').expect("a pair");
-        (
-            number.parse().expect("a number"),
-            rtt_us.parse().expect("a number"),
-        )
+        (parse(number), parse(rtt_us))
     };
     round_trips.split_ascii_whitespace().map(pair).collect()
 }
 
-pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
-    let env = TestCluster::new(2).await;
-    let _echo = spawn_ready(&env, "n2", &["echo"]).await;
+pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order(env: &TestCluster) {
+    let _echo = spawn_ready(env, "n2", &["echo"]).await;
     let delay = delayed(Duration::from_millis(30));
     env.apply(&[("n1", "n2", delay), ("n2", "n1", delay)]).await;
-    let round_trips = measure_round_trips(&env, 30, 20).await;
+    let round_trips = measure_round_trips(env, 30, 20).await;
     assert_eq!(round_trips.len(), 30);
     let (least, _) = rtt_range_us(&round_trips);
     assert!((60_000..75_000).contains(&least), "{round_trips:?}");
@@ -241,7 +208,7 @@ pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
         ..delay
     };
     env.apply(&[("n1", "n2", jitter)]).await;
-    let round_trips = measure_round_trips(&env, 200, 0).await;
+    let round_trips = measure_round_trips(env, 200, 0).await;
     assert_eq!(round_trips.len(), 200);
     assert!(
         round_trips.is_sorted_by_key(|&(number, _)| number),
@@ -256,7 +223,6 @@ pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
         most >= 45_000,
         "200 draws of up to 50 ms have a maximum above 45, not {most} us"
     );
-    env.destroy().await;
 }
 
 pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
@@ -280,8 +246,7 @@ pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
     assert_eq!(lost[0], lost[1], "the same seed must lose the same frames");
 }
 
-pub(crate) async fn partition_drops_frames_in_flight() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn partition_drops_frames_in_flight(env: &TestCluster) {
     let delay = Duration::from_secs(1);
     let slow = delayed(delay);
     env.apply(&[("n1", "n2", slow)]).await;
@@ -300,12 +265,9 @@ pub(crate) async fn partition_drops_frames_in_flight() {
         "dropped after {took:?}, before they were due"
     );
     assert_eq!(n2.probe_count(1).await.expect("a count"), 0);
-
-    env.destroy().await;
 }
 
-pub(crate) async fn healing_a_delay_releases_frames_in_flight() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn healing_a_delay_releases_frames_in_flight(env: &TestCluster) {
     let slow = delayed(Duration::from_secs(600));
     env.apply(&[("n1", "n2", slow)]).await;
     let (n1, n2) = (env.node("n1"), env.node("n2"));
@@ -313,16 +275,9 @@ pub(crate) async fn healing_a_delay_releases_frames_in_flight() {
     env.wait_until_delayed(1).await;
     env.apply(&[]).await;
     n1.send_probe(n2.addr(), 3, 1).await.expect("sent");
-    wait_until("the second probe", || async {
-        n2.probe_count(3).await.expect("a count") == 1
-    })
-    .await;
-    assert_eq!(
-        n2.probe_count(2).await.expect("a count"),
-        1,
-        "order was lost"
-    );
-    env.destroy().await;
+    let count = async |nonce| n2.probe_count(nonce).await.expect("a count");
+    wait_until("the second probe", || async { count(3).await == 1 }).await;
+    assert_eq!(count(2).await, 1, "order was lost");
 }
 
 async fn assert_tcp_transfer(env: &TestCluster, bytes: usize) {
@@ -338,9 +293,8 @@ async fn assert_tcp_transfer(env: &TestCluster, bytes: usize) {
     }
 }
 
-pub(crate) async fn tcp_arrives_intact() {
-    let env = TestCluster::new(2).await;
-    assert_tcp_transfer(&env, 100 << 20).await;
+pub(crate) async fn tcp_arrives_intact(env: &TestCluster) {
+    assert_tcp_transfer(env, 100 << 20).await;
     let counters = env.counters().await;
     let there = counters.at(0, 1);
     assert!(there.bytes > 100 << 20);
@@ -359,24 +313,20 @@ pub(crate) async fn tcp_arrives_intact() {
     env.apply(&[("n1", "n2", rough), ("n2", "n1", rough)]).await;
     // A megabyte is only a few offloaded frames, so it may take several transfers to lose one.
     loop {
-        assert_tcp_transfer(&env, 1 << 20).await;
-        let counters = env.counters().await;
-        if counters.at(0, 1).dropped > 0 {
+        assert_tcp_transfer(env, 1 << 20).await;
+        if env.counters().await.at(0, 1).dropped > 0 {
             break;
         }
     }
-    env.destroy().await;
 }
 
-pub(crate) async fn matrices_of_other_clusters_are_refused() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn matrices_of_other_clusters_are_refused(env: &TestCluster) {
     let other = cluster::LinkMatrix::clear(&["n1".to_owned(), "n9".to_owned()]);
     let refused = env.cluster.network().apply(&other).await;
     assert!(
         matches!(refused, Err(cluster::Error::ForeignMatrix)),
         "{refused:?}"
     );
-    env.destroy().await;
 }
 
 pub(crate) async fn measurements_are_plausible() {
@@ -406,10 +356,8 @@ pub(crate) async fn measurements_are_plausible() {
         (report.accuracy.loss_measured - 0.1).abs() < 0.04,
         "{report}"
     );
-    assert!(
-        report.relay.bulk_mb_s > 1.0 && report.relay.lines_s > 1000.0,
-        "{report}"
-    );
+    assert!(report.relay.bulk_mb_s > 1.0, "{report}");
+    assert!(report.relay.lines_s > 1000.0, "{report}");
     assert!(report.to_string().lines().count() > 10);
 }
 
@@ -420,7 +368,6 @@ fn delayed(delay: Duration) -> LinkPolicy {
     }
 }
 
-/// The shortest and the longest round-trip time.
 fn rtt_range_us(round_trips: &[(u64, u64)]) -> (u64, u64) {
     let times = || round_trips.iter().map(|&(_, rtt_us)| rtt_us);
     times().min().zip(times().max()).expect("round trips")

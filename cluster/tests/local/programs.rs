@@ -16,25 +16,21 @@ pub(crate) const PORT: u16 = 4000;
 pub(crate) fn dispatch() -> bool {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let number = |arg: &str| arg.parse::<u64>().expect("a number");
     match args[..] {
         ["bench", dir] => crate::support::run(bench(dir)),
+        ["controller", dir] => crate::support::run(crate::lifecycle::run_controller(dir)),
         ["accept"] => accept_connections(),
         ["blast", to] => flood_datagrams(to),
         ["count"] => count(),
         ["echo"] => echo(),
-        ["ping", to, count, gap_ms] => {
-            ping(
-                to,
-                count.parse().expect("a count"),
-                gap_ms.parse().expect("a gap"),
-            );
-        }
-        ["send", to, bytes] => send(to, bytes.parse().expect("a size")),
+        ["ping", to, count, gap_ms] => ping(to, number(count), number(gap_ms)),
+        ["send", to, bytes] => send(to, number(bytes) as usize),
         ["receive"] => receive(),
         ["hammer"] => crate::hammer::run(),
         ["inside", how] => crate::inside::run(how),
         ["tamper"] => crate::hammer::tamper_with_vdso(),
-        ["lines", count] => lines(count.parse().expect("a count")),
+        ["lines", count] => lines(number(count)),
         _ => return false,
     }
     true
@@ -91,7 +87,6 @@ fn count() {
     println!("{}", received.load(Ordering::SeqCst));
 }
 
-/// Sends every datagram back.
 fn echo() {
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).expect("a socket");
     println!("ready");
@@ -110,10 +105,7 @@ fn ping(to: &str, count: u64, gap_ms: u64) {
     let sender = socket.try_clone().expect("a socket");
     std::thread::spawn(move || {
         for number in 0..count {
-            let ping = [
-                number.to_le_bytes(),
-                cluster::clock::monotonic_ns().to_le_bytes(),
-            ];
+            let ping = [number, cluster::clock::monotonic_ns()].map(u64::to_le_bytes);
             sender.send(ping.as_flattened()).expect("sent");
             if gap_ms > 0 {
                 #[expect(clippy::disallowed_methods, reason = "the pause is the point")]

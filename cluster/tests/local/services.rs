@@ -8,25 +8,20 @@ use cluster::{
 };
 
 use crate::support::{
-    TestCluster, assert_refused, next_event, processes, program, shell, start, tail, wait_for_exit,
-    wait_for_log, wait_until, with_timeout,
+    TestCluster, assert_refused, next_event, processes, program, read_to_end, shell, start, tail,
+    wait_for_exit, wait_for_log, wait_until, with_timeout,
 };
 
 /// A service that grows a file as fast as it can, and a child that does the same to another.
 const BUSY: &str = "(while :; do echo x >> child; done) & while :; do echo x >> parent; done";
 
-fn file_len(env: &TestCluster, file: &str) -> u64 {
-    std::fs::metadata(env.dir.path().join("n1").join(file)).map_or(0, |meta| meta.len())
-}
-
-pub(crate) async fn start_freeze_thaw_kill() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn start_freeze_thaw_kill(env: &TestCluster) {
     let n1 = env.node("n1");
     let pid = start(n1, "busy", BUSY).await;
-    wait_until("progress", || async {
-        file_len(&env, "child") > 0 && file_len(&env, "parent") > 0
-    })
-    .await;
+    let len = |file| std::fs::metadata(n1.dir().join(file)).map_or(0, |meta| meta.len());
+    let lengths = || [len("parent"), len("child")];
+    let have_grown = |[parent, child]: [u64; 2]| len("parent") > parent && len("child") > child;
+    wait_until("progress", || async { have_grown([0, 0]) }).await;
 
     let frozen = n1.freeze("busy").await.expect("frozen");
     assert_eq!(frozen.method, FreezeMethod::Sigstop);
@@ -37,23 +32,16 @@ pub(crate) async fn start_freeze_thaw_kill() {
         frozen.processes.iter().all(|process| process.state == 'T'),
         "{frozen:?}"
     );
-    let before = (file_len(&env, "parent"), file_len(&env, "child"));
+    let before = lengths();
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(
-        before,
-        (file_len(&env, "parent"), file_len(&env, "child")),
-        "it ran while frozen"
-    );
+    assert_eq!(before, lengths(), "it ran while frozen");
 
     let thawed = n1.thaw("busy").await.expect("thawed");
     assert!(
         thawed.processes.iter().all(|process| process.state != 'T'),
         "{thawed:?}"
     );
-    wait_until("progress", || async {
-        file_len(&env, "child") > before.1 && file_len(&env, "parent") > before.0
-    })
-    .await;
+    wait_until("progress", || async { have_grown(before) }).await;
 
     // SIGKILL must also work on paused processes.
     n1.freeze("busy").await.expect("frozen again");
@@ -70,11 +58,9 @@ pub(crate) async fn start_freeze_thaw_kill() {
         !killed.processes.contains(&listed[0]),
         "the old process still runs"
     );
-    env.destroy().await;
 }
 
-pub(crate) async fn exits_and_logs_are_reported() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn exits_and_logs_are_reported(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut events = env.cluster.events();
     start(n1, "seven", "echo to stdout; echo to stderr >&2; exit 7").await;
@@ -98,11 +84,9 @@ pub(crate) async fn exits_and_logs_are_reported() {
         format!("it was told\nn1\n{dir}")
     );
     assert_eq!(tail(n1, "seven.log", 10).await.lines().count(), 5);
-    env.destroy().await;
 }
 
-pub(crate) async fn orphans_belong_to_their_service() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn orphans_belong_to_their_service(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut events = env.cluster.events();
     // The grandchild leaves its session, its environment and its parents behind.
@@ -119,18 +103,12 @@ pub(crate) async fn orphans_belong_to_their_service() {
     let frozen = n1.freeze("daemon").await.expect("frozen");
     assert_eq!(frozen.processes.len(), 1);
     assert!(n1.kill("daemon", libc::SIGKILL).await.expect("killed").gone);
-    let gone = next_event(&mut events).await;
-    assert_eq!(
-        gone.kind,
-        NodeEventKind::ServiceGone {
-            service: "daemon".to_owned()
-        }
-    );
-    env.destroy().await;
+    let service = "daemon".to_owned();
+    let event = next_event(&mut events).await;
+    assert_eq!(event.kind, NodeEventKind::ServiceGone { service });
 }
 
-pub(crate) async fn stop_sends_sigterm_first() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn stop_sends_sigterm_first(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut events = env.cluster.events();
     let polite = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.01; done";
@@ -141,11 +119,9 @@ pub(crate) async fn stop_sends_sigterm_first() {
     assert!(n1.stop("polite").await.expect("stopped").gone);
     assert_exit(&mut events, "polite", Exit::Code(3)).await;
     assert!(tail(n1, "polite.log", 1).await.contains("bye"));
-    env.destroy().await;
 }
 
-pub(crate) async fn refusals_have_kinds() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn refusals_have_kinds(env: &TestCluster) {
     let n1 = env.node("n1");
     let missing = ServiceSpec {
         argv: vec!["/no/such/program".to_owned()],
@@ -164,11 +140,9 @@ pub(crate) async fn refusals_have_kinds() {
     assert_refused(n1.freeze("x").await, RefusalKind::NotRunning);
     assert_refused(n1.kill("x", 9).await, RefusalKind::NotRunning);
     assert_refused(n1.kill("x", 4000).await, RefusalKind::BadRequest);
-    env.destroy().await;
 }
 
-pub(crate) async fn files_are_uploaded_and_fetched() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn files_are_uploaded_and_fetched(env: &TestCluster) {
     let n1 = env.node("n1");
     let bytes: Vec<u8> = (0..3_000_000_u32).map(|at| (at * 31 % 251) as u8).collect();
     n1.put_file("bin/data", bytes.clone(), 0o644)
@@ -194,11 +168,9 @@ pub(crate) async fn files_are_uploaded_and_fetched() {
     wait_for_log(n1, "run.log", "ran").await;
     let content = std::fs::read(n1.dir().join("bin/data")).expect("the same file");
     assert_eq!(content, bytes, "it is where the controller sees it");
-    env.destroy().await;
 }
 
-pub(crate) async fn connect_reports_refusal_success_and_timeout() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn connect_reports_refusal_success_and_timeout(env: &TestCluster) {
     let (n1, n2) = (env.node("n1"), env.node("n2"));
     let port = SocketAddr::new(n2.addr(), 80);
     let timeout = Duration::from_secs(5);
@@ -211,33 +183,22 @@ pub(crate) async fn connect_reports_refusal_success_and_timeout() {
     env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
     let timeout = Duration::from_millis(50);
     assert_refused(n1.connect(port, timeout).await, RefusalKind::Timeout);
-    env.destroy().await;
 }
 
-pub(crate) async fn streams_are_intact() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn streams_are_intact(env: &TestCluster) {
     let n1 = env.node("n1");
-    let Pipe {
-        stdin, mut stdout, ..
-    } = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
+    let mut cat = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
     let total = 64 << 20;
     let writer = tokio::spawn(async move {
         for piece in 0..total / 4096 {
-            stdin
-                .write(vec![(piece % 251) as u8; 4096])
-                .await
-                .expect("written");
+            let bytes = vec![(piece % 251) as u8; 4096];
+            cat.stdin.write(bytes).await.expect("written");
         }
     });
     let mut at = 0_usize;
-    while let Some(chunk) = stdout.read().await {
-        for (offset, &byte) in chunk.iter().enumerate().step_by(509) {
-            assert_eq!(
-                byte,
-                ((at + offset) / 4096 % 251) as u8,
-                "at {}",
-                at + offset
-            );
+    while let Some(chunk) = cat.stdout.read().await {
+        for (offset, &byte) in (at..).zip(chunk.iter()).step_by(509) {
+            assert_eq!(byte, (offset / 4096 % 251) as u8, "at {offset}");
         }
         at += chunk.len();
     }
@@ -247,29 +208,19 @@ pub(crate) async fn streams_are_intact() {
     // Many short lines in both directions, as in the client protocol.
     let count = 100_000;
     let spec = program(&["lines", &count.to_string()]);
-    let Pipe {
-        stdin, mut stdout, ..
-    } = n1.spawn(&spec).await.expect("spawned");
+    let Pipe { stdin, stdout, .. } = n1.spawn(&spec).await.expect("spawned");
     tokio::spawn(async move {
         for number in 0..count {
-            stdin
-                .write(format!("{{\"x\":\"invoke\",\"id\":{number}}}\n"))
-                .await
-                .expect("written");
+            let line = format!("{{\"x\":\"invoke\",\"id\":{number}}}\n");
+            stdin.write(line).await.expect("written");
         }
     });
-    let mut output = Vec::new();
-    while let Some(chunk) = stdout.read().await {
-        output.extend_from_slice(&chunk);
-    }
-    let output = String::from_utf8(output).expect("text");
+    let output = read_to_end(stdout).await;
     assert_eq!(output.lines().count(), count + 1);
     assert_eq!(output.lines().last(), Some("100000"));
-    env.destroy().await;
 }
 
-pub(crate) async fn unread_stream_blocks_only_its_producer() {
-    let env = TestCluster::new(1).await;
+pub(crate) async fn unread_stream_blocks_only_its_producer(env: &TestCluster) {
     let n1 = env.node("n1");
     let flood = shell("flood", "exec cat /dev/zero");
     let mut unread = n1.spawn(&flood).await.expect("spawned");
@@ -281,23 +232,16 @@ pub(crate) async fn unread_stream_blocks_only_its_producer() {
     n1.thaw("flood").await.expect("thawed");
     let mut cat = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
     cat.stdin.write("through\n").await.expect("written");
-    assert_eq!(
-        with_timeout("the line", cat.stdout.read())
-            .await
-            .expect("a line"),
-        "through\n"
-    );
+    let line = with_timeout("the line", cat.stdout.read()).await;
+    assert_eq!(line.expect("a line"), "through\n");
     // The stream resumes when it is read, and dropping the reader unblocks the process.
     let mut bytes = 0;
     while bytes < 32 << 20 {
-        bytes += with_timeout("more", unread.stdout.read())
-            .await
-            .expect("more")
-            .len();
+        let chunk = with_timeout("a chunk", unread.stdout.read()).await;
+        bytes += chunk.expect("a chunk").len();
     }
     drop(unread);
     assert!(n1.kill("flood", libc::SIGKILL).await.expect("killed").gone);
-    env.destroy().await;
 }
 
 /// Asserts that the next service exit is this one, on `n1`.

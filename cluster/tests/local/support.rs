@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use cluster::{
-    Backend, Cluster, ClusterSpec, Error, Events, Node, NodeEvent, ProcessState, RefusalKind,
-    ServiceSpec,
+    Backend, Cluster, ClusterSpec, Error, Events, Node, NodeEvent, PipeReader, ProcessState,
+    RefusalKind, ServiceSpec,
 };
 use libtest_mimic::{Arguments, Failed, Trial};
 use tempfile::TempDir;
@@ -28,21 +28,19 @@ pub(crate) fn main(tests: &'static [Test]) -> ExitCode {
     let root = nix::unistd::geteuid().is_root();
     let mut trials = Vec::new();
     for &(name, test) in tests {
-        if root {
-            trials.push(Trial::test(format!("root::{name}"), move || {
-                test();
-                Ok(())
-            }));
-        }
-        let name = format!("rootless::{name}");
-        let child_test = name.clone();
-        trials.push(Trial::test(name, move || {
-            if root {
-                return run_as_nobody(&child_test);
-            }
+        let run_here = move || {
             test();
             Ok(())
-        }));
+        };
+        let rootless = format!("rootless::{name}");
+        if root {
+            trials.push(Trial::test(format!("root::{name}"), run_here));
+            trials.push(Trial::test(rootless.clone(), move || {
+                run_as_nobody(&rootless)
+            }));
+        } else {
+            trials.push(Trial::test(rootless, run_here));
+        }
     }
     libtest_mimic::run(&args, trials).exit_code()
 }
@@ -72,7 +70,6 @@ fn run_as_nobody(name: &str) -> Result<(), Failed> {
     Err(String::from_utf8_lossy(&text).into_owned().into())
 }
 
-/// Runs an asynchronous test on a runtime of its own.
 pub(crate) fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new()
         .expect("a runtime")
@@ -108,6 +105,13 @@ impl TestCluster {
     }
 }
 
+/// Runs a test on a new cluster, and asserts that the cluster shuts down cleanly.
+pub(crate) async fn with_cluster(nodes: usize, test: impl AsyncFnOnce(&TestCluster)) {
+    let env = TestCluster::new(nodes).await;
+    test(&env).await;
+    env.destroy().await;
+}
+
 pub(crate) fn spec(nodes: usize, dir: &Path) -> ClusterSpec {
     let nodes = (1..=nodes).map(|number| format!("n{number}")).collect();
     ClusterSpec {
@@ -120,7 +124,6 @@ pub(crate) fn spec(nodes: usize, dir: &Path) -> ClusterSpec {
     }
 }
 
-/// A service that is a shell command.
 pub(crate) fn shell(name: &str, command: &str) -> ServiceSpec {
     ServiceSpec {
         name: name.to_owned(),
@@ -132,26 +135,17 @@ pub(crate) fn shell(name: &str, command: &str) -> ServiceSpec {
 
 /// A service that runs the test program `argv[0]`, and has that name.
 pub(crate) fn program(argv: &[&str]) -> ServiceSpec {
-    let this = std::env::current_exe()
-        .expect("this program")
-        .display()
-        .to_string();
-    let name = argv[0];
-    let argv = std::iter::once(this)
-        .chain(argv.iter().map(|&arg| arg.to_owned()))
-        .collect();
-    ServiceSpec {
-        argv,
-        ..shell(name, "")
-    }
+    let exe = std::env::current_exe().expect("this program");
+    let mut spec = shell(argv[0], "");
+    spec.argv = vec![exe.display().to_string()];
+    spec.argv.extend(argv.iter().map(|&arg| arg.to_owned()));
+    spec
 }
 
 /// Awaits a future, and panics after ten seconds.
 pub(crate) async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(Duration::from_secs(10), future).await {
-        Ok(value) => value,
-        Err(_) => panic!("{what} timed out after 10 s"),
-    }
+    let result = tokio::time::timeout(Duration::from_secs(10), future).await;
+    result.unwrap_or_else(|_| panic!("{what} timed out after 10 s"))
 }
 
 /// Polls a condition until it holds, and panics after ten seconds.
@@ -178,6 +172,14 @@ pub(crate) async fn processes(node: &Node, service: &str) -> Vec<ProcessState> {
 
 pub(crate) async fn tail(node: &Node, log: &str, lines: usize) -> String {
     node.tail(log, lines).await.expect("a log")
+}
+
+pub(crate) async fn read_to_end(mut reader: PipeReader) -> String {
+    let mut output = Vec::new();
+    while let Some(chunk) = reader.read().await {
+        output.extend_from_slice(&chunk);
+    }
+    String::from_utf8(output).expect("text")
 }
 
 pub(crate) async fn next_event(events: &mut Events) -> NodeEvent {

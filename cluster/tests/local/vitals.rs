@@ -18,6 +18,10 @@ async fn longest_gap(node: &Node, after_ns: u64) -> Option<Gap> {
     vitals.gaps.into_iter().max_by_key(length_ns)
 }
 
+fn covers(gap: Gap, from_ns: u64, until_ns: u64) -> bool {
+    gap.from_ns <= from_ns && gap.until_ns >= until_ns
+}
+
 /// Stops the matching processes of a cluster for a second, and returns the start and end times.
 async fn pause_processes(env: &TestCluster, command: &[u8]) -> (u64, u64) {
     signal_all(env, command, Signal::SIGSTOP);
@@ -28,43 +32,27 @@ async fn pause_processes(env: &TestCluster, command: &[u8]) -> (u64, u64) {
     (stopped_ns, continued_ns)
 }
 
-pub(crate) async fn only_stopped_agents_report_a_gap() {
-    let env = TestCluster::new(2).await;
+pub(crate) async fn only_stopped_agents_report_a_gap(env: &TestCluster) {
     let (n1, n2) = (env.node("n1"), env.node("n2"));
-    let (stopped_ns, continued_ns) = pause_processes(&env, b"schism\0agent\0n1\0").await;
+    let (stopped_ns, continued_ns) = pause_processes(env, b"schism\0agent\0n1\0").await;
     let gap = longest_gap(n1, stopped_ns).await.expect("a gap");
-    assert!(
-        gap.from_ns <= stopped_ns && gap.until_ns >= continued_ns,
-        "{gap:?}"
-    );
-    assert_eq!(
-        gap.suspended_ns / 1_000_000,
-        0,
-        "the host was not suspended: {gap:?}"
-    );
+    assert!(covers(gap, stopped_ns, continued_ns), "{gap:?}");
+    assert!(gap.suspended_ns < 1_000_000, "a host suspension: {gap:?}");
     let other = longest_gap(n2, stopped_ns).await;
-    let is_covered = |gap: Gap| gap.from_ns <= stopped_ns && gap.until_ns >= continued_ns;
-    assert!(
-        !other.is_some_and(is_covered),
-        "n2 was not stopped: {other:?}"
-    );
+    let is_covered = other.is_some_and(|gap| covers(gap, stopped_ns, continued_ns));
+    assert!(!is_covered, "n2 was not stopped: {other:?}");
 
     // Earlier gaps are not reported again.
-    let (stopped_ns, continued_ns) = pause_processes(&env, b"schism\0").await;
+    let (stopped_ns, continued_ns) = pause_processes(env, b"schism\0").await;
     for node in [n1, n2] {
         let gap = longest_gap(node, stopped_ns).await.expect("a gap");
-        assert!(
-            gap.from_ns <= stopped_ns && gap.until_ns >= continued_ns,
-            "{gap:?}"
-        );
+        assert!(covers(gap, stopped_ns, continued_ns), "{gap:?}");
     }
-    env.destroy().await;
 }
 
-pub(crate) async fn run_queue_delay_is_counted() {
+pub(crate) async fn run_queue_delay_is_counted(env: &TestCluster) {
     /// Starts one more busy loop than the host has CPUs.
     const BUSY: &str = "for i in $(seq $(nproc)) more; do while :; do :; done & done; wait";
-    let env = TestCluster::new(1).await;
     let n1 = env.node("n1");
     start(n1, "idle", "sleep 1000").await;
     start(n1, "busy", BUSY).await;
@@ -78,9 +66,6 @@ pub(crate) async fn run_queue_delay_is_counted() {
     );
     assert!(waited_ns("idle").await < before_ns);
     let vitals = n1.vitals(0).await.expect("vitals");
-    assert!(
-        vitals.since_ns < vitals.at_ns && vitals.oom_kills.is_some(),
-        "{vitals:?}"
-    );
-    env.destroy().await;
+    assert!(vitals.since_ns < vitals.at_ns, "{vitals:?}");
+    assert!(vitals.oom_kills.is_some(), "{vitals:?}");
 }
