@@ -25,7 +25,6 @@ pub(crate) trait Nodes: Debug + Send + Sync {
         path.to_owned()
     }
 
-    /// The image of the nodes, if they are containers.
     fn image(&self) -> Option<&crate::Image> {
         None
     }

@@ -80,7 +80,6 @@ impl Wire {
         });
     }
 
-    /// Sends an unsolicited event.
     pub(crate) fn event(&self, event: &impl Serialize) {
         self.message(FromPeer::event(event), Bytes::new());
     }
@@ -143,19 +142,21 @@ impl Wire {
         }
     }
 
+    fn return_credit(&self, stream: u32, bytes: usize) {
+        let bytes = bytes as u32;
+        let _ = self.out.send(Frame::Credit { stream, bytes });
+    }
+
     fn route(&self, frame: Frame) {
         let mut streams = lock(&self.streams);
         match frame {
             Frame::Data { stream, bytes } => {
-                let len = bytes.len() as u32;
-                let taken = match streams.inbound.get(&stream) {
-                    Some(chunks) => chunks.send(bytes).is_ok(),
-                    None => false,
-                };
-                if !taken {
+                let len = bytes.len();
+                let reader = streams.inbound.get(&stream);
+                if reader.is_none_or(|chunks| chunks.send(bytes).is_err()) {
                     // The stream has no reader: discard the data and return its credit, so that the
                     // producer does not block.
-                    let _ = self.out.send(Frame::Credit { stream, bytes: len });
+                    self.return_credit(stream, len);
                 }
             }
             Frame::Credit { stream, bytes } => {
@@ -273,11 +274,8 @@ impl PipeReader {
     fn consume(&mut self, chunk: &Bytes) {
         self.consumed += chunk.len();
         if self.consumed >= WINDOW_BYTES / 4 {
-            let bytes = std::mem::take(&mut self.consumed) as u32;
-            let _ = self.wire.out.send(Frame::Credit {
-                stream: self.id,
-                bytes,
-            });
+            self.wire
+                .return_credit(self.id, std::mem::take(&mut self.consumed));
         }
     }
 }
@@ -290,11 +288,7 @@ impl Drop for PipeReader {
         while let Ok(chunk) = self.chunks.try_recv() {
             self.consumed += chunk.len();
         }
-        let bytes = self.consumed as u32;
-        let _ = self.wire.out.send(Frame::Credit {
-            stream: self.id,
-            bytes,
-        });
+        self.wire.return_credit(self.id, self.consumed);
     }
 }
 

@@ -34,7 +34,6 @@ pub fn monotonic_ns() -> u64 {
     read_ns(clock).cast_unsigned()
 }
 
-/// Reads a clock of this host, in nanoseconds.
 pub(crate) fn read_ns(clock: ClockId) -> i64 {
     let now = clock_gettime(clock).expect("Linux provides these clocks");
     now.tv_sec() * 1_000_000_000 + now.tv_nsec()
@@ -108,7 +107,6 @@ impl RemoteClock {
 
 /// A response or event with timestamps from the sender's monotonic clock.
 pub(crate) trait Timed {
-    /// Calls `change` on each timestamp.
     fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64));
 }
 

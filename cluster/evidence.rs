@@ -97,7 +97,6 @@ pub struct ProcessClock {
 }
 
 impl ProcessClock {
-    /// The clock of an unpatched process.
     pub(crate) fn own(process: ProcessState) -> Self {
         Self {
             process,

@@ -64,6 +64,7 @@ impl LinkPolicy {
     #[must_use]
     pub fn combined(&self, other: &Self) -> Self {
         let either = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
+        let limits = [self.bits_per_second, other.bits_per_second];
         Self {
             drop: self.drop || other.drop,
             loss: either(self.loss, other.loss),
@@ -72,11 +73,7 @@ impl LinkPolicy {
             duplicate: either(self.duplicate, other.duplicate),
             reorder: either(self.reorder, other.reorder),
             reorder_delay: self.reorder_delay.max(other.reorder_delay),
-            bits_per_second: self
-                .bits_per_second
-                .into_iter()
-                .chain(other.bits_per_second)
-                .min(),
+            bits_per_second: limits.into_iter().flatten().min(),
             ports: self.ports,
         }
     }
@@ -316,22 +313,8 @@ mod tests {
             matrix.set("n1", "n9", LinkPolicy::CUT),
             Err(Error::UnknownNode(name)) if name == "n9"
         ));
-        matrix
-            .set(
-                "n1",
-                "n2",
-                LinkPolicy {
-                    loss: 1.5,
-                    ..LinkPolicy::CLEAR
-                },
-            )
-            .unwrap();
-        assert!(
-            matrix
-                .impaired()
-                .unwrap_err()
-                .to_string()
-                .contains("n1 > n2")
-        );
+        matrix.at_mut(0, 1).loss = 1.5;
+        let error = matrix.impaired().unwrap_err();
+        assert!(error.to_string().contains("n1 > n2"));
     }
 }

@@ -63,7 +63,6 @@ pub(crate) struct CreatedNode {
     pub dir: PathBuf,
     /// The local directory for copies of its files, if the node has its own files and clock.
     pub copies: Option<PathBuf>,
-    /// The channel to the agent on that node.
     pub channel: UnixStream,
 }
 
@@ -86,7 +85,6 @@ struct Inner {
 }
 
 impl Node {
-    /// Connects to the agent of a node that a backend has created.
     pub(crate) fn connect_agent(
         made: CreatedNode,
         index: usize,
@@ -167,7 +165,6 @@ impl Node {
         self.call_agent(Request::WallClock).await
     }
 
-    /// Estimates the offset of a remote node's clock.
     pub(crate) async fn estimate_clock_offset(&self) -> Result<(), Error> {
         if self.inner.clock.is_some() {
             for _ in 0..INITIAL_CLOCK_SAMPLES {

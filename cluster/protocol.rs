@@ -281,7 +281,6 @@ pub(crate) enum Measurement {
     Listen { port: u16, lasting: Duration },
 }
 
-/// The result of a [`Measurement`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct MeasurementResult {
     /// The round-trip time of each echoed datagram, in nanoseconds.
@@ -363,7 +362,6 @@ pub(crate) enum FromPeer {
         id: u64,
         result: Result<Box<RawValue>, Refusal>,
     },
-    /// An unsolicited event.
     Event(Box<RawValue>),
 }
 
@@ -382,7 +380,6 @@ impl FromPeer {
     }
 }
 
-/// Serializes a value to JSON.
 pub(crate) fn to_raw_json<T: Serialize>(value: &T) -> Box<RawValue> {
     serde_json::value::to_raw_value(value).expect("messages are plain data")
 }

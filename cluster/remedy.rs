@@ -49,7 +49,6 @@ impl fmt::Display for Remedy {
 
 const AS_ROOT: &str = "as root";
 
-/// A remedy that runs a command as root.
 pub(crate) fn as_root(command: &str) -> Remedy {
     Remedy::command(AS_ROOT, command)
 }

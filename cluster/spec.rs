@@ -51,7 +51,6 @@ pub struct NodeNeeds {
 const NODES_MAX: usize = 250;
 
 impl ClusterSpec {
-    /// Validates the number and names of the nodes.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.nodes.is_empty() || self.nodes.len() > NODES_MAX {
             return Err(Error::Spec(format!(

@@ -125,7 +125,6 @@ pub(super) fn patch_new_processes(
     Ok(results.iter().filter(|(_, late)| *late).count())
 }
 
-/// Restores the true clock in every process of a tree.
 pub(super) fn unskew(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     let is_unpatched = |process: &ProcessState| Ok(!is_patched(process)?);
@@ -133,7 +132,6 @@ pub(super) fn unskew(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidenc
     Ok(evidence(asked_ns, clocks))
 }
 
-/// Reads the wall clock in every process of a tree.
 pub(super) fn read(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     let read = apply_to_tree(name, list, patch::read_clock, |_| Ok(true))?;

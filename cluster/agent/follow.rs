@@ -78,12 +78,10 @@ impl Follower {
         if self.is_open(&current) {
             return Ok(());
         }
-        let previous = self
-            .open
-            .back()
-            .map(|generation| generation.file.metadata())
-            .transpose()?;
-        let since = previous.map(|previous| previous.modified()).transpose()?;
+        let since = match self.open.back() {
+            Some(previous) => Some(previous.file.metadata()?.modified()?),
+            None => None,
+        };
         for rotated in rotated_files(path) {
             let metadata = rotated.metadata()?;
             let is_missed = Some(metadata.modified()?) >= since && metadata.ino() != current.ino();
@@ -97,11 +95,8 @@ impl Follower {
 
     /// Starts a truncated file again. Its former content is finished from a copy, if there is one.
     fn recover_truncated(&mut self, path: &Path) -> io::Result<()> {
-        let Some(at) = self
-            .open
-            .iter()
-            .position(|generation| !generation.continues_in(&generation.file))
-        else {
+        let is_truncated = |generation: &Generation| !generation.continues_in(&generation.file);
+        let Some(at) = self.open.iter().position(is_truncated) else {
             return Ok(());
         };
         let generation = &mut self.open[at];
@@ -170,16 +165,9 @@ fn rotated_files(path: &Path) -> Vec<File> {
                 .extension()
                 .is_some_and(|end| COMPRESSED.iter().any(|known| end == *known))
     };
-    let entries = path
-        .parent()
-        .into_iter()
-        .flat_map(fs::read_dir)
-        .flatten()
-        .flatten();
-    let mut paths: Vec<PathBuf> = entries
-        .map(|entry| entry.path())
-        .filter(is_rotated)
-        .collect();
+    let entries = path.parent().into_iter().flat_map(fs::read_dir).flatten();
+    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    paths.retain(is_rotated);
     // Within one tick of the clock, `app.log.2` is older than `app.log.1`.
     paths.sort_by(|one, other| other.cmp(one));
     let mut files: Vec<File> = paths.iter().flat_map(|path| open_regular(path)).collect();

@@ -25,7 +25,6 @@ const VFORK_WAIT_NS: u64 = 2_000_000;
 
 pub(super) type ListProcesses<'a> = &'a dyn Fn() -> Result<Vec<ProcessState>, Refusal>;
 
-/// Stops every process of a tree.
 pub(super) fn freeze(
     name: &str,
     list_processes: ListProcesses<'_>,
@@ -80,7 +79,6 @@ pub(super) fn freeze(
     }
 }
 
-/// Continues every process of a tree.
 pub(super) fn thaw(name: &str, list_processes: ListProcesses<'_>) -> Result<ThawEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     loop {

@@ -199,14 +199,11 @@ fn tc_script(device: &str, node_links: &NodeLinks) -> String {
     // Packets that match no filter are not delayed. The first matching filter decides.
     let mut all = format!("qdisc add dev {device} root handle {HANDLE} htb\n");
     let filter = format!("filter add dev {device} parent {HANDLE}");
-    for (port, kind) in node_links
-        .spared
-        .iter()
-        .chain(&node_links.tunnel_port)
-        .flat_map(|port| kinds.map(|kind| (port, kind)))
-    {
-        for end in ["sport", "dport"] {
-            all += &format!("{filter} {kind} {end} {port} 0xffff flowid {HANDLE}0\n");
+    for port in node_links.spared.iter().chain(&node_links.tunnel_port) {
+        for kind in kinds {
+            for end in ["sport", "dport"] {
+                all += &format!("{filter} {kind} {end} {port} 0xffff flowid {HANDLE}0\n");
+            }
         }
     }
     for (at, link) in slow.into_iter().enumerate() {
@@ -222,7 +219,6 @@ fn tc_script(device: &str, node_links: &NodeLinks) -> String {
     all
 }
 
-/// The device that has this address.
 fn device(own: IpAddr) -> Result<String, Refusal> {
     let addrs = getifaddrs().map_err(|error| Refusal::io("list addresses")(error.into()))?;
     let found = addrs.into_iter().find(|addr| ip_of(addr) == Some(own));
@@ -267,14 +263,13 @@ fn run_checked(program: &str, args: &[&str]) -> Result<String, Refusal> {
 
 /// Runs a tool with this input and returns its standard output; fails if the tool does.
 pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Result<String, Refusal> {
+    let package = match program {
+        "nft" => "nftables",
+        _ => "iproute2",
+    };
     let output = run(program, args, input).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Refusal::unsupported(format!(
-            "`{program}` is not installed: install the package {}",
-            if program == "nft" {
-                "nftables"
-            } else {
-                "iproute2"
-            }
+            "`{program}` is not installed: install the package {package}"
         )),
         _ => Refusal::io(format!("run {program}"))(error),
     })?;
@@ -342,20 +337,15 @@ mod tests {
             loss: 0.25,
             ..LinkPolicy::CLEAR
         };
-        let last = |from| {
-            nft_script(&node_links(from, LinkPolicy::CUT))
-                .lines()
-                .last()
-                .map(str::to_owned)
-        };
-        let rule = "add rule inet schism links ip saddr";
-        assert_eq!(
-            last(LinkPolicy::CUT),
-            Some(format!("{rule} 10.0.0.2 counter name from1 drop"))
-        );
-        let chance = "numgen random mod 1000000 < 250000";
-        let expected = format!("{rule} 10.0.0.2 {chance} counter name from1 drop");
-        assert_eq!(last(lossy), Some(expected));
+        for (from, chance) in [
+            (LinkPolicy::CUT, ""),
+            (lossy, "numgen random mod 1000000 < 250000 "),
+        ] {
+            let script = nft_script(&node_links(from, LinkPolicy::CUT));
+            let rule = "add rule inet schism links ip saddr 10.0.0.2";
+            let expected = format!("{rule} {chance}counter name from1 drop");
+            assert_eq!(script.lines().last(), Some(&*expected));
+        }
         let all = nft_script(&node_links(LinkPolicy::CUT, LinkPolicy::CLEAR));
         let first = all.lines().find(|line| line.starts_with("add rule"));
         let spared = "add rule inet schism links tcp dport 22 accept";
@@ -365,14 +355,9 @@ mod tests {
     #[test]
     fn a_partition_can_be_limited_to_any_port_except_ssh() {
         let cut = |ports: &str| {
-            let ports = ports.parse().unwrap();
-            node_links(
-                LinkPolicy {
-                    ports,
-                    ..LinkPolicy::CUT
-                },
-                LinkPolicy::CLEAR,
-            )
+            let mut from = LinkPolicy::CUT;
+            from.ports = ports.parse().unwrap();
+            node_links(from, LinkPolicy::CLEAR)
         };
         let all = nft_script(&cut("80,81"));
         let drops: Vec<&str> = all.lines().filter(|line| line.ends_with("drop")).collect();
@@ -389,14 +374,12 @@ mod tests {
         };
         assert_eq!(tc_script("eth0", &node_links(slow, LinkPolicy::CUT)), "");
         let all = tc_script("eth0", &node_links(LinkPolicy::CLEAR, slow));
-        assert!(
-            all.contains("parent 5c15:1 netem delay 20000us 0us"),
-            "{all}"
-        );
-        assert!(
-            all.contains("match ip dst 10.0.0.2/32 flowid 5c15:1"),
-            "{all}"
-        );
+        for part in [
+            "parent 5c15:1 netem delay 20000us 0us",
+            "match ip dst 10.0.0.2/32 flowid 5c15:1",
+        ] {
+            assert!(all.contains(part), "{all}");
+        }
     }
 
     #[test]

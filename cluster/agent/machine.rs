@@ -51,7 +51,6 @@ pub(crate) fn boot_id() -> String {
 }
 
 impl Machine {
-    /// Encodes it as a command-line argument of the agent.
     pub(super) fn to_arg(&self) -> String {
         match self {
             Machine::Shared => "shared".to_owned(),
@@ -163,7 +162,6 @@ impl SystemClock {
         measured.map_err(clock_error)
     }
 
-    /// Restores the clock if it is skewed.
     pub(super) fn heal(&self) -> Result<MachineClock, Refusal> {
         let mut state = lock(&self.state);
         if let State::Skewed(baseline) = *state {

@@ -169,7 +169,6 @@ fn run(
     served
 }
 
-/// Opens the channel from an inherited socket descriptor.
 fn inherited_channel(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
     // SAFETY: the descriptor was passed to this process to be its channel; nothing else uses it.
     let channel = unsafe { OwnedFd::from_raw_fd(channel) };
@@ -212,7 +211,6 @@ async fn reap(mut sigchld: tokio::signal::unix::Signal, waits: Arc<tokio::sync::
     }
 }
 
-/// Checks that an address accepts TCP connections.
 async fn connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
     let connecting = tokio::net::TcpStream::connect(to);
     let (kind, why) = match tokio::time::timeout(within, connecting).await {
@@ -317,15 +315,11 @@ impl Agent {
                 return Ok((to_raw_json(&()), bytes));
             }
             Request::Follow { path } => {
-                let (path, followers) = (
-                    files::confined_path(&self.dir, &path)?,
-                    Arc::clone(&self.followers),
-                );
+                let path = files::confined_path(&self.dir, &path)?;
+                let followers = Arc::clone(&self.followers);
                 let read = move || {
-                    let read = crate::lock::lock(&followers)
-                        .entry(path.clone())
-                        .or_default()
-                        .read(&path);
+                    let mut followers = crate::lock::lock(&followers);
+                    let read = followers.entry(path.clone()).or_default().read(&path);
                     read.map_err(Refusal::io(format!("follow {}", path.display())))
                 };
                 let (generation, bytes) = blocking(read).await?;

@@ -77,7 +77,6 @@ impl Pulse {
         })
     }
 
-    /// Samples the run queue delays of the threads of all services.
     async fn sample_delays(&self) -> Result<(), Refusal> {
         let (services, waits) = (Arc::clone(&self.services), Arc::clone(&self.waits));
         blocking(move || {

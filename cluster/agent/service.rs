@@ -5,7 +5,7 @@ mod command;
 
 use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -121,14 +121,11 @@ impl Services {
     /// If an earlier service of this name has no processes left, waits for its shim to exit, so
     /// that a caller who saw no processes can restart it.
     async fn await_previous_exit(&self, name: &str) -> Result<(), Refusal> {
-        if let Ok(mut service) = self.find(name)
-            && blocking({
-                let service = service.clone();
-                move || service.live_processes()
-            })
-            .await?
-            .is_empty()
-        {
+        let Ok(mut service) = self.find(name) else {
+            return Ok(());
+        };
+        let target = service.clone();
+        if blocking(move || target.live_processes()).await?.is_empty() {
             let _ = tokio::time::timeout(KILL_LIMIT, service.wait_until_gone()).await;
         }
         Ok(())
@@ -273,16 +270,8 @@ impl Services {
             return Ok(evidence.rechecked(Signal::SIGTERM));
         }
         let target = service.clone();
-        let killed = blocking(move || target.signal(Signal::SIGKILL)).await?;
-        self.await_killed(
-            name,
-            service,
-            KillEvidence {
-                signal: killed.signal,
-                ..evidence
-            },
-        )
-        .await
+        blocking(move || target.signal(Signal::SIGKILL)).await?;
+        self.await_killed(name, service, evidence).await
     }
 
     /// Waits until a killed service has exited, and kills any processes that it forks meanwhile.
@@ -425,35 +414,20 @@ fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess
         .open(log)
         .map_err(Refusal::io(format!("open the log of `{}`", spec.name)))?
         .into();
-    let duplicate = |fd: &OwnedFd| {
-        fd.as_fd()
-            .try_clone_to_owned()
-            .map_err(Refusal::io("duplicate the log's descriptor"))
-    };
     let pipe =
         || pipe2(OFlag::O_CLOEXEC).map_err(|error| Refusal::io("create a pipe")(error.into()));
-    let (stdio, ends) = if piped {
+    let (stdin, stdout, ends) = if piped {
         let ((stdin, to_stdin), (from_stdout, stdout)) = (pipe()?, pipe()?);
-        (
-            Stdio {
-                stdin,
-                stdout,
-                stderr: log,
-            },
-            Some((to_stdin, from_stdout)),
-        )
+        (stdin, stdout, Some((to_stdin, from_stdout)))
     } else {
-        let stdin = File::open("/dev/null")
-            .map_err(Refusal::io("open /dev/null"))?
-            .into();
-        (
-            Stdio {
-                stdin,
-                stdout: duplicate(&log)?,
-                stderr: log,
-            },
-            None,
-        )
+        let stdin = File::open("/dev/null").map_err(Refusal::io("open /dev/null"))?;
+        let failed = Refusal::io("duplicate the log's descriptor");
+        (stdin.into(), log.try_clone().map_err(failed)?, None)
+    };
+    let stdio = Stdio {
+        stdin,
+        stdout,
+        stderr: log,
     };
     Ok((shim::launch(&program, stdio)?, ends))
 }
@@ -493,7 +467,6 @@ fn decode_exit(status: i32) -> Exit {
     }
 }
 
-/// Relays a client's standard output to the controller.
 async fn relay_out(stdout: OwnedFd, writer: PipeWriter) {
     let Ok(mut stdout) = pipe::Receiver::from_owned_fd(stdout) else {
         return;
@@ -501,18 +474,15 @@ async fn relay_out(stdout: OwnedFd, writer: PipeWriter) {
     let mut buffer = BytesMut::new();
     loop {
         buffer.reserve(READ_BYTES);
-        match stdout.read_buf(&mut buffer).await {
-            Ok(0) | Err(_) => return,
-            Ok(_) => {
-                if writer.write(buffer.split().freeze()).await.is_err() {
-                    return;
-                }
-            }
+        let Ok(1..) = stdout.read_buf(&mut buffer).await else {
+            return;
+        };
+        if writer.write(buffer.split().freeze()).await.is_err() {
+            return;
         }
     }
 }
 
-/// Relays the controller's stream to a client's standard input.
 async fn relay_in(mut reader: PipeReader, stdin: OwnedFd) {
     let Ok(mut stdin) = pipe::Sender::from_owned_fd(stdin) else {
         return;

@@ -154,7 +154,6 @@ impl Skews {
         }
     }
 
-    /// Patches the unpatched processes of a skewed service.
     async fn patch_service(&self, name: &str) {
         if !self.lock().contains_key(name) {
             return;

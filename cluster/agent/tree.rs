@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::path::PathBuf;
 
 use crate::evidence::ProcessState;
 
@@ -23,13 +24,9 @@ pub(super) fn descendants(root: i32) -> io::Result<Vec<ProcessState>> {
     let mut all = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
-        let Some(pid) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else {
-            continue;
-        };
+        let pid = name.to_str().and_then(|name| name.parse().ok());
         // Skip a process that exited during the scan.
-        if let Some(stat) = read_stat(pid) {
-            all.push(stat);
-        }
+        all.extend(pid.and_then(read_stat));
     }
     let mut tree = vec![root];
     let mut found = Vec::new();
@@ -66,17 +63,24 @@ pub(crate) fn start_time(pid: i32) -> Option<u64> {
     read_stat(pid).map(|stat| stat.process.start_time)
 }
 
+/// The targets of a process's file descriptors.
+pub(super) fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
+    entries(pid, "fd").flat_map(|entry| fs::read_link(entry.path()))
+}
+
+/// The entries of a directory in `/proc/PID`; none if the process is gone.
+fn entries(pid: i32, dir: &str) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    let entries = fs::read_dir(format!("/proc/{pid}/{dir}"));
+    entries.into_iter().flatten().flatten()
+}
+
 pub(super) fn parent(pid: i32) -> Option<i32> {
     read_stat(pid).map(|stat| stat.parent)
 }
 
 /// The state letters of all threads of a process; empty when it is gone.
 pub(super) fn thread_states(pid: i32) -> Vec<char> {
-    let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else {
-        return Vec::new();
-    };
-    tasks
-        .flatten()
+    entries(pid, "task")
         .filter_map(|task| fs::read_to_string(task.path().join("stat")).ok())
         .filter_map(|line| parse_stat(&line))
         .map(|stat| stat.process.state)
@@ -85,10 +89,7 @@ pub(super) fn thread_states(pid: i32) -> Vec<char> {
 
 /// The run queue delay of each thread of a process, in nanoseconds; empty if it has exited.
 pub(super) fn threads_waited_ns(pid: i32) -> Vec<(i32, u64)> {
-    let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else {
-        return Vec::new();
-    };
-    let waited = tasks.flatten().filter_map(|task| {
+    let waited = entries(pid, "task").filter_map(|task| {
         // The fields are CPU time, run queue delay and number of time slices.
         let times = fs::read_to_string(task.path().join("schedstat")).ok()?;
         let waited = times.split_ascii_whitespace().nth(1)?.parse().ok()?;
@@ -152,13 +153,8 @@ mod tests {
             start_time: own.start_time + 1,
             ..own.clone()
         }));
-        let parent = parent(own.pid).unwrap();
-        assert!(
-            descendants(parent)
-                .unwrap()
-                .iter()
-                .any(|process| process.pid == own.pid)
-        );
+        let tree = descendants(parent(own.pid).unwrap()).unwrap();
+        assert!(tree.iter().any(|process| process.pid == own.pid));
         assert!(!thread_states(own.pid).is_empty());
     }
 }

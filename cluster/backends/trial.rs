@@ -64,7 +64,6 @@ async fn check_connectivity(cluster: &Cluster) -> Result<(), Error> {
     })
 }
 
-/// A trial's directory, which is removed on drop.
 struct TrialDir(PathBuf);
 
 impl TrialDir {

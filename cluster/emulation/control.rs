@@ -100,9 +100,7 @@ fn wait(fd: &OwnedFd, event: PollFlags) -> Result<(), Errno> {
 
 /// An additional event source for the switch's event loop.
 pub(crate) struct EventSource<'a> {
-    /// The descriptor to watch for readability.
     pub event: BorrowedFd<'a>,
-    /// The handler to call when it is readable.
     pub act: &'a mut dyn FnMut() -> Step<()>,
 }
 

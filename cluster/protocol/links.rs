@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::clock::Timed;
 use crate::links::LinkPolicy;
 
-/// The policies of all links of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeLinks {
     /// The sshd ports of all hosts. Faults never affect them, because they carry the control
@@ -16,7 +15,6 @@ pub(crate) struct NodeLinks {
     pub spared: BTreeSet<u16>,
     /// The UDP port of tunnels that end on this host. Their packets belong to other links.
     pub tunnel_port: Option<u16>,
-    /// The links to the other nodes.
     pub links: Vec<NodeLink>,
 }
 
@@ -25,7 +23,6 @@ pub(crate) struct NodeLinks {
 pub(crate) struct NodeLink {
     /// The peer's index in the cluster.
     pub index: usize,
-    /// The peer's address.
     pub addr: IpAddr,
     /// The device that leads to the peer; by default the one with this node's address.
     pub device: Option<String>,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::agent::service::Services;
 use crate::agent::skews::Skews;
 
-/// The node on which an action runs.
 pub(crate) struct Context<'a> {
     pub name: &'a str,
     pub dir: &'a Path,

@@ -19,8 +19,8 @@ use super::data_dir;
 use crate::actions::damage::{Corruption, Damage, pattern};
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
-use crate::agent::freeze;
 use crate::agent::service::Service;
+use crate::agent::{freeze, tree};
 use crate::error::Refusal;
 use crate::lock::lock;
 
@@ -246,14 +246,8 @@ impl DataDir {
 
     fn is_open_in(&self, pid: i32) -> bool {
         let dir = self.dir.canonicalize().unwrap_or_else(|_| self.dir.clone());
-        let descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let mut links = descriptors
-            .map(|entry| entry.path())
-            .chain([format!("/proc/{pid}/cwd").into()]);
-        links.any(|link| fs::read_link(link).is_ok_and(|target| target.starts_with(&dir)))
+        let mut paths = tree::open_files(pid).chain(fs::read_link(format!("/proc/{pid}/cwd")));
+        paths.any(|path| path.starts_with(&dir))
     }
 }
 

@@ -38,7 +38,6 @@ pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Re
     Ok(())
 }
 
-/// The random stream of one fault on one node.
 pub(super) fn random(node: &Context<'_>, call: &ActionCall) -> Random {
     Seed::new(call.fault).named(node.name).stream()
 }

@@ -45,11 +45,8 @@ impl Control {
             )));
         };
         let processes = with_descendants(std::slice::from_ref(&main))?;
-        if main.pid == 1
-            || processes
-                .iter()
-                .any(|process| process.pid as u32 == std::process::id())
-        {
+        let is_agent = |process: &ProcessState| process.pid as u32 == std::process::id();
+        if main.pid == 1 || processes.iter().any(is_agent) {
             return Err(control.error(format!(
                 "process {} ({}) is an ancestor of schism's agent; correct the attach file",
                 main.pid, main.command
@@ -135,14 +132,8 @@ impl Control {
 }
 
 fn process_from_output(output: &CommandOutput) -> Option<ProcessState> {
-    tree::live_process(
-        output
-            .stdout
-            .trim()
-            .parse()
-            .ok()
-            .filter(|_| output.succeeded())?,
-    )
+    let pid = output.stdout.trim().parse().ok();
+    tree::live_process(pid.filter(|_| output.succeeded())?)
 }
 
 /// The present state of a process, unless it has exited.
@@ -163,14 +154,9 @@ pub(super) fn with_descendants(roots: &[ProcessState]) -> Result<Vec<ProcessStat
     Ok(all)
 }
 
-/// Whether all of these processes exit in time.
 pub(super) fn exit_within(processes: &[ProcessState], within: Duration) -> bool {
-    let are_gone = || {
-        processes
-            .iter()
-            .all(|process| current_state(process).is_none())
-            .then_some(())
-    };
+    let is_gone = |process| current_state(process).is_none();
+    let are_gone = || processes.iter().all(is_gone).then_some(());
     poll(within, Duration::from_millis(2), are_gone).is_some()
 }
 

@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 
 use super::control::with_descendants;
 use crate::agent::links::ip_of;
+use crate::agent::tree;
 use crate::attachment::Inspection;
 use crate::error::Refusal;
 use crate::evidence::ProcessState;
@@ -41,14 +43,7 @@ fn sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
     const TCP_LISTEN: &str = "0A";
     let mut open = BTreeSet::new();
     for process in with_descendants(std::slice::from_ref(main))? {
-        let descriptors = fs::read_dir(format!("/proc/{}/fd", process.pid))
-            .into_iter()
-            .flatten()
-            .flatten();
-        open.extend(
-            descriptors
-                .filter_map(|entry| Some(fs::read_link(entry.path()).ok()?.display().to_string())),
-        );
+        open.extend(tree::open_files(process.pid));
     }
     let tables = ["tcp", "tcp6"].map(|table| {
         fs::read_to_string(format!("/proc/{}/net/{table}", main.pid)).unwrap_or_default()
@@ -56,7 +51,7 @@ fn sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
     let lines = tables.iter().flat_map(|table| table.lines());
     let sockets = lines.filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        open.get(&format!("socket:[{}]", columns.get(9)?))?;
+        open.get(Path::new(&format!("socket:[{}]", columns.get(9)?)))?;
         Some(Socket {
             local: parse_socket_address(columns[1])?,
             remote: parse_socket_address(columns[2])?,
@@ -75,11 +70,8 @@ fn parse_socket_address(hex: &str) -> Option<SocketAddr> {
 fn parse_ip(hex: &str) -> Option<IpAddr> {
     let mut bytes = Vec::new();
     for at in (0..hex.len()).step_by(8) {
-        bytes.extend(
-            u32::from_str_radix(hex.get(at..at + 8)?, 16)
-                .ok()?
-                .to_ne_bytes(),
-        );
+        let word = u32::from_str_radix(hex.get(at..at + 8)?, 16).ok()?;
+        bytes.extend(word.to_ne_bytes());
     }
     let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
     let ip = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from));

@@ -27,14 +27,12 @@ const WRAPPER: &str = r#"/bin/sh -ec 'eval "unset SCRIPT; $SCRIPT"' </dev/null; 
 pub(super) struct Shell(Arc<File>);
 
 impl Shell {
-    /// The shell in the namespace of a process.
     pub(super) fn for_process(pid: Pid) -> Result<Shell, Refusal> {
         let path = format!("/proc/{pid}/ns/mnt");
         let namespace = File::open(&path).map_err(Refusal::io(format!("open {path}")))?;
         Ok(Shell(Arc::new(namespace)))
     }
 
-    /// The pids of the processes in this mount namespace.
     pub(super) fn processes(&self) -> io::Result<Vec<i32>> {
         let namespace = self.0.metadata()?.ino();
         let members = fs::read_dir("/proc")?.flatten().filter_map(|entry| {

@@ -1,6 +1,5 @@
 //! The error type of clock patching.
 
-/// An error from an operation on a process's clock.
 #[cfg_attr(
     not(target_arch = "x86_64"),
     expect(

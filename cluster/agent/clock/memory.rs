@@ -74,7 +74,6 @@ impl ProcessMemory {
         }
     }
 
-    /// The address range of the stub's remote call code.
     pub(super) fn remote_call_code(&self) -> Range<u64> {
         self.stub().remote_call_entry()..self.stub().argument_block()
     }

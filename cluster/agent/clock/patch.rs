@@ -185,7 +185,6 @@ impl StoppedProcess {
         })
     }
 
-    /// The process's memory and the current patch state of its vDSO.
     fn vdso_state(&self) -> Result<Option<(ProcessMemory, VdsoState)>, ClockError> {
         let Some(memory) = ProcessMemory::of(self.process.pid)? else {
             return Ok(None);

@@ -335,9 +335,9 @@ impl Stub {
 
 pub(super) fn encode_jump(from: u64, to: u64) -> [u8; JUMP] {
     let distance = to.wrapping_sub(from + JUMP as u64) as u32;
-    let mut encode_jump = [0xe9, 0, 0, 0, 0];
-    encode_jump[1..].copy_from_slice(&distance.to_le_bytes());
-    encode_jump
+    let mut jump = [0xe9, 0, 0, 0, 0];
+    jump[1..].copy_from_slice(&distance.to_le_bytes());
+    jump
 }
 
 /// Decodes the target of a `jmp rel32` at `from`; `None` for any other instruction.
@@ -400,17 +400,15 @@ mod tests {
 
     impl LocalStub {
         fn new() -> LocalStub {
-            let map = |prot| {
+            let map = || {
+                let prot = libc::PROT_READ | libc::PROT_WRITE;
                 let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
                 // SAFETY: a new anonymous mapping at an address that the kernel chooses.
                 let page = unsafe { libc::mmap(ptr::null_mut(), 4096, prot, flags, -1, 0) };
                 assert_ne!(page, libc::MAP_FAILED);
                 page.cast::<u8>()
             };
-            let (code, params) = (
-                map(libc::PROT_READ | libc::PROT_WRITE),
-                map(libc::PROT_READ | libc::PROT_WRITE),
-            );
+            let (code, params) = (map(), map());
             let base = code.addr() as u64;
             let stub = Stub { base };
             let mut bytes = stub.bytes([(); 3].map(|()| Prologue { code: None, at: 0 }));
@@ -578,30 +576,18 @@ mod tests {
 
     #[test]
     fn only_known_prologues_are_relocatable() {
-        // push rbp; mov rbp, rsp; push r14; push rbx; and rsp, -16
-        let now = [
-            0x55, 0x48, 0x89, 0xe5, 0x41, 0x56, 0x53, 0x48, 0x83, 0xe4, 0xf0,
+        let cases: [(&[u8], _); 6] = [
+            // push rbp; mov rbp, rsp; push r14; push rbx; and rsp, -16
+            (b"\x55\x48\x89\xe5\x41\x56\x53\x48\x83\xe4\xf0", Some(6)),
+            (b"\xf3\x0f\x1e\xfa\x55\x90", Some(5)), // endbr64; push rbp
+            (b"\x83\xff\x17\x49\x89\xf4", Some(6)), // cmp edi, 23; mov r12, rsi
+            (b"\x55\x4c\x8d\x15\xe8\x97\xff\xff", None), // push rbp; lea r10, [rip - ...]
+            (b"\x8b\x07\x55\x55\x55", None),        // mov eax, [rdi]: not between registers
+            (b"\x55\x55\x48", None),                // a truncated instruction
         ];
-        assert_eq!(relocatable_len(&now), Some(6));
-        // endbr64; push rbp
-        assert_eq!(
-            relocatable_len(&[0xf3, 0x0f, 0x1e, 0xfa, 0x55, 0x90]),
-            Some(5)
-        );
-        // cmp edi, 23; mov r12, rsi
-        assert_eq!(
-            relocatable_len(&[0x83, 0xff, 0x17, 0x49, 0x89, 0xf4]),
-            Some(6)
-        );
-        // push rbp; lea r10, [rip - ...]
-        assert_eq!(
-            relocatable_len(&[0x55, 0x4c, 0x8d, 0x15, 0xe8, 0x97, 0xff, 0xff]),
-            None
-        );
-        // mov eax, [rdi]: not between registers
-        assert_eq!(relocatable_len(&[0x8b, 0x07, 0x55, 0x55, 0x55]), None);
-        // A truncated instruction.
-        assert_eq!(relocatable_len(&[0x55, 0x55, 0x48]), None);
+        for (code, len) in cases {
+            assert_eq!(relocatable_len(code), len, "{code:x?}");
+        }
     }
 
     proptest! {

@@ -50,12 +50,8 @@ impl Vdso {
     pub(super) fn parse(image: &[u8]) -> Option<Vdso> {
         let (loaded, symbols) = symbols(image)?;
         let entry = |name: &str| {
-            let found = symbols
-                .iter()
-                .find(|(symbol, _)| *symbol == name.as_bytes());
-            found
-                .map(|&(_, at)| at)
-                .filter(|&at| at + 16 <= image.len())
+            let &(_, at) = symbols.iter().find(|symbol| symbol.0 == name.as_bytes())?;
+            (at + 16 <= image.len()).then_some(at)
         };
         let [gettime, timeofday, time] = FUNCTIONS.map(entry);
         Some(Vdso {
@@ -212,17 +208,13 @@ mod tests {
     #[test]
     fn maps_lines_are_parsed() {
         let vdso = parse_mapping("7ffd1b3c2000-7ffd1b3c4000 r-xp 00000000 00:00 0          [vdso]");
-        let vdso = vdso.unwrap();
-        assert_eq!((vdso.start, vdso.end), (0x7ffd_1b3c_2000, 0x7ffd_1b3c_4000));
-        assert_eq!(vdso.name, "[vdso]");
-        let file = parse_mapping("1000-2000 rw-s 00000000 00:01 9   /a b (deleted)").unwrap();
-        assert_eq!(file.name, "/a b (deleted)");
-        assert_eq!(
-            parse_mapping("1000-2000 r-xp 00000000 00:00 0")
-                .unwrap()
-                .name,
-            ""
-        );
+        let Mapping { start, end, name } = vdso.unwrap();
+        assert_eq!((start, end), (0x7ffd_1b3c_2000, 0x7ffd_1b3c_4000));
+        assert_eq!(name, "[vdso]");
+        let name = |line| parse_mapping(line).unwrap().name;
+        let deleted = name("1000-2000 rw-s 00000000 00:01 9   /a b (deleted)");
+        assert_eq!(deleted, "/a b (deleted)");
+        assert_eq!(name("1000-2000 r-xp 00000000 00:00 0"), "");
         assert_eq!(parse_mapping("torn"), None);
     }
 

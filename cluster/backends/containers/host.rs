@@ -26,16 +26,13 @@ pub(crate) struct HostFiles {
     pub mounts: Vec<PathBuf>,
     /// Symbolic links into the mounts, such as `/bin`, with their targets.
     pub links: Vec<(PathBuf, PathBuf)>,
-    /// The dynamic loader.
     pub loader: PathBuf,
     /// The directories of the libraries of the shell and of this program; the C library's is first.
     pub libraries: Vec<PathBuf>,
     /// Utilities, by name.
     pub tools: BTreeMap<String, PathBuf>,
     pub python: Option<PathBuf>,
-    /// The controller's `PATH`.
     pub search_path: String,
-    /// The controller's `HOME`.
     pub home: PathBuf,
 }
 

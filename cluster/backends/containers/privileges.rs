@@ -38,7 +38,6 @@ impl Privileges {
         self
     }
 
-    /// The engine options that grant these privileges.
     pub(super) fn options(self) -> Vec<&'static str> {
         let mounts = self.host_view || self.disk_layer;
         // Without the device the container still starts, and its agent refuses with a remedy.

@@ -243,26 +243,16 @@ async fn measure_forwarding(cluster: &Cluster, effort: &Effort) -> Result<Forwar
     let n1 = &cluster.nodes()[0];
     let switched = cluster.nodes()[1].addr();
     let direct = IpAddr::V4(direct_addr(1));
+    let (count, lasting) = (effort.pings, effort.tcp);
     let rtt = async |to: IpAddr| {
         let to = SocketAddr::new(to, UDP_PORT);
         let gap = Duration::from_micros(100);
-        let measured = n1
-            .measure(Measurement::PingPong {
-                to,
-                count: effort.pings,
-                gap,
-            })
-            .await?;
+        let measured = n1.measure(Measurement::PingPong { to, count, gap }).await?;
         Ok::<_, Error>(Spread::of(measured.rtt_ns))
     };
     let tcp = async |to: IpAddr| {
         let to = SocketAddr::new(to, TCP_PORT);
-        let measured = n1
-            .measure(Measurement::Bulk {
-                to,
-                lasting: effort.tcp,
-            })
-            .await?;
+        let measured = n1.measure(Measurement::Bulk { to, lasting }).await?;
         Ok::<_, Error>(measured.bytes as f64 * 8e3 / measured.elapsed_ns as f64)
     };
     Ok(Forwarding {
@@ -320,10 +310,7 @@ async fn measure_accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     let delay_asked = Duration::from_millis(20);
     let mut matrix = network.clear_matrix();
-    *matrix.at_mut(0, 1) = LinkPolicy {
-        delay: delay_asked,
-        ..LinkPolicy::CLEAR
-    };
+    matrix.at_mut(0, 1).delay = delay_asked;
     network.apply(&matrix).await?;
     let to = SocketAddr::new(n2.addr(), UDP_PORT);
     let pings = Measurement::PingPong {
@@ -334,10 +321,8 @@ async fn measure_accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy
     let delayed = n1.measure(pings).await?;
 
     let loss_asked = 0.1;
-    *matrix.at_mut(0, 1) = LinkPolicy {
-        loss: loss_asked,
-        ..LinkPolicy::CLEAR
-    };
+    let mut matrix = network.clear_matrix();
+    matrix.at_mut(0, 1).loss = loss_asked;
     network.apply(&matrix).await?;
     let before = network.counters().await?;
     let nonce = monotonic_ns();
@@ -377,12 +362,8 @@ async fn measure_relay(cluster: &Cluster, effort: &Effort) -> Result<Relay, Erro
         pipe.stdin.write(Bytes::from_static(&[b'x'; 64])).await?;
         let mut received = 0;
         while received < 64 {
-            received += pipe
-                .stdout
-                .read()
-                .await
-                .ok_or_else(|| Error::Closed("cat".to_owned()))?
-                .len();
+            let chunk = pipe.stdout.read().await;
+            received += chunk.ok_or_else(|| Error::Closed("cat".to_owned()))?.len();
         }
         round_trips.push(monotonic_ns() - began_ns);
     }
@@ -393,7 +374,6 @@ async fn measure_relay(cluster: &Cluster, effort: &Effort) -> Result<Relay, Erro
     })
 }
 
-/// Spawns a client that echoes its input.
 async fn spawn_cat(cluster: &Cluster) -> Result<Pipe, Error> {
     let spec = ServiceSpec {
         name: format!("cat-{}", monotonic_ns()),
@@ -433,65 +413,36 @@ async fn measure_relay_throughput(
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Lifecycle {
-            nodes,
-            create,
-            destroy,
-        } in &self.lifecycles
-        {
-            writeln!(f, "create {nodes:>2} nodes      {create}")?;
-            writeln!(f, "destroy {nodes:>2} nodes     {destroy}")?;
+        for lifecycle in &self.lifecycles {
+            let nodes = lifecycle.nodes;
+            writeln!(f, "create {nodes:>2} nodes      {}", lifecycle.create)?;
+            writeln!(f, "destroy {nodes:>2} nodes     {}", lifecycle.destroy)?;
         }
-        let Forwarding {
-            rtt_switch,
-            rtt_direct,
-            tcp_switch_mbit_s,
-            tcp_direct_mbit_s,
-        } = &self.forwarding;
-        writeln!(f, "round trip, switch   {rtt_switch}")?;
-        writeln!(f, "round trip, direct   {rtt_direct}")?;
-        let added = rtt_switch.median_ns.saturating_sub(rtt_direct.median_ns);
-        writeln!(
-            f,
-            "round trip, added    {:.1?} (medians)",
-            Duration::from_nanos(added)
-        )?;
-        writeln!(f, "TCP, switch          {tcp_switch_mbit_s:.0} Mbit/s")?;
-        writeln!(f, "TCP, direct          {tcp_direct_mbit_s:.0} Mbit/s")?;
+        let (switch, direct) = (self.forwarding.rtt_switch, self.forwarding.rtt_direct);
+        let added = Duration::from_nanos(switch.median_ns.saturating_sub(direct.median_ns));
+        writeln!(f, "round trip, switch   {switch}")?;
+        writeln!(f, "round trip, direct   {direct}")?;
+        writeln!(f, "round trip, added    {added:.1?} (medians)")?;
+        let switch = self.forwarding.tcp_switch_mbit_s;
+        let direct = self.forwarding.tcp_direct_mbit_s;
+        writeln!(f, "TCP, switch          {switch:.0} Mbit/s")?;
+        writeln!(f, "TCP, direct          {direct:.0} Mbit/s")?;
+        let drained = self.cuts.decision_to_last_delivered;
         let late = Duration::from_nanos(self.cuts.delivered_after_effect_max_ns);
         writeln!(f, "partition, applied   {}", self.cuts.decision_to_effect)?;
-        writeln!(
-            f,
-            "partition, drained   {}",
-            self.cuts.decision_to_last_delivered
-        )?;
+        writeln!(f, "partition, drained   {drained}")?;
         writeln!(
             f,
             "partition, overrun   last frame at most {late:.1?} after it was applied"
         )?;
         let accuracy = &self.accuracy;
-        writeln!(
-            f,
-            "delay {:?} one way  {}",
-            accuracy.delay_asked, accuracy.delay_rtt
-        )?;
-        writeln!(
-            f,
-            "loss {:.1} %          {:.2} % of {}",
-            accuracy.loss_asked * 100.0,
-            accuracy.loss_measured * 100.0,
-            accuracy.loss_frames
-        )?;
-        writeln!(
-            f,
-            "relay, bulk          {:.0} MB/s each way",
-            self.relay.bulk_mb_s
-        )?;
-        writeln!(
-            f,
-            "relay, 64-byte lines {:.0} lines/s each way",
-            self.relay.lines_s
-        )?;
+        let (delay, frames) = (accuracy.delay_asked, accuracy.loss_frames);
+        let (loss, measured) = (accuracy.loss_asked * 100.0, accuracy.loss_measured * 100.0);
+        writeln!(f, "delay {delay:?} one way  {}", accuracy.delay_rtt)?;
+        writeln!(f, "loss {loss:.1} %          {measured:.2} % of {frames}")?;
+        let (bulk, lines) = (self.relay.bulk_mb_s, self.relay.lines_s);
+        writeln!(f, "relay, bulk          {bulk:.0} MB/s each way")?;
+        writeln!(f, "relay, 64-byte lines {lines:.0} lines/s each way")?;
         writeln!(f, "relay, round trip    {}", self.relay.round_trip)
     }
 }

@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::process::ExitCode;
 
 use nix::fcntl::OFlag;
 use nix::net::if_::if_nametoindex;
+use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, geteuid, pause, pipe2, read, write};
@@ -45,7 +46,6 @@ pub struct Capability {
 /// The name of the capability to skew the wall clocks of processes.
 pub const WALL_CLOCKS: &str = "wall-clocks";
 
-/// The probe for one capability.
 pub(crate) struct CapabilityProbe {
     pub name: &'static str,
     pub optional: bool,
@@ -54,7 +54,6 @@ pub(crate) struct CapabilityProbe {
     pub run: fn() -> Step<String>,
 }
 
-/// The probe for [`WALL_CLOCKS`].
 pub(crate) const WALL_CLOCK: CapabilityProbe = CapabilityProbe {
     name: WALL_CLOCKS,
     optional: true,
@@ -86,16 +85,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         optional: false,
         tried: "created net, mount, pid and ipc namespaces, as the sandbox does",
         remedy: remedy::allow_namespaces,
-        run: || {
-            let with = |how: &str| Ok(format!("created {how} a user namespace"));
-            in_child(|| {
-                with(if namespaces::enter_namespaces()? {
-                    "in"
-                } else {
-                    "without"
-                })
-            })
-        },
+        run: || in_child(probe_namespaces),
     },
     CapabilityProbe {
         name: "pid-namespaces",
@@ -213,6 +203,13 @@ pub(crate) fn in_sandbox(work: fn() -> Step<String>) -> Step<String> {
     })
 }
 
+fn probe_namespaces() -> Step<String> {
+    match namespaces::enter_namespaces()? {
+        true => Ok("created in a user namespace".to_owned()),
+        false => Ok("created without a user namespace".to_owned()),
+    }
+}
+
 fn probe_private_proc() -> Step<String> {
     let entries = step("read /proc", fs::read_dir("/proc"))?;
     let names = entries.flatten().map(|entry| entry.file_name());
@@ -248,11 +245,8 @@ fn create_veth_pair() -> Step<()> {
 
 fn probe_packet_sockets() -> Step<String> {
     create_veth_pair()?;
-    let (near, far) = (
-        step("open a packet socket", open_port("v1"))?,
-        open_port("v2"),
-    );
-    let far: OwnedFd = step("open a packet socket", far)?;
+    let near = step("open a packet socket", open_port("v1"))?;
+    let far = step("open a packet socket", open_port("v2"))?;
     // An empty offload header, MAC addresses, the local experimental EtherType, and a payload.
     let mut frame = vec![0; 10];
     frame.extend_from_slice(&node_mac(0));
@@ -260,12 +254,9 @@ fn probe_packet_sockets() -> Step<String> {
     frame.extend_from_slice(&[0x88, 0xb5]);
     frame.resize(100, 0x5c);
     step("send a frame", write(&near, &frame))?;
-    let mut fds = [nix::poll::PollFd::new(
-        far.as_fd(),
-        nix::poll::PollFlags::POLLIN,
-    )];
+    let mut fds = [PollFd::new(far.as_fd(), PollFlags::POLLIN)];
     for _ in 0..10 {
-        step("wait for the frame", nix::poll::poll(&mut fds, 200_u16))?;
+        step("wait for the frame", poll(&mut fds, 200_u16))?;
         let mut received = [0; 256];
         // The kernel may have sent its own frames on the new device first.
         if let Ok(len) = read(&far, &mut received)

@@ -26,7 +26,6 @@ pub(crate) enum NodeKind {
         /// Whether the first two nodes also get a direct veth pair, as a baseline for benchmarks.
         direct_pair: bool,
     },
-    /// Virtual machines.
     Guests {
         /// The QEMU command line of each guest, without its network and its channel.
         commands: Vec<Vec<String>>,
@@ -34,7 +33,6 @@ pub(crate) enum NodeKind {
 }
 
 impl Setup {
-    /// Whether the first two nodes have a direct veth pair.
     pub(super) fn has_direct_pair(&self) -> bool {
         matches!(self.made_of, NodeKind::Namespaces { direct_pair: true })
     }

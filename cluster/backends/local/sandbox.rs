@@ -135,7 +135,6 @@ fn run_pid_1(control: i32) -> Step<()> {
     supervise(&mut control, switch, &pids)
 }
 
-/// Opens the inherited control channel.
 fn open_control(control: i32) -> Step<Control> {
     let what = "take over the control channel";
     let input = step(what, adopt(control))?;

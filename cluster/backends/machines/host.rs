@@ -50,12 +50,8 @@ impl Program {
             digest.update(file.buffer());
             file.consume(file.buffer().len());
         }
-        let digest = digest.finalize();
-        let digest: String = digest[..8]
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        let path = format!("{HOME}/{digest}/schism");
+        let digest = format!("{:x}", digest.finalize());
+        let path = format!("{HOME}/{}/schism", &digest[..16]);
         Ok(Program { source, path })
     }
 }
@@ -68,6 +64,12 @@ pub(super) struct PreparedHost {
     pub addr: IpAddr,
     /// The port of its sshd, which carries the control channel.
     pub port: u16,
+}
+
+impl PreparedHost {
+    pub(super) fn remote_command(&self, program: &Program) -> String {
+        format!("{}{} {}", self.sudo, program.path, remote::SUBCOMMAND)
+    }
 }
 
 /// Copies the program to a host that lacks it, and checks the host's clock.

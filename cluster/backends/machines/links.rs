@@ -19,22 +19,13 @@ use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 /// The network of SSH hosts, whose agents each enforce their own links.
 #[derive(Debug)]
 pub(super) struct HostLinks {
-    nodes: Vec<Node>,
-    spared: BTreeSet<u16>,
-    overlay: Overlay,
-    generation: AtomicU64,
+    pub nodes: Vec<Node>,
+    pub spared: BTreeSet<u16>,
+    pub overlay: Overlay,
+    pub generation: AtomicU64,
 }
 
 impl HostLinks {
-    pub(super) fn new(nodes: &[Node], spared: BTreeSet<u16>, overlay: Overlay) -> HostLinks {
-        HostLinks {
-            nodes: nodes.to_vec(),
-            spared,
-            overlay,
-            generation: AtomicU64::new(0),
-        }
-    }
-
     /// Refuses different policies for nodes that share an address because they are not isolated.
     fn require_distinct_addresses(&self, matrix: &LinkMatrix) -> Result<(), Error> {
         let n = self.nodes.len();
@@ -60,15 +51,13 @@ impl Fabric for HostLinks {
         matrix.impaired()?;
         self.require_distinct_addresses(matrix)?;
         let changes = self.nodes.iter().map(|node| {
+            let tunnel_to = |other: &Node| self.overlay.tunnel(node.index(), other.index());
             let others = self.nodes.iter();
             let others = others.filter(|other| other.addr() != node.addr());
             let links = others.map(|other| NodeLink {
                 index: other.index(),
                 addr: other.addr(),
-                device: self
-                    .overlay
-                    .tunnel(node.index(), other.index())
-                    .map(str::to_owned),
+                device: tunnel_to(other).map(str::to_owned),
                 from: matrix.policies(other.index(), node.index()).collect(),
                 to: *matrix.at(node.index(), other.index()),
             });

@@ -130,11 +130,8 @@ pub(crate) async fn create(
             && let Some((node, machine)) = assignment_of(name)
         {
             let log_tail = log_tail(&agent_log_path(&spec.dir, node));
-            return host_error(
-                node,
-                machine,
-                format!("the agent exited during startup{log_tail}"),
-            );
+            let why = format!("the agent exited during startup{log_tail}");
+            return host_error(node, machine, why);
         }
         error
     })?;
@@ -208,7 +205,7 @@ async fn start_agents(
             archive_bytes: archive.len(),
             attached: attached.to_vec(),
         };
-        let command = format!("{}{} {}", ready.sudo, program.path, remote::SUBCOMMAND);
+        let command = ready.remote_command(program);
         let archive = Arc::clone(&archive);
         let started = blocking(move || {
             let started = login.start(&command, &[&config.to_bytes(), &archive]);
@@ -230,13 +227,7 @@ pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Er
         let found = blocking(move || {
             let login = Login::connect(&to).map_err(|error| error.to_string())?;
             let ready = prepare(&login, &to, &program, &new_controller_id())?;
-            let command = format!(
-                "{}{} {} {PROBE} {}",
-                ready.sudo,
-                program.path,
-                remote::SUBCOMMAND,
-                boot_id()
-            );
+            let command = format!("{} {PROBE} {}", ready.remote_command(&program), boot_id());
             let output = login.run(&command, &[]);
             let (_, output) = output.map_err(|error| error.to_string())?;
             let line = output.lines().last().unwrap_or_default();
@@ -363,11 +354,12 @@ impl Machines {
 #[async_trait]
 impl Nodes for Machines {
     fn fabric(&self, nodes: &[Node]) -> Arc<dyn Fabric> {
-        Arc::new(HostLinks::new(
-            nodes,
-            self.spared.clone(),
-            self.overlay.clone(),
-        ))
+        Arc::new(HostLinks {
+            nodes: nodes.to_vec(),
+            spared: self.spared.clone(),
+            overlay: self.overlay.clone(),
+            generation: AtomicU64::new(0),
+        })
     }
 
     fn started(&self, nodes: &[Node]) {

@@ -197,7 +197,6 @@ pub(super) fn remove_devices() -> Step<()> {
     Ok(())
 }
 
-/// The VXLAN device of a bridge.
 fn bridge_port(bridge: &str) -> String {
     format!("{bridge}-vx")
 }

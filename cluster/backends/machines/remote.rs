@@ -64,7 +64,6 @@ pub(super) struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Encodes it as length-prefixed JSON.
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let json = serde_json::to_vec(self).expect("a node configuration is plain data");
         [&(json.len() as u32).to_be_bytes()[..], &json].concat()

@@ -31,7 +31,6 @@ use super::rules::{Call, Caller};
 use super::state::{Command, State, Submitted};
 use crate::lock::lock;
 
-/// A FUSE file system that forwards requests to the underlying directory.
 pub(super) struct Passthrough {
     pub state: Arc<Mutex<State>>,
     /// Wakes the thread that releases delayed calls.
@@ -205,10 +204,8 @@ impl Filesystem for Passthrough {
         device: u32,
         reply: ReplyEntry,
     ) {
-        let (kind, mode) = (
-            SFlag::from_bits_truncate(mode),
-            Mode::from_bits_truncate(mode),
-        );
+        let kind = SFlag::from_bits_truncate(mode);
+        let mode = Mode::from_bits_truncate(mode);
         let create = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
         reply_entry(reply, self.create_entry(request, parent, name, create));
     }

@@ -24,7 +24,6 @@ use crate::clock::monotonic_ns;
 /// The first replacement for inode numbers that are already in use.
 const SPARE_NUMBERS: u64 = 1 << 62;
 
-/// A file, directory or link.
 pub(super) struct Inode {
     /// Open for reading and writing if it is a regular file.
     pub file: File,

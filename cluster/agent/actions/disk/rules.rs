@@ -138,7 +138,6 @@ impl Rules {
             .unwrap_or_default()
     }
 
-    /// Whether a call waits because of this fault.
     pub(super) fn has_delayed_calls(&self, fault: u64) -> bool {
         self.delayed
             .iter()

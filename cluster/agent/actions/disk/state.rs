@@ -5,7 +5,6 @@ use std::io;
 use super::inodes::Inodes;
 use super::rules::{Call, Caller, Delayed, Rules};
 
-/// The inodes, fault rules and flags of one disk layer.
 pub(super) struct State {
     pub inodes: Inodes,
     pub rules: Rules,

@@ -107,12 +107,9 @@ impl Listener {
     fn receive(&self) -> Result<seccomp_notif, Errno> {
         // SAFETY: the struct consists of integers, and the kernel requires it to be zeroed.
         let mut call: seccomp_notif = unsafe { std::mem::zeroed() };
-        let (fd, request) = (
-            self.notifications.as_raw_fd(),
-            libc::SECCOMP_IOCTL_NOTIF_RECV,
-        );
+        let fd = self.notifications.as_raw_fd();
         // SAFETY: this request writes one `seccomp_notif`.
-        Errno::result(unsafe { libc::ioctl(fd, request, &raw mut call) })?;
+        Errno::result(unsafe { libc::ioctl(fd, libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut call) })?;
         Ok(call)
     }
 
@@ -129,12 +126,9 @@ impl Listener {
         } else if self.layer.sync_for(call.pid).is_err() && is_syncfs {
             response.error = -libc::EIO;
         }
-        let (fd, request) = (
-            self.notifications.as_raw_fd(),
-            libc::SECCOMP_IOCTL_NOTIF_SEND,
-        );
+        let fd = self.notifications.as_raw_fd();
         // SAFETY: this request reads one `seccomp_notif_resp`. It fails if the caller is gone.
-        unsafe { libc::ioctl(fd, request, &raw mut response) };
+        unsafe { libc::ioctl(fd, libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) };
     }
 
     /// Whether `syncfs` on this descriptor covers the data directory. True if the descriptor cannot

@@ -92,12 +92,8 @@ impl Unsynced {
                 entry.insert(self.discarded.remove(&offset).unwrap_or(old));
             }
         }
-        current.span = current
-            .span
-            .take()
-            .into_iter()
-            .chain([range])
-            .reduce(covering_range);
+        let span = current.span.get_or_insert(range.clone());
+        *span = covering_range(span.clone(), range);
         Ok(())
     }
 

@@ -52,7 +52,6 @@ pub(crate) fn library_path(host: &HostFiles) -> String {
     dirs.collect::<Vec<_>>().join(":")
 }
 
-/// `PATH` in a container.
 pub(crate) fn search_path(image: &Image) -> String {
     let own = image.env.iter().rfind(|(name, _)| name == "PATH");
     format!(

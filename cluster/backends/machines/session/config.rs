@@ -170,11 +170,7 @@ impl Target {
     }
 
     pub(super) fn in_home(&self, path: &Path) -> PathBuf {
-        let Account {
-            home,
-            registered_home,
-            ..
-        } = &self.account;
+        let (home, registered_home) = (&self.account.home, &self.account.registered_home);
         match (path.strip_prefix("~"), path.strip_prefix(registered_home)) {
             (Ok(rest), _) => home.join(rest),
             (_, Ok(rest)) if rest.starts_with(".ssh") => home.join(rest),
@@ -228,7 +224,6 @@ impl Target {
         }
     }
 
-    /// The `ssh` arguments that connect to this host.
     pub(super) fn ssh_args(&self) -> String {
         format!("-p {} {}@{}", self.port, self.user, self.alias)
     }
@@ -282,14 +277,12 @@ mod tests {
 
     #[test]
     fn destinations_are_split() {
-        assert_eq!(
-            parse_destination("ida@gate:22"),
-            (Some("ida"), "gate", Some(22))
-        );
-        assert_eq!(parse_destination("fe80::1"), (None, "fe80::1", None));
-        assert_eq!(
-            parse_destination("ssh://[fe80::1]:2"),
-            (None, "fe80::1", Some(2))
-        );
+        for (name, parts) in [
+            ("ida@gate:22", (Some("ida"), "gate", Some(22))),
+            ("fe80::1", (None, "fe80::1", None)),
+            ("ssh://[fe80::1]:2", (None, "fe80::1", Some(2))),
+        ] {
+            assert_eq!(parse_destination(name), parts);
+        }
     }
 }

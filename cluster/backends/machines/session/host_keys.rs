@@ -86,7 +86,6 @@ impl<'a> KnownKeys<'a> {
         self.entries_with_marker("").any(|entry| entry.kind == kind)
     }
 
-    /// Checks the key that the server presented.
     pub(super) fn verify(&self, session: &Session) -> Result<(), SshError> {
         let (to, name) = (self.to, &self.name);
         let (blob, _) = session.host_key().ok_or_else(ssh2::Error::unknown)?;
