@@ -18,7 +18,7 @@ pub enum Action {
     Script(script::Script),
     /// Drift of the wall clock of services.
     ClockDrift(clock_drift::ClockDrift),
-    /// A pause of a whole virtual machine. [`Guest`](crate::Guest) carries it out.
+    /// A pause of a whole virtual machine, which [`Guest`](crate::Guest) performs on the host.
     Suspend,
     /// Resets of TCP connections.
     Reset(reset::Reset),
@@ -29,7 +29,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The action to prepare on a node when its server first becomes ready, if this one needs any.
+    /// The action to prepare when a node's server first becomes ready, if this action needs one.
     pub fn at_readiness(&self) -> Option<Action> {
         // On a real server, the installed files are durable long before a power loss.
         matches!(self, Action::Disk(disk::Disk::PowerLoss { .. }))
@@ -44,15 +44,15 @@ impl Action {
 pub enum Stage {
     /// Before services start: sets up what the action needs, or refuses with a remedy. Idempotent.
     Prepare,
-    /// Some time before the installation, for actions that need an earlier state.
+    /// Runs some time before `Install`, for actions that must record an earlier state.
     Arm,
     /// Injects the fault.
     Install,
     /// Verifies that the fault took effect, after the installation.
     Verify,
-    /// Verifies that the fault held, before it is healed.
+    /// Verifies that the fault is still in effect, just before it is healed.
     Recheck,
-    /// Undoes the fault. It is safe where nothing, or only a part, was installed.
+    /// Undoes the fault. Safe to run after a partial injection or none.
     Heal,
     /// Verifies that the fault is gone.
     VerifyHealed,

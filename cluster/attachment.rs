@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::evidence::ProcessState;
 use crate::protocol::{Exit, ShellCommand};
 
-/// A host takes part in attached runs only if this file exists.
+/// The opt-in file: schism attaches to a host's services only if it exists.
 pub const MARKER: &str = "/etc/schism/allow-attach";
 
-/// The exit of an attached service that no fault caused. Only its parent learns the status.
+/// The exit status reported when an attached service exits by itself. The real status is known only
+/// to its parent.
 pub const UNKNOWN_EXIT: Exit = Exit::Code(-1);
 
 /// The shell scripts that control a running service. They run as root in the host's namespaces.
@@ -19,15 +20,15 @@ pub const UNKNOWN_EXIT: Exit = Exit::Code(-1);
 pub struct ServiceControl {
     /// The service's name in requests.
     pub name: String,
-    /// Prints the id of its main process.
+    /// A script that prints the pid of the service's main process.
     pub pid: String,
-    /// Starts it in the background.
+    /// A script that starts the service in the background.
     pub start: String,
-    /// Stops it, and keeps its supervisor from restarting it.
+    /// A script that stops the service, and keeps its supervisor from restarting it.
     pub stop: String,
 }
 
-/// A running service as its host sees it.
+/// The main process and network state of a running service.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Inspection {
@@ -49,7 +50,7 @@ pub struct Inspection {
 pub struct Attachment {
     /// The services.
     pub services: Vec<ServiceControl>,
-    /// Removes the run's data and prints a client's response, whose value counts what it removed.
-    /// It is repeated until it finds nothing, for at most its timeout.
+    /// A command that deletes the run's data and prints a client response with the number of
+    /// deleted keys. It is repeated until that number is 0 or its timeout expires.
     pub cleanup: ShellCommand,
 }

@@ -18,9 +18,9 @@ pub(crate) trait Nodes: Debug + Send + Sync {
     fn fabric(&self, nodes: &[Node]) -> std::sync::Arc<dyn Fabric>;
 
     /// Called once, when all agents are ready.
-    fn started(&self, _nodes: &[Node]) {}
+    fn on_agents_ready(&self, _nodes: &[Node]) {}
 
-    /// The path at which nodes see a shared file or the executable of the controller.
+    /// Maps the controller's path of a shared file or of the executable to its path on the nodes.
     fn seen(&self, path: &Path) -> PathBuf {
         path.to_owned()
     }
@@ -45,7 +45,7 @@ pub(crate) trait Fabric: Debug + Send + Sync {
 
     async fn counters(&self) -> Result<LinkCounters, Error>;
 
-    /// Reads the counts of the system's own frames; `None` if it does not count them.
+    /// Reads the frame counts of the system under test; `None` if the backend has none.
     async fn traffic(&self) -> Result<Option<Traffic>, Error> {
         Ok(None)
     }

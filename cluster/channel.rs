@@ -46,7 +46,7 @@ pub(crate) enum ChannelError {
 
 /// One end of a channel: sends messages and owns the table of streams.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct ChannelEnd {
     out: mpsc::UnboundedSender<Frame>,
     streams: Mutex<Streams>,
 }
@@ -58,8 +58,8 @@ struct Streams {
     closed: bool,
 }
 
-impl Wire {
-    /// Takes over a channel's writing half. [`Wire::read_until_closed`] drives the reading half.
+impl ChannelEnd {
+    /// Takes over a channel's writing half. [`ChannelEnd::read_until_closed`] drives the reading half.
     pub(crate) fn new(write: impl AsyncWrite + Send + Unpin + 'static) -> (Arc<Self>, AbortHandle) {
         let (out, frames) = mpsc::unbounded_channel();
         let writer = tokio::spawn(write_frames(write, frames)).abort_handle();
@@ -73,7 +73,7 @@ impl Wire {
     }
 
     /// Queues a message. A closed channel discards it; the reader reports the closure.
-    pub(crate) fn message(&self, json: Vec<u8>, blob: Bytes) {
+    pub(crate) fn send_message(&self, json: Vec<u8>, blob: Bytes) {
         let _ = self.out.send(Frame::Message {
             json: json.into(),
             blob,
@@ -81,7 +81,7 @@ impl Wire {
     }
 
     pub(crate) fn event(&self, event: &impl Serialize) {
-        self.message(FromPeer::event(event), Bytes::new());
+        self.send_message(FromPeer::event(event), Bytes::new());
     }
 
     /// Opens this end of a stream; the peer opens the other under the same id.
@@ -132,7 +132,7 @@ impl Wire {
             while let Some(frame) = Frame::decode(&mut input)? {
                 match frame {
                     Frame::Message { json, blob } => on_message(json, blob)?,
-                    other => self.route(other),
+                    other => self.dispatch_stream_frame(other),
                 }
             }
             input.reserve(CHUNK_BYTES_MAX);
@@ -147,7 +147,7 @@ impl Wire {
         let _ = self.out.send(Frame::Credit { stream, bytes });
     }
 
-    fn route(&self, frame: Frame) {
+    fn dispatch_stream_frame(&self, frame: Frame) {
         let mut streams = lock(&self.streams);
         match frame {
             Frame::Data { stream, bytes } => {
@@ -207,7 +207,7 @@ async fn write_frames(
 /// The writing end of a byte stream to a client process (or, on the agent, from it).
 #[derive(Debug)]
 pub struct PipeWriter {
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
     id: u32,
     credit: Arc<Semaphore>,
 }
@@ -240,7 +240,7 @@ impl PipeWriter {
 }
 
 impl Drop for PipeWriter {
-    /// Dropping the writer is end of file for the reader.
+    /// Signals end of file to the reader.
     fn drop(&mut self) {
         lock(&self.wire.streams).outbound.remove(&self.id);
         let _ = self.wire.out.send(Frame::End { stream: self.id });
@@ -250,7 +250,7 @@ impl Drop for PipeWriter {
 /// The reading end of a byte stream. Dropping it discards any further data.
 #[derive(Debug)]
 pub struct PipeReader {
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
     id: u32,
     chunks: mpsc::UnboundedReceiver<Bytes>,
     consumed: usize,
@@ -260,18 +260,18 @@ impl PipeReader {
     /// The next chunk of bytes; `None` at the end of the stream.
     pub async fn read(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.recv().await?;
-        self.consume(&chunk);
+        self.record_consumed(&chunk);
         Some(chunk)
     }
 
     /// The next chunk without waiting; `None` if none has arrived or the stream has ended.
     pub fn read_ready(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.try_recv().ok()?;
-        self.consume(&chunk);
+        self.record_consumed(&chunk);
         Some(chunk)
     }
 
-    fn consume(&mut self, chunk: &Bytes) {
+    fn record_consumed(&mut self, chunk: &Bytes) {
         self.consumed += chunk.len();
         if self.consumed >= WINDOW_BYTES / 4 {
             self.wire
@@ -298,7 +298,7 @@ type Answer = (Result<Box<RawValue>, Refusal>, Bytes);
 #[derive(Debug)]
 pub(crate) struct Peer {
     name: String,
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
     pending: Mutex<Pending>,
     next_id: AtomicU64,
     next_stream: AtomicU64,
@@ -324,7 +324,7 @@ impl Peer {
         mut on_event: impl FnMut(PeerEvent) + Send + 'static,
     ) -> Arc<Self> {
         let (read, write) = socket.into_split();
-        let (wire, writer) = Wire::new(write);
+        let (wire, writer) = ChannelEnd::new(write);
         let peer = Arc::new(Self {
             name: name.to_owned(),
             wire,
@@ -369,7 +369,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Sends a request with a blob, and waits for the response and its blob.
+    /// Sends a request with a binary payload, and waits for the response and its payload.
     pub(crate) async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         call: Q,
@@ -385,7 +385,7 @@ impl Peer {
             }
             pending.responses.insert(id, sender);
         }
-        self.wire.message(json, blob);
+        self.wire.send_message(json, blob);
         let (result, blob) = answer.await.map_err(|_| Error::Closed(self.name.clone()))?;
         let ok = result.map_err(|refusal| Error::Refused {
             peer: self.name.clone(),

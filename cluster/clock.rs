@@ -17,7 +17,7 @@ static IS_RAW: AtomicBool = AtomicBool::new(false);
 
 /// Switches [`monotonic_ns`] to `CLOCK_MONOTONIC_RAW`, for an agent on a dedicated host whose other
 /// clocks a fault may skew.
-pub(crate) fn use_raw() {
+pub(crate) fn use_monotonic_raw() {
     IS_RAW.store(true, Ordering::Relaxed);
 }
 
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fastest_round_trip_wins_until_drift_outweighs_it() {
+    fn offset_estimate_prefers_fastest_round_trip_until_it_ages() {
         let clock = RemoteClock::default();
         let seen =
             |clock: &RemoteClock| lock(&clock.0).map(|offset| (offset.ahead_ns, offset.within_ns));

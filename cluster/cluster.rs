@@ -64,7 +64,7 @@ impl Cluster {
         for node in &cluster.nodes {
             tokio::spawn(node.clone().send_heartbeats());
         }
-        cluster.made.started(&cluster.nodes);
+        cluster.made.on_agents_ready(&cluster.nodes);
         Ok(cluster)
     }
 
@@ -92,7 +92,7 @@ impl Cluster {
         self.made.image()
     }
 
-    /// The image of a node that is a container, and the engine's options that relax its confinement.
+    /// A node's container image and the engine options for its privileges, if it is a container.
     #[must_use]
     pub fn container(&self, node: &str) -> Option<(&crate::Image, Vec<&'static str>)> {
         self.made.container(node)
@@ -104,15 +104,15 @@ impl Cluster {
         &self.network
     }
 
-    /// The path at which nodes see the schism executable or a path in a
-    /// [shared](crate::ClusterSpec::shared) directory.
+    /// Translates the controller's path of the schism executable, or of a file in a
+    /// [shared](crate::ClusterSpec::shared) directory, to its path on the nodes.
     #[must_use]
     pub fn seen(&self, path: &Path) -> PathBuf {
         self.made.seen(path)
     }
 
-    /// Copies the files whose names end in `ending` from remote nodes to the controller, those of
-    /// `n1` to `dir/n1/`. Call it before the cluster is destroyed.
+    /// Copies the files with the suffix `ending` from each remote node to `dir/NODE/` on the
+    /// controller. Call it before the cluster is destroyed.
     ///
     /// # Errors
     /// The first failure. The other files are still copied.

@@ -114,7 +114,7 @@ impl ProcessClock {
 pub struct ClockEvidence {
     /// When the agent started the operation.
     pub asked_ns: u64,
-    /// When a scan found all processes done.
+    /// When a scan found the operation complete in all processes.
     pub at_ns: u64,
     /// Every process of the tree.
     pub processes: Vec<ProcessClock>,
@@ -130,7 +130,7 @@ pub struct ClockUsage {
     pub wall_reads: u64,
     /// Reads of any clock through the vDSO.
     pub all_reads: u64,
-    /// The programs with children that exited before they could be patched.
+    /// The names of programs whose children exited before their clocks could be patched.
     pub parents_of_missed: BTreeSet<String>,
 }
 

@@ -47,7 +47,7 @@ pub enum Change {
         /// Whether the service is in that state from now on.
         active: bool,
     },
-    /// Source, destination and policy of every link that is not clear from now on.
+    /// The source, destination and policy of every link that is impaired from now on.
     Links(Vec<(String, String, LinkPolicy)>),
 }
 
@@ -62,13 +62,13 @@ pub enum ServiceState {
     Killed,
     /// The service's wall clock is skewed.
     Skewed,
-    /// An action is installed on its node.
+    /// An action, such as a disk fault, is in effect on the service's node.
     Faulted,
 }
 
 impl Change {
     /// The change that a request to the agent of `node` makes if it succeeds.
-    pub(crate) fn of_request(node: &str, request: &Request) -> Option<Change> {
+    pub(crate) fn from_request(node: &str, request: &Request) -> Option<Change> {
         use ServiceState::{Killed, Paused, Skewed};
         let (service, state, active) = match request {
             Request::Freeze { service } => (service, Paused, true),

@@ -60,7 +60,7 @@ impl LinkPolicy {
         ..Self::CLEAR
     };
 
-    /// The policy for a frame to which both policies apply. The result has the ports of `self`.
+    /// Combines two policies that apply to the same frame. The result has the ports of `self`.
     #[must_use]
     pub fn combined(&self, other: &Self) -> Self {
         let either = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
@@ -78,7 +78,7 @@ impl LinkPolicy {
         }
     }
 
-    /// Whether only the emulated network can apply it, and SSH hosts cannot.
+    /// Whether the policy needs the emulated switch, and so is unavailable on SSH hosts.
     #[must_use]
     pub fn needs_switch(&self) -> bool {
         let delays_ports = self.ports != Ports::ALL && !self.delay.max(self.jitter).is_zero();
@@ -104,7 +104,7 @@ impl Default for LinkPolicy {
 pub struct LinkMatrix {
     names: Vec<String>,
     links: Vec<LinkPolicy>,
-    /// Further policies of a link, whose ports differ from those of its main policy.
+    /// Additional policies of a link, which apply to other ports than its main policy.
     layers: BTreeMap<(usize, usize), Vec<LinkPolicy>>,
 }
 
@@ -155,7 +155,7 @@ impl LinkMatrix {
         Ok(self)
     }
 
-    /// Adds a policy to those of a link. One that is limited to ports is kept separately: it shows
+    /// Adds a policy to a link. A policy that is limited to ports is stored separately: it appears
     /// in [`LinkMatrix::on_port`], not in [`LinkMatrix::get`].
     ///
     /// # Errors
@@ -184,7 +184,7 @@ impl LinkMatrix {
         matrix
     }
 
-    /// All policies of a link that are not clear.
+    /// All policies that impair a link.
     pub(crate) fn policies(&self, from: usize, to: usize) -> impl Iterator<Item = LinkPolicy> {
         let layers = self.layers.get(&(from, to)).into_iter().flatten();
         let all = std::iter::once(self.at(from, to)).chain(layers);
@@ -208,8 +208,8 @@ impl LinkMatrix {
         &mut self.links[from * self.names.len() + to]
     }
 
-    /// The policies that are not clear, with the indices of their links' ends.
-    pub(crate) fn impaired(&self) -> Result<Vec<(u16, u16, LinkPolicy)>, Error> {
+    /// All impairing policies, with the source and destination indices of their links.
+    pub(crate) fn impaired_links(&self) -> Result<Vec<(u16, u16, LinkPolicy)>, Error> {
         let n = self.names.len();
         let mut impaired = Vec::new();
         for (from, to) in (0..n * n).map(|at| (at / n, at % n)) {
@@ -232,8 +232,8 @@ impl LinkMatrix {
 pub struct Applied {
     /// The `CLOCK_MONOTONIC` time from which the matrix applied to all links, in nanoseconds.
     pub at_ns: u64,
-    /// When it applied to the first link: equal to `at_ns` with a switch, earlier if each host
-    /// updates its own links.
+    /// When the matrix took effect on the first link: equal to `at_ns` with a switch, earlier if
+    /// each host updates its own links.
     pub first_ns: u64,
     /// The number of matrices applied since the cluster was created, including this one.
     pub generation: u64,
@@ -303,7 +303,10 @@ mod tests {
         matrix.set("n1", "c1", LinkPolicy::CUT).unwrap();
         assert!(matrix.get("n1", "c1").unwrap().drop);
         assert!(!matrix.get("c1", "n1").unwrap().drop);
-        assert_eq!(matrix.impaired().unwrap(), vec![(0, 2, LinkPolicy::CUT)]);
+        assert_eq!(
+            matrix.impaired_links().unwrap(),
+            vec![(0, 2, LinkPolicy::CUT)]
+        );
     }
 
     #[test]
@@ -314,7 +317,7 @@ mod tests {
             Err(Error::UnknownNode(name)) if name == "n9"
         ));
         matrix.at_mut(0, 1).loss = 1.5;
-        let error = matrix.impaired().unwrap_err();
+        let error = matrix.impaired_links().unwrap_err();
         assert!(error.to_string().contains("n1 > n2"));
     }
 }

@@ -20,7 +20,7 @@ impl Network {
         Self { fabric, names }
     }
 
-    /// A matrix for this cluster with all links clear.
+    /// A link matrix for this cluster with no impairments.
     #[must_use]
     pub fn clear_matrix(&self) -> LinkMatrix {
         LinkMatrix::clear(&self.names)
@@ -46,8 +46,8 @@ impl Network {
         self.fabric.counters().await
     }
 
-    /// Reads the counts of the frames that are not probes; `None` on SSH hosts, which do not count
-    /// them.
+    /// Reads the frame counts of the system under test, without probes; `None` on SSH hosts, which
+    /// do not count frames.
     ///
     /// # Errors
     /// [`Error::Closed`] if the cluster is gone.

@@ -31,7 +31,7 @@ use crate::vitals::Vitals;
 const CHUNK_BYTES: usize = 1 << 20;
 /// The grace period of [`Node::stop`].
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// The round trips for the first estimate of a remote clock. Each heartbeat adds another.
+/// The number of round trips for the first estimate of a remote clock. Heartbeats add more.
 const INITIAL_CLOCK_SAMPLES: usize = 10;
 
 /// An event on a node.
@@ -225,7 +225,7 @@ impl Node {
     /// Starts a service and returns the id of its main process, in the node's pid namespace.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it cannot be executed, or one of that name is still alive.
+    /// [`Error::Refused`] if it cannot be executed, or a service of that name is still running.
     pub async fn start(&self, spec: &ServiceSpec) -> Result<i32, Error> {
         let spec = spec.clone();
         self.call_agent(Request::Start { spec }).await
@@ -375,7 +375,7 @@ impl Node {
     /// Runs one stage of an action.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the evidence against the stage.
+    /// [`Error::Refused`] if the stage fails or cannot be verified.
     pub async fn act(&self, call: &ActionCall) -> Result<ActionReport, Error> {
         self.call_agent(Request::Act(Box::new(call.clone()))).await
     }
@@ -481,8 +481,8 @@ impl Node {
         self.call_agent(Request::Tail { path, lines }).await
     }
 
-    /// The node's vitals: the agent's stalls that ended after `after_ns`, and the services' total
-    /// run queue delays and OOM kills.
+    /// The node's health counters: the agent's stalls that ended after `after_ns`, and the
+    /// services' total run queue delays and OOM kills.
     ///
     /// # Errors
     /// [`Error::Refused`] if `/proc` cannot be read there.
@@ -492,8 +492,8 @@ impl Node {
         self.call_agent_timed(Request::Vitals { after_ns }).await
     }
 
-    /// Sends datagrams to the agent at an address, to see whether a link carries them. Count them
-    /// there with [`Node::probe_count`] under the same nonce.
+    /// Sends probe datagrams to the agent at `to`, to test the link. [`Node::probe_count`] on the
+    /// receiver counts them by nonce.
     ///
     /// # Errors
     /// [`Error::Refused`] if the node's own kernel refuses to send.
@@ -550,9 +550,9 @@ impl Node {
         self.call_agent(Request::Inspect(service)).await
     }
 
-    /// Makes running services the targets of requests with their names. From now on, [`Node::start`]
-    /// runs their `start` script instead of the given program, and the host restores them when the
-    /// node ends.
+    /// Registers already running services under their names. From now on, [`Node::start`] runs
+    /// their `start` script instead of the given program, and the host restores them when the node
+    /// shuts down.
     ///
     /// # Errors
     /// As [`Node::inspect`].

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The UDP port on which every agent receives probes.
 pub(crate) const PROBE_PORT: u16 = 7;
 
-/// A fixed capacity keeps link policies `Copy`.
+/// The maximum number of ports. A fixed capacity keeps link policies `Copy`.
 const PORTS_MAX: usize = 8;
 
 /// Up to eight ports, parsed from a list such as `2379,2380`. The empty list selects all traffic.
@@ -26,7 +26,7 @@ impl Ports {
         self.0.into_iter().flatten().map(NonZeroU16::get)
     }
 
-    /// Whether it selects traffic that has these ports at its ends.
+    /// Whether traffic with these source and destination ports matches.
     #[must_use]
     pub fn selects(self, ends: &[u16]) -> bool {
         self == Ports::ALL || self.listed().any(|port| ends.contains(&port))

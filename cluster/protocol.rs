@@ -34,7 +34,8 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// The name of the program that reports an application's events. It gets the tools of a hook.
+    /// The service name of the program that reports an application's events. In a container it can
+    /// use the host's Python, as hook scripts can.
     pub const EVENT_SOURCE: &str = "schism-events";
 }
 
@@ -149,7 +150,7 @@ pub(crate) enum Request {
     SetMachineClock(ClockSkew),
     HealMachineClock,
     MachineClock,
-    /// Sets a new guest's wall clock to `ahead_ns` past the clock that [`Request::Beat`] reads.
+    /// Sets a new guest's wall clock to its monotonic clock plus `ahead_ns`.
     TellTime {
         ahead_ns: i64,
     },

@@ -12,12 +12,12 @@ use crate::vitals::Gap;
 
 /// The interval between two heartbeats.
 pub const BEAT: Duration = Duration::from_millis(50);
-/// The lateness from which a heartbeat counts as a gap. Shorter delays are normal on a busy host.
+/// The delay at which a late heartbeat counts as a stall. Shorter delays are normal on a busy host.
 const LATE_NS: u64 = 50_000_000;
 /// The longest interval between clock reads that count as simultaneous.
 const APART_NS: u64 = 1_000_000;
 
-/// A heartbeat that records the gaps in which its process could not run.
+/// A stall detector: records the gaps between heartbeats in which its process could not run.
 #[derive(Debug)]
 pub struct Rhythm {
     last: ClockSample,
@@ -25,7 +25,7 @@ pub struct Rhythm {
 }
 
 impl Default for Rhythm {
-    /// Starts with a heartbeat now.
+    /// Creates a detector whose first heartbeat is now.
     fn default() -> Self {
         Self {
             last: ClockSample::now(),
@@ -37,7 +37,7 @@ impl Default for Rhythm {
 impl Rhythm {
     /// Records a heartbeat. Call it at least once every [`BEAT`].
     pub fn beat(&mut self) {
-        self.beat_at(ClockSample::now());
+        self.record_heartbeat(ClockSample::now());
     }
 
     /// The time of the last heartbeat, in `CLOCK_MONOTONIC` nanoseconds.
@@ -46,14 +46,14 @@ impl Rhythm {
         self.last.running_ns
     }
 
-    /// The gaps that ended after this time, in order.
+    /// The stalls that ended after `after_ns`, in order.
     #[must_use]
     pub fn gaps_after(&self, after_ns: u64) -> &[Gap] {
         let known = self.gaps.partition_point(|gap| gap.until_ns <= after_ns);
         &self.gaps[known..]
     }
 
-    fn beat_at(&mut self, now: ClockSample) {
+    fn record_heartbeat(&mut self, now: ClockSample) {
         let suspended_ns = now.suspended_ns.saturating_sub(self.last.suspended_ns);
         let gap = Gap {
             from_ns: self.last.running_ns,
@@ -103,7 +103,7 @@ impl ClockSample {
 mod tests {
     use super::*;
 
-    fn at_ms(running: u64, suspended: u64) -> ClockSample {
+    fn clock_sample_ms(running: u64, suspended: u64) -> ClockSample {
         ClockSample {
             running_ns: running * 1_000_000,
             suspended_ns: suspended * 1_000_000,
@@ -111,19 +111,19 @@ mod tests {
     }
 
     #[test]
-    fn late_heartbeats_and_suspensions_are_gaps() {
+    fn late_heartbeats_and_host_suspensions_are_recorded_as_stalls() {
         let mut rhythm = Rhythm {
-            last: at_ms(1000, 0),
+            last: clock_sample_ms(1000, 0),
             gaps: Vec::new(),
         };
         for at in [1050, 1101, 1195, 1200] {
-            rhythm.beat_at(at_ms(at, 0));
+            rhythm.record_heartbeat(clock_sample_ms(at, 0));
         }
         assert_eq!(rhythm.gaps, [], "a little late is no gap");
-        rhythm.beat_at(at_ms(2200, 0));
+        rhythm.record_heartbeat(clock_sample_ms(2200, 0));
         // The host was suspended for a minute, which the monotonic clock does not count.
-        rhythm.beat_at(at_ms(2250, 60_000));
-        rhythm.beat_at(at_ms(2300, 60_000));
+        rhythm.record_heartbeat(clock_sample_ms(2250, 60_000));
+        rhythm.record_heartbeat(clock_sample_ms(2300, 60_000));
         let gap = |from: u64, until: u64, suspended: u64| Gap {
             from_ns: from * 1_000_000,
             until_ns: until * 1_000_000,

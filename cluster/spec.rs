@@ -43,11 +43,11 @@ pub struct NodeNeeds {
     pub privileges: Privileges,
     /// The container images that differ from the backend's, by node.
     pub images: BTreeMap<String, String>,
-    /// Further host names in containers, by node.
+    /// Additional host names that resolve to a node inside containers, by node.
     pub host_names: BTreeMap<String, Vec<String>>,
 }
 
-/// The most nodes that one network can address.
+/// The maximum number of nodes that the emulated network can address.
 const NODES_MAX: usize = 250;
 
 impl ClusterSpec {
@@ -124,7 +124,7 @@ pub struct Machine {
     /// Its address in the test network; defaults to the address on which sshd was reached.
     #[serde(default)]
     pub address: Option<IpAddr>,
-    /// The roles that it may have; all if empty.
+    /// The roles that the host may take; any role if empty.
     #[serde(default)]
     pub roles: Vec<Role>,
 }
@@ -135,7 +135,7 @@ pub struct Machine {
 pub enum Role {
     /// A server of the system under test.
     Server,
-    /// A node that runs clients or the protected resource.
+    /// A node that runs clients, or the resource that a tested lock protects.
     Client,
 }
 

@@ -10,14 +10,14 @@ use crate::ports::Ports;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PolicyCounts {
     pub cut: u64,
-    /// Frames that no partition dropped, and that were subject to all other impairments.
+    /// Frames that no partition dropped, and to which the other impairments therefore applied.
     pub exposed: u64,
     pub lost: u64,
     pub duplicated: u64,
     pub reordered: u64,
 }
 
-/// The system's frames on one directed link since the cluster was created.
+/// Frame counts of the system under test on one directed link, since the cluster was created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkTraffic {
     pub(crate) sent: u64,
@@ -31,7 +31,7 @@ impl LinkTraffic {
         self.sent
     }
 
-    /// The frames that a policy of this kind, on these ports, could have affected.
+    /// The number of frames to which a policy of this kind, on these ports, applied.
     #[must_use]
     pub fn exposed(&self, policy: &LinkPolicy) -> u64 {
         let counts = self.counts_for(policy.ports);
@@ -42,7 +42,7 @@ impl LinkTraffic {
         }
     }
 
-    /// The frames that a policy of this kind, on these ports, dropped, delayed or duplicated.
+    /// How many frames a policy of this kind, on these ports, dropped, delayed or duplicated.
     #[must_use]
     pub fn affected(&self, policy: &LinkPolicy) -> u64 {
         let counts = self.counts_for(policy.ports);
@@ -70,7 +70,7 @@ impl LinkTraffic {
     }
 }
 
-/// The system's frames on every directed link.
+/// Frame counts of the system under test on every directed link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     pub(crate) nodes: usize,

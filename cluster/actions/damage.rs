@@ -15,7 +15,7 @@ pub enum Damage {
         /// The change to each file.
         change: Corruption,
     },
-    /// Removes everything.
+    /// Removes all files from the data directory.
     Wipe,
     /// Restores the copy that was taken at [`Stage::Arm`](super::Stage::Arm).
     Rollback,
@@ -33,7 +33,7 @@ pub enum Corruption {
 }
 
 impl Damage {
-    /// A [`Damage::Corrupt`] with a valid pattern.
+    /// Builds a [`Damage::Corrupt`] after validating the glob pattern.
     ///
     /// # Errors
     /// Returns a message if the pattern is invalid.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The device that the layer needs.
+/// The FUSE device, which the disk layer needs.
 pub(crate) const DEVICE: &str = "/dev/fuse";
 
 /// A fault of the disk under the data directory.
@@ -19,7 +19,7 @@ pub enum Disk {
     },
     /// Delays or fails file system calls until the fault is healed.
     Impair(Impairment),
-    /// Makes all earlier writes durable in the `Prepare` stage. It is not a fault.
+    /// Makes all earlier writes durable in the `Prepare` stage. Injects no fault.
     Sync,
 }
 

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 /// The commands of a user-defined fault. They run in the node's directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
-    /// Injects the fault.
+    /// The command that injects the fault.
     pub inject: String,
-    /// Succeeds if, and only if, the fault took effect.
+    /// A command that succeeds if, and only if, the fault is in effect.
     pub verify: String,
-    /// Undoes the fault; `None` for a single event, which is verified only once.
+    /// The command that undoes the fault; `None` for a one-shot fault, which is verified only once.
     pub heal: Option<String>,
     /// Environment variables.
     pub env: Vec<(String, String)>,

@@ -21,7 +21,7 @@ use crate::lock::lock;
 
 #[derive(Default)]
 pub(super) struct Actions {
-    /// The call that undoes each action that may be in effect.
+    /// The `Heal` call of each action that may be in effect, by fault number.
     undo: Mutex<BTreeMap<u64, ActionCall>>,
     resets: reset::Resets,
     disk: tokio::sync::OnceCell<disk::Layer>,

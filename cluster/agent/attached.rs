@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use nix::unistd::{getpid, getppid};
 
-use self::control::Control;
+use self::control::ServiceController;
 use self::restore::{PlanFile, RestorePlan};
 use self::shell::Shell;
 pub(super) use self::tracker::AttachedService;
@@ -36,7 +36,7 @@ fn host_shell() -> Result<Shell, Refusal> {
 }
 
 pub(super) async fn inspect(service: ServiceControl) -> Result<Inspection, Refusal> {
-    blocking(move || inspect::inspect(Control::find(&host_shell()?, service)?.1)).await
+    blocking(move || inspect::inspect(ServiceController::find(&host_shell()?, service)?.1)).await
 }
 
 impl Agent {
@@ -47,7 +47,7 @@ impl Agent {
             let found = attachment
                 .services
                 .into_iter()
-                .map(|service| Control::find(&shell, service));
+                .map(|service| ServiceController::find(&shell, service));
             let found: Vec<_> = found.collect::<Result<_, _>>()?;
             let controls = found.iter().map(|(control, _)| control.clone());
             let plan = PlanFile::for_process(getppid());
@@ -69,38 +69,38 @@ impl Agent {
         });
         for service in services.await? {
             self.services.adopt(Arc::clone(&service))?;
-            tokio::spawn(service.watch());
+            tokio::spawn(service.watch_for_exit());
         }
         Ok(())
     }
 
-    /// Fails if a service exited or started without a fault.
+    /// Fails if an attached service exited or restarted for a reason other than a fault.
     pub(super) fn check_attached(&self) -> Result<(), Refusal> {
         self.services
             .attached()
             .iter()
-            .try_for_each(|service| service.check())
+            .try_for_each(|service| service.check_no_interference())
     }
 
     pub(super) async fn detach(&self) -> Result<(), Refusal> {
-        self.release_attached().await;
+        self.disable_control_scripts().await;
         let plan = PlanFile::for_process(getppid());
         // The reaper must not consume the ptrace stops from restoring the clocks.
         let waits = Arc::clone(&self.waits).lock_owned().await;
         blocking(move || {
             let host = host_shell()?;
-            let resumed = plan.resume(&host);
+            let resumed = plan.undo_pauses_and_skews(&host);
             drop(waits);
-            resumed.and(plan.finish(&host, &Shell::for_process(getpid())?))
+            resumed.and(plan.restart_and_clean_up(&host, &Shell::for_process(getpid())?))
         })
         .await
     }
 
-    /// Waits for running commands and allows no new ones, so that none overlaps the restoration.
-    pub(super) async fn release_attached(&self) {
+    /// Waits for running control scripts and blocks new ones, so none overlaps the host's restore.
+    pub(super) async fn disable_control_scripts(&self) {
         for service in self.services.attached() {
             let released = blocking(move || {
-                service.release();
+                service.disable_scripts();
                 Ok(())
             });
             let _ = tokio::time::timeout(RELEASE_WITHIN, released).await;

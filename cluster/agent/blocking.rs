@@ -1,4 +1,4 @@
-//! Runs blocking work off the agent's main thread, so that it never blocks.
+//! Runs blocking work on a thread pool, so that the agent's main thread never blocks.
 
 use crate::error::{Refusal, RefusalKind};
 

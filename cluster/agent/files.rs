@@ -76,7 +76,7 @@ pub(super) fn read(path: &Path, offset: u64, len: u64) -> Result<Bytes, Refusal>
     read().map_err(io_refusal("read", path))
 }
 
-/// The log that a file such as `app.log.1` or `app.log-2026-01-01` was rotated from.
+/// The original name of a rotated log such as `app.log.1` or `app.log-2026-01-01`, or else `None`.
 pub fn rotated_from(path: &str) -> Option<&str> {
     let (log, suffix) = path.split_at(path.rfind(".log")? + ".log".len());
     let number = suffix.strip_prefix(['.', '-', '_'])?;
@@ -87,8 +87,8 @@ pub fn rotated_from(path: &str) -> Option<&str> {
     is_number.then_some(log)
 }
 
-/// The sorted relative paths of the files below `dir` whose names end in `ending`, or did before a
-/// rotation. Skips unreadable directories and does not follow links.
+/// The sorted relative paths of the files below `dir` with the suffix `ending`, including rotated
+/// logs. Skips unreadable directories and does not follow links.
 pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -133,7 +133,7 @@ pub(super) fn tail(path: &Path, lines: usize) -> Result<String, Refusal> {
     Ok(all[all.len().saturating_sub(lines)..].join("\n"))
 }
 
-/// How much of the end of each output stream is returned.
+/// The maximum number of trailing bytes returned from each output stream.
 const OUTPUT_BYTES: u64 = 16 << 10;
 
 pub(super) fn output_tail(file: &File) -> std::io::Result<String> {

@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 const CHUNK_BYTES: usize = 1 << 20;
-/// How many bytes before the offset are kept to recognize the content that has been read.
+/// How many of the last bytes read are kept to detect truncation.
 const MARK_BYTES: usize = 512;
-/// How many generations stay open once they have been read.
+/// How many fully read generations of a log stay open.
 const OPEN_MAX: usize = 4;
 const COMPRESSED: &[&str] = &["gz", "xz", "zst", "bz2", "zip"];
 
-/// Reads everything that is written to one log path.
+/// Follows one log path across rotations, like `tail -F`.
 #[derive(Debug, Default)]
 pub(super) struct Follower {
-    /// Oldest first.
+    /// The open generations, oldest first.
     open: VecDeque<Generation>,
     count: u64,
 }
@@ -36,9 +36,9 @@ struct Generation {
 }
 
 impl Follower {
-    /// The next bytes with their generation; empty if there are none yet.
+    /// The generation number and the next unread bytes, which are empty if there is no new data.
     pub(super) fn read(&mut self, path: &Path) -> io::Result<(u64, Bytes)> {
-        self.open_replacement(path)?;
+        self.open_new_generations(path)?;
         self.recover_truncated(path)?;
         for generation in &mut self.open {
             let bytes = generation.read()?;
@@ -68,8 +68,8 @@ impl Follower {
         open.any(|other| (other.dev(), other.ino()) == (file.dev(), file.ino()))
     }
 
-    /// Opens the file now at `path`, after any that were rotated away since the last read.
-    fn open_replacement(&mut self, path: &Path) -> io::Result<()> {
+    /// Opens the file currently at `path`, preceded by any files rotated since the last read.
+    fn open_new_generations(&mut self, path: &Path) -> io::Result<()> {
         let file = match open_regular(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             file => file?,
@@ -93,9 +93,9 @@ impl Follower {
         Ok(())
     }
 
-    /// Starts a truncated file again. Its former content is finished from a copy, if there is one.
+    /// Rereads a truncated file from its start, after the rest of its rotated copy if one exists.
     fn recover_truncated(&mut self, path: &Path) -> io::Result<()> {
-        let is_truncated = |generation: &Generation| !generation.continues_in(&generation.file);
+        let is_truncated = |generation: &Generation| !generation.has_same_tail_as(&generation.file);
         let Some(at) = self.open.iter().position(is_truncated) else {
             return Ok(());
         };
@@ -103,7 +103,7 @@ impl Follower {
         let file = generation.file.try_clone()?;
         match rotated_files(path)
             .into_iter()
-            .rfind(|copy| generation.continues_in(copy))
+            .rfind(|copy| generation.has_same_tail_as(copy))
         {
             Some(copy) => generation.file = copy,
             None => drop(self.open.remove(at)),
@@ -114,8 +114,8 @@ impl Follower {
 }
 
 impl Generation {
-    /// Whether `file` has the last bytes that were read, at the same offset.
-    fn continues_in(&self, file: &File) -> bool {
+    /// Whether `file` contains the most recently read bytes at the same offset.
+    fn has_same_tail_as(&self, file: &File) -> bool {
         let mut found = vec![0; self.mark.len()];
         let read = file.read_exact_at(&mut found, self.offset - self.mark.len() as u64);
         read.is_ok() && found == self.mark
@@ -126,7 +126,7 @@ impl Generation {
         let mut bytes = vec![0; unread.min(CHUNK_BYTES as u64) as usize];
         let count = self.file.read_at(&mut bytes, self.offset)?;
         // The file may have been truncated meanwhile; the next read handles that.
-        bytes.truncate(if self.continues_in(&self.file) {
+        bytes.truncate(if self.has_same_tail_as(&self.file) {
             count
         } else {
             0

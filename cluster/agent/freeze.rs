@@ -40,7 +40,7 @@ pub(super) fn freeze(
         }
         let running: Vec<&ProcessState> = processes
             .iter()
-            .filter(|process| !all_threads(process.pid, is_stopped))
+            .filter(|process| !all_threads_match(process.pid, is_stopped))
             .collect();
         if running.is_empty() {
             // One scan is not enough: a process may have been forked, and its parent stopped,
@@ -64,7 +64,7 @@ pub(super) fn freeze(
         }
         stopped_before = None;
         if at_ns - asked_ns > VFORK_WAIT_NS {
-            release_vfork(&processes, &running)?;
+            resume_vfork_children(&processes, &running)?;
         }
         for process in running {
             send_signal(process.pid, Signal::SIGSTOP)?;
@@ -86,7 +86,7 @@ pub(super) fn thaw(name: &str, list_processes: ListProcesses<'_>) -> Result<Thaw
         let processes = list_processes()?;
         let stopped: Vec<&ProcessState> = processes
             .iter()
-            .filter(|process| any_thread(process.pid, is_stopped))
+            .filter(|process| any_thread_matches(process.pid, is_stopped))
             .collect();
         if stopped.is_empty() {
             return Ok(ThawEvidence {
@@ -110,12 +110,15 @@ pub(super) fn thaw(name: &str, list_processes: ListProcesses<'_>) -> Result<Thaw
 
 /// Resumes stopped children of parents in `vfork`. Such a parent sleeps uninterruptibly until its
 /// child calls `exec`, so it could never stop. The next scan stops the children again.
-fn release_vfork(all: &[ProcessState], running: &[&ProcessState]) -> Result<(), Refusal> {
+fn resume_vfork_children(all: &[ProcessState], running: &[&ProcessState]) -> Result<(), Refusal> {
     let asleep = |pid| {
-        running.iter().any(|process| process.pid == pid) && any_thread(pid, |state| state == 'D')
+        running.iter().any(|process| process.pid == pid)
+            && any_thread_matches(pid, |state| state == 'D')
     };
     for process in all {
-        if tree::parent(process.pid).is_some_and(asleep) && all_threads(process.pid, is_stopped) {
+        if tree::parent(process.pid).is_some_and(asleep)
+            && all_threads_match(process.pid, is_stopped)
+        {
             send_signal(process.pid, Signal::SIGCONT)?;
         }
     }
@@ -144,13 +147,13 @@ fn is_stopped(state: char) -> bool {
     matches!(state, 'T' | 't')
 }
 
-fn all_threads(pid: i32, is: impl Fn(char) -> bool) -> bool {
+fn all_threads_match(pid: i32, is: impl Fn(char) -> bool) -> bool {
     tree::thread_states(pid)
         .into_iter()
         .all(|state| is(state) || matches!(state, 'Z' | 'X'))
 }
 
-fn any_thread(pid: i32, is: impl Fn(char) -> bool) -> bool {
+fn any_thread_matches(pid: i32, is: impl Fn(char) -> bool) -> bool {
     tree::thread_states(pid).into_iter().any(is)
 }
 

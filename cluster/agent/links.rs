@@ -22,19 +22,19 @@ const HANDLE: &str = "5c15:";
 /// The packet limit of a delayed link; netem's default of 1000 is too low.
 const QUEUE_LIMIT: u32 = 100_000;
 
-/// Applies link policies on this node. No other thread may wait for children during a call.
+/// Applies link policies with nftables and `tc`. No other thread may reap children during a call.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    /// The current `tc` commands by device. Rerunning them would drop queued packets.
+    /// The applied `tc` commands by device. Rerunning them would drop queued packets.
     delays: Mutex<BTreeMap<String, String>>,
 }
 
 impl Links {
     /// Replaces the policies of all links of the node with the address `own`.
     pub(crate) fn apply(&self, own: IpAddr, node_links: &NodeLinks) -> Result<LinkUpdate, Refusal> {
-        require_supported(node_links)?;
+        require_supported_policies(node_links)?;
         run_with_input("nft", &["-f", "-"], &nft_script(node_links))?;
-        let own_device = device(own)?;
+        let own_device = device_with_address(own)?;
         let mut by_device: BTreeMap<&String, NodeLinks> = BTreeMap::new();
         for link in &node_links.links {
             let entry = by_device.entry(link.device.as_ref().unwrap_or(&own_device));
@@ -45,7 +45,7 @@ impl Links {
             entry.or_insert_with(empty).links.push(link.clone());
         }
         for (device, links) in by_device {
-            self.delay(device, tc_script(device, &links))?;
+            self.replace_qdiscs(device, tc_script(device, &links))?;
         }
         Ok(LinkUpdate {
             at_ns: monotonic_ns(),
@@ -53,7 +53,7 @@ impl Links {
     }
 
     /// Replaces the queueing disciplines of a device, if they differ.
-    fn delay(&self, device: &str, next: String) -> Result<(), Refusal> {
+    fn replace_qdiscs(&self, device: &str, next: String) -> Result<(), Refusal> {
         let mut delays = lock(&self.delays);
         let delays = delays.entry(device.to_owned()).or_default();
         if *delays != next {
@@ -78,7 +78,7 @@ impl Links {
 
 /// The number of dropped packets from each peer, by node index.
 pub(super) fn dropped_packets() -> Result<Vec<(usize, u64)>, Refusal> {
-    let listed = run("nft", &["list", "counters", "table", "inet", "schism"], "");
+    let listed = run_tool("nft", &["list", "counters", "table", "inet", "schism"], "");
     let listed = listed.map_err(Refusal::io("run nft"))?;
     // Before the first fault there is no table.
     Ok(parse_counters(&String::from_utf8_lossy(&listed.stdout)))
@@ -86,7 +86,7 @@ pub(super) fn dropped_packets() -> Result<Vec<(usize, u64)>, Refusal> {
 
 /// Removes all rules and queueing disciplines that [`Links`] installed, in any process.
 pub(crate) fn clear() -> io::Result<()> {
-    let works = |program: &str, args: &[&str]| match run(program, args, "") {
+    let works = |program: &str, args: &[&str]| match run_tool(program, args, "") {
         Ok(output) => Ok(output.status.success().then_some(output.stdout)),
         // A tool that is not installed has left nothing to remove.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -108,8 +108,8 @@ pub(crate) fn clear() -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses policies that would not have their full effect.
-fn require_supported(node_links: &NodeLinks) -> Result<(), Refusal> {
+/// Rejects policies that need the emulated switch or target an SSH port.
+fn require_supported_policies(node_links: &NodeLinks) -> Result<(), Refusal> {
     for policy in node_links.links.iter().flat_map(|link| &link.from) {
         let message = if policy.needs_switch() {
             "this link fault needs the emulated network".to_owned()
@@ -219,7 +219,7 @@ fn tc_script(device: &str, node_links: &NodeLinks) -> String {
     all
 }
 
-fn device(own: IpAddr) -> Result<String, Refusal> {
+fn device_with_address(own: IpAddr) -> Result<String, Refusal> {
     let addrs = getifaddrs().map_err(|error| Refusal::io("list addresses")(error.into()))?;
     let found = addrs.into_iter().find(|addr| ip_of(addr) == Some(own));
     let missing = || Refusal::new(RefusalKind::Io, format!("no device has the address {own}"));
@@ -267,7 +267,7 @@ pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Resul
         "nft" => "nftables",
         _ => "iproute2",
     };
-    let output = run(program, args, input).map_err(|error| match error.kind() {
+    let output = run_tool(program, args, input).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Refusal::unsupported(format!(
             "`{program}` is not installed: install the package {package}"
         )),
@@ -285,7 +285,7 @@ pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Resul
     Err(Refusal::unsupported(format!("{program}: {stderr}")))
 }
 
-fn run(program: &str, args: &[&str], input: &str) -> io::Result<Output> {
+fn run_tool(program: &str, args: &[&str], input: &str) -> io::Result<Output> {
     #[expect(
         clippy::disallowed_methods,
         reason = "the tool exits before the agent responds"
@@ -363,7 +363,10 @@ mod tests {
         let drops: Vec<&str> = all.lines().filter(|line| line.ends_with("drop")).collect();
         assert_eq!(drops.len(), 2, "{all}");
         assert!(drops[0].contains("sport { 80,81 }") && drops[1].contains("dport { 80,81 }"));
-        assert!(require_supported(&cut("80")).is_ok() && require_supported(&cut("22,80")).is_err());
+        assert!(
+            require_supported_policies(&cut("80")).is_ok()
+                && require_supported_policies(&cut("22,80")).is_err()
+        );
     }
 
     #[test]

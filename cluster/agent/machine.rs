@@ -22,7 +22,7 @@ use crate::protocol::ClockSkew;
 
 /// The file that stores the baseline while the clock is skewed.
 const BASELINE_FILE: &str = "/run/schism-clock.json";
-/// How many clock samples are taken to find one that was not preempted.
+/// How many clock samples are taken, so that at least one is not preempted.
 const READS: usize = 20;
 /// The tolerated error of a clock step, in addition to the measurement uncertainty.
 const TOLERANCE_NS: u64 = 1_000_000;
@@ -92,7 +92,7 @@ struct ClockSample {
     within_ns: u64,
 }
 
-/// The state of the system clock before it was changed.
+/// The state of the system clock before it was skewed, from which true time is derived.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct ClockBaseline {
     seen: ClockSample,
@@ -107,7 +107,7 @@ pub(super) struct SystemClock {
     state: Mutex<State>,
 }
 
-/// The changes that this agent has made to the clock.
+/// Whether this agent has skewed or restored the system clock.
 #[derive(Debug, Clone, Copy, Default)]
 enum State {
     #[default]
@@ -120,7 +120,7 @@ enum State {
 impl SystemClock {
     pub(super) fn new(machine: Machine) -> SystemClock {
         if matches!(machine, Machine::Own { .. }) {
-            clock::use_raw();
+            clock::use_monotonic_raw();
         }
         let state = Mutex::default();
         SystemClock { machine, state }
@@ -151,7 +151,7 @@ impl SystemClock {
         Ok(measured)
     }
 
-    /// Measures the clock's deviation from true time. A clock that was never skewed counts as true.
+    /// Measures the clock's deviation from true time, which is zero if it was never skewed.
     pub(super) fn measure(&self) -> Result<MachineClock, Refusal> {
         let asked_ns = monotonic_ns();
         let baseline = match *lock(&self.state) {
@@ -232,7 +232,7 @@ impl ClockSample {
 }
 
 impl ClockBaseline {
-    /// Takes the current state of the system clock as true time.
+    /// Captures the current state of the system clock as the reference for true time.
     fn now() -> io::Result<ClockBaseline> {
         let kernel = adjtimex(|_| {})?;
         Ok(ClockBaseline {
@@ -248,7 +248,7 @@ impl ClockBaseline {
         fs::rename(new, BASELINE_FILE)
     }
 
-    /// The true wall clock time at a reading of `CLOCK_MONOTONIC_RAW`.
+    /// Converts a `CLOCK_MONOTONIC_RAW` reading to true wall clock time.
     fn true_time_ns(&self, raw_ns: i64) -> i64 {
         let since_ns = raw_ns - self.seen.raw_ns;
         let fast = (self.tick_us - TICK_US) * PPM_OF_A_TICK * FREQUENCY_OF_A_PPM + self.frequency;
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_of_the_controllers_machine_is_never_set() {
+    fn controller_host_clock_is_never_set() {
         let own = |boot_id: &str| Machine::Own {
             controllers_boot: boot_id.to_owned(),
         };
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn an_untouched_clock_has_no_deviation() {
+    fn unskewed_clock_has_no_deviation() {
         let clock = SystemClock {
             machine: Machine::Shared,
             state: Mutex::default(),

@@ -20,15 +20,15 @@ const PONG_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) fn run_measurement(measurement: &Measurement) -> Result<MeasurementResult, Refusal> {
     match measurement {
-        Measurement::Serve { udp, tcp } => serve(*udp, *tcp),
-        Measurement::PingPong { to, count, gap } => ping_pong(*to, *count, *gap),
+        Measurement::Serve { udp, tcp } => start_echo_and_sink(*udp, *tcp),
+        Measurement::PingPong { to, count, gap } => measure_round_trips(*to, *count, *gap),
         Measurement::Bulk { to, lasting } => send_tcp_stream(*to, *lasting),
         Measurement::Blast {
             to,
             interval,
             lasting,
         } => send_datagrams(*to, *interval, *lasting),
-        Measurement::Listen { port, lasting } => listen(*port, *lasting),
+        Measurement::Listen { port, lasting } => count_datagrams(*port, *lasting),
     }
     .map_err(Refusal::io("measure"))
 }
@@ -40,7 +40,7 @@ fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<
         .map(drop)
 }
 
-fn serve(udp: u16, tcp: u16) -> io::Result<MeasurementResult> {
+fn start_echo_and_sink(udp: u16, tcp: u16) -> io::Result<MeasurementResult> {
     let echo = UdpSocket::bind((ANY, udp))?;
     let sink = TcpListener::bind((ANY, tcp))?;
     spawn_thread("echo", move || {
@@ -63,7 +63,7 @@ fn serve(udp: u16, tcp: u16) -> io::Result<MeasurementResult> {
     Ok(MeasurementResult::default())
 }
 
-fn ping_pong(to: SocketAddr, count: u32, gap: Duration) -> io::Result<MeasurementResult> {
+fn measure_round_trips(to: SocketAddr, count: u32, gap: Duration) -> io::Result<MeasurementResult> {
     let socket = UdpSocket::bind((ANY, 0))?;
     socket.connect(to)?;
     socket.set_read_timeout(Some(PONG_LIMIT))?;
@@ -152,12 +152,12 @@ fn send_datagrams(
 }
 
 /// Counts datagrams for `lasting`. Arrival times are the kernel's receive timestamps.
-fn listen(port: u16, lasting: Duration) -> io::Result<MeasurementResult> {
+fn count_datagrams(port: u16, lasting: Duration) -> io::Result<MeasurementResult> {
     let socket = UdpSocket::bind((ANY, port))?;
     setsockopt(&socket, sockopt::ReceiveTimestampns, &true)?;
     let began_ns = monotonic_ns();
     // Timestamps are in wall time, whose offset from monotonic time is constant here.
-    let wall_ahead_ns = nanoseconds(clock_gettime(ClockId::CLOCK_REALTIME)?) - began_ns;
+    let wall_ahead_ns = timespec_to_ns(clock_gettime(ClockId::CLOCK_REALTIME)?) - began_ns;
     let end_ns = began_ns + lasting.as_nanos() as u64;
     let mut measured = MeasurementResult::default();
     let (mut datagram, mut control) = ([0; 64], cmsg_space!(TimeSpec));
@@ -176,7 +176,7 @@ fn listen(port: u16, lasting: Duration) -> io::Result<MeasurementResult> {
                 measured.bytes += message.bytes as u64;
                 for cmsg in message.cmsgs()? {
                     if let ControlMessageOwned::ScmTimestampns(at) = cmsg {
-                        measured.last_ns = nanoseconds(at) - wall_ahead_ns;
+                        measured.last_ns = timespec_to_ns(at) - wall_ahead_ns;
                     }
                 }
             }
@@ -186,6 +186,6 @@ fn listen(port: u16, lasting: Duration) -> io::Result<MeasurementResult> {
     }
 }
 
-fn nanoseconds(time: TimeSpec) -> u64 {
+fn timespec_to_ns(time: TimeSpec) -> u64 {
     time.tv_sec() as u64 * 1_000_000_000 + time.tv_nsec() as u64
 }

@@ -47,7 +47,7 @@ use self::blocking::blocking;
 pub(crate) use self::files::find as find_files;
 pub use self::files::rotated_from;
 pub(crate) use self::machine::{Machine, boot_id, probe_system_clock, recover_clock};
-use crate::channel::Wire;
+use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{Step, step};
 use crate::error::{Refusal, RefusalKind};
@@ -121,14 +121,14 @@ fn run(
             true => stdio::take_channel()?,
             false => inherited_channel(channel)?,
         };
-        let (wire, _) = Wire::new(write);
+        let (wire, _) = ChannelEnd::new(write);
         let waits = Arc::new(tokio::sync::Mutex::new(()));
-        let services = Arc::new(service::Services::new(Arc::clone(&wire)));
+        let services = Arc::new(service::ServiceTable::new(Arc::clone(&wire)));
         let agent = Arc::new(Agent {
             name: name.to_owned(),
             dir,
-            pulse: pulse::Pulse::new(Arc::clone(&services)),
-            skews: skews::Skews::new(Arc::clone(&services), Arc::clone(&waits)),
+            pulse: pulse::VitalsCollector::new(Arc::clone(&services)),
+            skews: skews::ClockSkews::new(Arc::clone(&services), Arc::clone(&waits)),
             services,
             probes: open_probes(addr, is_stdio).await?,
             addr,
@@ -139,7 +139,7 @@ fn run(
             waits: Arc::clone(&waits),
             wire: Arc::clone(&wire),
         });
-        tokio::spawn(reap(signal(SignalKind::child())?, waits));
+        tokio::spawn(reap_children(signal(SignalKind::child())?, waits));
         let background = Arc::clone(&agent);
         tokio::spawn(async move { tokio::join!(background.skews.repatch_forever(), background.pulse.collect_forever()) });
         wire.event(&AgentEvent::Ready);
@@ -147,18 +147,18 @@ fn run(
         let receive = wire.read_until_closed(read, |json, blob| {
             watchdog.reset();
             let message: ToPeer<Request> = serde_json::from_slice(&json)?;
-            tokio::spawn(Arc::clone(&agent).answer(message, blob));
+            tokio::spawn(Arc::clone(&agent).handle_request(message, blob));
             Ok(())
         });
         let reason = tokio::select! {
             reason = receive => format!("channel closed: {reason}"),
-            () = watchdog.expired(), if is_stdio => "timed out waiting for the controller".to_owned(),
+            () = watchdog.wait_until_expired(), if is_stdio => "timed out waiting for the controller".to_owned(),
         };
         // `eprintln!` would panic if standard error was closed with the channel.
         let _ = writeln!(std::io::stderr(), "agent {}: {reason}", agent.name);
         agent.actions.heal_all(&agent.context()).await;
         agent.services.kill_all();
-        agent.release_attached().await;
+        agent.disable_control_scripts().await;
         if let Err(refusal) = agent.system_clock.heal() {
             eprintln!("agent {}: {refusal}", agent.name);
         }
@@ -181,10 +181,10 @@ fn inherited_channel(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Wri
 
 /// Binds the probe port, and waits for a container to get its address. If another agent or service
 /// on the host has the port, the node's links cannot be probed.
-async fn open_probes(addr: IpAddr, is_stdio: bool) -> std::io::Result<probe::Probes> {
+async fn open_probes(addr: IpAddr, is_stdio: bool) -> std::io::Result<probe::ProbeSocket> {
     let mut port = probe::PORT;
     loop {
-        match probe::Probes::open(SocketAddr::new(addr, port)).await {
+        match probe::ProbeSocket::open(SocketAddr::new(addr, port)).await {
             Err(error) if is_stdio && error.kind() == std::io::ErrorKind::AddrNotAvailable => {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -199,7 +199,10 @@ async fn open_probes(addr: IpAddr, is_stdio: bool) -> std::io::Result<probe::Pro
 
 /// Reaps the shims of services and, as pid 1, any other orphans. It holds `waits`, because
 /// `waitpid` would also consume the ptrace stops that another thread waits for.
-async fn reap(mut sigchld: tokio::signal::unix::Signal, waits: Arc<tokio::sync::Mutex<()>>) {
+async fn reap_children(
+    mut sigchld: tokio::signal::unix::Signal,
+    waits: Arc<tokio::sync::Mutex<()>>,
+) {
     while sigchld.recv().await.is_some() {
         let _waits = waits.lock().await;
         loop {
@@ -211,7 +214,7 @@ async fn reap(mut sigchld: tokio::signal::unix::Signal, waits: Arc<tokio::sync::
     }
 }
 
-async fn connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
+async fn check_tcp_connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
     let connecting = tokio::net::TcpStream::connect(to);
     let (kind, why) = match tokio::time::timeout(within, connecting).await {
         Ok(Ok(_)) => return Ok(()),
@@ -224,10 +227,10 @@ async fn connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
 struct Agent {
     name: String,
     dir: PathBuf,
-    services: Arc<service::Services>,
-    skews: skews::Skews,
-    pulse: pulse::Pulse,
-    probes: probe::Probes,
+    services: Arc<service::ServiceTable>,
+    skews: skews::ClockSkews,
+    pulse: pulse::VitalsCollector,
+    probes: probe::ProbeSocket,
     addr: IpAddr,
     links: Arc<links::Links>,
     system_clock: machine::SystemClock,
@@ -235,10 +238,10 @@ struct Agent {
     followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::Follower>>>,
     /// Held while waiting for children or for ptrace stops.
     waits: Arc<tokio::sync::Mutex<()>>,
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
 }
 
-/// A JSON response and its blob.
+/// A JSON response and its binary payload.
 type Response = Result<(Box<RawValue>, Bytes), Refusal>;
 
 impl Agent {
@@ -251,18 +254,18 @@ impl Agent {
         }
     }
 
-    async fn answer(self: Arc<Self>, message: ToPeer<Request>, blob: Bytes) {
+    async fn handle_request(self: Arc<Self>, message: ToPeer<Request>, blob: Bytes) {
         let (result, blob) = match self.execute(message.call, blob).await {
             Ok((reply, blob)) => (Ok(reply), blob),
             Err(refusal) => (Err(refusal), Bytes::new()),
         };
         self.wire
-            .message(FromPeer::answer(message.id, result), blob);
+            .send_message(FromPeer::answer(message.id, result), blob);
     }
 
     async fn execute(&self, request: Request, blob: Bytes) -> Response {
         let (services, skews) = (&self.services, &self.skews);
-        let change = Change::of_request(&self.name, &request);
+        let change = Change::from_request(&self.name, &request);
         let reply = match request {
             Request::PutFile {
                 path,
@@ -304,7 +307,7 @@ impl Agent {
                 let dir = self.dir.clone();
                 to_raw_json(&blocking(move || Ok(files::sizes(&dir, &ending))).await?)
             }
-            Request::Connect { to, within } => to_raw_json(&connect(to, within).await?),
+            Request::Connect { to, within } => to_raw_json(&check_tcp_connect(to, within).await?),
             Request::Find { ending } => {
                 let dir = self.dir.clone();
                 to_raw_json(&blocking(move || Ok(files::find(&dir, &ending))).await?)

@@ -18,19 +18,19 @@ use crate::lock::lock;
 pub(super) use crate::ports::PROBE_PORT as PORT;
 use crate::protocol::{ProbeArrival, ProbeBurst};
 
-/// The nonce and the sequence number.
+/// The payload size of a probe: the nonce and the sequence number.
 const PAYLOAD_BYTES: usize = 12;
 const UDP_HEAD_BYTES: usize = 8;
-/// Room for simultaneous bursts from all other nodes.
+/// The socket's receive buffer size, which fits simultaneous bursts from all other nodes.
 const BUFFER_BYTES: usize = 4 << 20;
 
-pub(super) struct Probes {
+pub(super) struct ProbeSocket {
     socket: Arc<UdpSocket>,
     arrivals: Arc<Mutex<HashMap<u64, Vec<ProbeArrival>>>>,
 }
 
-impl Probes {
-    /// Binds this address and records what arrives from now on.
+impl ProbeSocket {
+    /// Binds a UDP socket to `addr` and starts recording the probes that arrive.
     pub(super) async fn open(addr: SocketAddr) -> io::Result<Self> {
         let socket = Arc::new(UdpSocket::bind(addr).await?);
         setsockopt(&socket, sockopt::RcvBufForce, &BUFFER_BYTES)

@@ -7,7 +7,7 @@ use std::fs;
 use std::sync::{Arc, Mutex};
 
 use super::blocking::blocking;
-use super::service::Services;
+use super::service::ServiceTable;
 use super::tree::{self, parse_oom_kills};
 use crate::error::Refusal;
 use crate::lock::lock;
@@ -20,8 +20,8 @@ const BEATS_PER_SAMPLE: u32 = 100;
 /// Held while the run queue delays of threads are sampled.
 static SAMPLING: Mutex<()> = Mutex::new(());
 
-pub(super) struct Pulse {
-    services: Arc<Services>,
+pub(super) struct VitalsCollector {
+    services: Arc<ServiceTable>,
     since_ns: u64,
     rhythm: Mutex<Rhythm>,
     /// The run queue delays by service.
@@ -30,8 +30,8 @@ pub(super) struct Pulse {
     oom_kills_before: Option<u64>,
 }
 
-impl Pulse {
-    pub(super) fn new(services: Arc<Services>) -> Self {
+impl VitalsCollector {
+    pub(super) fn new(services: Arc<ServiceTable>) -> Self {
         let rhythm = Rhythm::default();
         Self {
             services,
@@ -55,7 +55,7 @@ impl Pulse {
         }
     }
 
-    /// The current vitals, with the gaps that ended after `after_ns`.
+    /// The node's current health counters, with the stalls that ended after `after_ns`.
     pub(super) async fn vitals(&self, after_ns: u64) -> Result<Vitals, Refusal> {
         self.sample_delays().await?;
         let (at_ns, gaps) = {
@@ -82,11 +82,11 @@ impl Pulse {
         blocking(move || {
             // Samples that were added out of order would count waits twice.
             let _sampling = lock(&SAMPLING);
-            for (name, service) in services.started() {
+            for (name, service) in services.started_services() {
                 let processes = service.live_processes()?;
                 let threads = processes
                     .iter()
-                    .flat_map(|process| tree::threads_waited_ns(process.pid));
+                    .flat_map(|process| tree::thread_run_queue_delays_ns(process.pid));
                 let threads = threads.collect();
                 lock(&waits).entry(name).or_default().add(threads);
             }

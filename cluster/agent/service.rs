@@ -23,7 +23,7 @@ use super::blocking::blocking;
 use super::shim::{self, Program, ServiceProcess, Stdio};
 use super::{files, freeze, tree};
 use crate::backends::containers::init::container::Container;
-use crate::channel::{PipeReader, PipeWriter, Wire};
+use crate::channel::{ChannelEnd, PipeReader, PipeWriter};
 use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
 use crate::evidence::{FreezeEvidence, KillEvidence, ProcessState, ThawEvidence};
@@ -35,7 +35,7 @@ const KILL_LIMIT: Duration = Duration::from_secs(10);
 /// How much is read from a client's standard output at once.
 const READ_BYTES: usize = 64 << 10;
 
-/// A started service, which may have exited, or only its processes that run one program.
+/// A started service, which may have exited, optionally narrowed to the processes of one program.
 #[derive(Clone)]
 pub(super) struct Service {
     shim: i32,
@@ -54,15 +54,15 @@ enum Entry {
 }
 
 /// All services of a node, by name.
-pub(crate) struct Services {
+pub(crate) struct ServiceTable {
     table: Mutex<HashMap<String, Entry>>,
     /// Shell commands that may still have processes.
     commands: Mutex<Vec<Service>>,
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
 }
 
-impl Services {
-    pub(super) fn new(wire: Arc<Wire>) -> Self {
+impl ServiceTable {
+    pub(super) fn new(wire: Arc<ChannelEnd>) -> Self {
         Self {
             table: Mutex::default(),
             commands: Mutex::default(),
@@ -82,7 +82,7 @@ impl Services {
             return blocking(move || attached.start()).await;
         }
         self.await_previous_exit(&name).await?;
-        self.reserve(&name)?;
+        self.reserve_name(&name)?;
         // Open the stream before responding, so that its first data is not lost.
         let relay = stream.map(|id| self.wire.stream(id));
         let log = files::confined_path(dir, &spec.log);
@@ -95,8 +95,8 @@ impl Services {
             }
         };
         if let (Some((writer, reader)), Some((stdin, stdout))) = (relay, ours) {
-            tokio::spawn(relay_out(stdout, writer));
-            tokio::spawn(relay_in(reader, stdin));
+            tokio::spawn(relay_stdout(stdout, writer));
+            tokio::spawn(relay_stdin(reader, stdin));
         }
         let (is_gone, gone) = watch::channel(false);
         let ServiceProcess { shim, pid, status } = launched;
@@ -131,7 +131,7 @@ impl Services {
         Ok(())
     }
 
-    fn reserve(&self, name: &str) -> Result<(), Refusal> {
+    fn reserve_name(&self, name: &str) -> Result<(), Refusal> {
         if let (_, Some(_)) = service_and_program(name) {
             let message = format!("invalid service name `{name}`: must not contain a slash");
             return Err(Refusal::new(RefusalKind::BadRequest, message));
@@ -166,7 +166,7 @@ impl Services {
     }
 
     /// The names of the client and observer programs.
-    pub(super) fn relayed(&self) -> Vec<String> {
+    pub(super) fn client_names(&self) -> Vec<String> {
         let table = lock(&self.table);
         let relayed = table
             .iter()
@@ -177,7 +177,7 @@ impl Services {
     /// Registers a service that is already running.
     pub(super) fn adopt(&self, attached: Arc<AttachedService>) -> Result<(), Refusal> {
         let name = attached.name().to_owned();
-        self.reserve(&name)?;
+        self.reserve_name(&name)?;
         let service = Service {
             shim: 0,
             gone: watch::channel(false).1,
@@ -190,14 +190,14 @@ impl Services {
     }
 
     pub(super) fn attached(&self) -> Vec<Arc<AttachedService>> {
-        self.started()
+        self.started_services()
             .into_iter()
             .filter_map(|(_, service)| service.attached)
             .collect()
     }
 
     /// Every service that was ever started, by name.
-    pub(super) fn started(&self) -> Vec<(String, Service)> {
+    pub(super) fn started_services(&self) -> Vec<(String, Service)> {
         let table = lock(&self.table);
         let started = table.iter().filter_map(|(name, entry)| match entry {
             Entry::Started(service) => Some((name.clone(), service.clone())),
@@ -267,7 +267,7 @@ impl Services {
             .await
             .is_ok()
         {
-            return Ok(evidence.rechecked(Signal::SIGTERM));
+            return Ok(evidence.with_current_state(Signal::SIGTERM));
         }
         let target = service.clone();
         blocking(move || target.signal(Signal::SIGKILL)).await?;
@@ -306,7 +306,7 @@ impl Services {
             Ok::<_, Refusal>(())
         };
         match tokio::time::timeout(KILL_LIMIT, all_killed).await {
-            Ok(result) => result.map(|()| evidence.rechecked(Signal::SIGKILL)),
+            Ok(result) => result.map(|()| evidence.with_current_state(Signal::SIGKILL)),
             Err(_) => {
                 let message = format!("`{name}` is still running {KILL_LIMIT:?} after SIGKILL");
                 Err(Refusal::not_verified(message))
@@ -319,7 +319,7 @@ impl Services {
         let commands = std::mem::take(&mut *lock(&self.commands)).into_iter();
         let commands = commands.map(|command| ("command".to_owned(), command));
         let own = self
-            .started()
+            .started_services()
             .into_iter()
             .filter(|(_, service)| service.attached.is_none());
         for (name, service) in commands.chain(own) {
@@ -372,7 +372,7 @@ impl Service {
             processes,
             gone: false,
         };
-        Ok(evidence.rechecked(signal))
+        Ok(evidence.with_current_state(signal))
     }
 
     async fn wait_until_gone(&mut self) {
@@ -383,7 +383,7 @@ impl Service {
 
 impl KillEvidence {
     /// Updates the evidence with the current time and whether the signalled processes still exist.
-    fn rechecked(self, signal: Signal) -> Self {
+    fn with_current_state(self, signal: Signal) -> Self {
         let gone = !self.processes.iter().any(tree::exists);
         Self {
             signal: signal as i32,
@@ -394,10 +394,14 @@ impl KillEvidence {
     }
 }
 
-/// The agent's ends of a client's standard input and output.
-type Ends = Option<(OwnedFd, OwnedFd)>;
+/// The agent's ends of the pipes to a client's standard input and output.
+type StdioPipes = Option<(OwnedFd, OwnedFd)>;
 
-fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess, Ends), Refusal> {
+fn launch(
+    spec: &ServiceSpec,
+    log: &Path,
+    piped: bool,
+) -> Result<(ServiceProcess, StdioPipes), Refusal> {
     let mut program = Program::new(&spec.argv, &spec.env)?;
     program.is_harness = piped;
     if let Some(container) = Container::current()
@@ -438,7 +442,7 @@ async fn watch_status(
     pid: i32,
     status: OwnedFd,
     is_gone: watch::Sender<bool>,
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
 ) {
     if let Ok(mut status) = pipe::Receiver::from_owned_fd(status) {
         let mut word = [0; 4];
@@ -467,7 +471,7 @@ fn decode_exit(status: i32) -> Exit {
     }
 }
 
-async fn relay_out(stdout: OwnedFd, writer: PipeWriter) {
+async fn relay_stdout(stdout: OwnedFd, writer: PipeWriter) {
     let Ok(mut stdout) = pipe::Receiver::from_owned_fd(stdout) else {
         return;
     };
@@ -483,7 +487,7 @@ async fn relay_out(stdout: OwnedFd, writer: PipeWriter) {
     }
 }
 
-async fn relay_in(mut reader: PipeReader, stdin: OwnedFd) {
+async fn relay_stdin(mut reader: PipeReader, stdin: OwnedFd) {
     let Ok(mut stdin) = pipe::Sender::from_owned_fd(stdin) else {
         return;
     };

@@ -31,12 +31,12 @@ use crate::error::{Refusal, RefusalKind};
 /// Environment variables that are the same for every program.
 pub(crate) const FIXED_ENV: &[(&str, &str)] = &[("LANG", "C.UTF-8"), ("TZ", "UTC")];
 
-/// A program that is ready to be executed; nothing needs to be allocated after the fork.
+/// A program with its `execve` arguments prebuilt, so that nothing is allocated after the fork.
 pub(super) struct Program {
     path: CString,
     argv: Vec<CString>,
     envp: Vec<CString>,
-    /// Whether it belongs to the harness, like a client, and so stays root in a container.
+    /// Whether the program is part of the harness, like a client, and so is root in a container.
     pub is_harness: bool,
 }
 
@@ -62,7 +62,7 @@ impl Program {
             .map(|(name, value)| [name.as_bytes(), value.as_bytes()].join(&b'='));
         Ok(Self {
             is_harness: false,
-            path: find(name)?,
+            path: find_executable(name)?,
             argv: argv
                 .iter()
                 .map(|arg| CString::new(arg.as_str()))
@@ -77,7 +77,7 @@ impl Program {
 }
 
 /// Looks a program up as `execvp` would.
-fn find(name: &str) -> Result<CString, Refusal> {
+fn find_executable(name: &str) -> Result<CString, Refusal> {
     let executable = |path: &Path| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
     let found = if name.contains('/') {
         Some(Path::new(name).to_path_buf()).filter(|path| executable(path))
@@ -110,7 +110,7 @@ pub(super) struct ServiceProcess {
     pub status: OwnedFd,
 }
 
-/// Forks the shim and the service below it; returns when the service was executed.
+/// Forks the shim, which forks the service. Returns once the service has called `exec`.
 pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, Refusal> {
     let identity = Container::current().map(|container| match program.is_harness {
         true => Ok(Identity::Harness),
@@ -172,7 +172,7 @@ pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, 
     })
 }
 
-/// Everything the shim and the service need, all of it allocated before the fork.
+/// The arguments of the shim and the service, all allocated before the fork.
 struct Exec<'a> {
     identity: Option<Identity<'a>>,
     path: &'a CStr,
@@ -243,7 +243,7 @@ unsafe fn become_shim(exec: &Exec<'_>) -> ! {
 /// Executes the service, or writes `errno` to the failure pipe.
 ///
 /// # Safety
-/// As [`become_shim`].
+/// The same requirements as for [`become_shim`] apply.
 unsafe fn become_service(exec: &Exec<'_>) -> ! {
     // SAFETY: as in `become_shim`; the pointers end with null and point to strings that the parent
     // made before the fork.

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use super::blocking::blocking;
 use super::clock::usage::UsageTracker;
 use super::clock::{self, Deviation, Readings};
-use super::service::Services;
+use super::service::ServiceTable;
 use crate::error::Refusal;
 use crate::evidence::{ClockEvidence, ClockUsage};
 use crate::lock::lock;
@@ -18,8 +18,8 @@ use crate::lock::lock;
 /// How often skewed services are checked for processes that have called `exec`.
 const REPATCH_PERIOD: Duration = Duration::from_millis(20);
 
-pub(crate) struct Skews {
-    services: Arc<Services>,
+pub(crate) struct ClockSkews {
+    services: Arc<ServiceTable>,
     by_service: Arc<Mutex<BTreeMap<String, Skew>>>,
     changed: Notify,
     /// Held while waiting for children or for ptrace stops.
@@ -36,8 +36,8 @@ struct Skew {
     usage: UsageTracker,
 }
 
-impl Skews {
-    pub(super) fn new(services: Arc<Services>, waits: Arc<tokio::sync::Mutex<()>>) -> Self {
+impl ClockSkews {
+    pub(super) fn new(services: Arc<ServiceTable>, waits: Arc<tokio::sync::Mutex<()>>) -> Self {
         Self {
             services,
             by_service: Arc::default(),
@@ -56,7 +56,7 @@ impl Skews {
         let result = self
             .with_ptrace(move || clock::skew(&owned, &|| service.live_processes(), offset_ns))
             .await;
-        self.track(name, Deviation::Offset(offset_ns), result)
+        self.record_skew(name, Deviation::Offset(offset_ns), result)
     }
 
     pub(super) async fn drift(&self, name: &str, percent: u32) -> Result<(), Refusal> {
@@ -65,7 +65,7 @@ impl Skews {
         let drifting = self
             .with_ptrace(move || clock::drift(&owned, &|| service.live_processes(), percent))
             .await;
-        self.track(name, Deviation::Rate(percent), drifting)
+        self.record_skew(name, Deviation::Rate(percent), drifting)
     }
 
     pub(super) async fn sample(&self, name: &str) -> Result<Readings, Refusal> {
@@ -79,8 +79,8 @@ impl Skews {
             .await
     }
 
-    /// Remembers a deviation for new processes, if it was applied.
-    fn track<T>(
+    /// Records a successfully applied skew, so that new processes get it too.
+    fn record_skew<T>(
         &self,
         name: &str,
         deviation: Deviation,

@@ -1,7 +1,7 @@
 //! The agent's channel over standard input and output. The controller may be remote and may
 //! disappear without closing it, so the agent also detects silence.
 //!
-//! In a virtual machine, the channel is a character device connected to the host (`Port`).
+//! In a virtual machine, the channel is a character device connected to the host (`CharDevice`).
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -41,7 +41,10 @@ pub(super) fn take_channel() -> io::Result<(Read, Write)> {
         return Ok((Box::new(half(input)?), Box::new(half(output)?)));
     }
     if kind == SFlag::S_IFCHR {
-        return Ok((Box::new(Port::open(input)?), Box::new(Port::open(output)?)));
+        return Ok((
+            Box::new(CharDevice::open(input)?),
+            Box::new(CharDevice::open(output)?),
+        ));
     }
     let input = pipe::Receiver::from_owned_fd(input)?;
     Ok((
@@ -51,19 +54,19 @@ pub(super) fn take_channel() -> io::Result<(Read, Write)> {
 }
 
 /// A character device, on which a short read does not mean that no more data is ready.
-struct Port(AsyncFd<OwnedFd>);
+struct CharDevice(AsyncFd<OwnedFd>);
 
-impl Port {
-    fn open(device: OwnedFd) -> io::Result<Port> {
+impl CharDevice {
+    fn open(device: OwnedFd) -> io::Result<CharDevice> {
         let flags = OFlag::from_bits_retain(fcntl(&device, FcntlArg::F_GETFL)?);
         fcntl(&device, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
         // SAFETY: the device is owned, so that its descriptor stays open and the same while it is
         // registered.
-        Ok(Port(unsafe { AsyncFd::register(device) }?))
+        Ok(CharDevice(unsafe { AsyncFd::register(device) }?))
     }
 }
 
-impl AsyncRead for Port {
+impl AsyncRead for CharDevice {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -79,7 +82,7 @@ impl AsyncRead for Port {
     }
 }
 
-impl AsyncWrite for Port {
+impl AsyncWrite for CharDevice {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -116,7 +119,7 @@ impl Watchdog {
 
     /// Waits until the controller has been silent for too long. Time in which the agent could not
     /// run, as in a suspended guest, does not count.
-    pub(super) async fn expired(&self) {
+    pub(super) async fn wait_until_expired(&self) {
         let mut ticks = tokio::time::interval(HEARTBEAT_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -144,7 +147,7 @@ mod tests {
         };
         let began = tokio::time::Instant::now();
         tokio::select! {
-            () = watchdog.expired() => {}
+            () = watchdog.wait_until_expired() => {}
             () = reset => {}
         }
         let lasted = began.elapsed().as_secs();

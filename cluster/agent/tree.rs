@@ -12,7 +12,7 @@ const PF_FORKNOEXEC: u32 = 0x40;
 /// The relevant fields of `/proc/PID/stat`.
 pub(super) struct Stat {
     pub parent: i32,
-    /// Whether it has executed nothing since it was forked.
+    /// Whether the process has not called `exec` since it was forked.
     pub is_fork: bool,
     /// Its minor page faults, and those of the children that it has waited for.
     pub faults: [i64; 2],
@@ -65,11 +65,11 @@ pub(crate) fn start_time(pid: i32) -> Option<u64> {
 
 /// The targets of a process's file descriptors.
 pub(super) fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
-    entries(pid, "fd").flat_map(|entry| fs::read_link(entry.path()))
+    proc_entries(pid, "fd").flat_map(|entry| fs::read_link(entry.path()))
 }
 
 /// The entries of a directory in `/proc/PID`; none if the process is gone.
-fn entries(pid: i32, dir: &str) -> impl Iterator<Item = fs::DirEntry> + use<> {
+fn proc_entries(pid: i32, dir: &str) -> impl Iterator<Item = fs::DirEntry> + use<> {
     let entries = fs::read_dir(format!("/proc/{pid}/{dir}"));
     entries.into_iter().flatten().flatten()
 }
@@ -80,7 +80,7 @@ pub(super) fn parent(pid: i32) -> Option<i32> {
 
 /// The state letters of all threads of a process; empty when it is gone.
 pub(super) fn thread_states(pid: i32) -> Vec<char> {
-    entries(pid, "task")
+    proc_entries(pid, "task")
         .filter_map(|task| fs::read_to_string(task.path().join("stat")).ok())
         .filter_map(|line| parse_stat(&line))
         .map(|stat| stat.process.state)
@@ -88,8 +88,8 @@ pub(super) fn thread_states(pid: i32) -> Vec<char> {
 }
 
 /// The run queue delay of each thread of a process, in nanoseconds; empty if it has exited.
-pub(super) fn threads_waited_ns(pid: i32) -> Vec<(i32, u64)> {
-    let waited = entries(pid, "task").filter_map(|task| {
+pub(super) fn thread_run_queue_delays_ns(pid: i32) -> Vec<(i32, u64)> {
+    let waited = proc_entries(pid, "task").filter_map(|task| {
         // The fields are CPU time, run queue delay and number of time slices.
         let times = fs::read_to_string(task.path().join("schedstat")).ok()?;
         let waited = times.split_ascii_whitespace().nth(1)?.parse().ok()?;

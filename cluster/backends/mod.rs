@@ -50,7 +50,7 @@ pub async fn create_isolating(
     create_with(spec, &needs).await
 }
 
-/// Like [`create_isolating`], but containers keep the engine's confinement except as `needs` says.
+/// Like [`create_isolating`], but containers get only the privileges that `needs` requires.
 ///
 /// # Errors
 /// As [`create`].

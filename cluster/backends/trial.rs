@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::{Backend, ClusterSpec};
 
-/// The prefix of a trial's directory name, which the process id follows.
+/// The prefix of the smoke test's directory name, followed by the process id.
 const DIR_PREFIX: &str = "schism-doctor-";
 
 const PROBES: u32 = 10;
@@ -84,7 +84,7 @@ impl Drop for TrialDir {
     }
 }
 
-/// Removes the directories of trials whose process was killed.
+/// Removes the directories left behind by smoke tests whose process was killed.
 fn remove_stale_dirs() {
     let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten();
     for entry in entries.flatten() {

@@ -22,7 +22,7 @@ pub(crate) fn port_mac(index: usize) -> Mac {
     [0x02, 0x5c, 0x68, 0x01, 0x00, index as u8 + 1]
 }
 
-/// The Ethernet address at an end of the direct pair.
+/// A node's Ethernet address on the direct veth pair.
 pub(crate) fn direct_mac(index: usize) -> Mac {
     [0x02, 0x5c, 0x68, 0x02, 0x00, index as u8 + 1]
 }

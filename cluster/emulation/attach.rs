@@ -71,7 +71,7 @@ fn attach(request: &Attach) -> Step<Switch> {
         .collect();
     let mut batch = Batch::default();
     for (index, (node, device)) in request.nodes.iter().zip(&devices).enumerate() {
-        batch.node_veth(index, device, node.pid);
+        batch.add_node_veth(index, device, node.pid);
     }
     disable_ipv6("default")?;
     step("create the nodes' devices", batch.run())?;

@@ -41,15 +41,18 @@ impl Control {
     /// Waits for the next request. Exits the process if the channel is closed.
     pub(crate) fn next<T: DeserializeOwned>(&mut self) -> Step<(u64, T)> {
         loop {
-            if let Some(request) = self.next_ready()? {
+            if let Some(request) = self.try_next_request()? {
                 return Ok(request);
             }
-            step("wait for a request", wait(&self.input, PollFlags::POLLIN))?;
+            step(
+                "wait for a request",
+                wait_for_fd(&self.input, PollFlags::POLLIN),
+            )?;
         }
     }
 
     /// The next request, if one has arrived.
-    fn next_ready<T: DeserializeOwned>(&mut self) -> Step<Option<(u64, T)>> {
+    fn try_next_request<T: DeserializeOwned>(&mut self) -> Step<Option<(u64, T)>> {
         let mut buffer = vec![0_u8; 64 << 10];
         loop {
             if let Some(frame) = step("read a request", Frame::decode(&mut self.read))? {
@@ -83,7 +86,9 @@ impl Control {
             match write(&self.output, rest) {
                 Ok(len) => rest = &rest[len..],
                 Err(Errno::EINTR) => {}
-                Err(Errno::EAGAIN) => step("answer", wait(&self.output, PollFlags::POLLOUT))?,
+                Err(Errno::EAGAIN) => {
+                    step("answer", wait_for_fd(&self.output, PollFlags::POLLOUT))?
+                }
                 Err(error) => return step("answer", Err(error)),
             }
         }
@@ -91,7 +96,7 @@ impl Control {
     }
 }
 
-fn wait(fd: &OwnedFd, event: PollFlags) -> Result<(), Errno> {
+fn wait_for_fd(fd: &OwnedFd, event: PollFlags) -> Result<(), Errno> {
     match poll(&mut [PollFd::new(fd.as_fd(), event)], PollTimeout::NONE) {
         Ok(_) | Err(Errno::EINTR) => Ok(()),
         Err(error) => Err(error),
@@ -110,7 +115,7 @@ pub(crate) fn serve(
     mut switch: Switch,
     mut extra: Option<EventSource<'_>>,
 ) -> Step<()> {
-    let n = switch.ports() as u64;
+    let n = switch.port_count() as u64;
     let (timer_key, control_key, extra_key) = (n, n + 1, n + 2);
     let epoll = step(
         "create an epoll instance",
@@ -122,7 +127,7 @@ pub(crate) fn serve(
             epoll.add(fd, EpollEvent::new(EpollFlags::EPOLLIN, key)),
         )
     };
-    for port in 0..switch.ports() {
+    for port in 0..switch.port_count() {
         watch(switch.port(port), port as u64)?;
     }
     watch(switch.timer(), timer_key)?;
@@ -141,7 +146,7 @@ pub(crate) fn serve(
         let keys = || events[..ready].iter().map(EpollEvent::data);
         // Handle requests first, so that a new matrix does not wait behind frames.
         if keys().any(|key| key == control_key) {
-            while let Some((id, request)) = control.next_ready()? {
+            while let Some((id, request)) = control.try_next_request()? {
                 control.send(match request {
                     SwitchRequest::Apply { links } => {
                         FromPeer::answer(id, Ok(switch.apply(&links)))
@@ -153,9 +158,9 @@ pub(crate) fn serve(
         }
         for key in keys() {
             if key < n {
-                switch.receive(key as usize);
+                switch.forward_pending_frames(key as usize);
             } else if key == timer_key {
-                switch.release();
+                switch.deliver_due_frames();
             } else if key == extra_key
                 && let Some(extra) = &mut extra
             {

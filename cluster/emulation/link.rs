@@ -33,7 +33,7 @@ pub(super) struct Delivery {
 
 struct Rule {
     policy: LinkPolicy,
-    /// When the frames queued by its bandwidth limit have been transmitted.
+    /// The time at which the frames queued by the bandwidth limit finish transmitting.
     idle_at_ns: u64,
 }
 
@@ -47,14 +47,14 @@ struct Lane {
 #[derive(Default)]
 pub(super) struct Link {
     rules: Vec<Rule>,
-    /// The lanes that hold frames, by the indices of their rules.
+    /// The queues of delayed frames, keyed by the indices of the rules that match them.
     lanes: BTreeMap<Vec<usize>, Lane>,
     generator: Option<Box<Random>>,
     pub traffic: LinkTraffic,
 }
 
 impl Link {
-    /// Whether every frame passes at once.
+    /// Whether the link has no policies and no delayed frames.
     pub(super) fn is_clear(&self) -> bool {
         self.rules.is_empty() && self.lanes.is_empty()
     }
@@ -79,7 +79,7 @@ impl Link {
     /// Limits a frame in flight to the longest delay that a new frame could get. A partition does
     /// not change when frames are due.
     pub(super) fn reschedule(&mut self, frame: &[u8], schedule: &mut Schedule, now_ns: u64) {
-        let (lane, policy) = self.classify(frame);
+        let (lane, policy) = self.match_rules(frame);
         if !policy.drop {
             let idle = lane.iter().map(|&at| self.rules[at].idle_at_ns);
             let longest =
@@ -97,15 +97,15 @@ impl Link {
         now_ns: u64,
         stream: impl FnOnce() -> Random,
     ) -> Option<Delivery> {
-        let (lane, policy) = self.classify(frame);
+        let (lane, policy) = self.match_rules(frame);
         let generator = self.generator.get_or_insert_with(|| Box::new(stream()));
         let mut happens = |probability: f64| probability > 0.0 && generator.chance(probability);
         if policy.drop {
-            self.count(frame, &lane, |counts| counts.cut += 1);
+            self.count_frame(frame, &lane, |counts| counts.cut += 1);
             return None;
         }
         if happens(policy.loss) {
-            self.count(frame, &lane, |counts| {
+            self.count_frame(frame, &lane, |counts| {
                 counts.exposed += 1;
                 counts.lost += 1;
             });
@@ -114,12 +114,13 @@ impl Link {
         let copies = 1 + usize::from(happens(policy.duplicate));
         let reordered = happens(policy.reorder);
         let delay_ns = delay_ns(&policy, generator);
-        self.count(frame, &lane, |counts| {
+        self.count_frame(frame, &lane, |counts| {
             counts.exposed += 1;
             counts.duplicated += u64::from(copies > 1);
             counts.reordered += u64::from(reordered);
         });
-        let mut due_ns = self.transmit(&lane, frame.len() * copies, now_ns)? + delay_ns;
+        let mut due_ns =
+            self.apply_bandwidth_limits(&lane, frame.len() * copies, now_ns)? + delay_ns;
         let ahead = self.lanes.get(&lane);
         if due_ns == now_ns && ahead.is_none() && !reordered {
             return Some(Delivery {
@@ -139,9 +140,9 @@ impl Link {
         })
     }
 
-    /// Takes a due frame off the link. Returns false if the link was partitioned meanwhile.
+    /// Dequeues a frame that is due. Returns false if the link was partitioned meanwhile.
     pub(super) fn release(&mut self, frame: &[u8], schedule: Schedule) -> bool {
-        let (key, policy) = self.classify(frame);
+        let (key, policy) = self.match_rules(frame);
         if !schedule.reordered
             && let Some(lane) = self.lanes.get_mut(&key)
         {
@@ -153,8 +154,8 @@ impl Link {
         !policy.drop
     }
 
-    /// Counts a frame of the system once for each set of ports in its lane.
-    fn count(&mut self, frame: &[u8], lane: &[usize], add: impl Fn(&mut PolicyCounts)) {
+    /// Updates the traffic counts once per distinct port set that matches a frame. Ignores probes.
+    fn count_frame(&mut self, frame: &[u8], lane: &[usize], add: impl Fn(&mut PolicyCounts)) {
         if is_probe(frame) {
             return;
         }
@@ -174,8 +175,8 @@ impl Link {
         }
     }
 
-    /// When a frame has passed the bandwidth limits of its lane; `None` if a queue is full.
-    fn transmit(&mut self, lane: &[usize], bytes: usize, now_ns: u64) -> Option<u64> {
+    /// The time at which a frame clears all matching bandwidth limits; `None` if a queue is full.
+    fn apply_bandwidth_limits(&mut self, lane: &[usize], bytes: usize, now_ns: u64) -> Option<u64> {
         if lane
             .iter()
             .any(|&at| self.rules[at].idle_at_ns > now_ns + BACKLOG_NS_MAX)
@@ -194,7 +195,7 @@ impl Link {
     }
 
     /// The rules that match a frame, and their combined policy.
-    fn classify(&self, frame: &[u8]) -> (Vec<usize>, LinkPolicy) {
+    fn match_rules(&self, frame: &[u8]) -> (Vec<usize>, LinkPolicy) {
         let ports = transport_ports(frame);
         let ends = ports.as_slice().as_flattened();
         let lane: Vec<usize> = (0..self.rules.len())
@@ -253,15 +254,15 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     /// A TCP frame of 1000 bits.
-    fn frame(port: u16) -> [u8; 125] {
+    fn tcp_frame(port: u16) -> [u8; 125] {
         let mut frame = [0; 125];
         (frame[12], frame[14], frame[23]) = (8, 0x45, 6);
         frame[36..38].copy_from_slice(&port.to_be_bytes());
         frame
     }
 
-    fn due_ms(link: &mut Link, port: u16) -> Option<u64> {
-        let delivery = link.admit(&frame(port), 0, || Seed::new(1).stream())?;
+    fn admit_and_get_due_ms(link: &mut Link, port: u16) -> Option<u64> {
+        let delivery = link.admit(&tcp_frame(port), 0, || Seed::new(1).stream())?;
         Some(delivery.schedule.map_or(0, |schedule| schedule.due_ns / MS))
     }
 
@@ -286,30 +287,30 @@ mod tests {
             delay_policy(100, "80"),
             cut,
         ]);
-        let due = [80, 81, 82, 83].map(|port| due_ms(&mut link, port));
+        let due = [80, 81, 82, 83].map(|port| admit_and_get_due_ms(&mut link, port));
         assert_eq!(due, [Some(111), Some(11), None, Some(1)]);
     }
 
     #[test]
-    fn a_bandwidth_limit_is_shared_by_lanes_and_outlasts_other_changes() {
+    fn bandwidth_limit_is_shared_by_ports_and_survives_policy_changes() {
         let mut link = Link::default();
         let limit = LinkPolicy {
             bits_per_second: NonZeroU64::new(2500),
             ..LinkPolicy::CLEAR
         };
         link.set(vec![limit]);
-        assert_eq!(due_ms(&mut link, 80), Some(400));
+        assert_eq!(admit_and_get_due_ms(&mut link, 80), Some(400));
         link.set(vec![limit, delay_policy(1, "80")]);
-        let due = [80, 81, 81].map(|port| due_ms(&mut link, port));
+        let due = [80, 81, 81].map(|port| admit_and_get_due_ms(&mut link, port));
         assert_eq!(due, [Some(801), Some(1200), None]);
         link.set(Vec::new());
         let mut queued = Schedule {
             due_ns: 1200 * MS,
             reordered: false,
         };
-        link.reschedule(&frame(81), &mut queued, MS);
+        link.reschedule(&tcp_frame(81), &mut queued, MS);
         assert_eq!(queued.due_ns, MS);
-        assert!(link.release(&frame(81), queued) && link.is_clear());
+        assert!(link.release(&tcp_frame(81), queued) && link.is_clear());
     }
 
     #[test]
@@ -320,10 +321,10 @@ mod tests {
             ..delay_policy(0, ports)
         };
         link.set(vec![delay_policy(1, ""), cut("80"), cut("80"), cut("90")]);
-        let mut probe = frame(PROBE_PORT);
+        let mut probe = tcp_frame(PROBE_PORT);
         (probe[23], probe[35]) = (17, 90);
         assert!(link.admit(&probe, 0, || Seed::new(1).stream()).is_none());
-        let due = [80, 80, 81].map(|port| due_ms(&mut link, port));
+        let due = [80, 80, 81].map(|port| admit_and_get_due_ms(&mut link, port));
         assert_eq!(due, [None, None, Some(1)]);
         let affected =
             [delay_policy(1, ""), cut("80"), cut("90")].map(|of| link.traffic.affected(&of));
@@ -331,14 +332,17 @@ mod tests {
     }
 
     #[test]
-    fn loss_draws_one_number_per_frame() {
+    fn loss_draws_one_random_number_per_frame() {
         let (mut link, mut stream) = (Link::default(), Seed::new(1).stream());
         link.set(vec![LinkPolicy {
             loss: 0.3,
             ..LinkPolicy::CLEAR
         }]);
         for _ in 0..1000 {
-            assert_eq!(due_ms(&mut link, 80).is_none(), stream.chance(0.3));
+            assert_eq!(
+                admit_and_get_due_ms(&mut link, 80).is_none(),
+                stream.chance(0.3)
+            );
         }
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Emulated {
 #[async_trait]
 impl Fabric for Emulated {
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
-        let links = matrix.impaired()?;
+        let links = matrix.impaired_links()?;
         let request = SwitchRequest::Apply { links };
         Ok(self.peer.call(request, Bytes::new()).await?.0)
     }
@@ -70,16 +70,16 @@ pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
     disable_ipv6("eth0")?;
     let device = step("find eth0", if_nametoindex("eth0"))?;
     let mut batch = Batch::default();
-    batch.up(1);
+    batch.set_link_up(1);
     // Add the neighbours first, so that even the first packet needs no ARP request.
     for peer in (0..nodes).filter(|&peer| peer != index) {
-        batch.neighbour(device, node_addr(peer), node_mac(peer));
+        batch.add_neighbour(device, node_addr(peer), node_mac(peer));
     }
-    batch.up(device);
-    batch.address(device, node_addr(index), 24);
+    batch.set_link_up(device);
+    batch.add_address(device, node_addr(index), 24);
     // There is no default route for multicast and broadcast to follow.
-    batch.route(device, Ipv4Addr::new(224, 0, 0, 0), 4);
-    batch.route(device, Ipv4Addr::BROADCAST, 32);
+    batch.add_route(device, Ipv4Addr::new(224, 0, 0, 0), 4);
+    batch.add_route(device, Ipv4Addr::BROADCAST, 32);
     step("set up the device", batch.run())
 }
 

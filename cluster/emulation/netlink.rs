@@ -17,7 +17,7 @@ const NLMSG_HEAD_BYTES: usize = 16;
 const REQUESTS_AT_ONCE: usize = 64;
 /// The attribute that describes the peer of a veth device (`linux/veth.h`).
 const VETH_INFO_PEER: u16 = 1;
-/// A neighbour that needs no confirmation (`linux/neighbour.h`).
+/// The state of a permanent neighbour entry (`linux/neighbour.h`).
 const NUD_PERMANENT: u16 = 0x80;
 
 pub(crate) struct End<'a> {
@@ -36,7 +36,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    fn begin(&mut self, kind: u16, flags: i32) {
+    fn begin_message(&mut self, kind: u16, flags: i32) {
         self.starts.push(self.bytes.len());
         let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags) as u16;
         self.bytes.extend_from_slice(&0_u32.to_ne_bytes());
@@ -45,13 +45,13 @@ impl Batch {
         self.bytes.extend_from_slice(&[0; 8]);
     }
 
-    fn end(&mut self) {
+    fn end_message(&mut self) {
         let start = self.starts.last().copied().unwrap_or_default();
         let len = (self.bytes.len() - start) as u32;
         self.bytes[start..start + 4].copy_from_slice(&len.to_ne_bytes());
     }
 
-    fn link_header(&mut self, index: u32, up: bool) {
+    fn push_link_header(&mut self, index: u32, up: bool) {
         let flags = if up { libc::IFF_UP as u32 } else { 0 };
         self.bytes
             .extend_from_slice(&[libc::AF_UNSPEC as u8, 0, 0, 0]);
@@ -60,11 +60,11 @@ impl Batch {
         self.bytes.extend_from_slice(&flags.to_ne_bytes());
     }
 
-    fn attribute(&mut self, kind: u16, value: &[u8]) {
-        self.nested(kind, |batch| batch.bytes.extend_from_slice(value));
+    fn push_attribute(&mut self, kind: u16, value: &[u8]) {
+        self.push_nested_attribute(kind, |batch| batch.bytes.extend_from_slice(value));
     }
 
-    fn nested(&mut self, kind: u16, fill: impl FnOnce(&mut Self)) {
+    fn push_nested_attribute(&mut self, kind: u16, fill: impl FnOnce(&mut Self)) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
         fill(self);
@@ -74,34 +74,34 @@ impl Batch {
         self.bytes.resize(self.bytes.len().next_multiple_of(4), 0);
     }
 
-    fn veth_end_attributes(&mut self, end: &End<'_>) {
+    fn push_veth_end(&mut self, end: &End<'_>) {
         let mut name = end.name.as_bytes().to_vec();
         name.push(0);
-        self.attribute(libc::IFLA_IFNAME, &name);
-        self.attribute(libc::IFLA_ADDRESS, &end.mac);
+        self.push_attribute(libc::IFLA_IFNAME, &name);
+        self.push_attribute(libc::IFLA_ADDRESS, &end.mac);
         if let Some(pid) = end.namespace_of {
-            self.attribute(libc::IFLA_NET_NS_PID, &(pid as u32).to_ne_bytes());
+            self.push_attribute(libc::IFLA_NET_NS_PID, &(pid as u32).to_ne_bytes());
         }
     }
 
-    pub(crate) fn veth(&mut self, near: &End<'_>, far: &End<'_>) {
-        self.begin(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
-        self.link_header(0, near.up);
-        self.veth_end_attributes(near);
-        self.nested(libc::IFLA_LINKINFO, |batch| {
-            batch.attribute(libc::IFLA_INFO_KIND, b"veth");
-            batch.nested(libc::IFLA_INFO_DATA, |batch| {
-                batch.nested(VETH_INFO_PEER, |batch| {
-                    batch.link_header(0, far.up);
-                    batch.veth_end_attributes(far);
+    pub(crate) fn add_veth_pair(&mut self, near: &End<'_>, far: &End<'_>) {
+        self.begin_message(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
+        self.push_link_header(0, near.up);
+        self.push_veth_end(near);
+        self.push_nested_attribute(libc::IFLA_LINKINFO, |batch| {
+            batch.push_attribute(libc::IFLA_INFO_KIND, b"veth");
+            batch.push_nested_attribute(libc::IFLA_INFO_DATA, |batch| {
+                batch.push_nested_attribute(VETH_INFO_PEER, |batch| {
+                    batch.push_link_header(0, far.up);
+                    batch.push_veth_end(far);
                 });
             });
         });
-        self.end();
+        self.end_message();
     }
 
     /// Creates the veth pair from the switch's `device` to `eth0` in the network namespace of `pid`.
-    pub(crate) fn node_veth(&mut self, index: usize, device: &str, pid: i32) {
+    pub(crate) fn add_node_veth(&mut self, index: usize, device: &str, pid: i32) {
         let near = End {
             name: device,
             mac: port_mac(index),
@@ -114,29 +114,29 @@ impl Batch {
             namespace_of: Some(pid),
             up: false,
         };
-        self.veth(&near, &far);
+        self.add_veth_pair(&near, &far);
     }
 
-    pub(crate) fn up(&mut self, index: u32) {
-        self.begin(libc::RTM_NEWLINK, 0);
-        self.link_header(index, true);
-        self.end();
+    pub(crate) fn set_link_up(&mut self, index: u32) {
+        self.begin_message(libc::RTM_NEWLINK, 0);
+        self.push_link_header(index, true);
+        self.end_message();
     }
 
     /// Adds an address to a device, with a route for its prefix.
-    pub(crate) fn address(&mut self, index: u32, addr: Ipv4Addr, prefix_bits: u8) {
-        self.begin(libc::RTM_NEWADDR, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
+    pub(crate) fn add_address(&mut self, index: u32, addr: Ipv4Addr, prefix_bits: u8) {
+        self.begin_message(libc::RTM_NEWADDR, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
         self.bytes
             .extend_from_slice(&[libc::AF_INET as u8, prefix_bits, 0, 0]);
         self.bytes.extend_from_slice(&index.to_ne_bytes());
-        self.attribute(libc::IFA_LOCAL, &addr.octets());
-        self.attribute(libc::IFA_ADDRESS, &addr.octets());
-        self.end();
+        self.push_attribute(libc::IFA_LOCAL, &addr.octets());
+        self.push_attribute(libc::IFA_ADDRESS, &addr.octets());
+        self.end_message();
     }
 
     /// Routes a network through a device, without a gateway.
-    pub(crate) fn route(&mut self, index: u32, network: Ipv4Addr, prefix_bits: u8) {
-        self.begin(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
+    pub(crate) fn add_route(&mut self, index: u32, network: Ipv4Addr, prefix_bits: u8) {
+        self.begin_message(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
         // `struct rtmsg`.
         self.bytes
             .extend_from_slice(&[libc::AF_INET as u8, prefix_bits, 0, 0]);
@@ -147,22 +147,22 @@ impl Batch {
             libc::RTN_UNICAST,
         ]);
         self.bytes.extend_from_slice(&0_u32.to_ne_bytes());
-        self.attribute(libc::RTA_DST, &network.octets());
-        self.attribute(libc::RTA_OIF, &index.to_ne_bytes());
-        self.end();
+        self.push_attribute(libc::RTA_DST, &network.octets());
+        self.push_attribute(libc::RTA_OIF, &index.to_ne_bytes());
+        self.end_message();
     }
 
     /// Adds a permanent neighbour entry, so that no ARP request is needed.
-    pub(crate) fn neighbour(&mut self, index: u32, addr: Ipv4Addr, mac: Mac) {
-        self.begin(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE | libc::NLM_F_REPLACE);
+    pub(crate) fn add_neighbour(&mut self, index: u32, addr: Ipv4Addr, mac: Mac) {
+        self.begin_message(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE | libc::NLM_F_REPLACE);
         self.bytes
             .extend_from_slice(&[libc::AF_INET as u8, 0, 0, 0]);
         self.bytes.extend_from_slice(&index.to_ne_bytes());
         self.bytes.extend_from_slice(&NUD_PERMANENT.to_ne_bytes());
         self.bytes.extend_from_slice(&[0, 0]);
-        self.attribute(libc::NDA_DST, &addr.octets());
-        self.attribute(libc::NDA_LLADDR, &mac);
-        self.end();
+        self.push_attribute(libc::NDA_DST, &addr.octets());
+        self.push_attribute(libc::NDA_LLADDR, &mac);
+        self.end_message();
     }
 
     /// Executes the batch in the calling thread's network namespace.

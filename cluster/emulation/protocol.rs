@@ -8,7 +8,8 @@ use crate::links::LinkPolicy;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum SwitchRequest {
-    /// Replaces the matrix; unlisted links become clear. Returns [`Applied`](crate::Applied).
+    /// Replaces all link policies; unlisted links become unimpaired. Returns
+    /// [`Applied`](crate::Applied).
     Apply { links: Vec<(u16, u16, LinkPolicy)> },
     /// Returns [`LinkCounters`](crate::LinkCounters).
     Counters,

@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 
 use super::addresses::{Mac, node_mac};
 
-/// A full table is cleared, after which frames are flooded until their addresses are learned again.
+/// The MAC table's capacity. A full table is cleared, and frames are flooded until it is relearned.
 const LEARNED_MAX: usize = 4096;
 
 /// The switch's MAC address table.
 #[derive(Default)]
-pub(super) struct Stations {
+pub(super) struct MacTable {
     /// The last sender that used an address, by receiver and address.
     learned: BTreeMap<(usize, Mac), usize>,
 }
 
-impl Stations {
+impl MacTable {
     /// The only receiver of a frame; `None` for broadcast, multicast and unknown addresses, which
     /// go to every other node.
     pub(super) fn receiver(&self, from: usize, frame: &[u8], nodes: usize) -> Option<usize> {
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn a_shared_mac_is_learned_per_receiver() {
         let (shared, broadcast) = ([0, 0, 0x5e, 0, 1, 51], [0xff; 6]);
-        let mut stations = Stations::default();
+        let mut stations = MacTable::default();
         let to = |destination: Mac| [destination, node_mac(2)].concat();
         assert_eq!(stations.receiver(2, &to(node_mac(1)), 4), Some(1));
         assert_eq!(stations.receiver(2, &to(broadcast), 4), None);

@@ -29,7 +29,7 @@ use nix::unistd::{read, write};
 use random::Seed;
 
 use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe};
-use super::stations::Stations;
+use super::stations::MacTable;
 use crate::clock::monotonic_ns;
 use crate::journal::{self, Change};
 use crate::links::{Applied, LinkCounters, LinkPolicy};
@@ -39,7 +39,7 @@ use crate::traffic::Traffic;
 const VNET_HEAD_BYTES: usize = 10;
 /// The largest offloaded segment that the kernel delivers, with room to spare.
 const FRAME_BYTES_MAX: usize = 128 << 10;
-/// How many frames of one node are forwarded before others, and new matrices, get their turn.
+/// The maximum number of frames forwarded from one node before other nodes and requests are served.
 const FRAMES_AT_ONCE: usize = 32;
 
 /// A frame in flight, ordered by due time and then by arrival.
@@ -58,7 +58,7 @@ pub(crate) struct Switch {
     seed: u64,
     ports: Vec<OwnedFd>,
     links: Vec<Link>,
-    stations: Stations,
+    stations: MacTable,
     counters: LinkCounters,
     held: BinaryHeap<Reverse<DelayedFrame>>,
     sequence: u64,
@@ -68,7 +68,7 @@ pub(crate) struct Switch {
 }
 
 impl Switch {
-    /// A switch with one port per node, all links clear. The ports' devices must exist.
+    /// Creates a switch with one port per node and no impairments. The ports' devices must exist.
     pub(crate) fn new(names: Vec<String>, seed: u64, devices: &[String]) -> io::Result<Self> {
         let ports = devices
             .iter()
@@ -82,7 +82,7 @@ impl Switch {
             seed,
             ports,
             links: (0..n * n).map(|_| Link::default()).collect(),
-            stations: Stations::default(),
+            stations: MacTable::default(),
             held: BinaryHeap::new(),
             sequence: 0,
             generation: 0,
@@ -91,7 +91,7 @@ impl Switch {
         })
     }
 
-    pub(crate) fn ports(&self) -> usize {
+    pub(crate) fn port_count(&self) -> usize {
         self.ports.len()
     }
 
@@ -99,12 +99,13 @@ impl Switch {
         self.ports[index].as_fd()
     }
 
-    /// Becomes readable when a held frame is due; then call [`Switch::release`].
+    /// The timer, which becomes readable when a delayed frame is due; then call
+    /// [`Switch::deliver_due_frames`].
     pub(crate) fn timer(&self) -> BorrowedFd<'_> {
         self.timer.as_fd()
     }
 
-    /// Replaces the matrix: links that are not named become clear.
+    /// Replaces all link policies. Unlisted links become unimpaired.
     pub(crate) fn apply(&mut self, impaired: &[(u16, u16, LinkPolicy)]) -> Applied {
         let n = self.names.len();
         let impaired = impaired
@@ -162,7 +163,7 @@ impl Switch {
     }
 
     /// Forwards the pending frames of one node, up to a limit.
-    pub(crate) fn receive(&mut self, from: usize) {
+    pub(crate) fn forward_pending_frames(&mut self, from: usize) {
         let mut buffer = std::mem::take(&mut self.buffer);
         for _ in 0..FRAMES_AT_ONCE {
             match read(&self.ports[from], &mut buffer) {
@@ -241,7 +242,7 @@ impl Switch {
     }
 
     /// Delivers the delayed frames that are due, unless their link has been partitioned.
-    pub(crate) fn release(&mut self) {
+    pub(crate) fn deliver_due_frames(&mut self) {
         // Reading resets the timer. Ignore failure: it may not have expired.
         let mut expirations = [0_u8; 8];
         let _ = read(&self.timer, &mut expirations);

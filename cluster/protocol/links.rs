@@ -13,7 +13,7 @@ pub(crate) struct NodeLinks {
     /// The sshd ports of all hosts. Faults never affect them, because they carry the control
     /// channels, and one host may be the jump host for another.
     pub spared: BTreeSet<u16>,
-    /// The UDP port of tunnels that end on this host. Their packets belong to other links.
+    /// The UDP port of this host's VXLAN tunnels. Faults exempt it, because it carries other links.
     pub tunnel_port: Option<u16>,
     pub links: Vec<NodeLink>,
 }

@@ -14,7 +14,7 @@ use crate::agent::clock::DRIFT_LEAD_NS;
 use crate::error::Refusal;
 use crate::journal::{self, Change, ServiceState};
 
-/// The waits between readings. A measurement continues until it excludes the true rate.
+/// The delays between clock readings. Measuring continues until the result rules out the true rate.
 const WAITS_MS: [u64; 5] = [50, 200, 1000, 3000, 10_000];
 
 impl ClockDrift {
@@ -35,7 +35,7 @@ impl ClockDrift {
                 format!("wall clocks were set to {percent}% of the true rate")
             }
             Stage::Verify | Stage::Recheck => {
-                let rates = services.map(|service| self.measure(node, service));
+                let rates = services.map(|service| self.measure_rates(node, service));
                 let rates = try_join_all(rates).await?.concat();
                 return Ok(ActionReport {
                     summary: format!(
@@ -57,7 +57,7 @@ impl ClockDrift {
                 for service in services {
                     let clocks = node.skews.read(service).await?.processes;
                     if clocks.iter().any(|clock| !clock.own) {
-                        return Err(unverified(service, "a clock is still patched"));
+                        return Err(not_verified_error(service, "a clock is still patched"));
                     }
                 }
                 "wall clocks are unpatched".to_owned()
@@ -66,8 +66,12 @@ impl ClockDrift {
         Ok(summary.into())
     }
 
-    /// Measures the rate in every process of a service that lives through the measurement.
-    async fn measure(&self, node: &Context<'_>, service: &str) -> Result<Vec<Value>, Refusal> {
+    /// Measures the clock rate in every process of a service that survives the measurement.
+    async fn measure_rates(
+        &self,
+        node: &Context<'_>,
+        service: &str,
+    ) -> Result<Vec<Value>, Refusal> {
         let mut earlier = node.skews.sample(service).await?;
         let mut problem = "no process is running".to_owned();
         let mut mismatches = 0;
@@ -87,7 +91,7 @@ impl ClockDrift {
                 let Some((first, second)) = first.zip(*second) else {
                     return Some(Err(format!("the clock of {name} is not patched")));
                 };
-                let rate = second.percent_since(first);
+                let rate = second.rate_percent_since(first);
                 let (least, most) = (rate.start(), rate.end());
                 let matches = rate.contains(&f64::from(self.percent));
                 mismatches += u32::from(!matches);
@@ -105,11 +109,11 @@ impl ClockDrift {
             }
             earlier = later;
         }
-        Err(unverified(service, &problem))
+        Err(not_verified_error(service, &problem))
     }
 }
 
-fn unverified(service: &str, why: &str) -> Refusal {
+fn not_verified_error(service: &str, why: &str) -> Refusal {
     Refusal::not_verified(format!("`{service}`: {why}"))
 }
 

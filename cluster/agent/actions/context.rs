@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::agent::service::Services;
-use crate::agent::skews::Skews;
+use crate::agent::service::ServiceTable;
+use crate::agent::skews::ClockSkews;
 
 pub(crate) struct Context<'a> {
     pub name: &'a str,
     pub dir: &'a Path,
-    pub services: &'a Arc<Services>,
-    pub skews: &'a Skews,
+    pub services: &'a Arc<ServiceTable>,
+    pub skews: &'a ClockSkews,
 }

@@ -32,7 +32,7 @@ pub(super) type Backups = Arc<Mutex<BTreeMap<u64, Snapshots>>>;
 pub(super) struct Snapshots {
     /// The snapshot that a rollback restores.
     earlier: Option<Snapshot>,
-    /// The snapshot from just before the damage; `None` until then.
+    /// The snapshot taken just before the damage; `None` before the injection.
     undamaged: Option<Snapshot>,
 }
 
@@ -62,7 +62,7 @@ impl Damage {
             .filter_map(|name| node.services.find(name).ok());
         let services: Vec<Service> = services.collect();
         let (damage, fault, stage) = (self.clone(), call.fault, call.stage);
-        let (backups, random) = (Arc::clone(backups), data_dir::random(node, call));
+        let (backups, random) = (Arc::clone(backups), data_dir::random_stream(node, call));
         blocking(move || {
             // The lock also keeps two faults from changing the directory at once.
             let mut backups = lock(&backups);
@@ -70,14 +70,15 @@ impl Damage {
             match stage {
                 Stage::Arm => {
                     let data = data?;
-                    copies.earlier = Some(while_paused(&services, || data.copy())?);
+                    copies.earlier =
+                        Some(with_services_paused(&services, || data.take_snapshot())?);
                     Ok("copied the data".to_owned().into())
                 }
-                Stage::Install => data?.damage(&damage, copies, random),
+                Stage::Install => data?.apply_damage(&damage, copies, random),
                 Stage::Verify => data?.verify(&damage, copies),
                 _ => {
                     let (summary, restored) = match &copies.undamaged {
-                        Some(undamaged) => match data?.heal(undamaged, &services)? {
+                        Some(undamaged) => match data?.restore_if_stopped(undamaged, &services)? {
                             true => (
                                 "restored the undamaged data, because a service had exited",
                                 true,
@@ -102,9 +103,9 @@ impl Damage {
     }
 }
 
-/// Pauses the services, so that a copy is a state that a crash could have left. Processes that
+/// Runs `work` with the services paused, so that a snapshot is crash-consistent. Processes that
 /// another fault has paused stay paused.
-fn while_paused<T>(
+fn with_services_paused<T>(
     services: &[Service],
     work: impl FnOnce() -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
@@ -134,17 +135,17 @@ struct DataDir {
 }
 
 impl DataDir {
-    fn copy(&self) -> Result<Snapshot, Refusal> {
+    fn take_snapshot(&self) -> Result<Snapshot, Refusal> {
         Snapshot::take(&self.dir, &self.scratch).map_err(Refusal::io("copy the data directory"))
     }
 
-    fn damage(
+    fn apply_damage(
         &self,
         damage: &Damage,
         copies: &mut Snapshots,
         mut random: Random,
     ) -> Result<ActionReport, Refusal> {
-        let current = self.copy()?;
+        let current = self.take_snapshot()?;
         if current.files(|_| true).is_empty() {
             return Err(Refusal::not_verified(
                 "the data directory holds no data: check `data` in system.toml",
@@ -172,9 +173,9 @@ impl DataDir {
     }
 
     fn verify(&self, damage: &Damage, copies: &Snapshots) -> Result<ActionReport, Refusal> {
-        let (undamaged, now) = (require_snapshot(&copies.undamaged)?, self.copy()?);
+        let (undamaged, now) = (require_snapshot(&copies.undamaged)?, self.take_snapshot()?);
         let compare = |copy| {
-            now.differences(copy)
+            now.differing_paths(copy)
                 .map_err(Refusal::io("compare the data"))
         };
         let changed = compare(undamaged)?;
@@ -215,8 +216,13 @@ impl DataDir {
         })
     }
 
-    /// Restores the data if a service has exited and none uses it. Returns whether it did.
-    fn heal(&self, undamaged: &Snapshot, services: &[Service]) -> Result<bool, Refusal> {
+    /// Restores the data if a service has exited and no process has the directory open. Returns
+    /// whether it was restored.
+    fn restore_if_stopped(
+        &self,
+        undamaged: &Snapshot,
+        services: &[Service],
+    ) -> Result<bool, Refusal> {
         let trees: Vec<_> = services
             .iter()
             .map(Service::live_processes)
@@ -224,14 +230,14 @@ impl DataDir {
         let in_use = trees
             .iter()
             .flatten()
-            .any(|process| self.is_open_in(process.pid));
+            .any(|process| self.is_open_in_process(process.pid));
         if in_use || !trees.iter().any(Vec::is_empty) {
             return Ok(false);
         }
         undamaged
             .restore(&self.dir)
             .map_err(Refusal::io("restore the data directory"))?;
-        let differences = self.copy()?.differences(undamaged);
+        let differences = self.take_snapshot()?.differing_paths(undamaged);
         match differences
             .map_err(Refusal::io("compare the data"))?
             .first()
@@ -244,7 +250,7 @@ impl DataDir {
         }
     }
 
-    fn is_open_in(&self, pid: i32) -> bool {
+    fn is_open_in_process(&self, pid: i32) -> bool {
         let dir = self.dir.canonicalize().unwrap_or_else(|_| self.dir.clone());
         let mut paths = tree::open_files(pid).chain(fs::read_link(format!("/proc/{pid}/cwd")));
         paths.any(|path| path.starts_with(&dir))
@@ -256,7 +262,7 @@ fn require_snapshot(copy: &Option<Snapshot>) -> Result<&Snapshot, Refusal> {
         .ok_or_else(|| Refusal::not_verified("no copy of the data was taken"))
 }
 
-/// The files that a pattern selects; at least one.
+/// The files that match a glob pattern. Fails if there are none.
 fn matching_files<'a>(
     data: &'a Snapshot,
     files: &str,

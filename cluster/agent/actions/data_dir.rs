@@ -9,7 +9,7 @@ use crate::actions::ActionCall;
 use crate::agent::files;
 use crate::error::Refusal;
 
-/// The data directory, which need not exist. No symbolic link leads to it from the node's directory.
+/// The data directory, which need not exist. Fails if its path passes through a symbolic link.
 pub(super) fn path(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Refusal> {
     let Some(relative) = &call.data_dir else {
         return Err(Refusal::unsupported(
@@ -38,6 +38,6 @@ pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Re
     Ok(())
 }
 
-pub(super) fn random(node: &Context<'_>, call: &ActionCall) -> Random {
+pub(super) fn random_stream(node: &Context<'_>, call: &ActionCall) -> Random {
     Seed::new(call.fault).named(node.name).stream()
 }

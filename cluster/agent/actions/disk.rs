@@ -1,8 +1,8 @@
 //! Disk faults that need a FUSE layer over the data directory.
 //!
-//! The layer is mounted on the directory that it stores its files in, and writes through to it, so
-//! the data stays in place when the node's mount namespace disappears. It never syncs the underlying
-//! disk: it only remembers how to undo what is not durable yet.
+//! The layer is mounted over its own backing directory and writes through to it, so the data stays
+//! in place when the node's mount namespace disappears. It never syncs the underlying disk: it only
+//! keeps an undo log of the writes that are not durable yet.
 
 mod filesystem;
 mod inodes;
@@ -27,7 +27,7 @@ use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
 use crate::error::Refusal;
 
-/// The maximum number of dropped files in a summary. The facts list all of them.
+/// The maximum number of files that a power loss summary names. The report's `facts` list all.
 const NAMED_FILES_MAX: usize = 5;
 
 impl Disk {
@@ -58,15 +58,17 @@ impl Disk {
             ));
         }
         match *self {
-            Disk::PowerLoss { torn } => lose_power(node, call, layer, dir, torn).await,
-            Disk::Impair(impairment) => impair(node, call, layer, dir, impairment).await,
+            Disk::PowerLoss { torn } => run_power_loss_stage(node, call, layer, dir, torn).await,
+            Disk::Impair(impairment) => {
+                run_impairment_stage(node, call, layer, dir, impairment).await
+            }
             Disk::Sync => Ok(ActionReport::default()),
         }
     }
 
     async fn prepare(self, layer: Layer) -> Result<ActionReport, Refusal> {
         match self {
-            Disk::PowerLoss { .. } => layer.require_sync_calls()?,
+            Disk::PowerLoss { .. } => layer.require_sync_interception()?,
             Disk::Impair(_) => {}
             Disk::Sync => blocking(move || layer.sync()).await?,
         }
@@ -86,7 +88,7 @@ fn describe_loss(files: &[String]) -> String {
     }
 }
 
-async fn lose_power(
+async fn run_power_loss_stage(
     node: &Context<'_>,
     call: &ActionCall,
     layer: &Layer,
@@ -98,9 +100,9 @@ async fn lose_power(
         Stage::Install => {
             data_dir::require_stopped(node, call).await?;
             blocking(move || probe.write_unsynced()).await?;
-            let tear = torn.then(|| data_dir::random(node, call));
+            let tear = torn.then(|| data_dir::random_stream(node, call));
             let lost = layer.with_state(|state| {
-                state.dropped = state.inodes.lose_unsynced(tear)?;
+                state.dropped = state.inodes.drop_unsynced_writes(tear)?;
                 Ok(state.dropped.clone())
             });
             let files = lost.await?.map_err(Refusal::io("drop unsynced writes"))?;
@@ -110,7 +112,7 @@ async fn lose_power(
             });
         }
         Stage::Verify => {
-            blocking(move || probe.verify_loss()).await?;
+            blocking(move || probe.verify_unsynced_data_lost()).await?;
             // Reports show the summary of this stage.
             let loss = layer
                 .with_state(|state| describe_loss(&state.dropped))
@@ -121,13 +123,13 @@ async fn lose_power(
             blocking(move || probe.remove()).await?;
             "power restored"
         }
-        Stage::VerifyHealed => return verify_healthy(probe).await,
+        Stage::VerifyHealed => return verify_disk_healthy(probe).await,
         _ => "the services stayed down",
     };
     Ok(summary.to_owned().into())
 }
 
-async fn impair(
+async fn run_impairment_stage(
     node: &Context<'_>,
     call: &ActionCall,
     layer: &Layer,
@@ -137,7 +139,7 @@ async fn impair(
     let (fault, probe) = (call.fault, Probe::new(&dir, call.fault));
     match call.stage {
         Stage::Install => {
-            let random = data_dir::random(node, call);
+            let random = data_dir::random_stream(node, call);
             layer
                 .with_state(move |state| state.rules.add(fault, impairment, random))
                 .await?;
@@ -179,13 +181,13 @@ async fn impair(
             .await?
         {
             true => Err(Refusal::not_verified("calls are still delayed")),
-            false => verify_healthy(probe).await,
+            false => verify_disk_healthy(probe).await,
         },
         Stage::Prepare | Stage::Arm => Ok(ActionReport::default()),
     }
 }
 
-async fn verify_healthy(probe: Probe) -> Result<ActionReport, Refusal> {
+async fn verify_disk_healthy(probe: Probe) -> Result<ActionReport, Refusal> {
     blocking(move || {
         probe
             .write_sync_read()

@@ -23,7 +23,7 @@ use super::context::Context;
 use crate::actions::reset::Reset;
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
-use crate::agent::service::Services;
+use crate::agent::service::ServiceTable;
 use crate::agent::tree;
 use crate::error::{Refusal, RefusalKind};
 use crate::evidence::ProcessState;
@@ -36,12 +36,12 @@ const FIRST_RESET_TIMEOUT: Duration = Duration::from_secs(3);
 const SEARCH_PERIOD: Duration = Duration::from_millis(20);
 const EXAMPLES_MAX: usize = 8;
 
-/// The running resets of an agent, by fault.
+/// An agent's background tasks that reset connections, by fault number.
 #[derive(Default)]
 pub(super) struct Resets(Mutex<BTreeMap<u64, Task>>);
 
 struct Task {
-    /// The task stops when this is dropped.
+    /// The task's progress. Dropping this receiver stops the task.
     progress: watch::Receiver<Progress>,
     handle: JoinHandle<()>,
 }
@@ -63,7 +63,7 @@ impl Reset {
     ) -> Result<ActionReport, Refusal> {
         let summary = match call.stage {
             Stage::Prepare | Stage::Arm => {
-                check_support()?;
+                require_pidfd_getfd()?;
                 "pidfd_getfd is available"
             }
             Stage::Install => {
@@ -97,7 +97,7 @@ impl Reset {
 
     async fn reset_until_healed(
         self,
-        services: Arc<Services>,
+        services: Arc<ServiceTable>,
         names: Vec<String>,
         progress: watch::Sender<Progress>,
     ) {
@@ -150,10 +150,10 @@ impl Reset {
         }
     }
 
-    /// Returns the endpoints of the connections that were reset.
+    /// Resets the services' matching connections once, and returns their endpoints.
     async fn reset_services(
         self,
-        services: &Services,
+        services: &ServiceTable,
         names: &[String],
     ) -> Result<Vec<String>, Refusal> {
         let mut processes = Vec::new();
@@ -162,7 +162,7 @@ impl Reset {
         }
         let mut observers = Vec::new();
         for name in services
-            .relayed()
+            .client_names()
             .iter()
             .filter(|name| !names.contains(name))
         {
@@ -190,7 +190,7 @@ impl Reset {
         .await
     }
 
-    /// Aborts the socket if it is a selected TCP connection, and checks that it has lost its peer.
+    /// Aborts the socket if it is a TCP connection on a selected port, and verifies the disconnect.
     fn reset_socket(
         self,
         socket: &TcpStream,
@@ -215,7 +215,7 @@ impl Reset {
     }
 }
 
-/// An address in the form that both ends of a connection report.
+/// Normalizes IPv4-mapped addresses, so that both ends of a connection report the same address.
 fn canonical_addr(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
@@ -240,7 +240,7 @@ fn visit_sockets(
     process: &ProcessState,
     visit: &mut impl FnMut(&TcpStream) -> io::Result<()>,
 ) -> io::Result<()> {
-    let pidfd = open_process(process.pid)?;
+    let pidfd = open_pidfd(process.pid)?;
     // The pid may have been reused before it was opened.
     if !tree::exists(process) {
         return Ok(());
@@ -251,7 +251,7 @@ fn visit_sockets(
         if target.to_string_lossy().starts_with("socket:")
             && let Ok(fd) = entry.file_name().to_string_lossy().parse()
         {
-            match borrow_descriptor(&pidfd, fd) {
+            match duplicate_remote_fd(&pidfd, fd) {
                 // It was closed in the meantime.
                 Err(Errno::EBADF) => {}
                 socket => visit(&socket?.into())?,
@@ -261,9 +261,9 @@ fn visit_sockets(
     Ok(())
 }
 
-fn check_support() -> Result<(), Refusal> {
-    let own = open_process(std::process::id() as i32);
-    let borrowed = own.and_then(|own| borrow_descriptor(&own, own.as_raw_fd()));
+fn require_pidfd_getfd() -> Result<(), Refusal> {
+    let own = open_pidfd(std::process::id() as i32);
+    let borrowed = own.and_then(|own| duplicate_remote_fd(&own, own.as_raw_fd()));
     borrowed.map(drop).map_err(|error| {
         let message = format!(
             "pidfd_getfd failed: {error}; use Linux 5.6 or later, and give containers SYS_PTRACE"
@@ -272,14 +272,14 @@ fn check_support() -> Result<(), Refusal> {
     })
 }
 
-fn open_process(pid: i32) -> Result<OwnedFd, Errno> {
+fn open_pidfd(pid: i32) -> Result<OwnedFd, Errno> {
     // SAFETY: the call takes no pointers.
     let raw = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) })?;
     // SAFETY: the descriptor is new and has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(raw as RawFd) })
 }
 
-fn borrow_descriptor(process: &OwnedFd, fd: RawFd) -> Result<OwnedFd, Errno> {
+fn duplicate_remote_fd(process: &OwnedFd, fd: RawFd) -> Result<OwnedFd, Errno> {
     // SAFETY: the call takes no pointers.
     let raw = unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), fd, 0) };
     Errno::result(raw)?;
@@ -305,7 +305,7 @@ mod tests {
 
     use super::*;
 
-    /// A reset that selects a new loopback connection, and the connection's ends.
+    /// Opens a loopback connection, and returns a `Reset` for its port and both sockets.
     fn loopback_connection() -> (Reset, [TcpStream; 2]) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap();
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_survives_is_not_verified() {
+    fn reset_fails_if_the_connection_stays_open() {
         let (reset, ends) = loopback_connection();
         let error = reset.reset_socket(&ends[0], |_| Ok(())).unwrap_err();
         assert!(error.to_string().contains("is still connected"), "{error}");

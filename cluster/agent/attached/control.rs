@@ -17,25 +17,25 @@ use crate::protocol::{CommandOutput, ShellCommand};
 pub(super) const LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
-/// A service that was found running.
+/// The control scripts and program name of an attached service.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Control {
+pub(super) struct ServiceController {
     scripts: ServiceControl,
     /// The name of the main process, because a stale pid file may point to an unrelated process.
     program: String,
 }
 
-impl Control {
+impl ServiceController {
     /// Finds the main process of a service, which must be running and not paused.
     pub(super) fn find(
         shell: &Shell,
         scripts: ServiceControl,
-    ) -> Result<(Control, ProcessState), Refusal> {
-        let mut control = Control {
+    ) -> Result<(ServiceController, ProcessState), Refusal> {
+        let mut control = ServiceController {
             scripts,
             program: String::new(),
         };
-        let output = control.run(shell, "pid", &control.scripts.pid, LIMIT)?;
+        let output = control.run_script(shell, "pid", &control.scripts.pid, LIMIT)?;
         if output.succeeded() && output.stdout.split_whitespace().count() > 1 {
             return Err(control.error("`pid` must print only the id of the main process"));
         }
@@ -44,7 +44,7 @@ impl Control {
                 "not running (the pid lookup {output}); start it, or correct the attach file"
             )));
         };
-        let processes = with_descendants(std::slice::from_ref(&main))?;
+        let processes = processes_with_descendants(std::slice::from_ref(&main))?;
         let is_agent = |process: &ProcessState| process.pid as u32 == std::process::id();
         if main.pid == 1 || processes.iter().any(is_agent) {
             return Err(control.error(format!(
@@ -66,22 +66,22 @@ impl Control {
         &self.scripts.name
     }
 
-    /// The main process, if the service runs.
-    pub(super) fn main(&self, shell: &Shell) -> Result<Option<ProcessState>, Refusal> {
-        let output = self.run(shell, "pid", &self.scripts.pid, LIMIT)?;
+    /// The service's main process; `None` if the service is not running.
+    pub(super) fn main_process(&self, shell: &Shell) -> Result<Option<ProcessState>, Refusal> {
+        let output = self.run_script(shell, "pid", &self.scripts.pid, LIMIT)?;
         Ok(process_from_output(&output).filter(|main| main.command == self.program))
     }
 
-    /// Starts the service unless it runs, and returns its main process.
+    /// Starts the service unless it is running, and returns its main process.
     pub(super) fn start(&self, shell: &Shell) -> Result<ProcessState, Refusal> {
-        if let Some(main) = self.main(shell)? {
+        if let Some(main) = self.main_process(shell)? {
             return Ok(main);
         }
-        let output = self.run(shell, "start", &self.scripts.start, LIMIT)?;
+        let output = self.run_script(shell, "start", &self.scripts.start, LIMIT)?;
         if !output.succeeded() {
             return Err(self.error(format!("`start` {output}")));
         }
-        let main = poll(LIMIT, POLL, || self.main(shell).transpose());
+        let main = poll(LIMIT, POLL, || self.main_process(shell).transpose());
         main.unwrap_or_else(|| {
             Err(self.error(format!(
                 "`pid` found no process `{}` within {LIMIT:?} after `start`",
@@ -92,18 +92,18 @@ impl Control {
 
     /// Runs `stop`, which may fail if the service is already down.
     pub(super) fn stop(&self, shell: &Shell, within: Duration) -> Result<CommandOutput, Refusal> {
-        self.run(shell, "stop", &self.scripts.stop, within)
+        self.run_script(shell, "stop", &self.scripts.stop, within)
     }
 
     /// Kills these processes and their descendants, and waits until they are gone.
     pub(super) fn kill(&self, roots: &[ProcessState]) -> Result<(), Refusal> {
         // Paused first, so that none forks or reacts to the death of another.
-        let _ = freeze::freeze(self.name(), &|| with_descendants(roots));
-        let processes = with_descendants(roots)?;
+        let _ = freeze::freeze(self.name(), &|| processes_with_descendants(roots));
+        let processes = processes_with_descendants(roots)?;
         for process in &processes {
             freeze::send_signal(process.pid, Signal::SIGKILL)?;
         }
-        match exit_within(&processes, LIMIT) {
+        match wait_for_exit(&processes, LIMIT) {
             true => Ok(()),
             false => Err(self.error(format!("still running {LIMIT:?} after SIGKILL"))),
         }
@@ -113,7 +113,7 @@ impl Control {
         Refusal::not_verified(format!("{}: {what}", self.name()))
     }
 
-    fn run(
+    fn run_script(
         &self,
         shell: &Shell,
         key: &str,
@@ -142,7 +142,9 @@ pub(super) fn current_state(process: &ProcessState) -> Option<ProcessState> {
 }
 
 /// The live processes among `roots`, and their descendants.
-pub(super) fn with_descendants(roots: &[ProcessState]) -> Result<Vec<ProcessState>, Refusal> {
+pub(super) fn processes_with_descendants(
+    roots: &[ProcessState],
+) -> Result<Vec<ProcessState>, Refusal> {
     let mut all: Vec<ProcessState> = Vec::new();
     for root in roots.iter().filter_map(current_state) {
         if all.iter().all(|known| known.pid != root.pid) {
@@ -154,13 +156,13 @@ pub(super) fn with_descendants(roots: &[ProcessState]) -> Result<Vec<ProcessStat
     Ok(all)
 }
 
-pub(super) fn exit_within(processes: &[ProcessState], within: Duration) -> bool {
+pub(super) fn wait_for_exit(processes: &[ProcessState], within: Duration) -> bool {
     let is_gone = |process| current_state(process).is_none();
     let are_gone = || processes.iter().all(is_gone).then_some(());
     poll(within, Duration::from_millis(2), are_gone).is_some()
 }
 
-/// Repeats an attempt until it has a result or the time is up.
+/// Retries `attempt` until it returns `Some` or the timeout expires.
 pub(super) fn poll<T>(
     within: Duration,
     every: Duration,

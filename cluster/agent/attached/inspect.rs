@@ -6,7 +6,7 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use super::control::with_descendants;
+use super::control::processes_with_descendants;
 use crate::agent::links::ip_of;
 use crate::agent::tree;
 use crate::attachment::Inspection;
@@ -21,7 +21,7 @@ pub(super) fn inspect(main: ProcessState) -> Result<Inspection, Refusal> {
     let interfaces = nix::ifaddrs::getifaddrs()
         .map_err(|error| Refusal::io("list the host's addresses")(error.into()))?;
     let addresses = interfaces.filter_map(|interface| ip_of(&interface));
-    let sockets = sockets(&main)?;
+    let sockets = tcp_sockets(&main)?;
     let listening = sockets.iter().filter(|socket| socket.is_listening);
     Ok(Inspection {
         listening: listening.map(|socket| socket.local).collect(),
@@ -39,10 +39,10 @@ struct Socket {
 }
 
 /// The TCP sockets of a process and its descendants.
-fn sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
+fn tcp_sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
     const TCP_LISTEN: &str = "0A";
     let mut open = BTreeSet::new();
-    for process in with_descendants(std::slice::from_ref(main))? {
+    for process in processes_with_descendants(std::slice::from_ref(main))? {
         open.extend(tree::open_files(process.pid));
     }
     let tables = ["tcp", "tcp6"].map(|table| {

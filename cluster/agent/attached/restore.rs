@@ -13,7 +13,7 @@ use nix::unistd::{Pid, getpid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::control::{Control, LIMIT, exit_within, poll, with_descendants};
+use super::control::{LIMIT, ServiceController, poll, processes_with_descendants, wait_for_exit};
 use super::shell::Shell;
 use crate::agent::{clock, freeze, links, tree};
 use crate::attachment::MARKER;
@@ -22,26 +22,26 @@ use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::ShellCommand;
 
-/// A tmpfs, because a plan contains the client's secrets.
+/// The directory of restore plans. It is a tmpfs, because a plan contains the client's secrets.
 const PLAN_DIR: &str = "/run";
 /// The log for failures that cannot be reported to a controller.
 const ERROR_LOG: &str = "/var/lib/schism/attach.log";
-/// The time between two cleanups, in which requests that were in flight take effect.
+/// The interval between cleanup attempts, which lets in-flight requests take effect.
 const CLEANUP_EVERY: Duration = Duration::from_secs(1);
 
-/// Everything needed to restore a host without the agent's memory.
+/// Everything needed to restore a host after its agent has died.
 #[derive(Serialize, Deserialize)]
 pub(super) struct RestorePlan {
-    services: Vec<Control>,
+    services: Vec<ServiceController>,
     /// The services that a fault has begun to stop.
     stopping: BTreeSet<String>,
     cleanup: ShellCommand,
 }
 
 impl RestorePlan {
-    /// `cleanup` will run in `dir`.
+    /// Creates a plan whose `cleanup` command runs in `dir`.
     pub(super) fn new(
-        services: Vec<Control>,
+        services: Vec<ServiceController>,
         mut cleanup: ShellCommand,
         dir: PathBuf,
     ) -> RestorePlan {
@@ -56,12 +56,12 @@ impl RestorePlan {
         }
     }
 
-    fn restart(&self, service: &Control, host: &Shell) -> Result<(), Refusal> {
+    fn restart(&self, service: &ServiceController, host: &Shell) -> Result<(), Refusal> {
         // A service that is still shutting down would look healthy, and then stay down.
         if self.stopping.contains(service.name()) {
-            let processes = with_descendants(service.main(host)?.as_slice())?;
+            let processes = processes_with_descendants(service.main_process(host)?.as_slice())?;
             if !processes.is_empty()
-                && (service.stop(host, LIMIT).is_err() || !exit_within(&processes, LIMIT))
+                && (service.stop(host, LIMIT).is_err() || !wait_for_exit(&processes, LIMIT))
             {
                 service.kill(&processes)?;
             }
@@ -97,7 +97,7 @@ impl RestorePlan {
     }
 }
 
-/// The stored plan of one node. It exists from attaching until everything is restored.
+/// The file with a node's restore plan. It exists from attaching until the host is restored.
 #[derive(Clone)]
 pub(super) struct PlanFile {
     path: PathBuf,
@@ -143,13 +143,13 @@ impl PlanFile {
     }
 
     /// Undoes pauses and clock skew.
-    pub(super) fn resume(&self, host: &Shell) -> Result<(), Refusal> {
+    pub(super) fn undo_pauses_and_skews(&self, host: &Shell) -> Result<(), Refusal> {
         let Some(plan) = self.read()? else {
             return Ok(());
         };
         combine_errors(plan.services.iter().map(|service| {
-            let main = service.main(host)?;
-            let list_processes = || with_descendants(main.as_slice());
+            let main = service.main_process(host)?;
+            let list_processes = || processes_with_descendants(main.as_slice());
             freeze::thaw(service.name(), &list_processes)?;
             match clock::unskew(service.name(), &list_processes) {
                 // A clock that cannot be changed was never skewed.
@@ -159,8 +159,8 @@ impl PlanFile {
         }))
     }
 
-    /// Starts the services that are down and removes the run's keys, and then the plan.
-    pub(super) fn finish(&self, host: &Shell, node: &Shell) -> Result<(), Refusal> {
+    /// Restarts stopped services, deletes the run's keys, and removes the plan file.
+    pub(super) fn restart_and_clean_up(&self, host: &Shell, node: &Shell) -> Result<(), Refusal> {
         let Some(plan) = self.read()? else {
             return Ok(());
         };
@@ -190,14 +190,14 @@ pub(crate) fn require_marker() -> Step<()> {
     )))
 }
 
-/// Held by the parent of an attached agent. Dropping it restores the host.
+/// A guard that restores the host when dropped. The agent's parent process holds it.
 pub(crate) struct RestoreGuard {
     host: Shell,
     node: Shell,
 }
 
 impl RestoreGuard {
-    /// `agent` must have a mount namespace of its own, whose processes will be killed.
+    /// `agent` must have its own mount namespace: dropping the guard kills all processes in it.
     pub(crate) fn new(agent: Pid) -> Step<RestoreGuard> {
         // These end the agent when they are sent to the whole session. This process must outlive it.
         let signals = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM]);
@@ -226,9 +226,10 @@ impl Drop for RestoreGuard {
         // The cleanup needs a quorum. The caller clears the links again and reports a failure.
         let _ = links::clear();
         let plan = PlanFile::for_process(getpid());
-        if let Err(error) =
-            combine_errors([plan.resume(&self.host), plan.finish(&self.host, &self.node)])
-        {
+        if let Err(error) = combine_errors([
+            plan.undo_pauses_and_skews(&self.host),
+            plan.restart_and_clean_up(&self.host, &self.node),
+        ]) {
             let log = File::options()
                 .append(true)
                 .create(true)

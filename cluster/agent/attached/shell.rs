@@ -18,11 +18,11 @@ use crate::agent::files::output_tail;
 use crate::error::Refusal;
 use crate::protocol::{CommandOutput, Exit, ShellCommand};
 
-/// Reports the exit status on a socket, because the agent's reaper may collect the process. The
-/// script is not an argument, so that `pgrep -f` in it does not match its own shell.
+/// A shell wrapper that reports the exit status on a socket, because the agent may reap the process
+/// first. The script is not an argument, so that `pgrep -f` in it does not match its own shell.
 const WRAPPER: &str = r#"/bin/sh -ec 'eval "unset SCRIPT; $SCRIPT"' </dev/null; echo $? >&0"#;
 
-/// A shell in one mount namespace, which it keeps alive.
+/// Runs scripts in one mount namespace, which it keeps alive.
 #[derive(Clone)]
 pub(super) struct Shell(Arc<File>);
 
@@ -42,7 +42,7 @@ impl Shell {
         Ok(members.collect())
     }
 
-    /// Runs a script in `/`. After its timeout, its process group is killed.
+    /// Runs a script in `/`, and kills its process group on timeout.
     pub(super) fn run(&self, command: &ShellCommand) -> io::Result<CommandOutput> {
         let (stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
         let (status, theirs) = UnixStream::pair()?;
@@ -81,22 +81,22 @@ impl Shell {
         let inherited = ["PATH", "HOME"]
             .into_iter()
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
-        let mut wrapper_command = Command::new("/bin/sh");
-        wrapper_command
+        let mut shell = Command::new("/bin/sh");
+        shell
             .args(["-c", WRAPPER])
             .env_clear()
             .envs(inherited)
             .envs(command.env.iter().cloned());
-        wrapper_command.env("SCRIPT", &command.script);
+        shell.env("SCRIPT", &command.script);
         let namespace = Arc::clone(&self.0);
         // SAFETY: the closure only makes system calls.
         unsafe {
-            wrapper_command.pre_exec(move || {
+            shell.pre_exec(move || {
                 setns(&*namespace, CloneFlags::CLONE_NEWNS)?;
                 setsid()?;
                 Ok(SigSet::empty().thread_set_mask()?)
             });
         }
-        wrapper_command
+        shell
     }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::control::{Control, LIMIT, current_state, with_descendants};
+use super::control::{LIMIT, ServiceController, current_state, processes_with_descendants};
 use super::restore::PlanFile;
 use super::shell::Shell;
 use crate::agent::tree::parse_oom_kills;
 use crate::attachment::UNKNOWN_EXIT;
-use crate::channel::Wire;
+use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
 use crate::evidence::{KillEvidence, ProcessState};
@@ -24,12 +24,12 @@ const GRACE_MAX: Duration = Duration::from_secs(600);
 
 /// An attached service. Methods that run its scripts block.
 pub(crate) struct AttachedService {
-    control: Control,
+    control: ServiceController,
     shell: Shell,
     plan: PlanFile,
-    wire: Arc<Wire>,
+    wire: Arc<ChannelEnd>,
     state: Mutex<State>,
-    /// Locked while a script runs; true once no more may run.
+    /// Locked while a control script runs; true once scripts are no longer allowed.
     is_released: Mutex<bool>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct AttachedService {
 struct State {
     /// The main process, until its exit is reported.
     main: Option<ProcessState>,
-    /// The main process, and after a signal also the children that it may orphan.
+    /// The process tree's roots: the main process and, after a signal, children it may orphan.
     roots: Vec<ProcessState>,
     /// The signal with which a fault stopped the service, until it is started again.
     stopped_by: Option<Signal>,
@@ -50,11 +50,11 @@ struct State {
 
 impl AttachedService {
     pub(super) fn new(
-        control: Control,
+        control: ServiceController,
         main: ProcessState,
         shell: Shell,
         plan: PlanFile,
-        wire: Arc<Wire>,
+        wire: Arc<ChannelEnd>,
     ) -> Arc<Self> {
         let service = AttachedService {
             control,
@@ -64,7 +64,7 @@ impl AttachedService {
             state: Mutex::default(),
             is_released: Mutex::default(),
         };
-        service.track(main);
+        service.track_main_process(main);
         Arc::new(service)
     }
 
@@ -75,19 +75,19 @@ impl AttachedService {
     /// The live processes of the service, without running its `pid` script.
     pub(crate) fn live_processes(&self) -> Result<Vec<ProcessState>, Refusal> {
         let roots = lock(&self.state).roots.clone();
-        with_descendants(&roots)
+        processes_with_descendants(&roots)
     }
 
-    /// If no known process is left, looks for one that a supervisor has started.
+    /// If all tracked processes have exited, checks whether a supervisor has restarted the service.
     pub(crate) fn refresh(&self) -> Result<(), Refusal> {
         if self.live_processes()?.is_empty() {
             let _scripts = self.lock_scripts()?;
             self.report_exit();
             if self.live_processes()?.is_empty()
-                && let Some(main) = self.control.main(&self.shell)?
+                && let Some(main) = self.control.main_process(&self.shell)?
             {
-                self.fail("it was restarted while a fault kept it down; `stop` must also keep its supervisor from restarting it".to_owned());
-                self.track(main);
+                self.record_failure("it was restarted while a fault kept it down; `stop` must also keep its supervisor from restarting it".to_owned());
+                self.track_main_process(main);
                 self.plan.set_stopping(self.name(), false)?;
             }
         }
@@ -99,12 +99,13 @@ impl AttachedService {
         self.report_exit();
         let main = self.control.start(&self.shell)?;
         let pid = main.pid;
-        self.track(main);
+        self.track_main_process(main);
         self.plan.set_stopping(self.name(), false)?;
         Ok(pid)
     }
 
-    /// SIGKILL is sent directly and followed by `stop`. Any other signal runs `stop` in the background.
+    /// Stops the service: sends SIGKILL and then runs `stop`, or for any other signal runs `stop`
+    /// in the background.
     pub(crate) fn kill(self: Arc<Self>, signal: Signal) -> Result<KillEvidence, Refusal> {
         let asked_ns = monotonic_ns();
         self.report_exit();
@@ -128,7 +129,7 @@ impl AttachedService {
             self.control.stop(&self.shell, LIMIT)?;
             // The supervisor may have been faster than `stop`.
             self.control
-                .kill(self.control.main(&self.shell)?.as_slice())?;
+                .kill(self.control.main_process(&self.shell)?.as_slice())?;
         } else {
             std::thread::spawn(move || self.stop_gracefully());
         }
@@ -152,12 +153,12 @@ impl AttachedService {
             Ok(output)
                 if output.succeeded()
                     || self.live_processes().is_ok_and(|left| left.is_empty()) => {}
-            Ok(output) => self.fail(format!("`stop` {output}")),
-            Err(refusal) => self.fail(refusal.message),
+            Ok(output) => self.record_failure(format!("`stop` {output}")),
+            Err(refusal) => self.record_failure(refusal.message),
         }
     }
 
-    /// Called before the service is paused or resumed.
+    /// Records whether the service is paused. Call it before pausing or resuming.
     pub(crate) fn set_paused(&self, paused: bool) {
         self.report_exit();
         let mut state = lock(&self.state);
@@ -166,7 +167,7 @@ impl AttachedService {
         state.is_paused = paused || was_signalled;
     }
 
-    pub(super) fn check(&self) -> Result<(), Refusal> {
+    pub(super) fn check_no_interference(&self) -> Result<(), Refusal> {
         self.report_exit();
         lock(&self.state)
             .problem
@@ -174,11 +175,11 @@ impl AttachedService {
             .map_or(Ok(()), |problem| Err(self.control.error(problem)))
     }
 
-    pub(super) fn release(&self) {
+    pub(super) fn disable_scripts(&self) {
         *lock(&self.is_released) = true;
     }
 
-    pub(super) async fn watch(self: Arc<Self>) {
+    pub(super) async fn watch_for_exit(self: Arc<Self>) {
         loop {
             tokio::time::sleep(WATCH_EVERY).await;
             self.report_exit();
@@ -193,7 +194,7 @@ impl AttachedService {
         }
     }
 
-    fn track(&self, main: ProcessState) {
+    fn track_main_process(&self, main: ProcessState) {
         let mut state = lock(&self.state);
         *state = State {
             roots: vec![main.clone()],
@@ -204,11 +205,11 @@ impl AttachedService {
         };
     }
 
-    fn fail(&self, problem: String) {
+    fn record_failure(&self, problem: String) {
         lock(&self.state).problem.get_or_insert(problem);
     }
 
-    /// Reports the main process's exit once, unless the host may have caused it.
+    /// Reports the main process's exit once, unless a watchdog or the OOM killer may be the cause.
     fn report_exit(&self) {
         let mut state = lock(&self.state);
         let Some(main) = state.main.take_if(|main| current_state(main).is_none()) else {

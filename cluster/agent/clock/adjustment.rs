@@ -5,7 +5,7 @@ use nix::time::ClockId;
 use crate::clock::read_ns;
 
 const SECOND_NS: i64 = 1_000_000_000;
-/// The position of the rate in a slot, in bytes.
+/// The byte offset of the rate field in a parameter slot.
 pub(super) const RATE: u64 = 16;
 
 /// A nondecreasing function from the true time to the time that a process reads.
@@ -22,7 +22,7 @@ pub(super) enum Adjustment {
 }
 
 impl Adjustment {
-    /// A drift from `origin_ns`, or from now if that has passed.
+    /// A drift that starts at `origin_ns`, or now if that time has passed.
     pub(super) fn drift(percent: u32, origin_ns: i64) -> Adjustment {
         let tai_ns = read_ns(ClockId::CLOCK_TAI);
         let now_ns = read_ns(ClockId::CLOCK_REALTIME);
@@ -33,9 +33,9 @@ impl Adjustment {
         }
     }
 
-    /// The seconds and nanoseconds to add, the rate with 32 fractional bits (0 without drift), and
-    /// the origin in UTC and in TAI.
-    pub(super) fn slot(self) -> [i64; 5] {
+    /// Encodes a parameter slot: offset seconds and nanoseconds, the rate with 32 fractional bits
+    /// (0 without drift), and the drift's origin in UTC and in TAI.
+    pub(super) fn encode_slot(self) -> [i64; 5] {
         match self {
             Adjustment::Offset(ns) => [ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS), 0, 0, 0],
             Adjustment::Drift {

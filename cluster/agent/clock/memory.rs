@@ -67,7 +67,7 @@ impl ProcessMemory {
         Ok(has_same_size.then_some(Self { vdso, memory, base }))
     }
 
-    /// The stub, which follows the vDSO's `PT_LOAD` segment.
+    /// The injected code, which is placed after the vDSO's `PT_LOAD` segment.
     fn stub(&self) -> Stub {
         Stub {
             base: self.base + self.vdso.loaded as u64,
@@ -203,17 +203,17 @@ impl ProcessMemory {
         let stub = self.stub();
         remote.run([
             stub.remote_call_entry(),
-            stub.remote_call_masked(),
-            stub.remote_call_done(),
+            stub.signals_blocked_address(),
+            stub.remote_call_end(),
         ])
     }
 
-    /// Changes the offset atomically, so the process may be running.
+    /// Changes the clock offset atomically, so the process need not be stopped.
     pub(super) fn set_offset(&self, params: u64, offset_ns: i64) -> Result<(), ClockError> {
         self.adjust(params, Adjustment::Offset(offset_ns))
     }
 
-    pub(super) fn reads(&self, params: u64) -> Result<Reads, ClockError> {
+    pub(super) fn read_counters(&self, params: u64) -> Result<Reads, ClockError> {
         let mut counts = [[0; 8]; 2];
         self.read(params + READS, counts.as_flattened_mut())?;
         let [all, wall] = counts.map(u64::from_le_bytes);
@@ -238,13 +238,19 @@ impl ProcessMemory {
         Ok(rate != [0; 8])
     }
 
-    /// Replaces the adjustment atomically.
+    /// Replaces the clock's offset or drift atomically.
     pub(super) fn adjust(&self, params: u64, adjustment: Adjustment) -> Result<(), ClockError> {
         let mut sequence = [0];
         self.read(params + SEQUENCE, &mut sequence)?;
         let next = sequence[0].wrapping_add(1);
         let slot = params + SLOTS + SLOT * u64::from(next & 1);
-        self.write(slot, adjustment.slot().map(i64::to_le_bytes).as_flattened())?;
+        self.write(
+            slot,
+            adjustment
+                .encode_slot()
+                .map(i64::to_le_bytes)
+                .as_flattened(),
+        )?;
         self.write(params + SEQUENCE, &[next])
     }
 
@@ -268,7 +274,11 @@ impl ProcessMemory {
     }
 
     /// Calls `clock_gettime` for the wall clock in the process.
-    pub(super) fn sample(&self, remote: &RemoteThread, params: u64) -> Result<Reading, ClockError> {
+    pub(super) fn sample_wall_clock(
+        &self,
+        remote: &RemoteThread,
+        params: u64,
+    ) -> Result<Reading, ClockError> {
         let args = [libc::CLOCK_REALTIME as u64, params + RESULT];
         let call = RemoteCall::call(self.entries()[0], args, params + PAGE);
         let from_ns = read_ns(ClockId::CLOCK_REALTIME);
@@ -281,7 +291,7 @@ impl ProcessMemory {
         })
     }
 
-    /// The time that a remote call stored, whose fraction is in units of `unit_ns`.
+    /// Reads the timestamp that a remote call stored, with its fraction in units of `unit_ns`.
     fn result_ns(&self, params: u64, unit_ns: i64) -> Result<i64, ClockError> {
         let mut result = [[0; 8]; 2];
         self.read(params + RESULT, result.as_flattened_mut())?;

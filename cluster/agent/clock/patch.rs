@@ -43,7 +43,9 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         memory.install_stub()?;
     }
     let read = |at, stack: &mut [u8]| memory.read_partial(at, stack);
-    stopped.tracee.evacuate(&memory.patch_sites(), read)?;
+    stopped
+        .tracee
+        .move_threads_out_of_patch_sites(&memory.patch_sites(), read)?;
     let remote = stopped.remote_thread(&memory)?;
     let params = match params {
         Some(params @ 1..) => params,
@@ -64,8 +66,8 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
     Ok(stopped.release(false, measured?))
 }
 
-/// Lets a patched clock drift from the true time `origin_ns`, or from now if that has passed. The
-/// threads are stopped meanwhile, so that none has read a time after the origin.
+/// Starts a clock drift at the true time `origin_ns`, or now if that has passed. The threads are
+/// stopped meanwhile, so that none has read a time after the origin.
 pub(super) fn drift(
     process: &ProcessState,
     percent: u32,
@@ -92,7 +94,7 @@ pub(super) fn sample(process: &ProcessState) -> Result<Option<Reading>, ClockErr
         return Ok(None);
     };
     memory
-        .sample(&stopped.remote_thread(&memory)?, params)
+        .sample_wall_clock(&stopped.remote_thread(&memory)?, params)
         .map(Some)
 }
 
@@ -132,7 +134,7 @@ pub(super) fn reads(pid: i32) -> Result<Option<Reads>, ClockError> {
         return Ok(None);
     };
     match memory.vdso_state()? {
-        VdsoState::Patched(params) => memory.reads(params).map(Some),
+        VdsoState::Patched(params) => memory.read_counters(params).map(Some),
         _ => Ok(None),
     }
 }
@@ -228,7 +230,7 @@ mod tests {
     use super::super::remote_call::RemoteCall;
     use super::*;
 
-    /// Giving up during the remote call would detach the thread with the wrong registers.
+    /// A timeout during a remote call would detach the thread with the wrong registers.
     #[test]
     fn tracer_waits_for_a_slow_remote_call() {
         /// Longer than the time limit for stopping a thread.

@@ -13,7 +13,7 @@ pub(crate) struct Reading {
 impl Reading {
     /// The possible rates since an earlier reading, as percentages of the true rate. Slow readings
     /// widen the range, but never move the actual rate out of it.
-    pub(crate) fn percent_since(self, earlier: Reading) -> RangeInclusive<f64> {
+    pub(crate) fn rate_percent_since(self, earlier: Reading) -> RangeInclusive<f64> {
         let over =
             |true_ns: i64| (self.shown_ns - earlier.shown_ns) as f64 * 100.0 / true_ns as f64;
         over(self.until_ns - earlier.from_ns)..=over(self.from_ns - earlier.until_ns)

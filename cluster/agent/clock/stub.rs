@@ -246,7 +246,7 @@ unsafe extern "C" {
 }
 
 /// The offset of a label from the start of the stub.
-fn offset(label: &'static u8) -> u64 {
+fn label_offset(label: &'static u8) -> u64 {
     (&raw const *label).addr() as u64 - (&raw const schism_clock_begin).addr() as u64
 }
 
@@ -268,49 +268,49 @@ impl Stub {
     /// The entry points that replace `clock_gettime`, `gettimeofday` and `time`, in this order.
     pub(super) fn entries(self) -> [u64; 3] {
         [
-            self.base + offset(&schism_clock_gettime),
-            self.base + offset(&schism_clock_gettimeofday),
-            self.base + offset(&schism_clock_time),
+            self.base + label_offset(&schism_clock_gettime),
+            self.base + label_offset(&schism_clock_gettimeofday),
+            self.base + label_offset(&schism_clock_time),
         ]
     }
 
     pub(super) fn remote_call_entry(self) -> u64 {
-        self.base + offset(&schism_clock_call)
+        self.base + label_offset(&schism_clock_call)
     }
 
-    /// The address in a remote call at which signals are blocked.
-    pub(super) fn remote_call_masked(self) -> u64 {
-        self.base + offset(&schism_clock_masked)
+    /// The address that a remote call reaches once it has blocked signals.
+    pub(super) fn signals_blocked_address(self) -> u64 {
+        self.base + label_offset(&schism_clock_masked)
     }
 
-    /// The address in a remote call at which the signal mask is restored and the result is in `r8`.
-    pub(super) fn remote_call_done(self) -> u64 {
-        self.base + offset(&schism_clock_done)
+    /// The address that a remote call reaches with its signal mask restored and its result in `r8`.
+    pub(super) fn remote_call_end(self) -> u64 {
+        self.base + label_offset(&schism_clock_done)
     }
 
     /// The address of the remote call's argument block: see `remote_call.rs`.
     pub(super) fn argument_block(self) -> u64 {
-        self.base + offset(&schism_clock_args)
+        self.base + label_offset(&schism_clock_args)
     }
 
     /// The byte ranges that change while the stub is installed: the pointer to the parameter page,
     /// and the argument block.
     pub(super) fn mutable_ranges(self) -> [Range<usize>; 2] {
         let [argument_block, end] =
-            [&schism_clock_args, &schism_clock_end].map(|at| offset(at) as usize);
+            [&schism_clock_args, &schism_clock_end].map(|at| label_offset(at) as usize);
         [PARAMS..PARAMS + 8, argument_block..end]
     }
 
     /// The address of a function's trampoline, which holds its relocated prologue.
     pub(super) fn trampoline(self, function: usize) -> u64 {
-        self.base + offset(&schism_clock_end) + (function * COPY) as u64
+        self.base + label_offset(&schism_clock_end) + (function * COPY) as u64
     }
 
     /// The stub's machine code, without the pointer to the parameter page. If the prologue of the
     /// vDSO's `clock_gettime` cannot be relocated, the true clock is read by a system call, which
     /// is about forty times slower.
     pub(super) fn bytes(self, functions: [Prologue<'_>; 3]) -> Vec<u8> {
-        let len = offset(&schism_clock_end) as usize;
+        let len = label_offset(&schism_clock_end) as usize;
         // SAFETY: both labels are in one section of this program, which is mapped and never
         // written; between them are `len` bytes.
         let code = unsafe { std::slice::from_raw_parts(&raw const schism_clock_begin, len) };
@@ -432,12 +432,12 @@ mod tests {
                 let next = *self.params.add(SEQUENCE as usize) + 1;
                 let slot = SLOTS + SLOT * u64::from(next & 1);
                 let slot = self.params.add(slot as usize).cast::<[i64; 5]>();
-                slot.write(adjustment.slot());
+                slot.write(adjustment.encode_slot());
                 self.params.add(SEQUENCE as usize).write(next);
             }
         }
 
-        fn call<F: Copy>(&self, entry: usize) -> F {
+        fn function_at<F: Copy>(&self, entry: usize) -> F {
             let address = self.stub.entries()[entry] as usize;
             // SAFETY: the stub has a function of this type there.
             unsafe { std::mem::transmute_copy(&ptr::with_exposed_provenance::<()>(address)) }
@@ -448,7 +448,7 @@ mod tests {
                 tv_sec: -1,
                 tv_nsec: -1,
             };
-            match self.call::<ClockGettime>(0)(clock, &raw mut result) {
+            match self.function_at::<ClockGettime>(0)(clock, &raw mut result) {
                 0 => Ok(i128::from(result.tv_sec) * 1_000_000_000 + i128::from(result.tv_nsec)),
                 error => Err(error),
             }
@@ -491,7 +491,7 @@ mod tests {
         for clock in [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC] {
             local.clock(clock).unwrap();
         }
-        local.call::<Time>(2)(ptr::null_mut());
+        local.function_at::<Time>(2)(ptr::null_mut());
         // SAFETY: the parameter page is ours and aligned.
         let counts = unsafe { local.params.add(READS as usize).cast::<[u64; 2]>().read() };
         assert_eq!(counts, [3, 2]);
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn all_three_functions_return_the_same_time() {
+    fn vdso_time_functions_agree() {
         let local = LocalStub::new();
         local.set_offset(-1_000_000, 250_000_000);
         let mut zone = [7, 7];
@@ -536,24 +536,24 @@ mod tests {
             tv_usec: 0,
         };
         let before = local.clock(libc::CLOCK_REALTIME).unwrap();
-        let result = local.call::<Gettimeofday>(1)(&raw mut of_day, &raw mut zone);
+        let result = local.function_at::<Gettimeofday>(1)(&raw mut of_day, &raw mut zone);
         let after = local.clock(libc::CLOCK_REALTIME).unwrap();
         assert_eq!(result, 0);
         let reading = i128::from(of_day.tv_sec) * 1_000_000 + i128::from(of_day.tv_usec);
         assert!(before / 1000 <= reading && reading <= after / 1000);
         assert!((0..1_000_000).contains(&of_day.tv_usec));
         assert_ne!(zone, [7, 7], "the time zone is the kernel's");
-        let nothing = local.call::<Gettimeofday>(1)(ptr::null_mut(), ptr::null_mut());
+        let nothing = local.function_at::<Gettimeofday>(1)(ptr::null_mut(), ptr::null_mut());
         assert_eq!(nothing, 0);
 
         let before = local.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
         let mut written = 0;
-        let returned = local.call::<Time>(2)(&raw mut written);
+        let returned = local.function_at::<Time>(2)(&raw mut written);
         let after = local.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
         assert_eq!(returned, written);
         let reading = i128::from(returned);
         assert!(before / 1_000_000_000 <= reading && reading <= after / 1_000_000_000);
-        let again = local.call::<Time>(2)(ptr::null_mut());
+        let again = local.function_at::<Time>(2)(ptr::null_mut());
         assert!(again - returned <= 1);
     }
 

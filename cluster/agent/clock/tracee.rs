@@ -39,11 +39,11 @@ pub(super) struct Tracee {
 }
 
 enum ThreadEvent {
-    /// It stopped for `PTRACE_INTERRUPT` or a group-stop.
+    /// The thread stopped for `PTRACE_INTERRUPT` or a group-stop.
     Interrupted,
-    /// It is in a syscall-enter-stop or syscall-exit-stop.
+    /// The thread is in a syscall-enter-stop or syscall-exit-stop.
     Syscall,
-    /// It is in a signal-delivery-stop for this signal.
+    /// The thread is in a signal-delivery-stop for this signal.
     Signal(i32),
     Exited,
 }
@@ -60,7 +60,7 @@ impl Tracee {
             let threads = threads(pid)?;
             let mut interrupted = Vec::new();
             for thread in threads {
-                if !known.contains(&thread) && interrupt(pid, thread)? {
+                if !known.contains(&thread) && seize_and_interrupt(pid, thread)? {
                     interrupted.push(thread);
                 }
             }
@@ -83,7 +83,7 @@ impl Tracee {
     pub(super) fn stop_one(pid: i32) -> Result<Self, ClockError> {
         let deadline_ns = monotonic_ns() + STOP_LIMIT_NS;
         for thread in threads(pid)? {
-            if interrupt(pid, thread)? && await_stop(thread, deadline_ns)? {
+            if seize_and_interrupt(pid, thread)? && await_stop(thread, deadline_ns)? {
                 let stopped = vec![thread];
                 return Ok(Tracee { stopped });
             }
@@ -98,7 +98,7 @@ impl Tracee {
     /// Moves every thread that is inside a patch site to the matching trampoline, so that the site
     /// can be overwritten. Fails with a transient error if a site has no trampoline, or a signal
     /// handler would return into one.
-    pub(super) fn evacuate(
+    pub(super) fn move_threads_out_of_patch_sites(
         &self,
         patch_sites: &[PatchSite],
         read: impl Fn(u64, &mut [u8]) -> usize,
@@ -107,7 +107,7 @@ impl Tracee {
             let mut registers = registers(thread)?;
             if let Some(site) = patch_sites
                 .iter()
-                .find(|site| site.is_inside(registers.rip))
+                .find(|site| site.contains_past_start(registers.rip))
             {
                 let trampoline = site.trampoline.ok_or_else(|| {
                     ClockError::Transient(
@@ -129,7 +129,9 @@ impl Tracee {
             // In a signal frame the instruction pointer is followed by flags and the segment.
             let is_frame = |frame: &[u64]| {
                 frame[2] & 0xffff == USER_CS
-                    && patch_sites.iter().any(|site| site.is_inside(frame[0]))
+                    && patch_sites
+                        .iter()
+                        .any(|site| site.contains_past_start(frame[0]))
             };
             if words.windows(3).any(is_frame) {
                 let why = "a running signal handler interrupted a vDSO call".to_owned();
@@ -169,7 +171,7 @@ pub(super) struct PatchSite {
 
 impl PatchSite {
     /// Whether the address is inside the site, past its first byte.
-    fn is_inside(&self, at: u64) -> bool {
+    fn contains_past_start(&self, at: u64) -> bool {
         self.code.start < at && at < self.code.end
     }
 }
@@ -214,7 +216,7 @@ impl RemoteThread {
     }
 
     /// Runs a remote call to completion and returns its result. The arguments are the addresses of
-    /// its entry point, of the code after blocking signals, and of its completion.
+    /// its entry point, of the code after blocking signals, and of its end.
     pub(super) fn run(&self, [entry, signals_blocked, done]: [u64; 3]) -> Result<u64, ClockError> {
         let mut registers = self.saved;
         // Keep the kernel from restarting an interrupted system call.
@@ -228,7 +230,7 @@ impl RemoteThread {
         let mut signal = 0;
         loop {
             ptrace(libc::PTRACE_SYSCALL, self.thread, 0, signal as usize)?;
-            signal = match wait(self.thread, NO_DEADLINE_NS)? {
+            signal = match wait_for_event(self.thread, NO_DEADLINE_NS)? {
                 ThreadEvent::Syscall => {
                     let now = self::registers(self.thread)?;
                     // The last system call stops here on entry and on exit, when `rax` is 0.
@@ -320,7 +322,7 @@ fn threads(pid: i32) -> Result<Vec<i32>, ClockError> {
 }
 
 /// Seizes and interrupts a thread; `false` if it has exited.
-fn interrupt(pid: i32, thread: i32) -> Result<bool, ClockError> {
+fn seize_and_interrupt(pid: i32, thread: i32) -> Result<bool, ClockError> {
     match ptrace(libc::PTRACE_SEIZE, thread, 0, OPTIONS) {
         Ok(()) => {}
         Err(ClockError::Gone) => return Ok(false),
@@ -344,7 +346,7 @@ fn has_exited(pid: i32, thread: i32) -> bool {
 /// Waits until a thread has stopped, delivering signals meanwhile; `false` if it has exited.
 fn await_stop(thread: i32, deadline_ns: u64) -> Result<bool, ClockError> {
     loop {
-        match wait(thread, deadline_ns)? {
+        match wait_for_event(thread, deadline_ns)? {
             ThreadEvent::Interrupted | ThreadEvent::Syscall => return Ok(true),
             ThreadEvent::Exited => return Ok(false),
             ThreadEvent::Signal(signal) => {
@@ -361,7 +363,7 @@ fn await_stop(thread: i32, deadline_ns: u64) -> Result<bool, ClockError> {
 const NO_DEADLINE_NS: u64 = u64::MAX;
 
 /// Waits for the next ptrace stop or the exit of a thread.
-fn wait(thread: i32, deadline_ns: u64) -> Result<ThreadEvent, ClockError> {
+fn wait_for_event(thread: i32, deadline_ns: u64) -> Result<ThreadEvent, ClockError> {
     let mut polls = 0;
     loop {
         let mut status = 0;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::ClockUsage;
 
-/// The page faults allowed for a sampled child after its last sample.
+/// The number of page faults that a child is assumed to incur between its last sample and its exit.
 const EXIT_FAULTS: i64 = 30;
 
 /// A process id and its start time.
@@ -28,18 +28,18 @@ pub(crate) struct Sample {
     pub parent: i32,
     pub command: String,
     pub own_faults: i64,
-    /// The page faults of the children that it has waited for.
+    /// The page faults of the process's reaped children.
     pub child_faults: i64,
-    /// Whether it was forked and has executed nothing, so that it inherited the patch.
+    /// Whether the process was forked without `exec`, and so inherited the patch.
     pub is_fork: bool,
-    /// `None` if it is not patched.
+    /// The clock read counters; `None` if the process is not patched.
     pub reads: Option<Reads>,
 }
 
 #[derive(Debug, Clone)]
 struct Process {
     last: Sample,
-    /// The part of `child_faults` from before the fault, or from sampled children.
+    /// The part of `child_faults` that predates the clock fault or comes from sampled children.
     explained_faults: i64,
     has_forked_workers: bool,
 }
@@ -53,7 +53,7 @@ pub(crate) struct UsageTracker {
 }
 
 impl UsageTracker {
-    /// Adds a sample of every living process.
+    /// Records one round of samples, which must cover every live process.
     pub(crate) fn observe(&mut self, samples: Vec<Sample>) {
         let is_first = self.processes.is_empty();
         let earlier = std::mem::replace(&mut self.living, samples.iter().map(|s| s.id).collect());
@@ -103,7 +103,7 @@ impl UsageTracker {
 mod tests {
     use super::*;
 
-    fn server(child_faults: i64) -> Sample {
+    fn server_sample(child_faults: i64) -> Sample {
         Sample {
             id: (10, 1),
             parent: 1,
@@ -119,13 +119,13 @@ mod tests {
         }
     }
 
-    fn child(is_fork: bool) -> Sample {
+    fn child_sample(is_fork: bool) -> Sample {
         Sample {
             id: (11, 2),
             parent: 10,
             own_faults: 100,
             is_fork,
-            ..server(0)
+            ..server_sample(0)
         }
     }
 
@@ -138,20 +138,30 @@ mod tests {
     }
 
     #[test]
-    fn only_children_that_were_never_sampled_are_missed() {
+    fn only_unsampled_children_are_reported_as_missed() {
         let missed = |rounds| usage(rounds).parents_of_missed.len();
-        assert_eq!(missed(vec![vec![server(500)], vec![server(500)]]), 0);
-        assert_eq!(missed(vec![vec![server(500)], vec![server(590)]]), 1);
+        assert_eq!(
+            missed(vec![vec![server_sample(500)], vec![server_sample(500)]]),
+            0
+        );
+        assert_eq!(
+            missed(vec![vec![server_sample(500)], vec![server_sample(590)]]),
+            1
+        );
         let sampled = |after| {
-            let during = vec![server(0), child(false)];
-            vec![vec![server(0)], during, vec![server(after)]]
+            let during = vec![server_sample(0), child_sample(false)];
+            vec![vec![server_sample(0)], during, vec![server_sample(after)]]
         };
         assert_eq!((missed(sampled(105)), missed(sampled(195))), (0, 1));
     }
 
     #[test]
     fn forked_workers_share_their_counters_and_are_not_missed() {
-        let seen = usage([0, 400].map(|n| vec![server(n), child(true)]).to_vec());
+        let seen = usage(
+            [0, 400]
+                .map(|n| vec![server_sample(n), child_sample(true)])
+                .to_vec(),
+        );
         assert_eq!((seen.wall_reads, seen.all_reads), (7, 9));
         assert!(seen.parents_of_missed.is_empty());
     }

@@ -48,7 +48,7 @@ impl Vdso {
 
     /// Parses an ELF image; `None` if it is malformed or lacks a wall clock function.
     pub(super) fn parse(image: &[u8]) -> Option<Vdso> {
-        let (loaded, symbols) = symbols(image)?;
+        let (loaded, symbols) = parse_symbols(image)?;
         let entry = |name: &str| {
             let &(_, at) = symbols.iter().find(|symbol| symbol.0 == name.as_bytes())?;
             (at + 16 <= image.len()).then_some(at)
@@ -97,7 +97,7 @@ type Symbol<'a> = (&'a [u8], usize);
 
 /// The end of the `PT_LOAD` segment and the defined dynamic symbols, read from the program headers
 /// and the dynamic section as a dynamic loader does.
-fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
+fn parse_symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
     if !image.starts_with(b"\x7fELF\x02\x01") {
         return None;
     }
@@ -135,7 +135,7 @@ fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
     }
     let count = match (hash, gnu_hash) {
         (Some(hash), _) => word(hash.checked_add(4)?, 4)?,
-        (None, Some(gnu_hash)) => symbols_in_gnu_hash(gnu_hash, &word)?,
+        (None, Some(gnu_hash)) => count_gnu_hash_symbols(gnu_hash, &word)?,
         (None, None) => return None,
     };
     let mut symbols = Vec::new();
@@ -152,7 +152,7 @@ fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
 }
 
 /// The number of symbols in a `DT_GNU_HASH` table, whose last chain ends with the last symbol.
-fn symbols_in_gnu_hash(at: usize, word: &impl Fn(usize, usize) -> Option<u64>) -> Option<u64> {
+fn count_gnu_hash_symbols(at: usize, word: &impl Fn(usize, usize) -> Option<u64>) -> Option<u64> {
     let field = |n: usize| word(at.checked_add(n * 4)?, 4);
     let (buckets, first, bloom) = (field(0)?, field(1)?, field(2)?);
     let buckets_at = 4_usize.checked_add(usize::try_from(bloom).ok()?.checked_mul(2)?)?;

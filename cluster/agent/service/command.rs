@@ -8,7 +8,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::watch;
 
-use super::{Service, Services, decode_exit};
+use super::{Service, ServiceTable, decode_exit};
 use crate::agent::blocking::blocking;
 use crate::agent::files::output_tail;
 use crate::agent::shim::{self, Program, Stdio};
@@ -17,7 +17,7 @@ use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::{CommandOutput, ShellCommand};
 
-impl Services {
+impl ServiceTable {
     pub(crate) async fn run(
         &self,
         dir: &Path,

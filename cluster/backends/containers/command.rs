@@ -14,7 +14,7 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 
-use super::engine::{is_podman, require_local};
+use super::engine::{is_podman, require_local_engine};
 use crate::agent::boot_id;
 use crate::agent::tree::start_time;
 use crate::clock::read_ns;
@@ -28,32 +28,32 @@ const LABELS: [&str; 4] = [
     "schism.namespaces",
     "schism.created",
 ];
-/// No controller takes this long to start a container that it has created.
+/// The age at which a container that was created but never started counts as abandoned.
 const ABANDONED_AFTER_S: i64 = 3600;
 
-/// The owner of one cluster's containers.
+/// Identifies the process and cluster that own a set of containers.
 #[derive(Debug)]
-pub(super) struct Controller {
+pub(super) struct ContainerOwner {
     /// The controller's process id and start time.
     process: String,
     cluster: u64,
 }
 
-impl Controller {
-    pub(super) fn for_new_cluster() -> Controller {
+impl ContainerOwner {
+    pub(super) fn for_new_cluster() -> ContainerOwner {
         static CLUSTERS: AtomicU64 = AtomicU64::new(0);
         let pid = std::process::id();
-        Controller {
+        ContainerOwner {
             process: format!("{pid}.{}", start_time(pid as i32).unwrap_or_default()),
             cluster: CLUSTERS.fetch_add(1, Ordering::Relaxed),
         }
     }
 
-    pub(super) fn container(&self, node: &str) -> String {
+    pub(super) fn container_name(&self, node: &str) -> String {
         format!("schism-{}-{}-{node}", self.process, self.cluster)
     }
 
-    /// The arguments for every container. It is removed when its first process exits.
+    /// The `run` arguments of every container, which is removed when its first process exits.
     pub(super) fn run_args(&self, node: &str) -> Vec<String> {
         let fixed = [
             "run",
@@ -63,12 +63,12 @@ impl Controller {
             "--network=none",
         ];
         let mut args = fixed.map(str::to_owned).to_vec();
-        args.push(format!("--name={}", self.container(node)));
+        args.push(format!("--name={}", self.container_name(node)));
         args.push(format!("--hostname={node}"));
         let values = [
             self.process.clone(),
             boot_id(),
-            namespaces(),
+            namespace_ids(),
             now_s().to_string(),
         ];
         args.extend(
@@ -81,8 +81,8 @@ impl Controller {
     }
 }
 
-/// The namespaces that process ids and start times are relative to.
-fn namespaces() -> String {
+/// The ids of this process's pid and time namespaces, in which pids and start times are meaningful.
+fn namespace_ids() -> String {
     let inode =
         |kind| std::fs::metadata(format!("/proc/self/ns/{kind}")).map_or(0, |file| file.ino());
     format!("{}.{}", inode("pid"), inode("time"))
@@ -113,7 +113,7 @@ pub(super) fn bind_mount(source: &Path, target: &Path) -> String {
 /// # Errors
 /// [`Error::Engine`] if the engine is down or remote, or cannot remove one.
 pub async fn sweep(engine: &str) -> Result<Vec<String>, Error> {
-    require_local(engine).await?;
+    require_local_engine(engine).await?;
     remove_orphans(engine).await
 }
 
@@ -148,7 +148,7 @@ pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
     Ok(removed)
 }
 
-/// The id in a line of the container list, if no controller can still be using that container.
+/// Parses a line of `ps` output, and returns the container's id if it is orphaned.
 fn orphan_id(line: &str) -> Option<&str> {
     let fields: Vec<&str> = line.split('|').collect();
     let [id, name, status, process, its_boot, its_namespaces, created] = fields[..] else {
@@ -159,7 +159,7 @@ fn orphan_id(line: &str) -> Option<&str> {
         .strip_prefix(&format!("schism-{process}-"))?
         .split_once('-')?;
     cluster.parse::<u64>().ok()?;
-    if its_boot != boot_id() || its_namespaces != namespaces() {
+    if its_boot != boot_id() || its_namespaces != namespace_ids() {
         // Its controller cannot be seen from here.
         let is_old = created
             .parse()
@@ -181,7 +181,7 @@ fn orphan_id(line: &str) -> Option<&str> {
 /// # Errors
 /// [`Error::Engine`] if the engine is down or remote.
 pub async fn images(engine: &str, prefix: &str) -> Result<Vec<String>, Error> {
-    require_local(engine).await?;
+    require_local_engine(engine).await?;
     let listed = run(engine, &["images", "--format", "{{.Repository}}:{{.Tag}}"]).await?;
     // Podman prefixes local images with `localhost/`.
     let names = listed

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{Controller, bind_mount, run};
+use super::command::{ContainerOwner, bind_mount, run};
 use crate::error::Error;
 use crate::spec::Engine;
 
@@ -16,15 +16,15 @@ pub struct Image {
     pub name: String,
     /// Its id: `sha256:` and a digest.
     pub id: String,
-    /// `USER`; empty if it is not set.
+    /// The image's `USER`; empty if it is not set.
     pub user: String,
-    /// `ENV`.
+    /// The image's `ENV` variables.
     pub env: Vec<(String, String)>,
-    /// `WORKDIR`; `/` if it is not set.
+    /// The image's `WORKDIR`; `/` if it is not set.
     pub workdir: String,
-    /// `ENTRYPOINT`.
+    /// The image's `ENTRYPOINT`.
     pub entrypoint: Vec<String>,
-    /// `CMD`.
+    /// The image's `CMD`.
     pub cmd: Vec<String>,
 }
 
@@ -33,7 +33,8 @@ impl Image {
         matches!(self.user.split(':').next(), Some("" | "0" | "root"))
     }
 
-    /// The variables that a shell may not pass on because of their names, such as `node.name`.
+    /// The environment variables that a shell may drop because their names are not identifiers,
+    /// such as `node.name`.
     pub fn non_shell_env(&self) -> impl Iterator<Item = &(String, String)> {
         self.env.iter().filter(|(name, _)| {
             name.starts_with(|c: char| c.is_ascii_digit())
@@ -73,7 +74,7 @@ impl Engine {
     /// # Errors
     /// [`Error::Engine`] if the engine is down or remote, [`Error::Image`] if there is no image.
     pub async fn inspect(&self) -> Result<Image, Error> {
-        require_local(&self.command).await?;
+        require_local_engine(&self.command).await?;
         let (command, name) = (&self.command, self.image.as_str());
         let inspect = ["image", "inspect", "--", name];
         let json = match run(command, &inspect).await {
@@ -120,8 +121,8 @@ impl Engine {
         })
     }
 
-    /// The command that runs the image's own `/bin/sh` in a new container: in this directory, with
-    /// these files of this host and these variables of the caller.
+    /// The command line that runs the image's own `/bin/sh` in a new container, in `dir`, with the
+    /// `shared` paths mounted and the named environment variables passed through.
     #[deprecated(note = "use `ContainerLauncher::shell`, which needs no shell in the image")]
     pub fn shell<'a>(
         &self,
@@ -130,7 +131,7 @@ impl Engine {
         variables: impl Iterator<Item = &'a str>,
     ) -> Vec<String> {
         let mut args = vec![self.command.clone()];
-        args.extend(Controller::for_new_cluster().run_args("shell"));
+        args.extend(ContainerOwner::for_new_cluster().run_args("shell"));
         args.extend(
             [
                 "--security-opt=seccomp=unconfined",
@@ -156,8 +157,11 @@ pub(super) fn is_podman(engine: &str) -> bool {
 }
 
 /// Refuses an engine on another host or in a virtual machine. A remote address is not contacted.
-pub(super) async fn require_local(engine: &str) -> Result<(), Error> {
-    if let Some(endpoint) = endpoint(engine).await.filter(|url| !is_local(url)) {
+pub(super) async fn require_local_engine(engine: &str) -> Result<(), Error> {
+    if let Some(endpoint) = engine_endpoint(engine)
+        .await
+        .filter(|url| !is_local_endpoint(url))
+    {
         return Err(remote_engine_error(
             engine,
             &format!("its address is {endpoint}"),
@@ -199,14 +203,14 @@ pub(super) fn remote_engine_error(engine: &str, evidence: &str) -> Error {
     }
 }
 
-async fn endpoint(engine: &str) -> Option<String> {
+async fn engine_endpoint(engine: &str) -> Option<String> {
     if is_podman(engine) {
         return std::env::var("CONTAINER_HOST").ok();
     }
     // Docker 20.10 would contact this address even to print its context.
     if let Some(host) = std::env::var("DOCKER_HOST")
         .ok()
-        .filter(|host| !host.is_empty() && !is_local(host))
+        .filter(|host| !host.is_empty() && !is_local_endpoint(host))
     {
         return Some(host);
     }
@@ -219,7 +223,7 @@ async fn endpoint(engine: &str) -> Option<String> {
     Some(run(engine, &args).await.ok()?.trim().to_owned())
 }
 
-fn is_local(endpoint: &str) -> bool {
+fn is_local_endpoint(endpoint: &str) -> bool {
     let local = [
         "unix:",
         "tcp://localhost:",

@@ -13,9 +13,9 @@ use crate::error::Error;
 
 const SYSTEM_PATHS: &str = "/usr /bin /sbin /lib /lib64 /opt /nix/store /etc/alternatives \
     /etc/ld.so.cache /etc/passwd /etc/java* /etc/crypto-policies /etc/ssl/certs /etc/ssl/openssl.cnf";
-/// Entries that programs in a `PATH` directory need from its parent, as in a virtual environment.
+/// The siblings of a `PATH` directory that its programs need, as in a Python virtual environment.
 const PREFIX_ENTRIES: [&str; 5] = ["lib", "lib64", "libexec", "versions", "pyvenv.cfg"];
-/// The utilities that scripts can use in any image. A server must never come from the host.
+/// The host utilities that scripts can use in any image. Servers must always come from the image.
 const TOOLS: &str = "sh awk base64 basename cat chmod chown cp cut date dd dirname echo env expr false find \
     flock grep head hostname id ln ls mkdir mkfifo mktemp mv od printf readlink rm rmdir sed seq setpriv \
     sha256sum sleep sort stat tail tee test timeout touch tr true truncate uname uniq unshare wc xargs";
@@ -73,9 +73,9 @@ impl HostFiles {
             loader: loader.to_path_buf(),
             libraries,
             tools: tools
-                .filter_map(|name| Some((name.to_owned(), system_program(name)?)))
+                .filter_map(|name| Some((name.to_owned(), find_system_program(name)?)))
                 .collect(),
-            python: system_program("python3"),
+            python: find_system_program("python3"),
             search_path: std::env::var("PATH").unwrap_or_default(),
             home: std::env::home_dir().unwrap_or_else(|| "/root".into()),
         };
@@ -83,7 +83,7 @@ impl HostFiles {
         Ok(host)
     }
 
-    /// Whether a file system below one of the mounts is writable. Engines may leave it so.
+    /// Whether a file system below one of the mounts is writable, which engines may not prevent.
     pub(super) fn has_writable_submounts(&self) -> bool {
         let below = |mount: &PathBuf| mounts_below(&mount.canonicalize().ok()?).ok();
         let mut submounts = self.mounts.iter().filter_map(below).flatten();
@@ -126,7 +126,7 @@ fn file_name(path: &Path) -> &str {
         .unwrap_or_default()
 }
 
-fn system_program(name: &str) -> Option<PathBuf> {
+fn find_system_program(name: &str) -> Option<PathBuf> {
     ["/usr/bin", "/bin"]
         .iter()
         .find_map(|dir| Path::new(dir).join(name).canonicalize().ok())

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::command::{Controller, bind_mount};
+use super::command::{ContainerOwner, bind_mount};
 use super::engine::Image;
 use super::host::HostFiles;
 use super::init::config::{CONFIG_VARIABLE, Config};
@@ -48,7 +48,7 @@ impl ContainerLauncher {
         })
     }
 
-    /// Limits containers to these privileges and those that the image and the host require.
+    /// Limits containers to these privileges, plus any that the image and the host require.
     #[must_use]
     pub fn with_privileges(mut self, mut privileges: Privileges) -> Self {
         // Without it, root cannot inspect the processes of other users.
@@ -67,9 +67,9 @@ impl ContainerLauncher {
         Ok(self.with_privileges(privileges))
     }
 
-    /// The command that runs a shell in a new container, in this directory and with these variables
-    /// of the caller. The shell's arguments follow it. The container exits after `within` at the
-    /// latest, also if the caller has died.
+    /// The command line that runs a shell in a new container, in `dir` and with the named
+    /// environment variables passed through. Append the shell's arguments. The container exits
+    /// after `within` at the latest, even if the caller has died.
     pub fn shell<'a>(
         &self,
         dir: &Path,
@@ -77,7 +77,7 @@ impl ContainerLauncher {
         variables: impl Iterator<Item = &'a str>,
     ) -> Vec<String> {
         let mut args = vec![self.engine.clone()];
-        args.extend(Controller::for_new_cluster().run_args("shell"));
+        args.extend(ContainerOwner::for_new_cluster().run_args("shell"));
         args.extend(self.init_options(dir, &[]));
         args.extend(variables.map(|name| format!("--env={name}")));
         args.extend(self.subcommand_args(init::SHELL));
@@ -96,7 +96,7 @@ impl ContainerLauncher {
         };
         let json = serde_json::to_string(&config).unwrap_or_default();
         let mut args: Vec<String> = config
-            .writable()
+            .writable_dirs()
             .map(|path| bind_mount(path, path))
             .collect();
         args.extend([
@@ -110,7 +110,7 @@ impl ContainerLauncher {
     }
 
     /// The engine's arguments for a switch in a container.
-    pub(super) fn switch(&self, controller: &Controller) -> Vec<String> {
+    pub(super) fn switch_args(&self, controller: &ContainerOwner) -> Vec<String> {
         let mut args = controller.run_args("switch");
         let options = [
             "--pid=host",
@@ -127,7 +127,7 @@ impl ContainerLauncher {
         args
     }
 
-    /// The end of a command line that runs a subcommand of schism as root.
+    /// The trailing `run` arguments that execute a schism subcommand as root.
     pub(super) fn subcommand_args(&self, subcommand: &str) -> Vec<String> {
         let options = [
             "--user=0:0",
@@ -142,12 +142,14 @@ impl ContainerLauncher {
             .host
             .mounts
             .iter()
-            .map(|path| bind_mount(path, &tools::in_host_view(path)));
+            .map(|path| bind_mount(path, &tools::host_path_in_container(path)));
         let exe = bind_mount(&self.exe, Path::new(tools::EXECUTABLE));
         args.extend(mounts.chain([exe]).map(|mount| mount + ",readonly"));
         let mut command = vec![tools::EXECUTABLE.to_owned(), subcommand.to_owned()];
         if !tools::IS_STATIC {
-            let loader = tools::in_host_view(&self.host.loader).display().to_string();
+            let loader = tools::host_path_in_container(&self.host.loader)
+                .display()
+                .to_string();
             command.splice(
                 ..0,
                 [

@@ -30,13 +30,13 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::process::Child;
 
-use self::command::{Controller, remove_orphans, run, spawn_with_channel};
+use self::command::{ContainerOwner, remove_orphans, run, spawn_with_channel};
 pub use self::command::{images, sweep};
 pub use self::engine::Image;
 pub use self::launcher::ContainerLauncher;
 pub use self::privileges::Privileges;
 use super::files::log_tail;
-use super::local::to_tokio;
+use super::local::into_async_socket;
 use crate::agent::{self, Machine};
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
@@ -64,7 +64,7 @@ pub(crate) async fn create(
     let mut containers = Containers {
         launcher,
         other_images,
-        controller: Controller::for_new_cluster(),
+        controller: ContainerOwner::for_new_cluster(),
         names: Vec::new(),
         switch: None,
         channels: Vec::new(),
@@ -97,7 +97,7 @@ struct Containers {
     launcher: ContainerLauncher,
     /// The launchers of nodes that use a different image.
     other_images: BTreeMap<String, ContainerLauncher>,
-    controller: Controller,
+    controller: ContainerOwner,
     names: Vec<String>,
     switch: Option<Arc<Emulated>>,
     /// Duplicates of the controller's channel ends, shut down to stop the agents and the switch.
@@ -141,7 +141,7 @@ impl Containers {
                 &Machine::Shared,
             );
             args.extend(agent_args.into_iter().skip(1));
-            self.names.push(self.controller.container(node));
+            self.names.push(self.controller.container_name(node));
             made.push(CreatedNode {
                 name: node.clone(),
                 addr,
@@ -157,8 +157,9 @@ impl Containers {
             let running = node.channel.read_u8().await;
             running.map_err(|_| startup_exit_error(node.name.clone(), &log_of(&node.name)))?;
         }
-        let pids = self.pids(made.len()).await?;
-        self.connect(spec, pids, switch, &switch_log).await?;
+        let pids = self.container_pids(made.len()).await?;
+        self.attach_to_switch(spec, pids, switch, &switch_log)
+            .await?;
         Ok(made)
     }
 
@@ -167,11 +168,11 @@ impl Containers {
         let ours = channel.try_clone();
         self.children.push(child);
         self.channels.push(channel);
-        to_tokio(ours.map_err(Error::io("duplicate a channel"))?)
+        into_async_socket(ours.map_err(Error::io("duplicate a channel"))?)
     }
 
-    /// Starts the switch where it can be root: here, in the namespace of rootless Podman, or in a
-    /// container.
+    /// Starts the network switch with root privileges: directly, in rootless Podman's user
+    /// namespace, or in a container.
     fn spawn_switch(&mut self, log: &Path) -> Result<UnixStream, Error> {
         let engine = self.launcher.engine.clone();
         let exe = self.launcher.exe.display().to_string();
@@ -184,13 +185,13 @@ impl Containers {
                 log,
             )
         } else {
-            self.names.push(self.controller.container("switch"));
-            self.spawn(&engine, &self.launcher.switch(&self.controller), log)
+            self.names.push(self.controller.container_name("switch"));
+            self.spawn(&engine, &self.launcher.switch_args(&self.controller), log)
         }
     }
 
     /// The host pid of the first process in each node's container.
-    async fn pids(&self, nodes: usize) -> Result<Vec<i32>, Error> {
+    async fn container_pids(&self, nodes: usize) -> Result<Vec<i32>, Error> {
         let (engine, names) = (&self.launcher.engine, &self.names[..nodes]);
         let mut args = vec!["container", "inspect", "--format", "{{.State.Pid}}"];
         args.extend(names.iter().map(String::as_str));
@@ -218,7 +219,7 @@ impl Containers {
         Ok(pids)
     }
 
-    async fn connect(
+    async fn attach_to_switch(
         &mut self,
         spec: &ClusterSpec,
         pids: Vec<i32>,

@@ -8,13 +8,13 @@ use crate::actions::{Action, disk};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Privileges {
-    /// A client runs with the host's programs, in a root directory made of mounts.
+    /// Whether a client runs in a chroot with the host's programs.
     pub host_view: bool,
-    /// The agent traces services or borrows their sockets.
+    /// Whether the agent traces services or duplicates their sockets.
     pub tracing: bool,
-    /// The agent mounts the disk layer.
+    /// Whether the agent mounts the FUSE layer for disk faults.
     pub disk_layer: bool,
-    /// Services make system calls that the default seccomp profile denies, such as `unshare`.
+    /// Whether services need system calls that the default seccomp profile denies, like `unshare`.
     pub any_system_call: bool,
 }
 

@@ -139,13 +139,13 @@ pub struct Relay {
 pub struct Report {
     /// Creation and teardown times for each cluster size.
     pub lifecycles: Vec<Lifecycle>,
-    /// See [`Forwarding`].
+    /// The latency and throughput of the switch.
     pub forwarding: Forwarding,
-    /// See [`Cuts`].
+    /// How fast partitions take effect.
     pub cuts: Cuts,
-    /// See [`Accuracy`].
+    /// The accuracy of emulated latency and packet loss.
     pub accuracy: Accuracy,
-    /// See [`Relay`].
+    /// The speed of the client stdio relay.
     pub relay: Relay,
 }
 
@@ -169,7 +169,7 @@ pub struct Effort {
 }
 
 impl Default for Effort {
-    /// Takes about half a minute.
+    /// Settings with which the benchmarks take about half a minute.
     fn default() -> Self {
         Self {
             sizes: vec![3, 5, 9, 25],
@@ -190,9 +190,9 @@ impl Default for Effort {
 pub async fn run(dir: &Path, exe: Option<PathBuf>, effort: &Effort) -> Result<Report, Error> {
     let mut lifecycles = Vec::new();
     for &nodes in &effort.sizes {
-        lifecycles.push(measure_lifecycle(&spec(dir, &exe, nodes), effort.repeats).await?);
+        lifecycles.push(measure_lifecycle(&cluster_spec(dir, &exe, nodes), effort.repeats).await?);
     }
-    let cluster = create_with_options(&spec(dir, &exe, 2), true).await?;
+    let cluster = create_with_options(&cluster_spec(dir, &exe, 2), true).await?;
     let serve = Measurement::Serve {
         udp: UDP_PORT,
         tcp: TCP_PORT,
@@ -209,7 +209,7 @@ pub async fn run(dir: &Path, exe: Option<PathBuf>, effort: &Effort) -> Result<Re
     Ok(report)
 }
 
-fn spec(dir: &Path, exe: &Option<PathBuf>, nodes: usize) -> ClusterSpec {
+fn cluster_spec(dir: &Path, exe: &Option<PathBuf>, nodes: usize) -> ClusterSpec {
     let nodes = (1..=nodes).map(|number| format!("n{number}")).collect();
     ClusterSpec {
         nodes,

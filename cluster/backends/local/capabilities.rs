@@ -38,7 +38,8 @@ pub async fn capabilities(exe: Option<&Path>) -> Result<Vec<Capability>, Error> 
     Ok(found)
 }
 
-/// The end-to-end probe. It has no remedy, because the other probes cover all known causes.
+/// Creates a whole cluster as an end-to-end probe. It suggests no remedy, because the other probes
+/// cover all known causes.
 async fn probe_whole_cluster(exe: PathBuf) -> Capability {
     let result = try_out(Backend::Local, Some(exe)).await;
     Capability {

@@ -55,7 +55,7 @@ use crate::spec::ClusterSpec;
 /// those in uninterruptible sleep.
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
-/// `exe`, or else `/proc/self/exe`, which works even if a newer build replaced the file.
+/// The given executable, or else `/proc/self/exe`, which works even if the file was replaced.
 fn executable(exe: Option<&Path>) -> PathBuf {
     exe.unwrap_or(Path::new("/proc/self/exe")).to_path_buf()
 }
@@ -104,7 +104,7 @@ impl Local {
         let exited = start(&executable(exe), &dir, &log, inherited).await?;
 
         let ours = control.try_clone().map_err(io("create a channel"))?;
-        let peer = Peer::connect("sandbox", to_tokio(ours)?, |_: PeerEvent| {});
+        let peer = Peer::connect("sandbox", into_async_socket(ours)?, |_: PeerEvent| {});
         let local = Self {
             switch: Arc::new(Emulated {
                 peer: Arc::clone(&peer),
@@ -119,7 +119,7 @@ impl Local {
         }
     }
 
-    /// Adds what the sandbox wrote to its log before it died.
+    /// Converts a startup error to [`Error::Sandbox`], with the sandbox's log if it exited.
     fn add_log_to_error(&self, error: Error) -> Error {
         match error {
             Error::Refused { refusal, .. } => Error::Sandbox {
@@ -160,7 +160,7 @@ pub(super) fn prepare_nodes(
             addr: IpAddr::V4(node_addr(index)),
             dir: node_dir,
             copies: None,
-            channel: to_tokio(ours)?,
+            channel: into_async_socket(ours)?,
         });
     }
     let seed = spec.seed;
@@ -172,7 +172,7 @@ pub(super) fn prepare_nodes(
     Ok((setup, inherited, made))
 }
 
-pub(super) fn to_tokio(socket: StdUnixStream) -> Result<UnixStream, Error> {
+pub(super) fn into_async_socket(socket: StdUnixStream) -> Result<UnixStream, Error> {
     let adopt = |socket: StdUnixStream| {
         socket.set_nonblocking(true)?;
         UnixStream::from_std(socket)

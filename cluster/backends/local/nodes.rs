@@ -49,7 +49,7 @@ pub(super) fn prepare(setup: &Setup) -> Step<()> {
         )?;
     }
     let mut batch = Batch::default();
-    batch.up(1);
+    batch.set_link_up(1);
     step("bring loopback up", batch.run())
 }
 
@@ -72,7 +72,7 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
     let devices: Vec<String> = (1..=n).map(|port| format!("v{port}")).collect();
     let mut batch = Batch::default();
     for (index, (node, device)) in pending.iter().zip(&devices).enumerate() {
-        batch.node_veth(index, device, node.pid.as_raw());
+        batch.add_node_veth(index, device, node.pid.as_raw());
     }
     if setup.has_direct_pair() && n >= 2 {
         let end = |index: usize| End {
@@ -81,7 +81,7 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
             namespace_of: Some(pending[index].pid.as_raw()),
             up: false,
         };
-        batch.veth(&end(0), &end(1));
+        batch.add_veth_pair(&end(0), &end(1));
     }
     step("create the nodes' devices", batch.run())?;
     let names = setup.nodes.iter().map(|node| node.name.clone()).collect();
@@ -147,9 +147,9 @@ fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conve
     if setup.has_direct_pair() && index < 2 {
         let mut batch = Batch::default();
         let direct = step("find the direct device", if_nametoindex("direct"))?;
-        batch.address(direct, direct_addr(index), 24);
-        batch.up(direct);
-        batch.neighbour(direct, direct_addr(1 - index), direct_mac(1 - index));
+        batch.add_address(direct, direct_addr(index), 24);
+        batch.set_link_up(direct);
+        batch.add_neighbour(direct, direct_addr(1 - index), direct_mac(1 - index));
         step("set up the direct device", batch.run())?;
     }
 

@@ -43,7 +43,7 @@ pub struct Capability {
     pub remedy: Option<Remedy>,
 }
 
-/// The name of the capability to skew the wall clocks of processes.
+/// The name of the capability for skewing the wall clocks of processes.
 pub const WALL_CLOCKS: &str = "wall-clocks";
 
 pub(crate) struct CapabilityProbe {
@@ -59,7 +59,7 @@ pub(crate) const WALL_CLOCK: CapabilityProbe = CapabilityProbe {
     optional: true,
     tried: "skewed a child process's wall clock by one minute and reset it",
     remedy: remedy::allow_ptrace,
-    run: || in_sandbox(probe_clock_skew),
+    run: || run_in_sandbox(probe_clock_skew),
 };
 
 pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
@@ -69,7 +69,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         tried: "created a user namespace and became root in it",
         remedy: remedy::allow_namespaces,
         run: || {
-            in_child(|| {
+            run_in_child(|| {
                 namespaces::enter_user_namespace()?;
                 let root = if geteuid().is_root() {
                     "root"
@@ -85,28 +85,28 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         optional: false,
         tried: "created net, mount, pid and ipc namespaces, as the sandbox does",
         remedy: remedy::allow_namespaces,
-        run: || in_child(probe_namespaces),
+        run: || run_in_child(probe_namespaces),
     },
     CapabilityProbe {
         name: "pid-namespaces",
         optional: false,
         tried: "mounted /proc as pid 1 and checked that no other process is visible",
         remedy: remedy::allow_namespaces,
-        run: || in_sandbox(probe_private_proc),
+        run: || run_in_sandbox(probe_private_proc),
     },
     CapabilityProbe {
         name: "veth",
         optional: false,
         tried: "created a veth pair in a new network namespace",
         remedy: || remedy::as_root("modprobe veth"),
-        run: || in_sandbox(|| create_veth_pair().map(|()| "created".to_owned())),
+        run: || run_in_sandbox(|| create_veth_pair().map(|()| "created".to_owned())),
     },
     CapabilityProbe {
         name: "packet-sockets",
         optional: false,
         tried: "sent a frame with an offload header between packet sockets over a veth pair",
         remedy: || remedy::as_root("modprobe af_packet"),
-        run: || in_sandbox(probe_packet_sockets),
+        run: || run_in_sandbox(probe_packet_sockets),
     },
     CapabilityProbe {
         name: "freeze",
@@ -125,7 +125,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
     },
 ];
 
-/// The argument that makes a subcommand only run its probes.
+/// The argument that makes a subcommand run only its capability probes.
 pub(crate) const PROBE: &str = "probe";
 
 /// Runs the probes and prints the capabilities as JSON. This process must be single-threaded.
@@ -162,7 +162,7 @@ fn probe_failure<T>(what: impl Into<String>) -> Step<T> {
 }
 
 /// Runs `work` in a forked child, and returns its result.
-fn in_child(work: impl FnOnce() -> Step<String>) -> Step<String> {
+fn run_in_child(work: impl FnOnce() -> Step<String>) -> Step<String> {
     let (reader, writer) = step("create a pipe", pipe2(OFlag::O_CLOEXEC))?;
     // SAFETY: the probing process has one thread.
     match step("fork", unsafe { fork() })? {
@@ -193,10 +193,10 @@ fn in_child(work: impl FnOnce() -> Step<String>) -> Step<String> {
 }
 
 /// Runs `work` as pid 1 of namespaces like the sandbox's.
-pub(crate) fn in_sandbox(work: fn() -> Step<String>) -> Step<String> {
-    in_child(|| {
+pub(crate) fn run_in_sandbox(work: fn() -> Step<String>) -> Step<String> {
+    run_in_child(|| {
         namespaces::enter_namespaces()?;
-        in_child(|| {
+        run_in_child(|| {
             namespaces::isolate_mounts()?;
             work()
         })
@@ -233,13 +233,13 @@ fn create_veth_pair() -> Step<()> {
     };
     // The far end cannot come up before the pair is complete.
     let mut batch = Batch::default();
-    batch.veth(
+    batch.add_veth_pair(
         &end("v1", port_mac(0), true),
         &end("v2", node_mac(0), false),
     );
     step("create a virtual Ethernet pair", batch.run())?;
     let mut batch = Batch::default();
-    batch.up(step("find a device", if_nametoindex("v2"))?);
+    batch.set_link_up(step("find a device", if_nametoindex("v2"))?);
     step("bring a device up", batch.run())
 }
 
@@ -279,9 +279,9 @@ fn fork_idle_child() -> Step<Pid> {
     }
 }
 
-fn kill_and_reap(fork_idle_child: Pid) -> Step<()> {
-    step("kill the child", kill(fork_idle_child, Signal::SIGKILL))?;
-    step("wait for the child", waitpid(fork_idle_child, None)).map(drop)
+fn kill_and_reap(child: Pid) -> Step<()> {
+    step("kill the child", kill(child, Signal::SIGKILL))?;
+    step("wait for the child", waitpid(child, None)).map(drop)
 }
 
 fn probe_sigstop() -> Step<String> {

@@ -88,7 +88,7 @@ fn run_outer_process(control: i32, controller: i32) -> Step<u8> {
             }
         },
         ForkResult::Parent { child } => {
-            close_inherited();
+            close_inherited_fds();
             loop {
                 match waitpid(child, None) {
                     Ok(WaitStatus::Exited(_, code)) => return Ok(code as u8),
@@ -102,7 +102,7 @@ fn run_outer_process(control: i32, controller: i32) -> Step<u8> {
 }
 
 /// Closes everything but standard input, output and error: only pid 1 may hold the channels.
-fn close_inherited() {
+fn close_inherited_fds() {
     // SAFETY: the descriptors above 2 are not used in this process from here on.
     unsafe { libc::close_range(3, u32::MAX, 0) };
 }
@@ -151,7 +151,7 @@ fn supervise(control: &mut Control, switch: Switch, pids: &[Pid]) -> Step<()> {
         event: sigchld.as_fd(),
         act: &mut || {
             let _ = sigchld.read_signal();
-            reap(pids)
+            reap_agents(pids)
         },
     };
     serve(control, switch, Some(also))
@@ -159,7 +159,7 @@ fn supervise(control: &mut Control, switch: Switch, pids: &[Pid]) -> Step<()> {
 
 /// Reaps exited children. Each node's own pid 1 reaps its orphans. The controller detects an
 /// agent's exit when its channel closes.
-fn reap(pids: &[Pid]) -> Step<()> {
+fn reap_agents(pids: &[Pid]) -> Step<()> {
     loop {
         let (pid, status) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::Exited(pid, status)) => (pid, status),

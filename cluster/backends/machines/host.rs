@@ -12,7 +12,7 @@ use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
 use super::remote::{self, HOME};
-use super::session::{Login, SshError};
+use super::session::{SshError, SshSession};
 use crate::clock::read_ns;
 use crate::error::Error;
 use crate::spec::Machine;
@@ -59,7 +59,7 @@ impl Program {
 /// A host that has the schism executable.
 #[derive(Clone, Copy)]
 pub(super) struct PreparedHost {
-    /// The prefix for commands that need root.
+    /// The `sudo` prefix for commands that need root; empty if the login user is root.
     pub sudo: &'static str,
     pub addr: IpAddr,
     /// The port of its sshd, which carries the control channel.
@@ -74,7 +74,7 @@ impl PreparedHost {
 
 /// Copies the program to a host that lacks it, and checks the host's clock.
 pub(super) fn prepare(
-    login: &Login,
+    login: &SshSession,
     machine: &Machine,
     program: &Program,
     controller: &str,

@@ -48,10 +48,10 @@ impl HostLinks {
 #[async_trait]
 impl Fabric for HostLinks {
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
-        matrix.impaired()?;
+        matrix.impaired_links()?;
         self.require_distinct_addresses(matrix)?;
         let changes = self.nodes.iter().map(|node| {
-            let tunnel_to = |other: &Node| self.overlay.tunnel(node.index(), other.index());
+            let tunnel_to = |other: &Node| self.overlay.tunnel_device(node.index(), other.index());
             let others = self.nodes.iter();
             let others = others.filter(|other| other.addr() != node.addr());
             let links = others.map(|other| NodeLink {
@@ -61,8 +61,8 @@ impl Fabric for HostLinks {
                 from: matrix.policies(other.index(), node.index()).collect(),
                 to: *matrix.at(node.index(), other.index()),
             });
-            let carries_tunnels =
-                self.overlay.is_used() && !self.overlay.endpoint(node.index()).is_isolated;
+            let carries_tunnels = self.overlay.has_isolated_nodes()
+                && !self.overlay.endpoint(node.index()).is_isolated;
             let links = NodeLinks {
                 tunnel_port: carries_tunnels.then_some(UDP_PORT),
                 spared: self.spared.clone(),

@@ -1,5 +1,5 @@
-//! Keeps logs when a connection is lost: the controller copies them as they grow, and a host retains
-//! them unless the controller ended the cluster in order.
+//! Preserves logs when a connection is lost: the controller copies them as they grow, and a host
+//! retains them unless the controller shut the cluster down cleanly.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -14,7 +14,7 @@ use crate::node::Node;
 
 /// Where a host retains logs, by node. Only root can read it, because secrets are not redacted.
 pub(super) const RETAINED: &str = "/var/lib/schism/logs";
-/// A file in a node's directory which says that its logs are no longer needed.
+/// A marker file in a node's directory: the host may delete the node's logs.
 const RELEASED: &str = ".logs-released";
 const SUFFIX: &str = ".log";
 const COPY_PERIOD: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ pub(super) async fn mirror(node: Node, dir: PathBuf) {
     }
 }
 
-/// Writes by position and never truncates, since the final copy may run at the same time.
+/// Copies one chunk of a log. Never truncates, because the final copy may run concurrently.
 async fn copy_chunk(node: &Node, name: &str, offset: u64, dir: &Path) -> Result<u64, Error> {
     let chunk = node.fetch_from(name, offset).await?;
     let write = || {
@@ -59,7 +59,7 @@ pub(super) async fn release(node: &Node) {
     let _ = node.put_file(RELEASED, Vec::new(), 0o600).await;
 }
 
-/// On the host: moves unreleased logs out of a node's directory, replacing those retained before.
+/// On the SSH host, saves a node's logs over any earlier ones, unless the controller released them.
 pub(super) fn retain(node: &str, dir: &Path) -> io::Result<()> {
     let logs = find_files(dir, SUFFIX);
     if logs.is_empty() || dir.join(RELEASED).exists() {

@@ -45,10 +45,10 @@ use self::links::HostLinks;
 use self::overlay::{Endpoint, Overlay};
 pub use self::probes::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
 use self::remote::{NODE, NodeConfig, SHARED};
-use self::session::{Channel, Login};
+use self::session::{Channel, SshSession};
 use super::files::{archive, log_tail, own_program};
+use super::local::into_async_socket;
 use super::local::probes::{Capability, PROBE};
-use super::local::to_tokio;
 use crate::agent::boot_id;
 use crate::agent::tree::start_time;
 use crate::backend::{Fabric, Nodes};
@@ -93,7 +93,7 @@ pub(crate) async fn create(
             is_isolated: isolated.contains(node),
         });
     let overlay = Overlay::new(endpoints.collect(), controller);
-    if overlay.is_used()
+    if overlay.has_isolated_nodes()
         && let Some(at) = ready.iter().position(|(_, host)| host.addr.is_ipv6())
     {
         let why = "isolating nodes that share a host needs IPv4: set `address`, or list one host per node";
@@ -121,7 +121,7 @@ pub(crate) async fn create(
     .await?;
     let mut made = Vec::new();
     for (at, (login, channel)) in agents.into_iter().enumerate() {
-        made.push(all.connect(login, channel, &spec.nodes[at], overlay.addr(at), &spec.dir)?);
+        made.push(all.spawn_relay(login, channel, &spec.nodes[at], overlay.addr(at), &spec.dir)?);
     }
     let cluster = Cluster::assemble(Box::new(all), made).await;
     let cluster = cluster.map_err(|error| {
@@ -144,7 +144,7 @@ async fn connect_all(
     assignments: &[(String, Machine)],
     program: &Arc<Program>,
     controller: &str,
-) -> Result<Vec<(Login, PreparedHost)>, Error> {
+) -> Result<Vec<(SshSession, PreparedHost)>, Error> {
     let first_on = |at: usize| {
         (0..at)
             .find(|&other| assignments[other].1 == assignments[at].1)
@@ -156,7 +156,7 @@ async fn connect_all(
         let (program, controller) = (Arc::clone(program), controller.to_owned());
         let (to, is_first) = (assignments[at].1.clone(), first_on(at) == at);
         blocking(move || {
-            let login = Login::connect(&to).map_err(|error| error.to_string())?;
+            let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
             let host = is_first.then(|| prepare(&login, &to, &program, &controller));
             Ok::<_, String>((login, host.transpose()?))
         })
@@ -181,12 +181,12 @@ async fn connect_all(
 async fn start_agents(
     spec: &ClusterSpec,
     program: &Program,
-    ready: Vec<(Login, PreparedHost)>,
+    ready: Vec<(SshSession, PreparedHost)>,
     assignments: &[(String, Machine)],
     controller: &str,
     overlay: &Overlay,
     attached: &[String],
-) -> Result<Vec<(Login, Channel)>, Error> {
+) -> Result<Vec<(SshSession, Channel)>, Error> {
     let archive = archive(&spec.shared).map_err(Error::io("archive the shared files"))?;
     let archive = Arc::new(archive);
     let addrs = (0..assignments.len()).map(|index| overlay.addr(index));
@@ -225,7 +225,7 @@ pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Er
     let probes = machines.iter().map(async |machine| {
         let (program, to) = (Arc::clone(&program), machine.clone());
         let found = blocking(move || {
-            let login = Login::connect(&to).map_err(|error| error.to_string())?;
+            let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
             let ready = prepare(&login, &to, &program, &new_controller_id())?;
             let command = format!("{} {PROBE} {}", ready.remote_command(&program), boot_id());
             let output = login.run(&command, &[]);
@@ -272,7 +272,7 @@ fn agent_log_path(dir: &Path, node: &str) -> PathBuf {
     dir.join(node).with_extension("agent.log")
 }
 
-/// A unique, readable id of a new cluster, which tells other users who holds a host.
+/// A unique, readable id for a new cluster, which shows other users who has locked a host.
 fn new_controller_id() -> String {
     static CLUSTERS: AtomicU64 = AtomicU64::new(0);
     let host = nix::unistd::gethostname().unwrap_or_default();
@@ -295,15 +295,15 @@ struct Machines {
     mirrors: OnceLock<Vec<(Node, JoinHandle<()>)>>,
     /// Duplicates of the controller's ends of all channels. Shutting them down stops the agents.
     channels: Vec<StdUnixStream>,
-    /// Each completes when a node's session has ended, after the host's cleanup.
+    /// One receiver per node, which completes when its SSH session ends after the host's cleanup.
     ended: Vec<oneshot::Receiver<()>>,
 }
 
 impl Machines {
     /// Moves a session to a thread that relays its channel.
-    fn connect(
+    fn spawn_relay(
         &mut self,
-        login: Login,
+        login: SshSession,
         mut channel: Channel,
         node: &str,
         addr: IpAddr,
@@ -336,7 +336,7 @@ impl Machines {
             addr,
             dir: NODE.into(),
             copies: Some(dir.join(node)),
-            channel: to_tokio(ours)?,
+            channel: into_async_socket(ours)?,
         })
     }
 
@@ -362,7 +362,7 @@ impl Nodes for Machines {
         })
     }
 
-    fn started(&self, nodes: &[Node]) {
+    fn on_agents_ready(&self, nodes: &[Node]) {
         let mirror = |node: &Node| {
             let task = logs::mirror(node.clone(), self.dir.join(node.name()));
             (node.clone(), tokio::spawn(task))

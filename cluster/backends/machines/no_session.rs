@@ -19,10 +19,10 @@ pub(super) enum SshError {
 pub(super) type Channel = Infallible;
 
 /// An SSH session. It cannot be constructed.
-pub(super) struct Login(Infallible);
+pub(super) struct SshSession(Infallible);
 
-impl Login {
-    pub(super) fn connect(_: &Machine) -> Result<Login, SshError> {
+impl SshSession {
+    pub(super) fn connect(_: &Machine) -> Result<SshSession, SshError> {
         Err(SshError::NotBuilt)
     }
 

@@ -27,9 +27,9 @@ use crate::error::Error;
 use crate::node::Node;
 use crate::ports::PROBE_PORT;
 
-/// Not the standard port, which container networks on the hosts may use.
+/// The VXLAN port. It differs from the standard one, which container networks on the hosts may use.
 pub(super) const UDP_PORT: u16 = 7789;
-/// Encapsulated IPv4 packets fit a path MTU of 1280, as in a VPN.
+/// The overlay's MTU: encapsulated IPv4 packets fit a path MTU of 1280, as in a VPN.
 const MTU: u16 = 1230;
 const HOST_DEVICE: &str = "schism-host";
 const NODE_DEVICE: &str = "schism-node";
@@ -47,7 +47,7 @@ pub(super) struct Endpoint {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Overlay {
     endpoints: Vec<Endpoint>,
-    /// Differs between clusters, so that packets of an earlier one are not delivered.
+    /// The first node's VNI. It differs by cluster, so that stale packets are not delivered.
     first_vni: u32,
 }
 
@@ -60,7 +60,7 @@ impl Overlay {
         }
     }
 
-    pub(super) fn is_used(&self) -> bool {
+    pub(super) fn has_isolated_nodes(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.is_isolated)
     }
 
@@ -77,7 +77,7 @@ impl Overlay {
     }
 
     /// The device through which one node reaches another, if that link is tunneled.
-    pub(super) fn tunnel(&self, from: usize, to: usize) -> Option<&'static str> {
+    pub(super) fn tunnel_device(&self, from: usize, to: usize) -> Option<&'static str> {
         let is_tunneled = self.endpoints[from].is_isolated || self.endpoints[to].is_isolated;
         (from != to && is_tunneled).then(|| self.device(from))
     }
@@ -90,21 +90,21 @@ impl Overlay {
     }
 
     fn peers(&self, node: usize) -> impl Iterator<Item = usize> {
-        (0..self.endpoints.len()).filter(move |&peer| self.tunnel(node, peer).is_some())
+        (0..self.endpoints.len()).filter(move |&peer| self.tunnel_device(node, peer).is_some())
     }
 
     fn vni(&self, node: usize) -> u32 {
         self.first_vni + node as u32
     }
 
-    /// Connects a node on this host. If it is isolated, the caller ends up in its new namespace.
+    /// Joins a local node to the overlay. For an isolated node, the caller enters its namespace.
     pub(super) fn join(&self, node: usize) -> Step<()> {
-        if !self.is_used() {
+        if !self.has_isolated_nodes() {
             return Ok(());
         }
         let Endpoint { host, is_isolated } = self.endpoints[node];
         let (device, own) = (self.device(node), self.addr(node));
-        let (port, own_mac) = (bridge_port(device), mac(node));
+        let (port, own_mac) = (vxlan_device_name(device), mac(node));
         let create = |namespace: &str| {
             let vni = self.vni(node);
             let command = format!(
@@ -185,8 +185,8 @@ impl Overlay {
 pub(super) fn remove_devices() -> Step<()> {
     // An isolated node's bridge goes with its namespace.
     for device in [
-        &bridge_port(NODE_DEVICE),
-        &bridge_port(HOST_DEVICE),
+        &vxlan_device_name(NODE_DEVICE),
+        &vxlan_device_name(HOST_DEVICE),
         HOST_DEVICE,
     ] {
         if if_nametoindex(device).is_ok() {
@@ -197,7 +197,7 @@ pub(super) fn remove_devices() -> Step<()> {
     Ok(())
 }
 
-fn bridge_port(bridge: &str) -> String {
+fn vxlan_device_name(bridge: &str) -> String {
     format!("{bridge}-vx")
 }
 

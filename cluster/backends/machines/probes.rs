@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::overlay::{Endpoint, Overlay};
 use crate::agent;
 use crate::agent::links::Links;
-use crate::backends::local::probes::{CapabilityProbe, WALL_CLOCK, in_sandbox};
+use crate::backends::local::probes::{CapabilityProbe, WALL_CLOCK, run_in_sandbox};
 use crate::emulation::netlink::Batch;
 use crate::emulation::step::{Step, StepError, step};
 use crate::links::LinkPolicy;
@@ -30,7 +30,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         optional: true,
         tried: "installed an nftables rule that drops packets from an address",
         remedy: || as_root("apt install nftables"),
-        run: || in_sandbox(|| probe_link_policies(LinkPolicy::CUT, LinkPolicy::CLEAR)),
+        run: || run_in_sandbox(|| probe_link_policies(LinkPolicy::CUT, LinkPolicy::CLEAR)),
     },
     CapabilityProbe {
         name: SLOW_LINKS,
@@ -38,14 +38,14 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         tried: "installed a netem qdisc that delays packets to an address",
         // Debian's cloud kernels lack netem.
         remedy: || as_root("apt install iproute2 linux-image-amd64 && modprobe sch_netem"),
-        run: || in_sandbox(|| probe_link_policies(LinkPolicy::CLEAR, SLOW)),
+        run: || run_in_sandbox(|| probe_link_policies(LinkPolicy::CLEAR, SLOW)),
     },
     CapabilityProbe {
         name: NODE_NETWORKS,
         optional: true,
         tried: "created a network namespace with a VXLAN device",
         remedy: || as_root("apt install iproute2 && modprobe -a bridge vxlan"),
-        run: || in_sandbox(probe_overlay),
+        run: || run_in_sandbox(probe_overlay),
     },
     WALL_CLOCK,
     CapabilityProbe {
@@ -81,7 +81,7 @@ fn probe_overlay() -> Step<String> {
 fn probe_link_policies(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
     let (own, other) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
     let mut batch = Batch::default();
-    batch.up(1);
+    batch.set_link_up(1);
     step("bring loopback up", batch.run())?;
     let addr = IpAddr::V4(other);
     let link = NodeLink {

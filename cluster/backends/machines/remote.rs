@@ -42,7 +42,7 @@ pub(super) const NODE: &str = "/var/lib/schism/node";
 /// The path at which a node sees the shared files.
 pub(super) const SHARED: &str = "/var/lib/schism/shared";
 
-/// The retries for a host's lock, which outlast an agent whose controller is gone.
+/// The interval and number of retries for a host's lock. Together they outlast an orphaned agent.
 const WAIT: Duration = Duration::from_millis(250);
 const WAITS: usize = 56;
 

@@ -27,15 +27,15 @@ const AGAIN: ErrorCode = ErrorCode::Session(-37);
 const OUTPUT_MARKER: &str = "schism-output-follows";
 
 /// An authenticated SSH session, with a duplicate of its socket for polling.
-pub(super) struct Login {
+pub(super) struct SshSession {
     session: Session,
     socket: OwnedFd,
     _proxy: Option<connect::Proxy>,
 }
 
-impl Login {
+impl SshSession {
     /// Connects and authenticates to a host, through jump hosts if configured.
-    pub(super) fn connect(machine: &Machine) -> Result<Login, SshError> {
+    pub(super) fn connect(machine: &Machine) -> Result<SshSession, SshError> {
         connect::log_in(&config::Target::of(machine)?, 0)
     }
 
@@ -93,11 +93,11 @@ impl Login {
         loop {
             let mut moved = 0;
             if back.len() < BUFFERED_BYTES_MAX {
-                let len = nonblocking(channel.read(&mut buffer))?.unwrap_or(0);
+                let len = none_if_would_block(channel.read(&mut buffer))?.unwrap_or(0);
                 back.extend_from_slice(&buffer[..len]);
                 moved += len;
             }
-            let len = nonblocking(channel.stderr().read(&mut buffer))?.unwrap_or(0);
+            let len = none_if_would_block(channel.stderr().read(&mut buffer))?.unwrap_or(0);
             errors.write_all(&buffer[..len])?;
             moved += len;
             if moved > 0 {
@@ -105,7 +105,7 @@ impl Login {
             }
             if !back.is_empty() {
                 // Discard the data if the local side has closed.
-                let len = nonblocking((&*local).write(&back)).unwrap_or(Some(back.len()));
+                let len = none_if_would_block((&*local).write(&back)).unwrap_or(Some(back.len()));
                 back.drain(..len.unwrap_or(0));
                 moved += len.unwrap_or(0);
             }
@@ -113,13 +113,13 @@ impl Login {
                 return Ok(());
             }
             if is_open && out.len() < BUFFERED_BYTES_MAX {
-                let len = nonblocking((&*local).read(&mut buffer)).unwrap_or(Some(0));
+                let len = none_if_would_block((&*local).read(&mut buffer)).unwrap_or(Some(0));
                 is_open = len != Some(0);
                 out.extend_from_slice(&buffer[..len.unwrap_or(0)]);
                 moved += len.unwrap_or(0);
             }
             if !out.is_empty() {
-                let len = nonblocking(channel.write(&out))?.unwrap_or(0);
+                let len = none_if_would_block(channel.write(&out))?.unwrap_or(0);
                 out.drain(..len);
                 moved += len;
             } else if !is_open && !is_ended {
@@ -136,13 +136,13 @@ impl Login {
                     out.len() < BUFFERED_BYTES_MAX,
                     back.len() < BUFFERED_BYTES_MAX,
                 );
-                self.wait(local, is_open && has_room.0, has_room.1, !back.is_empty())?;
+                self.poll_sockets(local, is_open && has_room.0, has_room.1, !back.is_empty())?;
             }
         }
     }
 
     /// Waits up to a second until either socket is ready.
-    fn wait(
+    fn poll_sockets(
         &self,
         local: &UnixStream,
         read: bool,
@@ -166,7 +166,7 @@ impl Login {
     }
 }
 
-fn nonblocking<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn none_if_would_block<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),

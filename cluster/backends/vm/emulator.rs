@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use super::guest;
 use super::image::{EMULATOR, GuestImage};
 
-/// Enough for a kernel, an agent and a small server.
+/// A guest's memory: enough for a kernel, an agent and a small server.
 const MEMORY_MB: u32 = 384;
 
 /// The QEMU command line of a guest. `ports.rs` adds its network and its channel.
 pub(super) fn command(image: &GuestImage, config_drive: &Path, index: usize) -> Vec<String> {
-    let (accelerator, processor, clock) = match has_virtualization() {
+    let (accelerator, processor, clock) = match is_kvm_usable() {
         true => ("kvm", "host", String::new()),
-        false => ("tcg", "Nehalem,+rdrand", emulated_clock()),
+        false => ("tcg", "Nehalem,+rdrand", emulated_clock_args()),
     };
     let kernel = format!(
         "console=ttyS0 quiet panic=-1 mitigations=off random.trust_cpu=on {clock}devtmpfs.mount=1 \
@@ -59,7 +59,7 @@ pub(super) fn pid_file(config_drive: &Path, index: usize) -> PathBuf {
 /// Kernel arguments for keeping time under emulation. The HPET wraps every 43 s and would lose time
 /// in a suspension, so guests use the TSC, which is the host's. On a busy host they would
 /// miscalibrate it and reject late timers, so they are given its rate and skip those checks.
-fn emulated_clock() -> String {
+fn emulated_clock_args() -> String {
     #[cfg(target_arch = "x86_64")]
     let source = format!("tsc=reliable tsc_early_khz={}", *TSC_KHZ);
     #[cfg(not(target_arch = "x86_64"))]
@@ -91,7 +91,7 @@ static TSC_KHZ: std::sync::LazyLock<u64> = std::sync::LazyLock::new(|| {
 
 /// Whether KVM is usable. `/dev/kvm` is not enough: on some virtual hosts it exists without
 /// hardware support, and guests hang.
-pub(super) fn has_virtualization() -> bool {
+pub(super) fn is_kvm_usable() -> bool {
     let is_allowed = || {
         let mut options = OpenOptions::new();
         options.read(true).write(true).open("/dev/kvm").is_ok()

@@ -15,7 +15,7 @@ pub(super) const MKE2FS: &str = "mke2fs";
 /// The Debian packages that provide both programs.
 const PACKAGES: &str = "qemu-system-x86 e2fsprogs";
 
-/// A directory with the disk image and kernel of virtual machines. They need not contain schism.
+/// A directory with the disk image and kernel for virtual machines. It need not contain schism.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuestImage {
     /// The path of the directory.

@@ -34,12 +34,12 @@ pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Swi
     let mut batch = Batch::default();
     let mut taps = Vec::new();
     for device in &devices {
-        let tap = tap(device);
+        let tap = create_tap(device);
         taps.push(step(
             "create a tap device (requires access to /dev/net/tun)",
             tap,
         )?);
-        batch.up(step("find a tap device", if_nametoindex(device.as_str()))?);
+        batch.set_link_up(step("find a tap device", if_nametoindex(device.as_str()))?);
     }
     step("bring the tap devices up", batch.run())?;
     let names = setup.nodes.iter().map(|node| node.name.clone()).collect();
@@ -56,7 +56,7 @@ pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Swi
 }
 
 /// Creates a tap device, which exists until its last descriptor is closed.
-fn tap(name: &str) -> io::Result<OwnedFd> {
+fn create_tap(name: &str) -> io::Result<OwnedFd> {
     let tun = File::options()
         .read(true)
         .write(true)

@@ -39,9 +39,9 @@ pub struct Guest {
 #[derive(Debug, Default)]
 struct State {
     suspensions: Vec<Range<u64>>,
-    /// A request that the agent answers as soon as the guest runs, and when it was sent.
+    /// A pending request, which the agent answers as soon as the guest runs, and its send time.
     request: Option<(JoinHandle<()>, u64)>,
-    /// The period in which that request was last seen unanswered.
+    /// The period during which the pending request was verified to be unanswered.
     silence: Option<Range<u64>>,
 }
 
@@ -55,8 +55,8 @@ impl Guest {
         })
     }
 
-    /// The injected suspensions in order, in `CLOCK_MONOTONIC` nanoseconds. A current one ends at
-    /// `u64::MAX`.
+    /// The periods of the injected suspensions in order, in `CLOCK_MONOTONIC` nanoseconds. An
+    /// ongoing one ends at `u64::MAX`.
     #[must_use]
     pub fn suspensions(&self) -> Vec<Range<u64>> {
         lock(&self.state).suspensions.clone()
@@ -65,7 +65,7 @@ impl Guest {
     /// Runs one stage of a suspension.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the evidence against the stage; [`Error::Closed`] if QEMU has exited.
+    /// [`Error::Refused`] if the stage fails verification; [`Error::Closed`] if QEMU has exited.
     pub async fn suspend(&self, stage: Stage) -> Result<ActionReport, Error> {
         match stage {
             Stage::Prepare | Stage::Arm => Ok("nothing to prepare".to_owned().into()),
@@ -73,9 +73,9 @@ impl Guest {
             Stage::Verify => {
                 // Long enough for a running agent to answer, and for a stopped one to see a gap.
                 sleep(BEAT * 3).await;
-                self.verify_silent()
+                self.verify_unresponsive()
             }
-            Stage::Recheck => self.verify_silent(),
+            Stage::Recheck => self.verify_unresponsive(),
             Stage::Heal => self.resume(),
             Stage::VerifyHealed => self.verify_resumed().await,
         }
@@ -87,7 +87,7 @@ impl Guest {
         lock(&self.state).suspensions.push(from_ns..u64::MAX);
         while !self.is_stopped()? {
             if monotonic_ns() > from_ns + STOP_LIMIT_NS {
-                return Err(self.unverified("QEMU did not stop within 5s"));
+                return Err(self.not_verified_error("QEMU did not stop within 5s"));
             }
             sleep(Duration::from_millis(1)).await;
         }
@@ -97,7 +97,7 @@ impl Guest {
         Ok("all QEMU threads are stopped".to_owned().into())
     }
 
-    fn verify_silent(&self) -> Result<ActionReport, Error> {
+    fn verify_unresponsive(&self) -> Result<ActionReport, Error> {
         let (now_ns, is_stopped) = (monotonic_ns(), self.is_stopped()?);
         let mut state = lock(&self.state);
         state.silence = match &state.request {
@@ -107,7 +107,7 @@ impl Guest {
             _ => None,
         };
         let Some(silence) = &state.silence else {
-            return Err(self.unverified("the guest ran during the suspension"));
+            return Err(self.not_verified_error("the guest ran during the suspension"));
         };
         let ms = (silence.end - silence.start) / 1_000_000;
         Ok(format!("QEMU is stopped, and the guest has not responded for {ms} ms").into())
@@ -139,7 +139,7 @@ impl Guest {
         // The rates of the two clocks differ slightly.
         if gap_ns < silent_ns - silent_ns / 1000 {
             let why = format!("the guest's clock counted only {gap_ms} of {silent_ms} ms");
-            return Err(self.unverified(&why));
+            return Err(self.not_verified_error(&why));
         }
         Ok(ActionReport {
             summary: format!("the guest responds again, after {gap_ms} ms by its own clock"),
@@ -147,8 +147,8 @@ impl Guest {
         })
     }
 
-    /// The owner of the lock on the pid file. Unlike the file's content, it is a pid of the
-    /// controller's namespace and is never stale.
+    /// QEMU's pid, found as the owner of the lock on its pid file. Unlike the file's content, this
+    /// pid is valid in the controller's namespace and is never stale.
     fn pid(&self) -> Result<Pid, Error> {
         let mut owner = libc::flock {
             l_type: libc::F_WRLCK as libc::c_short,
@@ -180,7 +180,7 @@ impl Guest {
             .all(|status| status.contains("State:\tT")))
     }
 
-    fn unverified(&self, why: &str) -> Error {
+    fn not_verified_error(&self, why: &str) -> Error {
         Error::Refused {
             peer: self.node.name().to_owned(),
             refusal: Refusal::not_verified(why),

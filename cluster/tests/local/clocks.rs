@@ -48,23 +48,23 @@ impl LineProcess {
     }
 }
 
-/// The readings of the program in `hammer.rs` since the last query, by offset.
+/// The numbers of clock readings that `hammer.rs` took since the last query, by observed offset.
 #[derive(Debug, Default)]
-struct Counts {
+struct ReadingCounts {
     unskewed: u64,
     forward: u64,
     back: u64,
     signals: u64,
 }
 
-async fn read_counts(hammer: &mut LineProcess) -> Counts {
+async fn read_counts(hammer: &mut LineProcess) -> ReadingCounts {
     let response = hammer.request("").await;
     let numbers = response.split(' ').map_while(|word| word.parse().ok());
     let [unskewed, forward, back, wrong, signals, ..] = numbers.collect::<Vec<u64>>()[..] else {
         panic!("{response}");
     };
     assert_eq!(wrong, 0, "{response}");
-    Counts {
+    ReadingCounts {
         unskewed,
         forward,
         back,
@@ -72,11 +72,11 @@ async fn read_counts(hammer: &mut LineProcess) -> Counts {
     }
 }
 
-/// Discards the epoch in which the clock was changed, and sums later epochs until there are enough
-/// readings and signals.
-async fn counts_after_change(hammer: &mut LineProcess) -> Counts {
+/// Discards the counts from the interval in which the clock was changed, and sums later ones until
+/// there are enough readings and signals.
+async fn read_counts_after_skew_change(hammer: &mut LineProcess) -> ReadingCounts {
     read_counts(hammer).await;
-    let mut sum = Counts::default();
+    let mut sum = ReadingCounts::default();
     with_timeout("readings", async {
         while sum.unskewed + sum.forward + sum.back < 20_000 || sum.signals < 20 {
             let more = read_counts(hammer).await;
@@ -91,7 +91,7 @@ async fn counts_after_change(hammer: &mut LineProcess) -> Counts {
     sum
 }
 
-async fn assert_skews(node: &Node, service: &str, offset_ns: i64) -> ClockEvidence {
+async fn skew_and_assert_offset(node: &Node, service: &str, offset_ns: i64) -> ClockEvidence {
     let evidence = node.skew(service, offset_ns).await.expect("skewed");
     assert_offset(&evidence, offset_ns);
     evidence
@@ -109,23 +109,23 @@ fn assert_offset(evidence: &ClockEvidence, by_ns: i64) {
 pub(crate) async fn busy_program_reads_the_skewed_time(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
-    let before = counts_after_change(&mut hammer).await;
+    let before = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!((before.forward, before.back), (0, 0), "{before:?}");
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
 
-    let skewed = assert_skews(n1, "hammer", FORWARD_NS).await;
+    let skewed = skew_and_assert_offset(n1, "hammer", FORWARD_NS).await;
     assert_eq!(skewed.processes[0].threads, 5);
-    let forward = counts_after_change(&mut hammer).await;
+    let forward = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!((forward.unskewed, forward.back), (0, 0), "{forward:?}");
 
-    assert_skews(n1, "hammer", BACK_NS).await;
-    let back = counts_after_change(&mut hammer).await;
+    skew_and_assert_offset(n1, "hammer", BACK_NS).await;
+    let back = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!((back.unskewed, back.forward), (0, 0), "{back:?}");
     assert_offset(&n1.clocks("hammer").await.expect("clock evidence"), BACK_NS);
 
     assert_offset(&n1.unskew("hammer").await.expect("restored"), 0);
-    let healed = counts_after_change(&mut hammer).await;
+    let healed = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!((healed.forward, healed.back), (0, 0), "{healed:?}");
     // Restoring is idempotent.
     let clocks = n1.unskew("hammer").await.expect("nothing to do");
@@ -151,11 +151,11 @@ pub(crate) async fn busy_program_survives_repeated_skews(env: &TestCluster) {
         held_ns[held_ns.len() / 2] / 1000,
         held_ns[held_ns.len() - 1] / 1000
     );
-    let end = counts_after_change(&mut hammer).await;
+    let end = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!((end.forward, end.back), (0, 0), "{end:?}");
 }
 
-/// Prints its own wall clock time, that of a forked child, or that of an executed program.
+/// A script that prints the wall clock time of itself, a forked child or an executed program.
 const PYTHON: &str = r#"
 import os, subprocess, sys, time
 other = None
@@ -185,11 +185,11 @@ for line in sys.stdin:
 "#;
 
 fn wall_clock_s() -> i64 {
-    crate::hammer::clock(libc::CLOCK_REALTIME) / SECOND_NS
+    crate::hammer::read_clock_ns(libc::CLOCK_REALTIME) / SECOND_NS
 }
 
-/// The clock offset of one of the script's processes, rounded to 20 s to tolerate a busy host.
-async fn ahead_s(python: &mut LineProcess, process: &str) -> i64 {
+/// The clock offset of one of the Python processes, rounded to 20 s to tolerate a busy host.
+async fn clock_offset_s(python: &mut LineProcess, process: &str) -> i64 {
     let response: i64 = python.request(process).await.parse().expect("seconds");
     let ahead_s = response - wall_clock_s();
     (ahead_s + 10).div_euclid(20) * 20
@@ -203,28 +203,36 @@ pub(crate) async fn forked_and_executed_children_are_skewed(env: &TestCluster) {
     };
     let mut python = LineProcess::new(n1, &spec).await;
     assert_eq!(python.request("execute").await, "executed");
-    assert_eq!(ahead_s(&mut python, "other").await, 0);
-    let skewed = assert_skews(n1, "python", FORWARD_NS).await;
+    assert_eq!(clock_offset_s(&mut python, "other").await, 0);
+    let skewed = skew_and_assert_offset(n1, "python", FORWARD_NS).await;
     assert_eq!(skewed.processes.len(), 2);
     for process in ["own", "forked", "other"] {
-        assert_eq!(ahead_s(&mut python, process).await, 1000, "{process}");
+        assert_eq!(
+            clock_offset_s(&mut python, process).await,
+            1000,
+            "{process}"
+        );
     }
     // A newly executed program starts unpatched, and is patched soon afterwards.
     assert_eq!(python.request("execute").await, "executed");
     with_timeout("the skew", async {
-        while ahead_s(&mut python, "other").await != 1000 {}
+        while clock_offset_s(&mut python, "other").await != 1000 {}
     })
     .await;
     let clocks = n1.clocks("python").await.expect("clock evidence");
     assert_offset(&clocks, FORWARD_NS);
     assert!(clocks.late >= 1, "{clocks:?}");
-    assert_skews(n1, "python", BACK_NS).await;
+    skew_and_assert_offset(n1, "python", BACK_NS).await;
     for process in ["own", "forked", "other"] {
-        assert_eq!(ahead_s(&mut python, process).await, -500, "{process}");
+        assert_eq!(
+            clock_offset_s(&mut python, process).await,
+            -500,
+            "{process}"
+        );
     }
     n1.unskew("python").await.expect("restored");
     for process in ["own", "forked", "other"] {
-        assert_eq!(ahead_s(&mut python, process).await, 0, "{process}");
+        assert_eq!(clock_offset_s(&mut python, process).await, 0, "{process}");
     }
 }
 
@@ -240,14 +248,14 @@ pub(crate) async fn restarted_service_is_skewed_again(env: &TestCluster) {
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert_offset(&clocks, FORWARD_NS);
     assert_eq!(clocks.late, 1);
-    let seen = counts_after_change(&mut hammer).await;
+    let seen = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!(seen.back, 0, "{seen:?}");
     assert!(seen.unskewed == 0 || seen.forward == 0, "{seen:?}");
     n1.unskew("hammer").await.expect("restored");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let seen = counts_after_change(&mut hammer).await;
+    let seen = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!(seen.forward + seen.back, 0, "the skew was not healed");
 }
 
@@ -255,13 +263,13 @@ pub(crate) async fn paused_service_is_skewed_and_stays_paused(env: &TestCluster)
     let n1 = env.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     n1.freeze("hammer").await.expect("frozen");
-    assert_skews(n1, "hammer", FORWARD_NS).await;
+    skew_and_assert_offset(n1, "hammer", FORWARD_NS).await;
     wait_until("the pause", || async {
         processes(n1, "hammer").await[0].state == 'T'
     })
     .await;
     n1.thaw("hammer").await.expect("thawed");
-    let seen = counts_after_change(&mut hammer).await;
+    let seen = read_counts_after_skew_change(&mut hammer).await;
     assert_eq!((seen.unskewed, seen.back), (0, 0), "{seen:?}");
 }
 
@@ -273,7 +281,7 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive(env: &TestCluster)
     };
     // A thread inside the prologue moves to the trampoline, and still returns the true time.
     let mut stopped = LineProcess::new(n1, &program(&["inside", "stopped"])).await;
-    assert_skews(n1, "inside", FORWARD_NS).await;
+    skew_and_assert_offset(n1, "inside", FORWARD_NS).await;
     n1.thaw("inside").await.expect("thawed");
     assert_eq!(response(&mut stopped).await, 0);
     n1.kill("inside", libc::SIGKILL).await.expect("killed");

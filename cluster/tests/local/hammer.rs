@@ -13,11 +13,11 @@ const SECOND_NS: i64 = 1_000_000_000;
 const NEAR_NS: i64 = 20 * SECOND_NS;
 const KINDS: usize = 4;
 
-/// The epoch in which readings are counted now.
+/// The number of the current counting interval.
 static EPOCH: AtomicUsize = AtomicUsize::new(0);
-/// The epoch that each thread is in.
+/// The counting interval that each thread has reached.
 static REACHED: [AtomicUsize; THREADS] = [const { AtomicUsize::new(0) }; THREADS];
-/// Readings by epoch (its last bit) and kind.
+/// The numbers of readings, by the parity of their interval and by `Kind`.
 static COUNTS: [[AtomicU64; KINDS]; 2] = [const { [const { AtomicU64::new(0) }; KINDS] }; 2];
 /// The initial offset of the wall clock from the monotonic clock.
 static APART_NS: AtomicI64 = AtomicI64::new(0);
@@ -37,7 +37,7 @@ enum Kind {
 /// `true forward back wrong signals`, and the first wrong reading.
 pub(crate) fn run() {
     APART_NS.store(
-        clock(libc::CLOCK_REALTIME) - clock(libc::CLOCK_MONOTONIC),
+        read_clock_ns(libc::CLOCK_REALTIME) - read_clock_ns(libc::CLOCK_MONOTONIC),
         Ordering::SeqCst,
     );
     start_signal_timer();
@@ -70,7 +70,7 @@ pub(crate) fn run() {
 /// Starts a timer that raises 1000 signals per second, whose handler also reads the clock.
 fn start_signal_timer() {
     extern "C" fn handler(_signal: libc::c_int) {
-        clock(libc::CLOCK_REALTIME);
+        read_clock_ns(libc::CLOCK_REALTIME);
         SIGNALS.fetch_add(1, Ordering::Relaxed);
     }
     let action = SigAction::new(
@@ -101,15 +101,15 @@ fn read_clocks_forever(thread: usize) {
     for round in 0.. {
         let epoch = EPOCH.load(Ordering::SeqCst);
         REACHED[thread].store(epoch, Ordering::SeqCst);
-        let monotonic = clock(libc::CLOCK_MONOTONIC);
+        let monotonic = read_clock_ns(libc::CLOCK_MONOTONIC);
         let (what, wall) = match round % 4 {
-            0 => ("clock_gettime", clock(libc::CLOCK_REALTIME)),
-            1 => ("coarse", clock(libc::CLOCK_REALTIME_COARSE)),
+            0 => ("clock_gettime", read_clock_ns(libc::CLOCK_REALTIME)),
+            1 => ("coarse", read_clock_ns(libc::CLOCK_REALTIME_COARSE)),
             2 => ("gettimeofday", gettimeofday_ns()),
             _ => ("time", time_ns()),
         };
         let offset = wall - monotonic - APART_NS.load(Ordering::Relaxed);
-        let mut kind = kind(offset);
+        let mut kind = classify_offset(offset);
         if monotonic < monotonic_before {
             kind = Kind::Wrong;
         }
@@ -122,7 +122,7 @@ fn read_clocks_forever(thread: usize) {
     }
 }
 
-fn kind(offset_ns: i64) -> Kind {
+fn classify_offset(offset_ns: i64) -> Kind {
     let near = |time_ns: i64| (offset_ns - time_ns * SECOND_NS).abs() < NEAR_NS;
     match () {
         () if near(0) => Kind::True,
@@ -132,7 +132,7 @@ fn kind(offset_ns: i64) -> Kind {
     }
 }
 
-pub(crate) fn clock(clock: libc::clockid_t) -> i64 {
+pub(crate) fn read_clock_ns(clock: libc::clockid_t) -> i64 {
     let mut now = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,

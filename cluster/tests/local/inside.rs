@@ -33,7 +33,7 @@ pub(crate) fn run(how: &str) {
     let ForkResult::Parent { child } = forked else {
         ptrace::traceme().expect("traced");
         raise(Signal::SIGSTOP).expect("stopped");
-        println!("{}", crate::hammer::clock(libc::CLOCK_REALTIME));
+        println!("{}", crate::hammer::read_clock_ns(libc::CLOCK_REALTIME));
         loop {
             pause();
         }

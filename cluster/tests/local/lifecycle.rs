@@ -17,7 +17,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::support::{TestCluster, next_event, program, shell, spec, start, tail, wait_until};
 
-/// How often the controller is killed.
+/// How many times the test kills the controller.
 const KILLS: u64 = 100;
 
 /// Whether a process belongs to the cluster with this marker. The cluster's directory appears in
@@ -80,9 +80,9 @@ fn live_processes() -> BTreeSet<(String, String)> {
         .collect()
 }
 
-/// Finds the resources that a cluster has leaked. `cluster_namespaces` were observed while
-/// `processes_then` were alive; later processes are ignored, because the kernel reuses namespace
-/// ids. `before` are the interfaces that existed before the cluster.
+/// Lists the processes, namespaces, interfaces and mounts that a cluster has leaked. Only
+/// `processes_then` are searched for `cluster_namespaces`, because the kernel reuses namespace ids.
+/// `before` are the interfaces that existed before the cluster.
 fn find_leaks(
     marker: &str,
     cluster_namespaces: &BTreeSet<String>,
@@ -110,11 +110,11 @@ fn interfaces() -> BTreeSet<String> {
         .collect()
 }
 
-fn marker(dir: &Path) -> String {
+fn cluster_marker(dir: &Path) -> String {
     dir.file_name().expect("a name").display().to_string()
 }
 
-fn foreign_namespaces(pids: &[String]) -> BTreeSet<String> {
+fn namespaces_other_than_own(pids: &[String]) -> BTreeSet<String> {
     let own = namespaces("self");
     pids.iter()
         .flat_map(|pid| namespaces(pid))
@@ -145,22 +145,22 @@ pub(crate) async fn nodes_have_separate_namespaces(env: &TestCluster) {
         "loopback and eth0, hosts, no IPv6 traffic"
     );
 
-    let cluster_processes = cluster_processes(&marker(env.dir.path()));
+    let cluster_processes = cluster_processes(&cluster_marker(env.dir.path()));
     let net = |pid: &String| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let nets: BTreeSet<Option<PathBuf>> = cluster_processes.iter().map(net).collect();
     assert!(nets.len() >= 3, "the sandbox and two nodes: {nets:?}");
 }
 
-pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
+pub(crate) async fn no_resources_leak_after_destroy_or_drop() {
     for dropped in [false, true] {
         let before = interfaces();
         let env = TestCluster::new(3).await;
-        let marker = marker(env.dir.path());
+        let marker = cluster_marker(env.dir.path());
         start(env.node("n1"), "forever", "sleep 1000").await;
         start(env.node("n2"), "ice", "sleep 1000").await;
         env.node("n2").freeze("ice").await.expect("frozen");
         let pids = cluster_processes(&marker);
-        let cluster_namespaces = foreign_namespaces(&pids);
+        let cluster_namespaces = namespaces_other_than_own(&pids);
         // Two sandbox processes, three agents, two shims with a shell or more below each.
         assert!(pids.len() >= 9, "{pids:?}");
         assert!(
@@ -185,11 +185,11 @@ pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
 }
 
 /// Signals the processes of a cluster whose command line starts with `args`.
-pub(crate) fn signal_all(env: &TestCluster, args: &[u8], signal: Signal) {
+pub(crate) fn signal_matching_processes(env: &TestCluster, args: &[u8], signal: Signal) {
     let matches_args = |pid: &String| {
         fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|all| all.starts_with(args))
     };
-    let mut pids = cluster_processes(&marker(env.dir.path()));
+    let mut pids = cluster_processes(&cluster_marker(env.dir.path()));
     pids.retain(matches_args);
     assert!(!pids.is_empty(), "no such process");
     for pid in pids {
@@ -200,7 +200,7 @@ pub(crate) fn signal_all(env: &TestCluster, args: &[u8], signal: Signal) {
 pub(crate) async fn an_agent_that_dies_is_reported(env: &TestCluster) {
     let mut events = env.cluster.events();
     // Nothing inside the node can kill its pid 1, so it is done from outside.
-    signal_all(env, b"schism\0agent\0n2\0", Signal::SIGKILL);
+    signal_matching_processes(env, b"schism\0agent\0n2\0", Signal::SIGKILL);
     let event = next_event(&mut events).await;
     assert_eq!(event.node, "n2");
     assert!(
@@ -293,27 +293,27 @@ fn start_controller(dir: &Path) -> std::process::Child {
         .expect("a controller")
 }
 
-async fn time_until_up() -> Duration {
+async fn measure_cluster_startup() -> Duration {
     let dir = tempfile::tempdir().expect("a directory");
     let began_ns = monotonic_ns();
     let mut controller = start_controller(dir.path());
-    wait_until("the cluster", || async { is_up(dir.path()) }).await;
+    wait_until("the cluster", || async { is_cluster_up(dir.path()) }).await;
     let took = Duration::from_nanos(monotonic_ns() - began_ns);
     controller.kill().expect("killed");
     controller.wait().expect("the exit");
     took
 }
 
-fn is_up(dir: &Path) -> bool {
+fn is_cluster_up(dir: &Path) -> bool {
     fs::read_to_string(dir.join("controller.out")).is_ok_and(|output| output.contains(UP))
 }
 
-pub(crate) async fn interrupts_do_not_reach_the_sandbox() {
+pub(crate) async fn sandbox_is_outside_the_controllers_process_group() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut controller = start_controller(dir.path());
-    wait_until("the cluster", || async { is_up(dir.path()) }).await;
+    wait_until("the cluster", || async { is_cluster_up(dir.path()) }).await;
     let group = Pid::from_raw(controller.id() as i32);
-    let mut inside = cluster_processes(&marker(dir.path()));
+    let mut inside = cluster_processes(&cluster_marker(dir.path()));
     inside.retain(|pid| *pid != controller.id().to_string());
     assert!(inside.len() >= 5, "{inside:?}");
     for pid in &inside {
@@ -324,22 +324,22 @@ pub(crate) async fn interrupts_do_not_reach_the_sandbox() {
     killpg(group, Signal::SIGKILL).expect("killed");
     controller.wait().expect("the exit");
     wait_until("the exit", || async {
-        cluster_processes(&marker(dir.path())).is_empty()
+        cluster_processes(&cluster_marker(dir.path())).is_empty()
     })
     .await;
 }
 
-pub(crate) async fn nothing_is_left_after_sigkill() {
+pub(crate) async fn no_resources_leak_after_controller_sigkill() {
     let mut random = ChaCha8Rng::seed_from_u64(20);
     reap_orphans();
     let before = interfaces();
     // Warm up: the first start also reads the executable from disk.
-    time_until_up().await;
-    let until_up = time_until_up().await;
+    measure_cluster_startup().await;
+    let until_up = measure_cluster_startup().await;
     let (mut up, mut early, mut slowest) = (0, 0, Duration::ZERO);
     for number in 0..KILLS {
         let dir = tempfile::tempdir().expect("a directory");
-        let marker = marker(dir.path());
+        let marker = cluster_marker(dir.path());
         let mut controller = start_controller(dir.path());
         // Squared, so that more kills hit the early stages of startup.
         let fraction: f64 = random.random();
@@ -348,7 +348,7 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
         // The scan is as slow as creating a cluster, so it precedes only every other kill.
         let scans = number % 2 == 0;
         let cluster_namespaces = if scans {
-            foreign_namespaces(&cluster_processes(&marker))
+            namespaces_other_than_own(&cluster_processes(&marker))
         } else {
             Default::default()
         };
@@ -363,7 +363,7 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
         .await;
         let took = Duration::from_nanos(monotonic_ns() - killed_ns);
         slowest = slowest.max(took);
-        up += u32::from(is_up(dir.path()));
+        up += u32::from(is_cluster_up(dir.path()));
         early += u32::from(scans && cluster_namespaces.is_empty());
     }
     println!(

@@ -9,7 +9,7 @@ use crate::support::{TestCluster, program, read_to_end, wait_for_exit, wait_unti
 
 /// Sends probes over a link and returns how many arrived. It waits until the switch has processed
 /// all of them and the agent has counted those that passed.
-async fn probe(env: &TestCluster, from: &str, to: &str, count: u64) -> u64 {
+async fn count_delivered_probes(env: &TestCluster, from: &str, to: &str, count: u64) -> u64 {
     let (from, to) = (env.node(from), env.node(to));
     let counters = || async { *env.counters().await.at(from.index(), to.index()) };
     let before = counters().await;
@@ -45,7 +45,7 @@ impl TestCluster {
         network.apply(&matrix).await.expect("applied")
     }
 
-    /// Waits until the switch has read the frames that were sent, and delays them.
+    /// Waits until the switch is delaying `count` frames from n1 to n2.
     async fn wait_until_delayed(&self, count: u64) {
         wait_until("the frames", || async {
             self.counters().await.at(0, 1).held == count
@@ -54,12 +54,12 @@ impl TestCluster {
     }
 
     /// Asserts how many of ten probes arrive over each link of three nodes.
-    async fn assert_arrivals(&self, expected: [[u64; 3]; 3]) {
+    async fn assert_probe_arrivals(&self, expected: [[u64; 3]; 3]) {
         let names = ["n1", "n2", "n3"];
         let mut arrived = [[0; 3]; 3];
         for (at, from) in names.iter().enumerate() {
             for (to_at, to) in names.iter().enumerate().filter(|(to_at, _)| *to_at != at) {
-                arrived[at][to_at] = probe(self, from, to, 10).await;
+                arrived[at][to_at] = count_delivered_probes(self, from, to, 10).await;
             }
         }
         assert_eq!(arrived, expected);
@@ -67,17 +67,17 @@ impl TestCluster {
 }
 
 pub(crate) async fn partitions_affect_only_their_direction(env: &TestCluster) {
-    env.assert_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
+    env.assert_probe_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
         .await;
     let first = env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
-    env.assert_arrivals([[0, 0, 10], [10, 0, 10], [10, 10, 0]])
+    env.assert_probe_arrivals([[0, 0, 10], [10, 0, 10], [10, 10, 0]])
         .await;
     let cut = LinkPolicy::CUT;
     let second = env.apply(&[("n1", "n3", cut), ("n3", "n1", cut)]).await;
-    env.assert_arrivals([[0, 10, 0], [10, 0, 10], [0, 10, 0]])
+    env.assert_probe_arrivals([[0, 10, 0], [10, 0, 10], [0, 10, 0]])
         .await;
     let healed = env.apply(&[]).await;
-    env.assert_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
+    env.assert_probe_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
         .await;
     let generations = [first, second, healed].map(|applied| applied.generation);
     assert_eq!(generations, [1, 2, 3]);
@@ -103,7 +103,7 @@ async fn read_line(pipe: &mut Pipe) -> String {
 }
 
 /// Spawns a test program and waits until it prints `ready`.
-async fn spawn_ready(env: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
+async fn spawn_and_await_ready(env: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
     let mut pipe = env.node(node).spawn(&program(argv)).await.expect("spawned");
     assert_eq!(read_line(&mut pipe).await, "ready");
     pipe
@@ -116,12 +116,12 @@ async fn finish_and_read_count(pipe: Pipe) -> u64 {
     output.trim().parse().expect("a number")
 }
 
-pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link(env: &TestCluster) {
+pub(crate) async fn multicast_and_broadcast_obey_per_link_policies(env: &TestCluster) {
     env.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
-    let reached = spawn_ready(env, "n2", &["count"]).await;
-    let cut_off = spawn_ready(env, "n3", &["count"]).await;
+    let reached = spawn_and_await_ready(env, "n2", &["count"]).await;
+    let cut_off = spawn_and_await_ready(env, "n3", &["count"]).await;
     // Every host is a member of this group.
-    let sender = spawn_ready(env, "n1", &["blast", "224.0.0.1"]).await;
+    let sender = spawn_and_await_ready(env, "n1", &["blast", "224.0.0.1"]).await;
     let network = env.cluster.network();
     wait_until("multicast on both links", || async {
         let traffic = network.traffic().await.expect("counts").expect("a switch");
@@ -142,7 +142,7 @@ pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link(env: &TestC
     .await;
 }
 
-pub(crate) async fn matrices_are_swapped_atomically(env: &TestCluster) {
+pub(crate) async fn link_matrix_is_replaced_atomically(env: &TestCluster) {
     let [n2, n3] = ["n2", "n3"].map(|name| env.node(name).addr().to_string());
     let cut = LinkPolicy::CUT;
     // Both matrices partition n1 > n3; the other listed links change with every swap.
@@ -154,9 +154,9 @@ pub(crate) async fn matrices_are_swapped_atomically(env: &TestCluster) {
     ];
     let partial = [("n1", "n3", cut), ("n2", "n1", cut)];
     env.apply(&isolated).await;
-    let leaked = spawn_ready(env, "n3", &["count"]).await;
-    let passed = spawn_ready(env, "n2", &["count"]).await;
-    let into_cut = spawn_ready(env, "n1", &["blast", &n3]).await;
+    let leaked = spawn_and_await_ready(env, "n3", &["count"]).await;
+    let passed = spawn_and_await_ready(env, "n2", &["count"]).await;
+    let into_cut = spawn_and_await_ready(env, "n1", &["blast", &n3]).await;
     let mut other = program(&["blast", &n2]);
     other.name = "other".to_owned();
     let mut into_flapping = env.node("n1").spawn(&other).await.expect("spawned");
@@ -194,8 +194,8 @@ async fn measure_round_trips(env: &TestCluster, count: u64, gap_ms: u64) -> Vec<
 }
 
 pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order(env: &TestCluster) {
-    let _echo = spawn_ready(env, "n2", &["echo"]).await;
-    let delay = delayed(Duration::from_millis(30));
+    let _echo = spawn_and_await_ready(env, "n2", &["echo"]).await;
+    let delay = delay_policy(Duration::from_millis(30));
     env.apply(&[("n1", "n2", delay), ("n2", "n1", delay)]).await;
     let round_trips = measure_round_trips(env, 30, 20).await;
     assert_eq!(round_trips.len(), 30);
@@ -236,7 +236,7 @@ pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
         env.apply(&[("n1", "n2", loss)]).await;
         let mut arrived = 0;
         for _ in 0..50 {
-            arrived += probe(&env, "n1", "n2", 100).await;
+            arrived += count_delivered_probes(&env, "n1", "n2", 100).await;
         }
         lost.push(5000 - arrived);
         env.destroy().await;
@@ -248,7 +248,7 @@ pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
 
 pub(crate) async fn partition_drops_frames_in_flight(env: &TestCluster) {
     let delay = Duration::from_secs(1);
-    let slow = delayed(delay);
+    let slow = delay_policy(delay);
     env.apply(&[("n1", "n2", slow)]).await;
     let (n1, n2) = (env.node("n1"), env.node("n2"));
     let sent_ns = monotonic_ns();
@@ -268,7 +268,7 @@ pub(crate) async fn partition_drops_frames_in_flight(env: &TestCluster) {
 }
 
 pub(crate) async fn healing_a_delay_releases_frames_in_flight(env: &TestCluster) {
-    let slow = delayed(Duration::from_secs(600));
+    let slow = delay_policy(Duration::from_secs(600));
     env.apply(&[("n1", "n2", slow)]).await;
     let (n1, n2) = (env.node("n1"), env.node("n2"));
     n1.send_probe(n2.addr(), 2, 1).await.expect("sent");
@@ -281,7 +281,7 @@ pub(crate) async fn healing_a_delay_releases_frames_in_flight(env: &TestCluster)
 }
 
 async fn assert_tcp_transfer(env: &TestCluster, bytes: usize) {
-    let mut receiver = spawn_ready(env, "n2", &["receive"]).await;
+    let mut receiver = spawn_and_await_ready(env, "n2", &["receive"]).await;
     let to = env.node("n2").addr().to_string();
     let spec = program(&["send", &to, &bytes.to_string()]);
     let mut sender = env.node("n1").spawn(&spec).await.expect("spawned");
@@ -320,7 +320,7 @@ pub(crate) async fn tcp_arrives_intact(env: &TestCluster) {
     }
 }
 
-pub(crate) async fn matrices_of_other_clusters_are_refused(env: &TestCluster) {
+pub(crate) async fn link_matrix_of_another_cluster_is_rejected(env: &TestCluster) {
     let other = cluster::LinkMatrix::clear(&["n1".to_owned(), "n9".to_owned()]);
     let refused = env.cluster.network().apply(&other).await;
     assert!(
@@ -329,7 +329,7 @@ pub(crate) async fn matrices_of_other_clusters_are_refused(env: &TestCluster) {
     );
 }
 
-pub(crate) async fn measurements_are_plausible() {
+pub(crate) async fn benchmark_results_are_plausible() {
     let dir = tempfile::tempdir().expect("a directory");
     let effort = cluster::bench::Effort {
         sizes: vec![2],
@@ -361,7 +361,7 @@ pub(crate) async fn measurements_are_plausible() {
     assert!(report.to_string().lines().count() > 10);
 }
 
-fn delayed(delay: Duration) -> LinkPolicy {
+fn delay_policy(delay: Duration) -> LinkPolicy {
     LinkPolicy {
         delay,
         ..LinkPolicy::CLEAR

@@ -22,15 +22,15 @@ pub(crate) fn dispatch() -> bool {
         ["controller", dir] => crate::support::run(crate::lifecycle::run_controller(dir)),
         ["accept"] => accept_connections(),
         ["blast", to] => flood_datagrams(to),
-        ["count"] => count(),
-        ["echo"] => echo(),
+        ["count"] => count_datagrams(),
+        ["echo"] => echo_datagrams(),
         ["ping", to, count, gap_ms] => ping(to, number(count), number(gap_ms)),
-        ["send", to, bytes] => send(to, number(bytes) as usize),
-        ["receive"] => receive(),
+        ["send", to, bytes] => send_random_bytes(to, number(bytes) as usize),
+        ["receive"] => receive_and_digest(),
         ["hammer"] => crate::hammer::run(),
         ["inside", how] => crate::inside::run(how),
         ["tamper"] => crate::hammer::tamper_with_vdso(),
-        ["lines", count] => lines(number(count)),
+        ["lines", count] => exchange_lines(number(count)),
         _ => return false,
     }
     true
@@ -70,7 +70,7 @@ fn flood_datagrams(to: &str) {
 }
 
 /// Counts datagrams until its input ends, then prints their number.
-fn count() {
+fn count_datagrams() {
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).expect("a socket");
     let received = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&received);
@@ -87,7 +87,7 @@ fn count() {
     println!("{}", received.load(Ordering::SeqCst));
 }
 
-fn echo() {
+fn echo_datagrams() {
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).expect("a socket");
     println!("ready");
     let mut datagram = [0; 2048];
@@ -124,7 +124,7 @@ fn ping(to: &str, count: u64, gap_ms: u64) {
 }
 
 /// Sends pseudo-random bytes over TCP and prints their digest.
-fn send(to: &str, bytes: usize) {
+fn send_random_bytes(to: &str, bytes: usize) {
     let mut socket = TcpStream::connect((to, PORT)).expect("connected");
     let (mut digest, mut state) = (Sha256::new(), 1_u64);
     let mut piece = vec![0; 64 << 10];
@@ -145,7 +145,7 @@ fn send(to: &str, bytes: usize) {
 }
 
 /// Reads one TCP connection to its end, and prints the length and digest of the data.
-fn receive() {
+fn receive_and_digest() {
     let listener = TcpListener::bind(("0.0.0.0", PORT)).expect("a port");
     println!("ready");
     let (mut socket, _) = listener.accept().expect("a connection");
@@ -159,7 +159,7 @@ fn receive() {
 }
 
 /// Prints `count` short lines, then reads as many and prints the number read.
-fn lines(count: u64) {
+fn exchange_lines(count: u64) {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     for number in 0..count {
         writeln!(out, "{{\"x\":\"ok\",\"id\":{number}}}").expect("written");

@@ -12,10 +12,10 @@ use crate::support::{
     wait_for_exit, wait_for_log, wait_until, with_timeout,
 };
 
-/// A service that grows a file as fast as it can, and a child that does the same to another.
+/// A script whose parent and child processes each append to a file in a busy loop.
 const BUSY: &str = "(while :; do echo x >> child; done) & while :; do echo x >> parent; done";
 
-pub(crate) async fn start_freeze_thaw_kill(env: &TestCluster) {
+pub(crate) async fn service_can_be_paused_resumed_and_killed(env: &TestCluster) {
     let n1 = env.node("n1");
     let pid = start(n1, "busy", BUSY).await;
     let len = |file| std::fs::metadata(n1.dir().join(file)).map_or(0, |meta| meta.len());
@@ -86,7 +86,7 @@ pub(crate) async fn exits_and_logs_are_reported(env: &TestCluster) {
     assert_eq!(tail(n1, "seven.log", 10).await.lines().count(), 5);
 }
 
-pub(crate) async fn orphans_belong_to_their_service(env: &TestCluster) {
+pub(crate) async fn orphaned_processes_belong_to_their_service(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut events = env.cluster.events();
     // The grandchild leaves its session, its environment and its parents behind.
@@ -121,7 +121,7 @@ pub(crate) async fn stop_sends_sigterm_first(env: &TestCluster) {
     assert!(tail(n1, "polite.log", 1).await.contains("bye"));
 }
 
-pub(crate) async fn refusals_have_kinds(env: &TestCluster) {
+pub(crate) async fn failed_requests_report_their_error_kind(env: &TestCluster) {
     let n1 = env.node("n1");
     let missing = ServiceSpec {
         argv: vec!["/no/such/program".to_owned()],
@@ -185,7 +185,7 @@ pub(crate) async fn connect_reports_refusal_success_and_timeout(env: &TestCluste
     assert_refused(n1.connect(port, timeout).await, RefusalKind::Timeout);
 }
 
-pub(crate) async fn streams_are_intact(env: &TestCluster) {
+pub(crate) async fn stdio_streams_arrive_intact(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut cat = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
     let total = 64 << 20;

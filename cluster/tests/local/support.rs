@@ -133,7 +133,7 @@ pub(crate) fn shell(name: &str, command: &str) -> ServiceSpec {
     }
 }
 
-/// A service that runs the test program `argv[0]`, and has that name.
+/// A service that runs the helper program `argv[0]` from `programs.rs`, and is named after it.
 pub(crate) fn program(argv: &[&str]) -> ServiceSpec {
     let exe = std::env::current_exe().expect("this program");
     let mut spec = shell(argv[0], "");

@@ -6,47 +6,47 @@ use cluster::clock::monotonic_ns;
 use cluster::{Gap, Node};
 use nix::sys::signal::Signal;
 
-use crate::lifecycle::signal_all;
+use crate::lifecycle::signal_matching_processes;
 use crate::support::{TestCluster, start, wait_until};
 
 const STOPPED: Duration = Duration::from_secs(1);
 
-/// The longest gap that ended after this time.
-async fn longest_gap(node: &Node, after_ns: u64) -> Option<Gap> {
+/// The longest stall that ended after `after_ns`.
+async fn longest_stall(node: &Node, after_ns: u64) -> Option<Gap> {
     let vitals = node.vitals(after_ns).await.expect("vitals");
     let length_ns = |gap: &Gap| gap.until_ns - gap.from_ns;
     vitals.gaps.into_iter().max_by_key(length_ns)
 }
 
-fn covers(gap: Gap, from_ns: u64, until_ns: u64) -> bool {
+fn gap_covers(gap: Gap, from_ns: u64, until_ns: u64) -> bool {
     gap.from_ns <= from_ns && gap.until_ns >= until_ns
 }
 
 /// Stops the matching processes of a cluster for a second, and returns the start and end times.
 async fn pause_processes(env: &TestCluster, command: &[u8]) -> (u64, u64) {
-    signal_all(env, command, Signal::SIGSTOP);
+    signal_matching_processes(env, command, Signal::SIGSTOP);
     let stopped_ns = monotonic_ns();
     tokio::time::sleep(STOPPED).await;
     let continued_ns = monotonic_ns();
-    signal_all(env, command, Signal::SIGCONT);
+    signal_matching_processes(env, command, Signal::SIGCONT);
     (stopped_ns, continued_ns)
 }
 
-pub(crate) async fn only_stopped_agents_report_a_gap(env: &TestCluster) {
+pub(crate) async fn only_paused_agents_report_a_stall(env: &TestCluster) {
     let (n1, n2) = (env.node("n1"), env.node("n2"));
     let (stopped_ns, continued_ns) = pause_processes(env, b"schism\0agent\0n1\0").await;
-    let gap = longest_gap(n1, stopped_ns).await.expect("a gap");
-    assert!(covers(gap, stopped_ns, continued_ns), "{gap:?}");
+    let gap = longest_stall(n1, stopped_ns).await.expect("a gap");
+    assert!(gap_covers(gap, stopped_ns, continued_ns), "{gap:?}");
     assert!(gap.suspended_ns < 1_000_000, "a host suspension: {gap:?}");
-    let other = longest_gap(n2, stopped_ns).await;
-    let is_covered = other.is_some_and(|gap| covers(gap, stopped_ns, continued_ns));
+    let other = longest_stall(n2, stopped_ns).await;
+    let is_covered = other.is_some_and(|gap| gap_covers(gap, stopped_ns, continued_ns));
     assert!(!is_covered, "n2 was not stopped: {other:?}");
 
     // Earlier gaps are not reported again.
     let (stopped_ns, continued_ns) = pause_processes(env, b"schism\0").await;
     for node in [n1, n2] {
-        let gap = longest_gap(node, stopped_ns).await.expect("a gap");
-        assert!(covers(gap, stopped_ns, continued_ns), "{gap:?}");
+        let gap = longest_stall(node, stopped_ns).await.expect("a gap");
+        assert!(gap_covers(gap, stopped_ns, continued_ns), "{gap:?}");
     }
 }
 

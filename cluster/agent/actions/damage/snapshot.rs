@@ -25,7 +25,7 @@ pub(super) struct Extent {
 enum Content {
     Directory,
     File(Vec<Extent>),
-    /// Another name of an earlier entry.
+    /// A hard link to an earlier entry.
     HardLink(PathBuf),
     Symlink(PathBuf),
     /// A socket, pipe or device.
@@ -39,7 +39,7 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Copies `dir`, which nothing may be changing, to the file system of `scratch`.
+    /// Snapshots `dir` into a temporary file in `scratch`. `dir` must not change meanwhile.
     pub(super) fn take(dir: &Path, scratch: &Path) -> io::Result<Snapshot> {
         let mut snapshot = Snapshot {
             entries: BTreeMap::new(),
@@ -97,13 +97,13 @@ impl Snapshot {
         }
     }
 
-    fn read(&self, extent: &Extent) -> io::Result<Vec<u8>> {
+    fn read_extent(&self, extent: &Extent) -> io::Result<Vec<u8>> {
         let mut data = vec![0; extent.len as usize];
         self.store.read_exact_at(&mut data, extent.stored_at)?;
         Ok(data)
     }
 
-    /// The regular files that hold data and have a selected name, each once.
+    /// The regular files that hold data and whose path satisfies `selected`. Hard links count once.
     pub(super) fn files(&self, selected: impl Fn(&Path) -> bool) -> BTreeMap<&Path, &[Extent]> {
         let entries = self.entries.iter().filter(|(name, _)| selected(name));
         let files = entries.filter_map(|(name, (_, content))| {
@@ -119,7 +119,7 @@ impl Snapshot {
         files.collect()
     }
 
-    /// Replaces everything in `dir` with the copy.
+    /// Replaces the content of `dir` with the snapshot.
     pub(super) fn restore(&self, dir: &Path) -> io::Result<()> {
         clear(dir)?;
         fs::create_dir_all(dir)?;
@@ -137,7 +137,7 @@ impl Snapshot {
                     let file = File::create_new(&path)?;
                     file.set_len(metadata.len())?;
                     for extent in extents {
-                        file.write_all_at(&self.read(extent)?, extent.offset)?;
+                        file.write_all_at(&self.read_extent(extent)?, extent.offset)?;
                     }
                     file.set_modified(metadata.modified()?)?;
                 }
@@ -154,8 +154,8 @@ impl Snapshot {
         Ok(())
     }
 
-    /// The paths that only one of the copies has, or whose content differs.
-    pub(super) fn differences(&self, other: &Snapshot) -> io::Result<BTreeSet<PathBuf>> {
+    /// The paths that exist in only one of the snapshots, or whose content differs.
+    pub(super) fn differing_paths(&self, other: &Snapshot) -> io::Result<BTreeSet<PathBuf>> {
         let added = other
             .entries
             .keys()
@@ -166,7 +166,9 @@ impl Snapshot {
                 (Content::File(ours), Some((file, Content::File(theirs)))) => {
                     let mut same = metadata.len() == file.len() && ours.len() == theirs.len();
                     for (a, b) in ours.iter().zip(theirs) {
-                        same = same && a.offset == b.offset && self.read(a)? == other.read(b)?;
+                        same = same
+                            && a.offset == b.offset
+                            && self.read_extent(a)? == other.read_extent(b)?;
                     }
                     same
                 }

@@ -27,11 +27,11 @@ fn damaged_directory(damage: &Damage) -> (tempfile::TempDir, DataDir, Snapshots)
     fs::hard_link(&wal, data.dir.join("alias")).unwrap();
     file.write_all_at(b"old", 0).unwrap();
     let mut copies = Snapshots {
-        earlier: data.copy().ok(),
+        earlier: data.take_snapshot().ok(),
         undamaged: None,
     };
     file.write_all_at(b"new", 0).unwrap();
-    data.damage(damage, &mut copies, Seed::new(1).stream())
+    data.apply_damage(damage, &mut copies, Seed::new(1).stream())
         .unwrap();
     (node, data, copies)
 }
@@ -41,7 +41,7 @@ fn zero_padded(data: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn damage_stays_in_the_directory_and_is_not_verified_once_undone() {
+fn damage_is_confined_to_data_dir_and_fails_verification_after_restore() {
     let corrupt = |files, change| Damage::corrupt(files, change).unwrap();
     for (damage, expected) in [
         (Damage::Wipe, None),
@@ -75,7 +75,7 @@ fn damage_stays_in_the_directory_and_is_not_verified_once_undone() {
 }
 
 #[test]
-fn patterns_that_cannot_match_are_refused() {
+fn invalid_glob_patterns_are_rejected() {
     for files in ["", "/var/*", "../*", "[a"] {
         Damage::corrupt(files, Corruption::Flip(1)).unwrap_err();
     }

@@ -1,4 +1,4 @@
-//! Answers the kernel's FUSE requests from the underlying directory, subject to the rules.
+//! Serves the kernel's FUSE requests from the underlying directory, subject to the fault rules.
 //!
 //! The kernel handles permissions and file locks itself, and turns `msync` and `O_SYNC` or `O_DSYNC`
 //! writes into writes followed by `fsync`. It drops a file's cached pages at every `open` and never
@@ -28,7 +28,7 @@ use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
 use super::inodes::Inodes;
 use super::probe;
 use super::rules::{Call, Caller};
-use super::state::{Command, State, Submitted};
+use super::state::{CallOutcome, Command, State};
 use crate::lock::lock;
 
 pub(super) struct Passthrough {
@@ -48,17 +48,17 @@ impl Passthrough {
         caller: Caller,
         call: Call,
         complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
-    ) -> Submitted {
+    ) -> CallOutcome {
         let submitted = lock(&self.state).submit(thread, caller, call, complete);
-        if submitted == Submitted::Delayed {
+        if submitted == CallOutcome::Delayed {
             // The receiver lasts as long as the agent.
             let _ = self.wake.send(Box::new(|_| {}));
         }
         submitted
     }
 
-    /// Counts a handle that was opened or closed.
-    fn count_handle(&self, ino: INodeNo, flags: i32, change: i64) {
+    /// Updates an inode's count of read-write handles when one is opened or closed.
+    fn update_handle_count(&self, ino: INodeNo, flags: i32, change: i64) {
         if flags & libc::O_ACCMODE == libc::O_RDWR
             && let Ok(inode) = lock(&self.state).inodes.get(ino)
         {
@@ -75,8 +75,8 @@ impl Passthrough {
         create: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<FileAttr> {
         let State { inodes, rules, .. } = &mut *lock(&self.state);
-        rules.admit(Caller::of_thread(request.pid()), Call::Allocate)?;
-        let path = inodes.child(parent, name)?;
+        rules.inject_error(Caller::of_thread(request.pid()), Call::Allocate)?;
+        let path = inodes.child_path(parent, name)?;
         create(&path)?;
         if (request.uid(), request.gid()) != (geteuid().as_raw(), getegid().as_raw()) {
             let inherits_group = u32::from(inodes.attributes(parent)?.perm) & libc::S_ISGID != 0;
@@ -90,8 +90,9 @@ impl Passthrough {
     }
 }
 
-/// How long the kernel may cache attributes. Only regular files change without its knowledge.
-fn ttl(attributes: &FileAttr) -> Duration {
+/// How long the kernel may cache attributes. A power loss changes regular files behind its back, so
+/// theirs are never cached.
+fn attribute_ttl(attributes: &FileAttr) -> Duration {
     match attributes.kind {
         FileType::RegularFile => Duration::ZERO,
         _ => Duration::from_secs(60),
@@ -100,14 +101,14 @@ fn ttl(attributes: &FileAttr) -> Duration {
 
 fn reply_entry(reply: ReplyEntry, result: io::Result<FileAttr>) {
     match result {
-        Ok(found) => reply.entry(&ttl(&found), &found, Generation(0)),
+        Ok(found) => reply.entry(&attribute_ttl(&found), &found, Generation(0)),
         Err(error) => reply.error(error.into()),
     }
 }
 
 fn reply_attributes(reply: ReplyAttr, result: io::Result<FileAttr>) {
     match result {
-        Ok(found) => reply.attr(&ttl(&found), &found),
+        Ok(found) => reply.attr(&attribute_ttl(&found), &found),
         Err(error) => reply.error(error.into()),
     }
 }
@@ -245,7 +246,10 @@ impl Filesystem for Passthrough {
         open_flags: i32,
         reply: ReplyCreate,
     ) {
-        let caller = match (Caller::of_thread(request.pid()), probe::fault_of(name)) {
+        let caller = match (
+            Caller::of_thread(request.pid()),
+            probe::parse_fault_number(name),
+        ) {
             (Caller::Agent, Some(fault)) => Caller::Probe(fault),
             (caller, _) => caller,
         };
@@ -254,20 +258,20 @@ impl Filesystem for Passthrough {
         let (handle, flags) = (caller.handle(), FopenFlags::empty());
         match self.create_entry(request, parent, name, |path| options.open(path).map(drop)) {
             Ok(file) => {
-                self.count_handle(file.ino, open_flags, 1);
-                reply.created(&ttl(&file), &file, Generation(0), handle, flags);
+                self.update_handle_count(file.ino, open_flags, 1);
+                reply.created(&attribute_ttl(&file), &file, Generation(0), handle, flags);
             }
             Err(error) => reply.error(error.into()),
         }
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.with_inodes(|inodes| fs::remove_file(inodes.child(parent, name)?));
+        let removed = self.with_inodes(|inodes| fs::remove_file(inodes.child_path(parent, name)?));
         reply_empty(reply, removed);
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.with_inodes(|inodes| fs::remove_dir(inodes.child(parent, name)?));
+        let removed = self.with_inodes(|inodes| fs::remove_dir(inodes.child_path(parent, name)?));
         reply_empty(reply, removed);
     }
 
@@ -282,7 +286,7 @@ impl Filesystem for Passthrough {
         reply: ReplyEmpty,
     ) {
         let renamed = self.with_inodes(|inodes| {
-            let from = inodes.child(parent, name)?;
+            let from = inodes.child_path(parent, name)?;
             let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
             inodes.rename(&from, (new_parent, new_name), flags)
         });
@@ -291,7 +295,7 @@ impl Filesystem for Passthrough {
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let linked = self.with_inodes(|inodes| {
-            let (from, to) = (inodes.get(ino)?.path(), inodes.child(parent, name)?);
+            let (from, to) = (inodes.get(ino)?.path(), inodes.child_path(parent, name)?);
             linkat(AT_FDCWD, &from, AT_FDCWD, &to, AtFlags::AT_SYMLINK_FOLLOW)?;
             inodes.lookup(parent, name)
         });
@@ -299,7 +303,7 @@ impl Filesystem for Passthrough {
     }
 
     fn open(&self, request: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        self.count_handle(ino, flags.0, 1);
+        self.update_handle_count(ino, flags.0, 1);
         let caller = Caller::of_thread(request.pid());
         reply.opened(caller.handle(), FopenFlags::empty());
     }
@@ -314,7 +318,7 @@ impl Filesystem for Passthrough {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        self.count_handle(ino, flags.0, -1);
+        self.update_handle_count(ino, flags.0, -1);
         reply.ok();
     }
 
@@ -353,7 +357,7 @@ impl Filesystem for Passthrough {
         let (caller, data) = (Caller::of_handle(handle), data.to_vec());
         lock(&self.state).used |= caller == Caller::Service;
         let end = offset + data.len() as u64;
-        let call = match self.with_inodes(|inodes| Ok(inodes.get(ino)?.write_kind(end))) {
+        let call = match self.with_inodes(|inodes| Ok(inodes.get(ino)?.classify_write(end))) {
             Ok(call) => call,
             Err(error) => return reply.error(error.into()),
         };
@@ -372,7 +376,7 @@ impl Filesystem for Passthrough {
                 } else if is_writeback {
                     inode.sync(Some(&(offset..end)))?;
                 } else if let Some(thread) = synchronous {
-                    inode.expect_sync(thread, offset..end);
+                    inode.record_synchronous_write(thread, offset..end);
                 }
                 Ok(())
             });
@@ -393,11 +397,12 @@ impl Filesystem for Passthrough {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let call = match self.with_inodes(|inodes| Ok(inodes.get(ino)?.write_kind(offset + len))) {
-            Ok(_) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => Call::Overwrite,
-            Ok(call) => call,
-            Err(error) => return reply.error(error.into()),
-        };
+        let call =
+            match self.with_inodes(|inodes| Ok(inodes.get(ino)?.classify_write(offset + len))) {
+                Ok(_) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => Call::Overwrite,
+                Ok(call) => call,
+                Err(error) => return reply.error(error.into()),
+            };
         let (thread, caller) = (Some(request.pid()), Caller::of_handle(handle));
         self.submit(thread, caller, call, move |inodes| {
             let done = inodes.and_then(|inodes| inodes.get(ino)?.allocate(offset, len, mode));
@@ -423,7 +428,7 @@ impl Filesystem for Passthrough {
             let synced = inodes.and_then(|inodes| inodes.get(ino)?.sync(to_sync.as_ref()));
             reply_empty(reply, synced);
         });
-        if submitted == Submitted::Discarded
+        if submitted == CallOutcome::Discarded
             && let Ok(inode) = lock(&self.state).inodes.get(ino)
         {
             inode.discard(range.as_ref());
@@ -458,7 +463,7 @@ impl Filesystem for Passthrough {
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let handle = FileHandle(lock(&self.state).inodes.next_number());
+        let handle = FileHandle(lock(&self.state).inodes.allocate_number());
         reply.opened(handle, FopenFlags::empty());
     }
 
@@ -471,7 +476,7 @@ impl Filesystem for Passthrough {
         mut reply: ReplyDirectory,
     ) {
         let mut state = lock(&self.state);
-        let listing = match state.inodes.list(ino, handle.0, offset) {
+        let listing = match state.inodes.list_directory(ino, handle.0, offset) {
             Ok(listing) => listing,
             Err(error) => return reply.error(error.into()),
         };

@@ -1,5 +1,5 @@
-//! The files under the layer. Each is held by a descriptor, so its unsynced writes follow it through
-//! renames and hard links, and it stays usable after it is unlinked.
+//! The inodes of the disk layer. Each holds a descriptor of its backing file, so its undo log
+//! follows it through renames and hard links, and it stays usable after it is unlinked.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::{OsStr, OsString};
@@ -18,24 +18,24 @@ use random::Random;
 
 use super::probe;
 use super::rules::Call;
-use super::unsynced::Unsynced;
+use super::unsynced::UndoLog;
 use crate::clock::monotonic_ns;
 
-/// The first replacement for inode numbers that are already in use.
+/// The start of the range from which colliding inode numbers are reassigned.
 const SPARE_NUMBERS: u64 = 1 << 62;
 
 pub(super) struct Inode {
-    /// Open for reading and writing if it is a regular file.
+    /// The backing file; open for reading and writing if it is a regular file.
     pub file: File,
     /// The kernel's reference count.
     lookups: u64,
-    /// The layer must not resolve `..` itself: that may lead onto the mount, and deadlock.
+    /// The parent directory, stored because resolving `..` may enter the mount and deadlock.
     parent: INodeNo,
     /// How many handles are open for reading and writing, as a writable mapping requires.
     pub mappable_handles: u64,
     /// Whether it is a probe file, which only explicit sync calls make durable.
     is_probe: bool,
-    unsynced: Unsynced,
+    unsynced: UndoLog,
     /// The range of each thread's synchronous write. The kernel follows such a write with a sync
     /// request that names no range.
     synchronous: HashMap<u32, Range<u64>>,
@@ -49,22 +49,23 @@ impl Inode {
             parent: INodeNo::ROOT,
             mappable_handles: 0,
             is_probe,
-            unsynced: Unsynced::default(),
+            unsynced: UndoLog::default(),
             synchronous: HashMap::new(),
         }
     }
 
-    /// A path that bypasses the mount.
+    /// A path to the backing file that bypasses the FUSE mount.
     pub(super) fn path(&self) -> PathBuf {
         format!("/proc/thread-self/fd/{}", self.file.as_raw_fd()).into()
     }
 
-    fn save(&mut self, range: Range<u64>) -> io::Result<()> {
-        self.unsynced.save(&self.file, range, monotonic_ns())
+    fn save_for_undo(&mut self, range: Range<u64>) -> io::Result<()> {
+        self.unsynced
+            .save_for_undo(&self.file, range, monotonic_ns())
     }
 
-    /// Whether a write that ends at this offset needs new space. Holes count as allocated.
-    pub(super) fn write_kind(&self, end: u64) -> Call {
+    /// Classifies a write up to `end` as an overwrite or an allocation. Holes count as allocated.
+    pub(super) fn classify_write(&self, end: u64) -> Call {
         match self.file.metadata() {
             Ok(file) if end <= file.len().max(file.blocks() * 512) => Call::Overwrite,
             _ => Call::Allocate,
@@ -79,12 +80,12 @@ impl Inode {
     }
 
     pub(super) fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.save(offset..offset + data.len() as u64)?;
+        self.save_for_undo(offset..offset + data.len() as u64)?;
         self.file.write_all_at(data, offset)
     }
 
     pub(super) fn set_len(&mut self, len: u64) -> io::Result<()> {
-        self.save(0..0)?;
+        self.save_for_undo(0..0)?;
         self.file.set_len(len)?;
         self.unsynced.resize(len);
         Ok(())
@@ -93,7 +94,7 @@ impl Inode {
     pub(super) fn allocate(&mut self, offset: u64, len: u64, mode: i32) -> io::Result<()> {
         let erases = mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0;
         let before = self.file.metadata()?.len();
-        self.save(offset..if erases { before.min(offset + len) } else { 0 })?;
+        self.save_for_undo(offset..if erases { before.min(offset + len) } else { 0 })?;
         let mode = FallocateFlags::from_bits_retain(mode);
         fallocate(&self.file, mode, offset as i64, len as i64)?;
         let after = self.file.metadata()?.len();
@@ -103,13 +104,13 @@ impl Inode {
         Ok(())
     }
 
-    /// Records a part of a thread's synchronous write.
-    pub(super) fn expect_sync(&mut self, thread: u32, part: Range<u64>) {
+    /// Adds a byte range to a thread's pending synchronous write.
+    pub(super) fn record_synchronous_write(&mut self, thread: u32, part: Range<u64>) {
         let range = self.synchronous.entry(thread).or_insert(part.clone());
         *range = range.start.min(part.start)..range.end.max(part.end);
     }
 
-    /// The range that a thread's sync request is for; `None` for the whole file.
+    /// The byte range that a thread's sync request covers; `None` for the whole file.
     pub(super) fn take_sync_range(&mut self, thread: u32) -> Option<Range<u64>> {
         self.synchronous.remove(&thread)
     }
@@ -124,7 +125,7 @@ impl Inode {
 
     /// Marks writes as clean without making them durable.
     pub(super) fn discard(&mut self, range: Option<&Range<u64>>) {
-        self.unsynced.expire(monotonic_ns());
+        self.unsynced.expire_old_changes(monotonic_ns());
         self.unsynced.discard(range);
     }
 }
@@ -153,7 +154,7 @@ impl Inodes {
     }
 
     /// An unused inode number or directory handle.
-    pub(super) fn next_number(&mut self) -> u64 {
+    pub(super) fn allocate_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
@@ -162,13 +163,13 @@ impl Inodes {
         Ok(self.inodes.get_mut(&ino.0).ok_or(Errno::ESTALE)?)
     }
 
-    pub(super) fn child(&mut self, parent: INodeNo, name: &OsStr) -> io::Result<PathBuf> {
+    pub(super) fn child_path(&mut self, parent: INodeNo, name: &OsStr) -> io::Result<PathBuf> {
         Ok(self.get(parent)?.path().join(name))
     }
 
-    /// Adds a kernel reference to a directory entry.
+    /// Looks up a directory entry and increments the kernel's reference count of its inode.
     pub(super) fn lookup(&mut self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
-        let path = self.child(parent, name)?;
+        let path = self.child_path(parent, name)?;
         let found = fs::symlink_metadata(&path)?;
         let key = (found.dev(), found.ino());
         if !self.numbers.contains_key(&key) {
@@ -180,11 +181,11 @@ impl Inodes {
                 .open(path)?;
             // Listings report the underlying number.
             let number = match self.inodes.contains_key(&found.ino()) {
-                true => self.next_number(),
+                true => self.allocate_number(),
                 false => found.ino(),
             };
             self.numbers.insert(key, number);
-            let is_probe = probe::fault_of(name).is_some();
+            let is_probe = probe::parse_fault_number(name).is_some();
             self.inodes.insert(number, Inode::new(file, 0, is_probe));
         }
         let ino = INodeNo(self.numbers[&key]);
@@ -227,8 +228,13 @@ impl Inodes {
         })
     }
 
-    /// All entries of an open directory. They are read again at offset 0.
-    pub(super) fn list(&mut self, ino: INodeNo, handle: u64, offset: u64) -> io::Result<&Listing> {
+    /// All entries of an open directory. The listing is refreshed when `offset` is 0.
+    pub(super) fn list_directory(
+        &mut self,
+        ino: INodeNo,
+        handle: u64,
+        offset: u64,
+    ) -> io::Result<&Listing> {
         if offset == 0 || !self.listings.contains_key(&handle) {
             let path = self.get(ino)?.path();
             let dots = [(ino, "."), (self.get(ino)?.parent, "..")];
@@ -237,7 +243,7 @@ impl Inodes {
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
                 let kind = FileType::from_std(entry.file_type()?).ok_or(Errno::EIO)?;
-                if probe::fault_of(&entry.file_name()).is_none() {
+                if probe::parse_fault_number(&entry.file_name()).is_none() {
                     listing.push((INodeNo(entry.ino()), kind, entry.file_name()));
                 }
             }
@@ -256,15 +262,15 @@ impl Inodes {
         Some(INodeNo(*number))
     }
 
-    /// Renames a file. If it replaces another and has no durable content, a power loss brings the
-    /// other's content back, as on ext4 with its default `auto_da_alloc`.
+    /// Renames a file. If it has no durable content and replaces another file, a power loss
+    /// restores the replaced file's content, as on ext4 with its default `auto_da_alloc`.
     pub(super) fn rename(
         &mut self,
         from: &Path,
         (parent, name): (INodeNo, &OsStr),
         flags: RenameFlags,
     ) -> io::Result<()> {
-        let to = self.child(parent, name)?;
+        let to = self.child_path(parent, name)?;
         let (moved, replaced) = (self.inode_number_of(from), self.inode_number_of(&to));
         renameat2(AT_FDCWD, from, AT_FDCWD, &to, flags)?;
         if let Some(moved) = moved {
@@ -274,11 +280,17 @@ impl Inodes {
             return Ok(());
         };
         let (now_ns, source) = (monotonic_ns(), self.get(new)?);
-        source.unsynced.expire(now_ns);
-        let (len, is_unwritten) = (source.file.metadata()?.len(), source.unsynced.covers_all());
+        source.unsynced.expire_old_changes(now_ns);
+        let (len, is_unwritten) = (
+            source.file.metadata()?.len(),
+            source.unsynced.has_no_durable_content(),
+        );
         let target = self.get(old)?;
         if is_unwritten && target.file.metadata()?.is_file() {
-            self.get(new)?.unsynced = target.unsynced.replaced(&target.file, len, now_ns)?;
+            self.get(new)?.unsynced =
+                target
+                    .unsynced
+                    .log_for_replacement(&target.file, len, now_ns)?;
         }
         Ok(())
     }
@@ -301,7 +313,7 @@ impl Inodes {
         self.service_inodes().for_each(|inode| inode.discard(None));
     }
 
-    /// The paths of the files whose changes may be in mapped pages that only the kernel knows.
+    /// The paths of the files that may be memory-mapped, and so may have dirty pages in the kernel.
     pub(super) fn mappable_paths(&mut self) -> Vec<PathBuf> {
         let open = self
             .service_inodes()
@@ -310,14 +322,17 @@ impl Inodes {
             .collect()
     }
 
-    /// Undoes unsynced writes, with `tear` only those after a random sector. Returns the services'
-    /// files that changed, relative to the root and sorted.
-    pub(super) fn lose_unsynced(&mut self, mut tear: Option<Random>) -> io::Result<Vec<String>> {
+    /// Undoes unsynced writes; with `tear`, only those after a random sector. Returns the sorted
+    /// relative paths of the services' files that changed.
+    pub(super) fn drop_unsynced_writes(
+        &mut self,
+        mut tear: Option<Random>,
+    ) -> io::Result<Vec<String>> {
         let root = fs::read_link(self.get(INodeNo::ROOT)?.path())?;
         let (now_ns, mut files) = (monotonic_ns(), Vec::new());
         for inode in self.inodes.values_mut() {
             inode.synchronous.clear();
-            inode.unsynced.expire(now_ns);
+            inode.unsynced.expire_old_changes(now_ns);
             if inode.unsynced.is_empty() || inode.file.metadata()?.nlink() == 0 {
                 continue;
             }

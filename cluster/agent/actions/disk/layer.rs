@@ -26,7 +26,7 @@ use nix::unistd::{getegid, geteuid};
 use super::filesystem::Passthrough;
 use super::inodes::Inodes;
 use super::rules::{Call, Caller, Rules};
-use super::state::{Command, State, Submitted};
+use super::state::{CallOutcome, Command, State};
 use super::sync_calls;
 use super::unsynced::WRITEBACK_AGE;
 use crate::actions::disk::DEVICE;
@@ -34,10 +34,10 @@ use crate::agent::blocking::blocking;
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 
-/// The layer holds a descriptor for every file that the kernel has cached.
+/// The open file limit. The layer holds a descriptor for every file that the kernel has cached.
 const DESCRIPTORS: u64 = 1 << 16;
 
-/// A mounted layer. It lasts as long as the agent.
+/// A handle to the mounted FUSE layer, which lives as long as the agent.
 #[derive(Clone)]
 pub(crate) struct Layer {
     commands: mpsc::Sender<Command>,
@@ -54,7 +54,7 @@ impl Layer {
         let run = move || match start_session(&mountpoint, wake) {
             Ok((state, _session)) => {
                 let _ = report.send(Ok(()));
-                serve(&state, &received);
+                serve_commands(&state, &received);
             }
             Err(refusal) => drop(report.send(Err(refusal))),
         };
@@ -64,10 +64,10 @@ impl Layer {
             .map_err(Refusal::io("start the disk layer"))?;
         blocking(move || mounted.recv().map_err(stopped_error)?).await?;
         // Without the layer, the directory would be on its parent's file system.
-        let underlying = device(dir.join("..")).await?;
+        let underlying = device_id(dir.join("..")).await?;
         let mut layer = Layer {
             commands,
-            device: device(dir).await?,
+            device: device_id(dir).await?,
             sync_error: None,
         };
         let intercepted = sync_calls::intercept(layer.clone(), [layer.device, underlying]);
@@ -76,8 +76,8 @@ impl Layer {
         Ok(layer)
     }
 
-    /// Refuses if a power loss would drop writes that `sync` or `syncfs` made durable.
-    pub(super) fn require_sync_calls(&self) -> Result<(), Refusal> {
+    /// Fails unless `sync` and `syncfs` are intercepted, or a power loss would drop synced writes.
+    pub(super) fn require_sync_interception(&self) -> Result<(), Refusal> {
         self.sync_error.as_ref().map_or(Ok(()), |error| {
             let message = format!(
                 "cannot intercept sync and syncfs with seccomp: {error}; run outside any sandbox that intercepts system calls itself"
@@ -86,17 +86,17 @@ impl Layer {
         })
     }
 
-    /// Runs a command on the layer's thread. It must neither capture nor return a descriptor.
+    /// Runs a closure on the layer's thread. It must neither capture nor return a descriptor.
     pub(super) async fn with_state<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let layer = self.clone();
-        blocking(move || layer.call(command)).await
+        blocking(move || layer.with_state_blocking(command)).await
     }
 
     /// Like [`Layer::with_state`], but blocks.
-    fn call<T: Send + 'static>(
+    fn with_state_blocking<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
@@ -108,20 +108,20 @@ impl Layer {
 
     /// Makes every write durable. Blocks.
     pub(super) fn sync(&self) -> Result<(), Refusal> {
-        let flushed = self.open_mappable()?.map(|file| file.sync_all());
+        let flushed = self.open_mappable_files()?.map(|file| file.sync_all());
         let errors: Vec<io::Error> = flushed.filter_map(Result::err).collect();
-        self.call(|state| state.inodes.sync_all())?;
+        self.with_state_blocking(|state| state.inodes.sync_all())?;
         let first = errors.into_iter().next();
         first.map_or(Ok(()), |error| Err(Refusal::io("sync a file")(error)))
     }
 
-    /// Like [`Layer::sync`] for a thread of a service, whose call faults may fail or delay.
-    pub(super) fn sync_for(&self, thread: u32) -> Result<(), Refusal> {
+    /// Like [`Layer::sync`], for a service's thread. Disk faults may fail or delay the call.
+    pub(super) fn sync_for_thread(&self, thread: u32) -> Result<(), Refusal> {
         let (admit, admitted) = mpsc::channel();
-        self.call(move |state| {
+        self.with_state_blocking(move |state| {
             let complete = move |call: io::Result<&mut Inodes>| drop(admit.send(call.map(drop)));
             let submitted = state.submit(Some(thread), Caller::Service, Call::Sync, complete);
-            if submitted == Submitted::Discarded {
+            if submitted == CallOutcome::Discarded {
                 state.inodes.discard_all();
             }
         })?;
@@ -131,28 +131,28 @@ impl Layer {
     }
 
     /// Opens the files that may be mapped, which makes the kernel send their dirty pages.
-    fn open_mappable(&self) -> Result<impl Iterator<Item = File>, Refusal> {
-        let paths = self.call(|state| state.inodes.mappable_paths())?;
+    fn open_mappable_files(&self) -> Result<impl Iterator<Item = File>, Refusal> {
+        let paths = self.with_state_blocking(|state| state.inodes.mappable_paths())?;
         // A removed file needs no writeback.
         Ok(paths.into_iter().filter_map(|path| File::open(path).ok()))
     }
 
-    /// The age of a change to a mapped page is unknown, so all of them become durable at intervals.
+    /// Periodically makes all dirty mapped pages durable, because their ages are unknown.
     async fn write_back_periodically(self) -> Result<(), Refusal> {
         loop {
             tokio::time::sleep(WRITEBACK_AGE).await;
             let layer = self.clone();
             blocking(move || {
-                layer.call(|state| state.is_writing_back = true)?;
-                layer.open_mappable()?.for_each(drop);
-                layer.call(|state| state.is_writing_back = false)
+                layer.with_state_blocking(|state| state.is_writing_back = true)?;
+                layer.open_mappable_files()?.for_each(drop);
+                layer.with_state_blocking(|state| state.is_writing_back = false)
             })
             .await?;
         }
     }
 
     pub(super) async fn require_mounted(&self, dir: PathBuf) -> Result<(), Refusal> {
-        match device(dir).await? == self.device {
+        match device_id(dir).await? == self.device {
             true => Ok(()),
             false => Err(Refusal::not_verified(
                 "the data directory is no longer on the disk layer",
@@ -165,7 +165,7 @@ fn stopped_error<E>(_: E) -> Refusal {
     Refusal::new(RefusalKind::Io, "the disk layer has stopped")
 }
 
-async fn device(dir: PathBuf) -> Result<u64, Refusal> {
+async fn device_id(dir: PathBuf) -> Result<u64, Refusal> {
     let read = move || fs::metadata(dir).map_err(Refusal::io("read the data directory"));
     Ok(blocking(read).await?.dev())
 }
@@ -244,11 +244,11 @@ fn isolate_thread() -> io::Result<()> {
     )?)
 }
 
-fn serve(state: &Mutex<State>, commands: &mpsc::Receiver<Command>) {
+fn serve_commands(state: &Mutex<State>, commands: &mpsc::Receiver<Command>) {
     loop {
         let wait = {
             let State { inodes, rules, .. } = &mut *lock(state);
-            rules.release(inodes)
+            rules.release_due_calls(inodes)
         };
         match commands.recv_timeout(wait) {
             Ok(command) => command(&mut lock(state)),

@@ -17,17 +17,17 @@ use crate::error::Refusal;
 
 const PREFIX: &str = ".schism-probe-";
 const DELAY_MAX: Duration = Duration::from_millis(100);
-/// The two writes share a sector, so a torn power loss cannot keep a part of the second.
+/// The probe's two writes share a sector, so a torn write cannot keep only part of the second.
 const SYNCED: &[u8] = b"synced";
 const UNSYNCED: &[u8] = b"never synced";
 
-/// The fault whose probe file has this name.
-pub(super) fn fault_of(name: &OsStr) -> Option<u64> {
+/// Parses the fault number from a probe file's name; `None` for other files.
+pub(super) fn parse_fault_number(name: &OsStr) -> Option<u64> {
     name.to_str()?.strip_prefix(PREFIX)?.parse().ok()
 }
 
-/// The delay of a probe's calls, which must return while those of services are stalled.
-pub(super) fn delay(service_delay: Duration) -> Duration {
+/// Caps the delay of a probe's calls, which must return while the services' calls are stalled.
+pub(super) fn capped_delay(service_delay: Duration) -> Duration {
     service_delay.min(DELAY_MAX)
 }
 
@@ -47,14 +47,16 @@ impl Probe {
         file.read_exact_at(&mut [0; SYNCED.len()], 0)
     }
 
-    /// Describes the effect of an impairment, or refuses if it has none.
+    /// Performs probe I/O and describes the impairment's effect. Fails if there was none.
     pub(super) fn verify_impairment(&self, impairment: Impairment) -> Result<String, Refusal> {
         let start_ns = monotonic_ns();
         let result = self.write_sync_read();
         let took = Duration::from_nanos(monotonic_ns() - start_ns);
         let errno = result.as_ref().err().and_then(io::Error::raw_os_error);
         let affected = match impairment {
-            Impairment::Slow { delay: wanted, .. } => result.is_ok() && took >= delay(wanted),
+            Impairment::Slow { delay: wanted, .. } => {
+                result.is_ok() && took >= capped_delay(wanted)
+            }
             Impairment::Error { .. } | Impairment::Discard { .. } => errno == Some(libc::EIO),
             Impairment::Full { .. } => errno == Some(libc::ENOSPC),
         };
@@ -81,8 +83,8 @@ impl Probe {
         write().map_err(Refusal::io("write a probe file"))
     }
 
-    /// Refuses unless exactly the synced data is left.
-    pub(super) fn verify_loss(&self) -> Result<(), Refusal> {
+    /// Verifies that the probe file contains exactly the synced data.
+    pub(super) fn verify_unsynced_data_lost(&self) -> Result<(), Refusal> {
         let found = fs::read(&self.0).map_err(Refusal::io("read a probe file"))?;
         match found == SYNCED {
             true => self.remove(),

@@ -25,9 +25,9 @@ const POLL_NS: u64 = 20_000_000;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Caller {
     Service,
-    /// Exempt from faults, and its writes are durable at once.
+    /// The agent, which is exempt from faults and whose writes are durable at once.
     Agent,
-    /// The probe of this fault.
+    /// The probe file of the fault with this number.
     Probe(u64),
 }
 
@@ -66,7 +66,7 @@ pub(super) enum Call {
 }
 
 impl Call {
-    fn is_in(self, operations: Operations) -> bool {
+    fn belongs_to(self, operations: Operations) -> bool {
         match operations {
             Operations::Sync => self == Call::Sync,
             Operations::Write => matches!(self, Call::Overwrite | Call::Allocate),
@@ -78,12 +78,12 @@ impl Call {
 
 /// How many calls a rule has affected.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Hits {
+pub(super) struct HitCounts {
     pub services: u64,
     pub probe: u64,
 }
 
-impl Hits {
+impl HitCounts {
     fn count(&mut self, caller: Caller) {
         match caller {
             Caller::Probe(_) => self.probe += 1,
@@ -95,10 +95,10 @@ impl Hits {
 struct Rule {
     impairment: Impairment,
     random: Random,
-    hits: Hits,
+    hits: HitCounts,
 }
 
-/// Performs a call and replies, or replies with the error.
+/// A callback that performs a file system call and replies, or replies with an injected error.
 pub(super) type Completion = Box<dyn FnOnce(io::Result<&mut Inodes>) + Send>;
 
 pub(super) struct Delayed {
@@ -122,7 +122,7 @@ impl Rules {
             Rule {
                 impairment,
                 random,
-                hits: Hits::default(),
+                hits: HitCounts::default(),
             },
         );
     }
@@ -131,7 +131,7 @@ impl Rules {
         self.rules.remove(&fault);
     }
 
-    pub(super) fn hits(&self, fault: u64) -> Hits {
+    pub(super) fn hits(&self, fault: u64) -> HitCounts {
         self.rules
             .get(&fault)
             .map(|rule| rule.hits)
@@ -150,7 +150,7 @@ impl Rules {
     }
 
     /// Whether a sync that fails marks the writes as clean.
-    pub(super) fn discards(&mut self, caller: Caller) -> bool {
+    pub(super) fn discards_on_sync_failure(&mut self, caller: Caller) -> bool {
         self.rules_for(caller)
             .any(|(_, rule)| matches!(rule.impairment, Impairment::Discard { .. }))
     }
@@ -160,8 +160,8 @@ impl Rules {
         rules.filter(move |(fault, _)| [Caller::Service, Caller::Probe(**fault)].contains(&caller))
     }
 
-    /// The injected error of a call, if any.
-    pub(super) fn admit(&mut self, caller: Caller, call: Call) -> io::Result<()> {
+    /// Returns the error that an active fault injects into this call, if any.
+    pub(super) fn inject_error(&mut self, caller: Caller, call: Call) -> io::Result<()> {
         for (_, rule) in self.rules_for(caller) {
             let errno = match rule.impairment {
                 Impairment::Error {
@@ -171,7 +171,7 @@ impl Rules {
                 | Impairment::Discard {
                     operations,
                     probability,
-                } if call.is_in(operations)
+                } if call.belongs_to(operations)
                     && (caller != Caller::Service || rule.random.chance(probability)) =>
                 {
                     libc::EIO
@@ -189,18 +189,18 @@ impl Rules {
         Ok(())
     }
 
-    /// The end of the delay for a call that arrives now, by fault.
-    pub(super) fn delays(&mut self, caller: Caller, call: Call) -> BTreeMap<u64, u64> {
+    /// The time until which each active fault delays a call that arrives now.
+    pub(super) fn delay_deadlines(&mut self, caller: Caller, call: Call) -> BTreeMap<u64, u64> {
         let mut until_ns = BTreeMap::new();
         for (&fault, rule) in self.rules_for(caller) {
             if let Impairment::Slow {
                 operations,
                 mut delay,
             } = rule.impairment
-                && call.is_in(operations)
+                && call.belongs_to(operations)
             {
                 if caller != Caller::Service {
-                    delay = probe::delay(delay);
+                    delay = probe::capped_delay(delay);
                 }
                 rule.hits.count(caller);
                 until_ns.insert(fault, monotonic_ns() + delay.as_nanos() as u64);
@@ -209,12 +209,12 @@ impl Rules {
         until_ns
     }
 
-    pub(super) fn hold(&mut self, call: Delayed) {
+    pub(super) fn enqueue_delayed(&mut self, call: Delayed) {
         self.delayed.push(call);
     }
 
     /// Completes delayed calls that are due or interrupted. Returns the time to the next check.
-    pub(super) fn release(&mut self, inodes: &mut Inodes) -> Duration {
+    pub(super) fn release_due_calls(&mut self, inodes: &mut Inodes) -> Duration {
         let (now_ns, mut wait) = (monotonic_ns(), Duration::MAX);
         for mut call in std::mem::take(&mut self.delayed) {
             call.until_ns

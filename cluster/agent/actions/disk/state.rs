@@ -17,7 +17,7 @@ pub(super) struct State {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Submitted {
+pub(super) enum CallOutcome {
     Completed,
     Delayed,
     /// The call was a sync that failed, and its writes must be marked as clean.
@@ -32,27 +32,27 @@ impl State {
         caller: Caller,
         call: Call,
         complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
-    ) -> Submitted {
-        if let Err(error) = self.rules.admit(caller, call) {
+    ) -> CallOutcome {
+        if let Err(error) = self.rules.inject_error(caller, call) {
             complete(Err(error));
-            return match call == Call::Sync && self.rules.discards(caller) {
-                true => Submitted::Discarded,
-                false => Submitted::Completed,
+            return match call == Call::Sync && self.rules.discards_on_sync_failure(caller) {
+                true => CallOutcome::Discarded,
+                false => CallOutcome::Completed,
             };
         }
         if let Some(thread) = thread {
-            let until_ns = self.rules.delays(caller, call);
+            let until_ns = self.rules.delay_deadlines(caller, call);
             if !until_ns.is_empty() {
-                self.rules.hold(Delayed {
+                self.rules.enqueue_delayed(Delayed {
                     thread,
                     until_ns,
                     complete: Box::new(complete),
                 });
-                return Submitted::Delayed;
+                return CallOutcome::Delayed;
             }
         }
         complete(Ok(&mut self.inodes));
-        Submitted::Completed
+        CallOutcome::Completed
     }
 }
 

@@ -27,7 +27,7 @@ const ARCHITECTURE: u32 = 0xc000_0000
 struct Listener {
     notifications: OwnedFd,
     layer: Layer,
-    /// The file systems on which `syncfs` covers the data directory.
+    /// The device ids of the file systems on which `syncfs` also syncs the data directory.
     devices: [u64; 2],
 }
 
@@ -121,9 +121,9 @@ impl Listener {
             flags: 0,
         };
         let is_syncfs = i64::from(call.data.nr) == libc::SYS_syncfs;
-        if is_syncfs && !self.covers_data(call.pid, call.data.args[0] as i32) {
+        if is_syncfs && !self.is_on_data_filesystem(call.pid, call.data.args[0] as i32) {
             response.flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
-        } else if self.layer.sync_for(call.pid).is_err() && is_syncfs {
+        } else if self.layer.sync_for_thread(call.pid).is_err() && is_syncfs {
             response.error = -libc::EIO;
         }
         let fd = self.notifications.as_raw_fd();
@@ -133,7 +133,7 @@ impl Listener {
 
     /// Whether `syncfs` on this descriptor covers the data directory. True if the descriptor cannot
     /// be inspected, so that no synced write is ever dropped.
-    fn covers_data(&self, thread: u32, descriptor: i32) -> bool {
+    fn is_on_data_filesystem(&self, thread: u32, descriptor: i32) -> bool {
         match fs::metadata(format!("/proc/{thread}/fd/{descriptor}")) {
             Ok(file) => self.devices.contains(&file.dev()),
             Err(error) => error.kind() != io::ErrorKind::NotFound,

@@ -16,7 +16,7 @@ use random::Random;
 /// The age at which Linux writes dirty pages back by default (`vm.dirty_expire_centisecs`).
 pub(super) const WRITEBACK_AGE: Duration = Duration::from_secs(30);
 const GENERATION_NS: u64 = 1_000_000_000;
-/// The unit that Linux writes back.
+/// The page size, which is the unit of writeback.
 const BLOCK: u64 = 4096;
 /// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
@@ -38,8 +38,8 @@ struct Generation {
 
 /// The changes to one file that are not durable.
 #[derive(Clone, Default)]
-pub(super) struct Unsynced {
-    /// Oldest first.
+pub(super) struct UndoLog {
+    /// The undo records, oldest first.
     generations: VecDeque<Generation>,
     /// Blocks that a failed sync marked clean. Only another write can make them durable.
     discarded: Blocks,
@@ -47,13 +47,13 @@ pub(super) struct Unsynced {
     reserved: u64,
 }
 
-impl Unsynced {
+impl UndoLog {
     pub(super) fn is_empty(&self) -> bool {
         self.generations.is_empty() && self.discarded.is_empty()
     }
 
     /// Whether none of the file's content is durable.
-    pub(super) fn covers_all(&self) -> bool {
+    pub(super) fn has_no_durable_content(&self) -> bool {
         self.generations.front().is_some_and(|old| old.len == 0)
     }
 
@@ -62,16 +62,22 @@ impl Unsynced {
         self.generations.iter().any(|old| old.is_replacement)
     }
 
-    /// Makes the changes durable that Linux would have written back by now.
-    pub(super) fn expire(&mut self, now_ns: u64) {
+    /// Treats changes as durable once Linux would have written them back.
+    pub(super) fn expire_old_changes(&mut self, now_ns: u64) {
         let age_ns = WRITEBACK_AGE.as_nanos() as u64;
         self.generations
             .retain(|old| now_ns.saturating_sub(old.since_ns) < age_ns);
     }
 
-    /// Call this before the range is written, or with an empty range before the file is resized.
-    pub(super) fn save(&mut self, file: &File, range: Range<u64>, now_ns: u64) -> io::Result<()> {
-        self.expire(now_ns);
+    /// Saves a range's content to the undo log. Call it before the range is written, or with an
+    /// empty range before the file is resized.
+    pub(super) fn save_for_undo(
+        &mut self,
+        file: &File,
+        range: Range<u64>,
+        now_ns: u64,
+    ) -> io::Result<()> {
+        self.expire_old_changes(now_ns);
         let is_current = |last: &Generation| now_ns.saturating_sub(last.since_ns) < GENERATION_NS;
         if !self.generations.back().is_some_and(is_current) {
             self.generations.push_back(Generation {
@@ -97,10 +103,15 @@ impl Unsynced {
         Ok(())
     }
 
-    /// The log of a file of length `len` that replaces this file by a rename.
-    pub(super) fn replaced(&self, file: &File, len: u64, now_ns: u64) -> io::Result<Unsynced> {
+    /// The undo log for a new file of length `len` that is renamed over this file.
+    pub(super) fn log_for_replacement(
+        &self,
+        file: &File,
+        len: u64,
+        now_ns: u64,
+    ) -> io::Result<UndoLog> {
         let mut log = self.clone();
-        log.save(file, 0..len.max(file.metadata()?.len()), now_ns)?;
+        log.save_for_undo(file, 0..len.max(file.metadata()?.len()), now_ns)?;
         log.reserved = 0;
         if let Some(current) = log.generations.back_mut() {
             current.is_replacement = true;
@@ -135,31 +146,31 @@ impl Unsynced {
         let range = block_aligned(range);
         for old in &mut self.generations {
             old.len = old.len.max(range.end.max(self.reserved).min(len));
-            take(&mut old.blocks, &range);
+            take_blocks_in_range(&mut old.blocks, &range);
         }
     }
 
-    /// Makes a replacement durable: ext4 writes its data before it commits the rename.
+    /// Makes a replacement by rename durable: ext4 writes the data before it commits the rename.
     pub(super) fn commit_replacement(&mut self) {
         if self.is_replacement() {
             self.sync();
         }
     }
 
-    /// Marks the blocks of a range, or all, as clean without making them durable.
+    /// Marks the blocks of a range, or of the whole file, as clean without making them durable.
     pub(super) fn discard(&mut self, range: Option<&Range<u64>>) {
         if self.is_replacement() {
             return;
         }
         let range = range.map_or(0..u64::MAX, block_aligned);
         for old in &mut self.generations {
-            for (offset, content) in take(&mut old.blocks, &range) {
+            for (offset, content) in take_blocks_in_range(&mut old.blocks, &range) {
                 self.discarded.entry(offset).or_insert(content);
             }
         }
     }
 
-    /// A random sector boundary before the end of the writes. A replacement is never torn.
+    /// A random sector boundary at which to tear unsynced writes; 0 for a file replaced by rename.
     pub(super) fn tear_offset(&self, random: &mut Random) -> u64 {
         let spans = self.generations.iter().filter_map(|old| old.span.clone());
         let span = spans
@@ -177,9 +188,9 @@ impl Unsynced {
             let before = file.metadata()?.len();
             let len = old.len.max(from.min(before));
             file.set_len(len)?;
-            changed |= restore(file, old.blocks, from..len)? || len != before;
+            changed |= restore_blocks(file, old.blocks, from..len)? || len != before;
         }
-        Ok(restore(file, self.discarded, 0..file.metadata()?.len())? || changed)
+        Ok(restore_blocks(file, self.discarded, 0..file.metadata()?.len())? || changed)
     }
 }
 
@@ -191,14 +202,14 @@ fn covering_range(one: Range<u64>, other: Range<u64>) -> Range<u64> {
     one.start.min(other.start)..one.end.max(other.end)
 }
 
-fn take(blocks: &mut Blocks, range: &Range<u64>) -> Blocks {
+fn take_blocks_in_range(blocks: &mut Blocks, range: &Range<u64>) -> Blocks {
     let offsets: Vec<u64> = blocks.range(range.clone()).map(|(at, _)| *at).collect();
     let taken = offsets.iter().filter_map(|at| blocks.remove_entry(at));
     taken.collect()
 }
 
-/// Writes the parts of the blocks that are within a range, and returns whether there were any.
-fn restore(file: &File, blocks: Blocks, within: Range<u64>) -> io::Result<bool> {
+/// Writes saved blocks back to the file, clipped to `within`. Returns whether anything was written.
+fn restore_blocks(file: &File, blocks: Blocks, within: Range<u64>) -> io::Result<bool> {
     let mut changed = false;
     for (offset, mut old) in blocks {
         let (start, end) = (offset.max(within.start), (offset + BLOCK).min(within.end));

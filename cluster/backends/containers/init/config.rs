@@ -16,13 +16,13 @@ pub(crate) struct Config {
     pub host: HostFiles,
     pub dir: PathBuf,
     pub shared: Vec<PathBuf>,
-    /// Whether the container may mount the host view.
+    /// Whether the container may mount the host view, a chroot with the host's programs.
     pub has_host_view: bool,
 }
 
 impl Config {
     /// The host's directories that are mounted writable, under their own paths.
-    pub(crate) fn writable(&self) -> impl Iterator<Item = &Path> {
+    pub(crate) fn writable_dirs(&self) -> impl Iterator<Item = &Path> {
         self.shared.iter().chain([&self.dir]).map(PathBuf::as_path)
     }
 }

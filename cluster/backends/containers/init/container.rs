@@ -10,7 +10,7 @@ use nix::sys::wait::wait;
 use nix::unistd::Pid;
 
 use super::config::{CONFIG_FILE, CONFIG_VARIABLE, Config};
-use super::ownership::{self, Owner};
+use super::ownership::{self, FileOwner};
 use super::user::{Identity, User};
 use super::{host_view, tools};
 use crate::emulation::step::{Step, StepError, step};
@@ -19,7 +19,7 @@ use crate::emulation::step::{Step, StepError, step};
 pub(crate) struct Container {
     config: Config,
     user: User,
-    owner: Owner,
+    owner: FileOwner,
 }
 
 static CURRENT: OnceLock<Container> = OnceLock::new();
@@ -45,14 +45,14 @@ impl Container {
         env
     }
 
-    /// The identity of services and hooks. Their user gets the files that schism has created.
+    /// Gives schism's files to the image's user, and returns the identity for services and hooks.
     pub(crate) fn prepare_service(&self) -> io::Result<Identity<'_>> {
         ownership::transfer_to_user(&self.config, self.owner, &self.user)?;
         Ok(Identity::Service(&self.user))
     }
 
-    /// Supplies the host's Python to a hook that calls it. This is not done at startup, where the
-    /// image's own programs would find it.
+    /// Installs the host's Python if a hook script mentions it. Doing so at startup would expose it
+    /// to the image's own programs.
     pub(crate) fn prepare_hook(&self, script: &str) -> io::Result<()> {
         if script.contains("python3") {
             tools::install_python(&self.config.host)?;
@@ -74,7 +74,7 @@ impl Container {
             &read("/etc/group"),
         );
         let user = step("resolve the image's USER", user)?;
-        let owner = step("read the node's directory", Owner::of(&config.dir))?;
+        let owner = step("read the node's directory", FileOwner::of(&config.dir))?;
         step("store the configuration", std::fs::write(CONFIG_FILE, json))?;
         step("install a shell and utilities", tools::install(&config))?;
         step("mount the host view", host_view::finish_mounts(&config))?;

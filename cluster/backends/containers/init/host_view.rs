@@ -10,15 +10,15 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
 use super::config::Config;
-use super::tools::{EXECUTABLE, HOST_VIEW, SCHISM, create_parent, in_host_view};
+use super::tools::{EXECUTABLE, HOST_VIEW, SCHISM, create_parent, host_path_in_container};
 use crate::backends::containers::host::mounts_below;
 
 const NONE: Option<&str> = None;
 
-/// Completes the host view that the engine has mounted with the node's own files and devices.
+/// Adds the node's own files and devices to the chroot that holds the host's programs.
 pub(super) fn finish_mounts(config: &Config) -> io::Result<()> {
     for (link, target) in &config.host.links {
-        let link = in_host_view(link);
+        let link = host_path_in_container(link);
         create_parent(&link)?;
         symlink(target, link)?;
     }
@@ -43,27 +43,27 @@ pub(super) fn finish_mounts(config: &Config) -> io::Result<()> {
     }
     for dir in [Path::new("/tmp"), &config.host.home] {
         // It may be in a read-only mount; few clients need either.
-        let _ = fs::create_dir_all(in_host_view(dir));
+        let _ = fs::create_dir_all(host_path_in_container(dir));
     }
     let system = ["/proc", "/dev", "/sys", "/etc/hosts"].map(Path::new);
     for path in system
         .into_iter()
         .filter(|path| path.exists())
-        .chain(config.writable())
+        .chain(config.writable_dirs())
     {
         bind_mount(path, path)?;
     }
     bind_mount(Path::new(EXECUTABLE), Path::new(SCHISM))
 }
 
-/// Makes the view the root of this process, with the same working directory.
+/// Changes root into the directory with the host's programs, and keeps the working directory.
 pub(super) fn enter() -> io::Result<()> {
     let dir = std::env::current_dir()?;
     chroot(HOST_VIEW)?;
     std::env::set_current_dir(dir)
 }
 
-/// Aborts and detaches the disk layer, which exposes the files under it.
+/// Force-unmounts the FUSE layer below `dir`, which exposes the underlying files.
 pub(super) fn unmount_below(dir: &Path) -> io::Result<()> {
     for path in mounts_below(dir)? {
         umount2(&path, MntFlags::MNT_FORCE | MntFlags::MNT_DETACH)
@@ -73,7 +73,7 @@ pub(super) fn unmount_below(dir: &Path) -> io::Result<()> {
 }
 
 fn bind_mount(source: &Path, path_in_view: &Path) -> io::Result<()> {
-    let target = in_host_view(path_in_view);
+    let target = host_path_in_container(path_in_view);
     if source.is_dir() {
         fs::create_dir_all(&target)?;
     } else if !target.exists() {

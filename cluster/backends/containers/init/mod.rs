@@ -29,10 +29,10 @@ pub(crate) const NODE: &str = "container-node";
 /// The hidden subcommand for a one-off container; it takes a time limit in milliseconds and a
 /// shell's arguments.
 pub(crate) const SHELL: &str = "container-shell";
-/// The hidden subcommand that runs a script in the host view.
+/// The hidden subcommand that runs a script in a chroot with the host's programs.
 pub(crate) const HOST_SHELL: &str = "container-host-shell";
 
-/// Bounds the life of a container whose engine does not close its input.
+/// The timeout for the network to appear. It ends a container whose engine never closes its input.
 const NETWORK_WITHIN_NS: u64 = 120_000_000_000;
 
 pub(crate) fn main(subcommand: &str) -> ExitCode {
@@ -47,7 +47,7 @@ pub(crate) fn main(subcommand: &str) -> ExitCode {
     })
 }
 
-/// Tells the controller that the container runs, waits for the switch and becomes the agent.
+/// Signals the controller that the container is running, waits for the network, and runs the agent.
 fn run_node() -> Step<ExitCode> {
     step("write to the controller", io::stdout().write_all(b"\n"))?;
     let addr = std::env::args().nth(3).unwrap_or_default();
@@ -72,12 +72,12 @@ fn run_node() -> Step<ExitCode> {
     clippy::disallowed_methods,
     reason = "the shell ends with its container"
 )]
-fn sh() -> Command {
+fn shell_command() -> Command {
     Command::new("/bin/sh")
 }
 
 fn run_shell(container: &Container) -> Step<ExitCode> {
-    let mut command = sh();
+    let mut command = shell_command();
     command
         .args(std::env::args_os().skip(3))
         .env_remove(CONFIG_VARIABLE);
@@ -107,7 +107,7 @@ fn run_shell(container: &Container) -> Step<ExitCode> {
 fn run_host_shell() -> Step<ExitCode> {
     let json = step("read the configuration", std::fs::read(CONFIG_FILE))?;
     let config: Config = step("read the configuration", serde_json::from_slice(&json))?;
-    let mut command = sh();
+    let mut command = shell_command();
     // Variables such as JAVA_HOME describe the image. One with another value is a secret.
     for (name, value) in &config.image.env {
         if std::env::var(name).as_ref() == Ok(value) {

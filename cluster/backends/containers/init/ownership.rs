@@ -11,26 +11,29 @@ use super::user::User;
 
 /// The controller's user and group, as the container sees them.
 #[derive(Clone, Copy)]
-pub(super) struct Owner {
+pub(super) struct FileOwner {
     uid: u32,
     gid: u32,
 }
 
-impl Owner {
-    pub(super) fn of(dir: &Path) -> io::Result<Owner> {
+impl FileOwner {
+    pub(super) fn of(dir: &Path) -> io::Result<FileOwner> {
         let metadata = fs::metadata(dir)?;
-        Ok(Owner {
+        Ok(FileOwner {
             uid: metadata.uid(),
             gid: metadata.gid(),
         })
     }
 }
 
-/// Lets every user pass through the image's directories above the mounts, such as `/root`.
+/// Makes the image's directories above the mounts, such as `/root`, searchable by all users.
 pub(super) fn make_parents_searchable(config: &Config) -> io::Result<()> {
-    let parents = config.writable().flat_map(Path::ancestors);
-    for parent in parents.filter(|parent| !config.writable().any(|mount| parent.starts_with(mount)))
-    {
+    let parents = config.writable_dirs().flat_map(Path::ancestors);
+    for parent in parents.filter(|parent| {
+        !config
+            .writable_dirs()
+            .any(|mount| parent.starts_with(mount))
+    }) {
         let mode = fs::metadata(parent)?.mode();
         if mode & 0o111 != 0o111 {
             fs::set_permissions(parent, Permissions::from_mode(mode | 0o111))?;
@@ -40,10 +43,10 @@ pub(super) fn make_parents_searchable(config: &Config) -> io::Result<()> {
 }
 
 /// Transfers the files of the controller and the agent to the image's user.
-pub(super) fn transfer_to_user(config: &Config, owner: Owner, user: &User) -> io::Result<()> {
+pub(super) fn transfer_to_user(config: &Config, owner: FileOwner, user: &User) -> io::Result<()> {
     // Root needs no shared file, but may enter a user namespace in which only it is mapped.
     for dir in config
-        .writable()
+        .writable_dirs()
         .filter(|dir| user.uid != 0 || *dir == config.dir)
     {
         let device = fs::metadata(dir)?.dev();
@@ -61,8 +64,8 @@ pub(super) fn transfer_to_user(config: &Config, owner: Owner, user: &User) -> io
 }
 
 /// Returns all files to the controller's user.
-pub(super) fn restore(config: &Config, owner: Owner) -> io::Result<()> {
-    config.writable().try_for_each(|dir| {
+pub(super) fn restore(config: &Config, owner: FileOwner) -> io::Result<()> {
+    config.writable_dirs().try_for_each(|dir| {
         walk(dir, &|path, file| {
             if file.uid() != owner.uid {
                 lchown(path, Some(owner.uid), Some(owner.gid))?;

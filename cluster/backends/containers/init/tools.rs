@@ -19,7 +19,7 @@ use super::super::engine::Image;
 use super::super::host::HostFiles;
 use super::config::Config;
 
-/// Whether this program needs no loader.
+/// Whether this executable is statically linked.
 pub(crate) const IS_STATIC: bool = cfg!(target_feature = "crt-static");
 pub(crate) const EXECUTABLE: &str = "/.schism/schism";
 pub(crate) const SCHISM: &str = "/.schism/bin/schism";
@@ -38,8 +38,8 @@ const LIB: &str = "/.schism/lib";
 /// path, which the loader reads as a list that starts with [`LIB`].
 const INTERPRETER: &str = "/.schism/lib:/.load";
 
-/// Where a container sees a path of the host.
-pub(crate) fn in_host_view(path: &Path) -> PathBuf {
+/// Translates a host path to its location inside a container.
+pub(crate) fn host_path_in_container(path: &Path) -> PathBuf {
     Path::new(HOST_VIEW).join(path.strip_prefix("/").unwrap_or(path))
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn library_path(host: &HostFiles) -> String {
     let dirs = host
         .libraries
         .iter()
-        .map(|dir| in_host_view(dir).display().to_string());
+        .map(|dir| host_path_in_container(dir).display().to_string());
     dirs.collect::<Vec<_>>().join(":")
 }
 
@@ -64,17 +64,17 @@ pub(super) fn install(Config { host, image, .. }: &Config) -> io::Result<()> {
     for dir in [BIN, LOADER, PROGRAMS] {
         fs::create_dir_all(dir)?;
     }
-    symlink(in_host_view(&host.libraries[0]), LIB)?;
+    symlink(host_path_in_container(&host.libraries[0]), LIB)?;
     write_executable(INTERPRETER, &format!("#!{LOADER}/sh --library-path\n"))?;
     for (name, path) in &host.tools {
-        install_program(host, name, &in_host_view(path))?;
+        install_program(host, name, &host_path_in_container(path))?;
     }
     if IS_STATIC {
         symlink(EXECUTABLE, SCHISM)?;
     } else {
         install_program(host, "schism", Path::new(EXECUTABLE))?;
     }
-    link_if_missing("sh", "/bin/sh")?;
+    link_tool_if_missing("sh", "/bin/sh")?;
     fs::create_dir_all(&image.workdir)?;
     let state = Path::new(ENTRYPOINT_MARKER).with_file_name("");
     fs::create_dir_all(&state)?;
@@ -82,7 +82,7 @@ pub(super) fn install(Config { host, image, .. }: &Config) -> io::Result<()> {
     // The image's own shell, if it has one, is compatible with its LD_PRELOAD.
     write_executable(
         &format!("{ENTRY}/entrypoint"),
-        &format!("#!/bin/sh\n{}", entrypoint(image)),
+        &format!("#!/bin/sh\n{}", entrypoint_script(image)),
     )
 }
 
@@ -91,17 +91,20 @@ pub(super) fn install_python(host: &HostFiles) -> io::Result<()> {
     let mut result = Ok(());
     if let Some(python) = &host.python {
         INSTALL.call_once(|| {
-            result = install_program(host, "python3", &in_host_view(python))
-                .and_then(|()| link_if_missing("python3", "/usr/bin/python3"));
+            result = install_program(host, "python3", &host_path_in_container(python))
+                .and_then(|()| link_tool_if_missing("python3", "/usr/bin/python3"));
         });
     }
     result
 }
 
 fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<()> {
-    symlink(in_host_view(&host.loader), format!("{LOADER}/{name}"))?;
+    symlink(
+        host_path_in_container(&host.loader),
+        format!("{LOADER}/{name}"),
+    )?;
     symlink(program, format!("{PROGRAMS}/{name}"))?;
-    let libraries = quote(&library_path(host));
+    let libraries = shell_quote(&library_path(host));
     let script = format!(
         "#!{INTERPRETER} {PROGRAMS}/sh\n\
          exec {LOADER}/{name} --library-path {libraries} {PROGRAMS}/{name} \"$@\"\n"
@@ -110,11 +113,11 @@ fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<(
 }
 
 /// A script that combines `ENTRYPOINT`, `CMD` and its arguments as the engine's `run` does.
-fn entrypoint(image: &Image) -> String {
+fn entrypoint_script(image: &Image) -> String {
     let words = |words: &[String]| {
         words
             .iter()
-            .map(|word| quote(word))
+            .map(|word| shell_quote(word))
             .collect::<Vec<_>>()
             .join(" ")
     };
@@ -135,12 +138,12 @@ cd {workdir} && exec {env} "$@"
 "#,
         cmd = words(&image.cmd),
         entrypoint = words(&image.entrypoint),
-        workdir = quote(&image.workdir),
+        workdir = shell_quote(&image.workdir),
         env = words(&env),
     )
 }
 
-fn link_if_missing(name: &str, path: &str) -> io::Result<()> {
+fn link_tool_if_missing(name: &str, path: &str) -> io::Result<()> {
     let path = Path::new(path);
     if path.exists() {
         return Ok(());
@@ -163,6 +166,6 @@ pub(super) fn create_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)
 }
 
-fn quote(word: &str) -> String {
+fn shell_quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }

@@ -19,7 +19,7 @@ impl User {
     pub(super) fn resolve(spec: &str, passwd: &str, groups: &str) -> Result<User, String> {
         let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
         let user = if user.is_empty() { "0" } else { user };
-        let account = records(passwd).find(|fields| fields[0] == user || fields[2] == user);
+        let account = parse_records(passwd).find(|fields| fields[0] == user || fields[2] == user);
         let field = |index: usize| {
             account
                 .as_ref()
@@ -30,7 +30,7 @@ impl User {
             uid.map_err(|_| format!("no user `{user}` in its /etc/passwd; use a numeric id"))?;
         let gid = match group {
             "" => field(3).unwrap_or("0"),
-            group => records(groups)
+            group => parse_records(groups)
                 .find(|fields| fields[0] == group)
                 .map_or(group, |fields| fields[2]),
         };
@@ -38,7 +38,7 @@ impl User {
             .parse()
             .map_err(|_| format!("no group `{gid}` in its /etc/group; use a numeric id"))?;
         // An explicit group replaces all memberships.
-        let memberships = records(groups)
+        let memberships = parse_records(groups)
             .filter(|fields| {
                 group.is_empty() && fields[3].split(',').any(|name| Some(name) == field(0))
             })
@@ -52,7 +52,7 @@ impl User {
     }
 }
 
-fn records(file: &str) -> impl Iterator<Item = Vec<&str>> {
+fn parse_records(file: &str) -> impl Iterator<Item = Vec<&str>> {
     let records = file.lines().map(|line| line.split(':').collect::<Vec<_>>());
     records.filter(|fields| fields.len() >= 4)
 }
@@ -67,8 +67,8 @@ pub(crate) enum Identity<'a> {
 }
 
 impl Identity<'_> {
-    /// Takes this identity between `fork` and `exec`. It uses raw system calls, because the C
-    /// library's would wait for the parent's other threads.
+    /// Switches to this user and these capabilities between `fork` and `exec`. Uses raw system
+    /// calls, because the libc wrappers would wait for the parent's other threads.
     pub(crate) fn assume(self) -> Result<(), Errno> {
         // SAFETY: the only pointer is to the list of groups, which outlives the call.
         unsafe {

@@ -46,7 +46,7 @@ pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshErro
             });
         }
     }
-    if let Err(error) = try_agent(session, to, &[keys, certificates].concat(), &mut failures) {
+    if let Err(error) = try_ssh_agent(session, to, &[keys, certificates].concat(), &mut failures) {
         failures.push(format!("ssh-agent: {}", error.message()));
     }
     if session.authenticated() {
@@ -71,7 +71,7 @@ pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshErro
 }
 
 /// Offers the agent's keys. Configured ones go first, because servers limit the attempts.
-fn try_agent(
+fn try_ssh_agent(
     session: &Session,
     to: &Target,
     configured: &[PathBuf],
@@ -86,7 +86,7 @@ fn try_agent(
         }
         Some(socket) => agent.set_identity_path(&match socket.strip_prefix('$') {
             Some(variable) => std::env::var_os(variable).unwrap_or_default().into(),
-            None => to.in_home(Path::new(socket)),
+            None => to.expand_home(Path::new(socket)),
         })?,
     }
     agent.connect()?;

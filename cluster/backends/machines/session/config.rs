@@ -10,7 +10,7 @@ use nix::unistd::{User, gethostname, getuid};
 use super::error::SshError;
 use crate::spec::Machine;
 
-/// The options where neither OpenSSH nor a configuration file exists.
+/// The default SSH options, used if neither OpenSSH nor a configuration file exists.
 const DEFAULTS: &str = "port 22
 identityfile ~/.ssh/id_ed25519
 identityfile ~/.ssh/id_ecdsa
@@ -22,14 +22,14 @@ hostkeyalgorithms ssh-ed25519,ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2
 /// An SSH server and the options for it.
 #[derive(Debug)]
 pub(super) struct Target {
-    /// The name before `HostName` was applied.
+    /// The host alias, before `HostName` is applied.
     alias: String,
     pub host: String,
     pub port: u16,
     pub user: String,
-    /// Replaces `IdentityFile`.
+    /// A private key that overrides `IdentityFile`.
     pub key: Option<PathBuf>,
-    /// One option per line. The first value counts.
+    /// The output of `ssh -G`, one option per line. The first value of an option applies.
     options: String,
     account: Account,
 }
@@ -39,7 +39,7 @@ struct Account {
     name: String,
     /// The home directory in the password database, which OpenSSH uses.
     registered_home: PathBuf,
-    /// `$HOME` instead, if it has a `.ssh` directory.
+    /// `$HOME` if it has a `.ssh` directory, otherwise `registered_home`.
     home: PathBuf,
 }
 
@@ -95,16 +95,16 @@ impl Target {
         let (user, host, port) = parse_destination(&machine.host);
         let (user, port) = (machine.user.as_deref().or(user), machine.port.or(port));
         let mut target = Target::resolve((user, host, port), &machine.jump.join(","))?;
-        target.key = machine.key.as_ref().map(|key| target.in_home(key));
+        target.key = machine.key.as_ref().map(|key| target.expand_home(key));
         Ok(target)
     }
 
-    /// The last jump host before this one.
-    pub(super) fn jump(&self) -> Result<Option<Target>, SshError> {
+    /// The last jump host on the way to this host, if any.
+    pub(super) fn last_jump_host(&self) -> Result<Option<Target>, SshError> {
         let Some(jumps) = self.get("ProxyJump") else {
             return Ok(None);
         };
-        let jumps = self.expand("ProxyJump", jumps)?;
+        let jumps = self.expand_tokens("ProxyJump", jumps)?;
         let (before, last) = jumps.rsplit_once(',').unwrap_or(("", &jumps));
         Target::resolve(parse_destination(last), before).map(Some)
     }
@@ -144,32 +144,32 @@ impl Target {
         option_values(&self.options, option).next()
     }
 
-    /// The value of an option that is not switched off.
+    /// The value of an option; `None` if it is unset, `none`, `no` or `false`.
     pub(super) fn get(&self, option: &'static str) -> Option<&str> {
         let is_on = |value: &&str| !["none", "no", "false"].contains(value);
         self.raw_option(option).filter(is_on)
     }
 
-    /// The files of an option that is repeated for each, and whose tokens `ssh -G` does not expand.
+    /// The paths of a repeatable option such as `IdentityFile`, with tokens and variables expanded.
     pub(super) fn key_files(&self, option: &'static str) -> Result<Vec<PathBuf>, SshError> {
         let files = option_values(&self.options, option).filter(|file| *file != "none");
         let path = |file| {
-            let file = expand_variables(option, &self.expand(option, file)?)?;
-            Ok(self.in_home(Path::new(&file)))
+            let file = expand_variables(option, &self.expand_tokens(option, file)?)?;
+            Ok(self.expand_home(Path::new(&file)))
         };
         files.map(path).collect()
     }
 
-    /// The files of an option that lists them on one line, where spaces in names are not quoted.
+    /// The paths of an option such as `UserKnownHostsFile`, which lists them unquoted on one line.
     pub(super) fn listed_files(&self, option: &'static str) -> Vec<PathBuf> {
         let list = self.get(option).unwrap_or_default();
         let list = list.replace(" /", "\n/").replace(" ~", "\n~");
         list.lines()
-            .map(|file| self.in_home(Path::new(file)))
+            .map(|file| self.expand_home(Path::new(file)))
             .collect()
     }
 
-    pub(super) fn in_home(&self, path: &Path) -> PathBuf {
+    pub(super) fn expand_home(&self, path: &Path) -> PathBuf {
         let (home, registered_home) = (&self.account.home, &self.account.registered_home);
         match (path.strip_prefix("~"), path.strip_prefix(registered_home)) {
             (Ok(rest), _) => home.join(rest),
@@ -179,7 +179,7 @@ impl Target {
     }
 
     /// Replaces the `%` tokens in the value of an option.
-    pub(super) fn expand(&self, option: &str, value: &str) -> Result<String, SshError> {
+    pub(super) fn expand_tokens(&self, option: &str, value: &str) -> Result<String, SshError> {
         let local = gethostname().unwrap_or_default();
         let local = local.to_string_lossy();
         let (mut expanded, mut rest) = (String::new(), value);
@@ -208,7 +208,7 @@ impl Target {
         Ok(expanded + rest)
     }
 
-    /// A line for an error message that names those of these unsupported options that are set.
+    /// An error message line that lists which of these unsupported options are set, if any.
     pub(super) fn describe_unsupported(&self, options: &[&'static str]) -> String {
         // With a shared connection, `ssh` skips every step that can fail here.
         let options = options.iter().copied().chain(["ControlPath"]);

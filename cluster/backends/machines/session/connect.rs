@@ -11,7 +11,7 @@ use std::time::Duration;
 use ssh2::{MethodType, Session};
 use tempfile::NamedTempFile;
 
-use super::Login;
+use super::SshSession;
 use super::auth::authenticate;
 use super::config::{Target, command};
 use super::error::SshError;
@@ -39,13 +39,13 @@ impl Drop for Proxy {
     }
 }
 
-/// Logs in on a host that is `depth` jumps before the final one.
-pub(super) fn log_in(to: &Target, depth: usize) -> Result<Login, SshError> {
+/// Connects and authenticates to a host that is `depth` hops before the final host.
+pub(super) fn log_in(to: &Target, depth: usize) -> Result<SshSession, SshError> {
     let mut session = Session::new()?;
     session.set_timeout(ANSWER_WITHIN_MS);
     let known = KnownKeys::read(&session, to);
     choose_algorithms(&session, to, &known)?;
-    let (socket, proxy) = match (to.jump()?, to.get("ProxyCommand")) {
+    let (socket, proxy) = match (to.last_jump_host()?, to.get("ProxyCommand")) {
         (Some(jump), _) => (connect_through_jump_host(to, &jump, depth)?, None),
         (None, Some(line)) => {
             connect_through_proxy_command(to, line).map(|(socket, proxy)| (socket, Some(proxy)))?
@@ -68,7 +68,7 @@ pub(super) fn log_in(to: &Target, depth: usize) -> Result<Login, SshError> {
     }
     known.verify(&session)?;
     authenticate(&session, to)?;
-    Ok(Login {
+    Ok(SshSession {
         session,
         socket,
         _proxy: proxy,
@@ -108,7 +108,12 @@ fn choose_algorithms(
             )));
         }
         // Known host keys go first. ChaCha20 goes last, because libssh2 does not accelerate it.
-        usable.sort_by_key(|name| (!known.has_key_for(name), name.starts_with("chacha20")));
+        usable.sort_by_key(|name| {
+            (
+                !known.has_key_for_algorithm(name),
+                name.starts_with("chacha20"),
+            )
+        });
         session.method_pref(method, &usable.join(","))?;
     }
     Ok(())
@@ -148,7 +153,7 @@ fn connect_directly(to: &Target) -> io::Result<OwnedFd> {
     Err(failure)
 }
 
-/// A socket to a thread that forwards through a session with the jump host.
+/// Returns a socket that a background thread forwards to the target through the jump host.
 fn connect_through_jump_host(
     to: &Target,
     jump: &Target,
@@ -184,7 +189,10 @@ fn connect_through_proxy_command(to: &Target, line: &str) -> Result<(OwnedFd, Pr
         .ok()
         .filter(|shell| !shell.is_empty());
     let process = command(shell.as_deref().unwrap_or("/bin/sh"))
-        .args(["-c", &format!("exec {}", to.expand("ProxyCommand", line)?)])
+        .args([
+            "-c",
+            &format!("exec {}", to.expand_tokens("ProxyCommand", line)?),
+        ])
         .stdin(OwnedFd::from(theirs.try_clone()?))
         .stdout(OwnedFd::from(theirs))
         .stderr(stderr.reopen()?)

@@ -26,7 +26,7 @@ struct Entry {
     kind: String,
     /// The public key in base64.
     key: String,
-    /// False if it names the host without its non-standard port, and may be another server's.
+    /// False if the entry omits the host's non-standard port, and so may belong to another server.
     is_exact: bool,
 }
 
@@ -80,7 +80,7 @@ impl<'a> KnownKeys<'a> {
     }
 
     /// Whether a key for this host key algorithm is known.
-    pub(super) fn has_key_for(&self, algorithm: &str) -> bool {
+    pub(super) fn has_key_for_algorithm(&self, algorithm: &str) -> bool {
         let is_rsa = algorithm.starts_with("rsa-sha2-");
         let kind = if is_rsa { "ssh-rsa" } else { algorithm };
         self.entries_with_marker("").any(|entry| entry.kind == kind)
@@ -97,7 +97,7 @@ impl<'a> KnownKeys<'a> {
             to.raw_option("StrictHostKeyChecking"),
             Some("false" | "accept-new")
         );
-        let why = if let Some(file) = self.revoked_in(kind, &key)? {
+        let why = if let Some(file) = self.find_revoking_file(kind, &key)? {
             format!(
                 "the host key of {to} is revoked in {}: {print}\n  give the host a new key",
                 file.display()
@@ -119,7 +119,7 @@ impl<'a> KnownKeys<'a> {
                 to.ssh_args()
             )
         } else if is_lax {
-            return self.record(kind, &key);
+            return self.append_to_known_hosts(kind, &key);
         } else {
             let sources = [
                 "KnownHostsCommand",
@@ -137,8 +137,8 @@ impl<'a> KnownKeys<'a> {
         Err(SshError::Login(why))
     }
 
-    /// The file that revokes a key.
-    fn revoked_in(&self, kind: &str, key: &str) -> Result<Option<PathBuf>, SshError> {
+    /// The file in which a host key is revoked, if any.
+    fn find_revoking_file(&self, kind: &str, key: &str) -> Result<Option<PathBuf>, SshError> {
         if let Some(entry) = self
             .entries_with_marker("@revoked")
             .find(|entry| entry.key == key)
@@ -148,14 +148,14 @@ impl<'a> KnownKeys<'a> {
         let Some(file) = self.to.key_files("RevokedHostKeys")?.pop() else {
             return Ok(None);
         };
-        let is_revoked = revokes(&file, kind, key).map_err(|error| {
+        let is_revoked = is_key_revoked(&file, kind, key).map_err(|error| {
             SshError::Config(format!("RevokedHostKeys {}: {error}", file.display()))
         })?;
         Ok(is_revoked.then_some(file))
     }
 
     /// Appends a new key to the user's file, as `ssh` does, so that a later change is detected.
-    fn record(&self, kind: &str, key: &str) -> Result<(), SshError> {
+    fn append_to_known_hosts(&self, kind: &str, key: &str) -> Result<(), SshError> {
         let files = self.to.listed_files("UserKnownHostsFile");
         let Some(path) = files.first() else {
             return Ok(());
@@ -184,14 +184,14 @@ impl<'a> KnownKeys<'a> {
     }
 }
 
-/// The key type, with which a key's encoding begins.
+/// Parses the key type at the start of an SSH public key blob.
 fn key_type(blob: &[u8]) -> Option<&str> {
     let (len, rest) = blob.split_first_chunk()?;
     str::from_utf8(rest.get(..u32::from_be_bytes(*len) as usize)?).ok()
 }
 
-/// Whether a list of keys, as text or in OpenSSH's binary format, has this one.
-fn revokes(file: &Path, kind: &str, key: &str) -> io::Result<bool> {
+/// Whether a revocation list, in text or in OpenSSH's binary format, contains the key.
+fn is_key_revoked(file: &Path, kind: &str, key: &str) -> io::Result<bool> {
     let list = fs::read(file)?;
     if !list.starts_with(b"SSHKRL") {
         let revokes = |line: &str| !line.starts_with('#') && line.contains(key);
@@ -207,7 +207,7 @@ fn revokes(file: &Path, kind: &str, key: &str) -> io::Result<bool> {
     Ok(!query.status.success())
 }
 
-/// Whether the first field of a `known_hosts` line selects this name.
+/// Whether the host patterns of a `known_hosts` line match this name.
 fn hosts_field_matches(session: &Session, hosts: &str, name: &str) -> bool {
     if hosts.starts_with('|') {
         // libssh2 compares a hashed name only together with a key, so both sides get the same one.

@@ -8,19 +8,19 @@ use super::*;
 
 const PAGE: usize = BLOCK as usize;
 
-struct Logged {
+struct LoggedFile {
     file: NamedTempFile,
-    log: Unsynced,
+    log: UndoLog,
     now_ns: u64,
 }
 
-impl Logged {
-    fn new(synced: &[u8]) -> Logged {
+impl LoggedFile {
+    fn new(synced: &[u8]) -> LoggedFile {
         let file = NamedTempFile::new().unwrap();
         file.as_file().write_all_at(synced, 0).unwrap();
-        Logged {
+        LoggedFile {
             file,
-            log: Unsynced::default(),
+            log: UndoLog::default(),
             now_ns: 0,
         }
     }
@@ -31,7 +31,9 @@ impl Logged {
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Range<u64> {
         let (file, range) = (self.file.as_file(), offset..offset + data.len() as u64);
-        self.log.save(file, range.clone(), self.now_ns).unwrap();
+        self.log
+            .save_for_undo(file, range.clone(), self.now_ns)
+            .unwrap();
         file.write_all_at(data, offset).unwrap();
         range
     }
@@ -43,23 +45,26 @@ impl Logged {
 
     fn set_len(&mut self, len: u64) {
         let file = self.file.as_file();
-        self.log.save(file, 0..0, self.now_ns).unwrap();
+        self.log.save_for_undo(file, 0..0, self.now_ns).unwrap();
         file.set_len(len).unwrap();
         self.log.resize(len);
     }
 
     fn replace(&mut self, content: &[u8]) {
         let (file, len) = (self.file.as_file(), content.len() as u64);
-        self.log = self.log.replaced(file, len, self.now_ns).unwrap();
-        self.file = Logged::new(content).file;
+        self.log = self
+            .log
+            .log_for_replacement(file, len, self.now_ns)
+            .unwrap();
+        self.file = LoggedFile::new(content).file;
     }
 
     fn content(&self) -> Vec<u8> {
         std::fs::read(&self.file).unwrap()
     }
 
-    fn after_power_loss(mut self, from: u64) -> Vec<u8> {
-        self.log.expire(self.now_ns);
+    fn content_after_power_loss(mut self, from: u64) -> Vec<u8> {
+        self.log.expire_old_changes(self.now_ns);
         let log = std::mem::take(&mut self.log);
         log.undo(self.file.as_file(), from).unwrap();
         self.content()
@@ -77,7 +82,7 @@ proptest! {
         from in prop_oneof![Just(0), 0..30_000_usize],
     ) {
         let mut synced: Vec<u8> = (0..len).map(|at| (at % 199) as u8).collect();
-        let mut file = Logged::new(&synced);
+        let mut file = LoggedFile::new(&synced);
         for (byte, (offset, written, ms)) in (200..).zip(changes) {
             file.advance_time(ms);
             if let Some(count) = written {
@@ -90,74 +95,74 @@ proptest! {
         let mut expected = file.content();
         expected.truncate(from);
         expected.extend(synced.iter().skip(from));
-        prop_assert!(file.after_power_loss(from as u64) == expected);
+        prop_assert!(file.content_after_power_loss(from as u64) == expected);
     }
 }
 
 #[test]
 fn only_writes_of_the_last_thirty_seconds_are_lost() {
-    let mut file = Logged::new(b"");
+    let mut file = LoggedFile::new(b"");
     for second in 0..40 {
         file.write(0, &[second]);
         file.write(1 + u64::from(second), &[second]);
         file.advance_time(1000);
     }
     let kept: Vec<u8> = [10].into_iter().chain(0..=10).collect();
-    assert_eq!(file.after_power_loss(0), kept);
+    assert_eq!(file.content_after_power_loss(0), kept);
 }
 
 #[test]
 fn a_synchronous_write_syncs_only_its_pages() {
-    let mut file = Logged::new(&[1; 2 * PAGE]);
+    let mut file = LoggedFile::new(&[1; 2 * PAGE]);
     file.write(BLOCK, &[2; 2 * PAGE]);
     file.advance_time(1500);
     file.write_synchronously(0, &[3; PAGE]);
-    assert!(file.after_power_loss(0) == [[3; PAGE], [1; PAGE]].concat());
+    assert!(file.content_after_power_loss(0) == [[3; PAGE], [1; PAGE]].concat());
 }
 
 #[test]
-fn a_synchronous_append_leaves_a_hole_for_unsynced_ones() {
-    let mut file = Logged::new(b"");
+fn synchronous_append_leaves_a_hole_where_unsynced_writes_were() {
+    let mut file = LoggedFile::new(b"");
     file.write(0, &[1; PAGE]);
     file.write_synchronously(BLOCK, &[2; PAGE]);
     file.write(2 * BLOCK, &[3; PAGE]);
-    assert!(file.after_power_loss(0) == [[0; PAGE], [2; PAGE]].concat());
+    assert!(file.content_after_power_loss(0) == [[0; PAGE], [2; PAGE]].concat());
 }
 
 #[test]
-fn a_synchronous_write_keeps_the_reserved_length() {
-    let mut file = Logged::new(b"");
+fn synchronous_write_makes_preallocated_length_durable() {
+    let mut file = LoggedFile::new(b"");
     file.set_len(2 * BLOCK);
     file.write_synchronously(0, &[1; PAGE]);
-    assert!(file.after_power_loss(0) == [[1; PAGE], [0; PAGE]].concat());
+    assert!(file.content_after_power_loss(0) == [[1; PAGE], [0; PAGE]].concat());
 }
 
 #[test]
-fn a_discarded_page_is_lost_unless_it_is_written_again() {
-    let mut file = Logged::new(&[1; PAGE]);
+fn page_of_a_failed_fsync_is_lost_unless_rewritten() {
+    let mut file = LoggedFile::new(&[1; PAGE]);
     file.write(0, &[2; 3 * PAGE]);
     file.log.discard(None);
     file.write(2 * BLOCK, &[2]);
     file.log.sync();
     file.advance_time(60_000);
-    assert!(file.after_power_loss(0) == [[1; PAGE], [0; PAGE], [2; PAGE]].concat());
+    assert!(file.content_after_power_loss(0) == [[1; PAGE], [0; PAGE], [2; PAGE]].concat());
 }
 
 #[test]
-fn an_unsynced_replacement_is_undone_as_a_whole() {
+fn unsynced_rename_over_a_file_is_undone_atomically() {
     let replaced = || {
-        let mut file = Logged::new(b"first");
+        let mut file = LoggedFile::new(b"first");
         file.replace(b"2nd");
         file.advance_time(10_000);
         file.replace(&[3; 2 * PAGE]);
         file
     };
     assert_eq!(replaced().log.tear_offset(&mut Seed::new(1).stream()), 0);
-    assert_eq!(replaced().after_power_loss(0), b"first");
+    assert_eq!(replaced().content_after_power_loss(0), b"first");
     let mut aged = replaced();
     aged.advance_time(25_000);
-    assert_eq!(aged.after_power_loss(0), b"2nd");
+    assert_eq!(aged.content_after_power_loss(0), b"2nd");
     let mut committed = replaced();
     committed.log.commit_replacement();
-    assert!(committed.after_power_loss(0) == [3; 2 * PAGE]);
+    assert!(committed.content_after_power_loss(0) == [3; 2 * PAGE]);
 }
