@@ -114,15 +114,11 @@ pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
 /// The files that [`find`] returns, except rotated ones, with their lengths.
 pub(super) fn sizes(dir: &Path, ending: &str) -> Vec<(String, u64)> {
     let with_size = |path: String| {
-        fs::metadata(dir.join(&path))
-            .ok()
-            .map(|file| (path, file.len()))
+        let len = fs::metadata(dir.join(&path)).ok()?.len();
+        path.ends_with(ending).then_some((path, len))
     };
-    find(dir, ending)
-        .into_iter()
-        .filter(|path| path.ends_with(ending))
-        .filter_map(with_size)
-        .collect()
+    let paths = find(dir, ending).into_iter();
+    paths.filter_map(with_size).collect()
 }
 
 pub(super) fn tail(path: &Path, lines: usize) -> Result<String, Refusal> {
@@ -150,10 +146,8 @@ mod tests {
     #[test]
     fn paths_do_not_leave_the_directory() {
         let dir = Path::new("/node");
-        assert_eq!(
-            confined_path(dir, "data/log").unwrap(),
-            Path::new("/node/data/log")
-        );
+        let path = confined_path(dir, "data/log").unwrap();
+        assert_eq!(path, Path::new("/node/data/log"));
         for bad in ["", "/etc/passwd", "../up", "a/../../b", "./a"] {
             assert!(confined_path(dir, bad).is_err(), "{bad}");
         }
@@ -167,10 +161,8 @@ mod tests {
         assert!(!path.exists());
         put(&path, 3, 6, 0o755, b"def").unwrap();
         assert_eq!(&read(&path, 1, 3).unwrap()[..], b"bcd");
-        assert_eq!(
-            fs::metadata(&path).unwrap().permissions().mode() & 0o777,
-            0o755
-        );
+        let mode = fs::metadata(&path).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o755);
         put(&path, 0, 0, 0o644, b"").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().len(), 0);
     }

@@ -340,12 +340,8 @@ mod tests {
         assert!(refusal_message(Machine::Shared).starts_with("the node shares its host"));
         // An SSH host that is the controller's own host.
         assert!(refusal_message(own(&boot_id())).starts_with(this));
-        assert!(
-            probe_system_clock(&boot_id())
-                .unwrap_err()
-                .message
-                .starts_with(this)
-        );
+        let refusal = probe_system_clock(&boot_id()).unwrap_err();
+        assert!(refusal.message.starts_with(this));
         // The controller's boot id is unknown.
         refusal_message(own(""));
         for machine in [Machine::Shared, own("some-boot")] {

@@ -129,10 +129,8 @@ fn send_datagrams(
     let socket = UdpSocket::bind((ANY, 0))?;
     socket.connect(to)?;
     let began_ns = monotonic_ns();
-    let (interval_ns, end_ns) = (
-        interval.as_nanos() as u64,
-        began_ns + lasting.as_nanos() as u64,
-    );
+    let interval_ns = interval.as_nanos() as u64;
+    let end_ns = began_ns + lasting.as_nanos() as u64;
     let mut measured = MeasurementResult::default();
     let mut next_ns = began_ns;
     while next_ns < end_ns {

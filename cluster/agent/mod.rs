@@ -26,7 +26,7 @@ pub(crate) mod tree;
 use std::ffi::CString;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{FromRawFd, OwnedFd, RawFd};
+use std::os::fd::RawFd;
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+
 use nix::sys::prctl;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use serde_json::value::RawValue;
@@ -47,6 +47,7 @@ use self::blocking::blocking;
 pub(crate) use self::files::find as find_files;
 pub use self::files::rotated_from;
 pub(crate) use self::machine::{Machine, boot_id, probe_system_clock, recover_clock};
+use crate::backends::local::namespaces::adopt;
 use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{Step, step};
@@ -170,10 +171,7 @@ fn run(
 }
 
 fn inherited_channel(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
-    // SAFETY: the descriptor was passed to this process to be its channel; nothing else uses it.
-    let channel = unsafe { OwnedFd::from_raw_fd(channel) };
-    fcntl(&channel, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
-    let channel = StdUnixStream::from(channel);
+    let channel = StdUnixStream::from(adopt(channel)?);
     channel.set_nonblocking(true)?;
     let (read, write) = UnixStream::from_std(channel)?.into_split();
     Ok((Box::new(read), Box::new(write)))

@@ -45,7 +45,10 @@ impl Program {
     pub(super) fn new(argv: &[String], env: &[(String, String)]) -> Result<Self, Refusal> {
         let cannot = |what: &str| Refusal::new(RefusalKind::CannotStart, what);
         let name = argv.first().ok_or_else(|| cannot("the command is empty"))?;
-        let zero = |_| cannot("NUL byte in an argument or environment variable");
+        let c_string = |bytes: Vec<u8>| {
+            CString::new(bytes)
+                .map_err(|_| cannot("NUL byte in an argument or environment variable"))
+        };
         let own = ["PATH", "HOME"]
             .into_iter()
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
@@ -57,21 +60,15 @@ impl Program {
             env.iter()
                 .map(|(name, value)| (name.as_str(), value.into())),
         );
+        let argv = argv.iter().cloned().map(String::into_bytes);
         let envp = variables
             .into_iter()
             .map(|(name, value)| [name.as_bytes(), value.as_bytes()].join(&b'='));
         Ok(Self {
             is_harness: false,
             path: find_executable(name)?,
-            argv: argv
-                .iter()
-                .map(|arg| CString::new(arg.as_str()))
-                .collect::<Result<_, _>>()
-                .map_err(zero)?,
-            envp: envp
-                .map(CString::new)
-                .collect::<Result<_, _>>()
-                .map_err(zero)?,
+            argv: argv.map(c_string).collect::<Result<_, _>>()?,
+            envp: envp.map(c_string).collect::<Result<_, _>>()?,
         })
     }
 }
@@ -124,11 +121,8 @@ pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, 
     let (status, status_out) = pipe()?;
     let (failure, failure_out) = pipe()?;
     let pointers = |strings: &[CString]| -> Vec<*const libc::c_char> {
-        strings
-            .iter()
-            .map(|string| string.as_ptr())
-            .chain([ptr::null()])
-            .collect()
+        let pointers = strings.iter().map(|string| string.as_ptr());
+        pointers.chain([ptr::null()]).collect()
     };
     let exec = Exec {
         identity,

@@ -231,10 +231,8 @@ fn transport_ports(frame: &[u8]) -> Option<[u16; 2]> {
 
 /// How long a frame is held: the delay, varied by up to the jitter in either direction.
 fn delay_ns(policy: &LinkPolicy, generator: &mut Random) -> u64 {
-    let (delay_ns, jitter_ns) = (
-        policy.delay.as_nanos() as f64,
-        policy.jitter.as_nanos() as f64,
-    );
+    let delay_ns = policy.delay.as_nanos() as f64;
+    let jitter_ns = policy.jitter.as_nanos() as f64;
     if jitter_ns == 0.0 {
         return policy.delay.as_nanos() as u64;
     }

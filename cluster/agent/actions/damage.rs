@@ -22,9 +22,12 @@ use crate::agent::blocking::blocking;
 use crate::agent::service::Service;
 use crate::agent::{freeze, tree};
 use crate::error::Refusal;
+use crate::evidence::ProcessState;
 use crate::lock::lock;
 
 const PATHS_MAX: usize = 20;
+const RESTORED: &str = "restored the undamaged data, because a service had exited";
+const LEFT_DAMAGED: &str = "the services are running, so their data was left as it is";
 
 pub(super) type Backups = Arc<Mutex<BTreeMap<u64, Snapshots>>>;
 
@@ -79,14 +82,8 @@ impl Damage {
                 _ => {
                     let (summary, restored) = match &copies.undamaged {
                         Some(undamaged) => match data?.restore_if_stopped(undamaged, &services)? {
-                            true => (
-                                "restored the undamaged data, because a service had exited",
-                                true,
-                            ),
-                            false => (
-                                "the services are running, so their data was left as it is",
-                                false,
-                            ),
+                            true => (RESTORED, true),
+                            false => (LEFT_DAMAGED, false),
                         },
                         None => ("the data was not changed", true),
                     };
@@ -109,10 +106,7 @@ fn with_services_paused<T>(
     services: &[Service],
     work: impl FnOnce() -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    let all = || {
-        let trees: Result<Vec<_>, Refusal> = services.iter().map(Service::live_processes).collect();
-        trees.map(|trees| trees.concat())
-    };
+    let all = || process_trees(services).map(|trees| trees.concat());
     let mut paused = all()?;
     paused.retain(|process| process.state == 'T');
     let others = || {
@@ -126,6 +120,10 @@ fn with_services_paused<T>(
     let result = freeze::freeze("services", &others).and_then(|_| work());
     freeze::thaw("services", &others)?;
     result
+}
+
+fn process_trees(services: &[Service]) -> Result<Vec<Vec<ProcessState>>, Refusal> {
+    services.iter().map(Service::live_processes).collect()
 }
 
 /// A data directory, and the directory for its snapshots.
@@ -223,10 +221,7 @@ impl DataDir {
         undamaged: &Snapshot,
         services: &[Service],
     ) -> Result<bool, Refusal> {
-        let trees: Vec<_> = services
-            .iter()
-            .map(Service::live_processes)
-            .collect::<Result<_, _>>()?;
+        let trees = process_trees(services)?;
         let in_use = trees
             .iter()
             .flatten()

@@ -137,6 +137,7 @@ async fn run_impairment_stage(
     impairment: Impairment,
 ) -> Result<ActionReport, Refusal> {
     let (fault, probe) = (call.fault, Probe::new(&dir, call.fault));
+    let hits = || layer.with_state(move |state| state.rules.hits(fault));
     match call.stage {
         Stage::Install => {
             let random = data_dir::random_stream(node, call);
@@ -148,11 +149,7 @@ async fn run_impairment_stage(
         Stage::Verify => {
             let observed = blocking(move || probe.verify_impairment(impairment)).await?;
             // A disk that is slow or full by itself is no evidence.
-            match layer
-                .with_state(move |state| state.rules.hits(fault))
-                .await?
-                .probe
-            {
+            match hits().await?.probe {
                 0 => Err(Refusal::not_verified(
                     "the probe did not pass through the disk layer",
                 )),
@@ -161,10 +158,7 @@ async fn run_impairment_stage(
         }
         Stage::Recheck => {
             layer.require_mounted(dir).await?;
-            let calls = layer
-                .with_state(move |state| state.rules.hits(fault))
-                .await?
-                .services;
+            let calls = hits().await?.services;
             Ok(ActionReport {
                 summary: format!("{calls} calls of the services were affected"),
                 facts: json!({ "calls": calls }),

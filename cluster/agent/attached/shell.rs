@@ -65,12 +65,9 @@ impl Shell {
                 command.timeout
             )));
         }
+        let code = line.trim().parse();
         Ok(CommandOutput {
-            exit: Exit::Code(
-                line.trim()
-                    .parse()
-                    .map_err(|_| io::Error::other("its shell was killed"))?,
-            ),
+            exit: Exit::Code(code.map_err(|_| io::Error::other("its shell was killed"))?),
             stdout: output_tail(&stdout)?,
             stderr: output_tail(&stderr)?,
         })

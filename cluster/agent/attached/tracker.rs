@@ -169,10 +169,8 @@ impl AttachedService {
 
     pub(super) fn check_no_interference(&self) -> Result<(), Refusal> {
         self.report_exit();
-        lock(&self.state)
-            .problem
-            .as_ref()
-            .map_or(Ok(()), |problem| Err(self.control.error(problem)))
+        let problem = lock(&self.state).problem.clone();
+        problem.map_or(Ok(()), |problem| Err(self.control.error(problem)))
     }
 
     pub(super) fn disable_scripts(&self) {

@@ -131,9 +131,9 @@ mod tests {
 
     fn usage(rounds: Vec<Vec<Sample>>) -> ClockUsage {
         let mut tracker = UsageTracker::default();
-        rounds
-            .into_iter()
-            .for_each(|samples| tracker.observe(samples));
+        for samples in rounds {
+            tracker.observe(samples);
+        }
         tracker.usage()
     }
 

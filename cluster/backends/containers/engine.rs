@@ -171,12 +171,8 @@ pub(super) async fn require_local_engine(engine: &str) -> Result<(), Error> {
     let kernel = if is_podman(engine) {
         run(engine, &ask_podman).await?
     } else {
-        match run(
-            engine,
-            &["version", "--format", "{{.Server.KernelVersion}}"],
-        )
-        .await
-        {
+        let ask_docker = ["version", "--format", "{{.Server.KernelVersion}}"];
+        match run(engine, &ask_docker).await {
             Ok(kernel) => kernel,
             // Not every compatible engine has this field.
             Err(_) => return run(engine, &["version"]).await.map(drop),

@@ -150,14 +150,8 @@ impl ContainerLauncher {
             let loader = tools::host_path_in_container(&self.host.loader)
                 .display()
                 .to_string();
-            command.splice(
-                ..0,
-                [
-                    loader,
-                    "--library-path".to_owned(),
-                    tools::library_path(&self.host),
-                ],
-            );
+            let libraries = tools::library_path(&self.host);
+            command.splice(..0, [loader, "--library-path".to_owned(), libraries]);
         }
         args.push(format!("--entrypoint={}", command.remove(0)));
         // A tag may move to another image while the nodes start.

@@ -132,28 +132,24 @@ pub(crate) const PROBE: &str = "probe";
 pub(crate) fn probe(probes: &[CapabilityProbe]) -> ExitCode {
     // Probes with the same error message have the same cause, so they share the first one's remedy.
     let mut remedies: BTreeMap<String, Remedy> = BTreeMap::new();
-    let found: Vec<Capability> = probes
-        .iter()
-        .map(|probe| {
-            let result = (probe.run)().map_err(|failure| failure.to_string());
-            let remedy = result.as_ref().err().map(|failure| {
-                let known = remedies.entry(failure.clone());
-                known.or_insert_with(probe.remedy).clone()
-            });
-            Capability {
-                name: probe.name.to_owned(),
-                works: result.is_ok(),
-                optional: probe.optional,
-                tried: probe.tried.to_owned(),
-                found: result.unwrap_or_else(|failure| failure),
-                remedy,
-            }
-        })
-        .collect();
-    println!(
-        "{}",
-        serde_json::to_string(&found).expect("capabilities are plain data")
-    );
+    let mut found = Vec::new();
+    for probe in probes {
+        let result = (probe.run)().map_err(|failure| failure.to_string());
+        let remedy = result.as_ref().err().map(|failure| {
+            let known = remedies.entry(failure.clone());
+            known.or_insert_with(probe.remedy).clone()
+        });
+        found.push(Capability {
+            name: probe.name.to_owned(),
+            works: result.is_ok(),
+            optional: probe.optional,
+            tried: probe.tried.to_owned(),
+            found: result.unwrap_or_else(|failure| failure),
+            remedy,
+        });
+    }
+    let json = serde_json::to_string(&found).expect("capabilities are plain data");
+    println!("{json}");
     ExitCode::SUCCESS
 }
 

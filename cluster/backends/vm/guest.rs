@@ -91,10 +91,7 @@ fn exec_agent(index: usize) -> Step<Infallible> {
         setrlimit(Resource::RLIMIT_NOFILE, FILES_MAX, FILES_MAX),
     )?;
     let channel = step("open the channel", open_channel())?;
-    step(
-        "pass the channel",
-        channel.try_clone().and_then(|copy| Ok(dup2_stdin(copy)?)),
-    )?;
+    step("pass the channel", dup2_stdin(&channel))?;
     step("pass the channel", dup2_stdout(channel))?;
 
     let machine = Machine::Own {

@@ -115,11 +115,8 @@ fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<(
 /// A script that combines `ENTRYPOINT`, `CMD` and its arguments as the engine's `run` does.
 fn entrypoint_script(image: &Image) -> String {
     let words = |words: &[String]| {
-        words
-            .iter()
-            .map(|word| shell_quote(word))
-            .collect::<Vec<_>>()
-            .join(" ")
+        let quoted: Vec<_> = words.iter().map(|word| shell_quote(word)).collect();
+        quoted.join(" ")
     };
     let mut env: Vec<String> = image
         .non_shell_env()
