@@ -168,7 +168,6 @@ fn balances(read: ValueRef<'_>) -> Option<impl Iterator<Item = (Account<'_>, Val
     is_any.then(|| named.chain(indexed))
 }
 
-/// Whether a read includes this account.
 fn has_account(read: ValueRef<'_>, account: &str) -> bool {
     let mut all = balances(read).into_iter().flatten();
     all.any(|(known, _)| known.name() == account)
@@ -234,13 +233,11 @@ impl<'h> Rules<'h> {
 /// A read with invalid balances.
 struct InvalidRead<'h> {
     read: EventRef<'h>,
-    /// A description of the anomaly.
     description: String,
     /// The earlier read that established the total, with that total.
     other: Option<(EventRef<'h>, i128)>,
 }
 
-/// The counts and the first invalid read.
 #[derive(Default)]
 struct Findings<'h> {
     tried: bool,

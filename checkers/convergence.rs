@@ -193,7 +193,6 @@ fn comparable_content(read: Op<'_>, ordered: bool) -> Content {
     }
 }
 
-/// Describes how the results of two reads differ.
 fn describe_difference(a: Op<'_>, b: Op<'_>) -> String {
     let name = |op: Op<'_>| op.node().unwrap_or("a node").to_owned();
     let full_result = |op: Op<'_>| op.output().map_or_else(String::new, words::value);

@@ -216,7 +216,6 @@ struct BoundedRead<'h> {
     high: i128,
 }
 
-/// The counts and the first impossible read.
 #[derive(Default)]
 struct Findings<'h> {
     additions: u64,

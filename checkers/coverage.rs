@@ -262,7 +262,6 @@ impl<'h> Tally<'h> {
             .map_or(0, |(_, phases)| phases.total())
     }
 
-    /// Describes each coverage requirement that the history does not meet.
     fn shortfalls(&self, history: &History) -> Vec<String> {
         let header = &history.header;
         let mut shortfalls = Vec::new();

@@ -135,7 +135,6 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .with(Count::ms("early_by_max", words::ms(early_max.unwrap_or(0))))
 }
 
-/// A lease that ended too early.
 struct EarlyExpiry<'h> {
     hold: usize,
     /// The index of the conflicting hold; `None` if the holder's renewal was refused.

@@ -158,7 +158,6 @@ fn check_ordered(history: &History, host: &Host) -> Checked {
         ))
 }
 
-/// The state of one lock during the sweep.
 #[derive(Default)]
 struct Lock<'h> {
     /// The last request that may have granted or renewed the lock, the latest time at which such a

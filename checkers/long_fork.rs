@@ -186,7 +186,6 @@ struct Group<'h> {
     seen: Vec<WriteSet<'h>>,
 }
 
-/// The first write of a key.
 #[derive(Clone, Copy, Default)]
 struct FirstWrite {
     exists: bool,
@@ -201,7 +200,6 @@ struct UnwrittenRead<'h> {
     value: String,
 }
 
-/// The writes, read groups and counts of a history.
 #[derive(Default)]
 struct Analysis<'h> {
     keys: Numbers,

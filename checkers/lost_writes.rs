@@ -225,7 +225,6 @@ struct Loss<'h> {
     instead: Option<ValueRef<'h>>,
 }
 
-/// The counts and the first anomaly.
 #[derive(Default)]
 struct Findings<'h> {
     only: Option<Anomaly>,

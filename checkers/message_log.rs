@@ -178,7 +178,6 @@ fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Checked {
     Checked::valid()
 }
 
-/// Whether the history has Kafka-style sends or polls.
 pub(crate) fn has_log_operations(history: &History) -> bool {
     history
         .ops_of(FUNCTIONS)

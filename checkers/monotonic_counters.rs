@@ -103,7 +103,6 @@ struct Observation {
     op: u32,
 }
 
-/// The counter values that operations observed.
 struct Observations<'h> {
     ops: Vec<Op<'h>>,
     names: Vec<&'h str>,
@@ -205,7 +204,6 @@ impl<'h> Observations<'h> {
         }
     }
 
-    /// The value of a counter that an operation observed.
     fn value(&self, op: u32, counter: u32) -> Option<i128> {
         let response = self.ops[op as usize].output()?;
         integer(response.get(self.names[counter as usize])?)

@@ -118,7 +118,6 @@ struct InvalidDelivery {
     delivered: u32,
 }
 
-/// Delivery counts and the first violation.
 #[derive(Default)]
 struct Findings {
     tried: bool,

@@ -329,7 +329,6 @@ struct MissingElement<'h> {
     read: Op<'h>,
 }
 
-/// Element counts, and the first lost and stale elements.
 #[derive(Default)]
 struct Findings<'h> {
     acknowledged: u64,

@@ -95,7 +95,6 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     result
 }
 
-/// Describes each function with too few successful operations.
 fn describe_shortfalls(history: &History, by_function: &[(&str, [u64; 3])]) -> Vec<String> {
     let least = history.header.param_u64(MIN_OK).unwrap_or(1);
     let percent = history.header.param_u64(MIN_SHARE).unwrap_or(0);

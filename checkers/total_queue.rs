@@ -181,7 +181,6 @@ fn queue_states(history: &History) -> Vec<Queue> {
 /// The enqueue and delivery counts of one element.
 #[derive(Clone, Copy, Default)]
 struct ElementCounts {
-    /// The index of the element's queue.
     queue_index: usize,
     /// The numbers of enqueues that may have taken effect, and that were acknowledged.
     enqueued: u32,
@@ -272,7 +271,6 @@ fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> Sums {
     sums
 }
 
-/// The verdict if there is no definite violation.
 fn verdict_without_violation(
     history: &History,
     guarantees: DeliveryGuarantees,

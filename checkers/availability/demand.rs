@@ -88,7 +88,6 @@ pub(super) fn demand(
     join(sweep.spans)
 }
 
-/// One write.
 struct Attempt<'h> {
     start: u64,
     /// The time of the response, or else the time at which the client stopped waiting.

@@ -140,7 +140,6 @@ impl Gaps {
         Some(self.bound?.saturating_add(extra))
     }
 
-    /// A copy with the same bounds and a different demand.
     pub(super) fn with_demand(&self, demand: Spans) -> Gaps {
         Gaps {
             demand,

@@ -58,7 +58,6 @@ fn counted_failures<'a, 'h>(
     })
 }
 
-/// The demand for the writes of one group.
 pub(super) fn demand_of_group<'h>(
     history: &'h History,
     group: &str,

@@ -104,7 +104,6 @@ pub(super) fn is_lock_workload(history: &History) -> bool {
     )
 }
 
-/// Decides which operations are writes.
 pub(super) struct WriteClassifier {
     /// The workload's declaration of each function, by function id.
     declared: Vec<Option<Operation>>,

@@ -15,7 +15,6 @@ use crate::shared::spans::{Spans, complement, join};
 /// A shorter period may be just the time between two signs of a quorum. Nanoseconds.
 const LENGTH_MIN: u64 = 1_000_000_000;
 
-/// The periods without a quorum, in order.
 pub(super) fn periods_without_quorum(history: &History) -> Spans {
     let membership = Membership::of(history);
     let mut possible = complement(&periods_implied_by_faults(history, &membership));

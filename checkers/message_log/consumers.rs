@@ -7,7 +7,6 @@ use super::log::{Anomaly, Logs};
 use super::operations::{FUNCTIONS, Part, parts, polled_messages};
 use crate::shared::elements;
 
-/// A client's position in a log.
 #[derive(Clone, Copy)]
 struct Position<'h> {
     offset: u64,
@@ -16,7 +15,6 @@ struct Position<'h> {
     failed_polls: u32,
 }
 
-/// The consumer and producer state of one client.
 #[derive(Clone, Default)]
 struct Client<'h> {
     /// Whether the client is subscribed, so that its logs may be reassigned after each poll.

@@ -6,7 +6,6 @@ use super::log::{Anomaly, Logs};
 use crate::Counterexample;
 use crate::words::{self, Story};
 
-/// The counterexample for an anomaly.
 pub(super) fn explain(history: &History, logs: &Logs<'_>, anomaly: Anomaly<'_>) -> Counterexample {
     let mut explainer = Explainer {
         logs,
@@ -17,7 +16,6 @@ pub(super) fn explain(history: &History, logs: &Logs<'_>, anomaly: Anomaly<'_>) 
     explainer.story.finish(summary)
 }
 
-/// Builds the rows and summary of a counterexample.
 struct Explainer<'l, 'h> {
     logs: &'l Logs<'h>,
     story: Story,
@@ -147,7 +145,6 @@ impl<'h> Explainer<'_, 'h> {
         words::value(self.logs.messages[message as usize].value)
     }
 
-    /// Adds a row for the send of a message, if there is one.
     fn add_send_row(&mut self, message: u32) {
         let Some(send) = self.logs.messages[message as usize].send else {
             return;
@@ -165,7 +162,6 @@ impl<'h> Explainer<'_, 'h> {
         );
     }
 
-    /// Adds a row for the first delivery of a message, if there is one.
     fn add_delivery_row(&mut self, message: u32) {
         if let Some(poll) = self.logs.messages[message as usize].poll {
             let (who, value) = (words::who(poll), self.format_value(message));
@@ -175,7 +171,6 @@ impl<'h> Explainer<'_, 'h> {
         }
     }
 
-    /// Adds a row for a response that reports a message at an offset.
     fn add_offset_row(&mut self, message: u32, offset: u64, response: EventRef<'h>) {
         let (who, value) = (words::who(response), self.format_value(message));
         let log = self.log_name_of(message);

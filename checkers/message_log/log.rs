@@ -10,7 +10,6 @@ use verdict::params;
 use super::operations::{FUNCTIONS, ISOLATION, Part, parts, polled_messages};
 use crate::shared::deliveries::DELIVERY;
 
-/// A message of a log.
 #[derive(Clone, Copy)]
 pub(super) struct Message<'h> {
     pub(super) log: u32,
@@ -88,7 +87,6 @@ pub(super) enum Anomaly<'h> {
     Uncommitted { message: u32, poll: EventRef<'h> },
 }
 
-/// Counts and anomalies of all logs.
 #[derive(Default)]
 pub(super) struct Findings<'h> {
     pub(super) acknowledged: u64,
@@ -133,7 +131,6 @@ struct Guarantees {
     is_committed: bool,
 }
 
-/// The logs of a history.
 pub(super) struct Logs<'h> {
     guarantees: Guarantees,
     pub(super) names: Vec<String>,
@@ -157,7 +154,6 @@ pub(super) struct Logs<'h> {
 }
 
 impl<'h> Logs<'h> {
-    /// Reconstructs the logs from all sends and polls.
     pub(super) fn of(history: &'h History) -> Logs<'h> {
         let delivery = DELIVERY.word(&history.header);
         let mut logs = Logs {
@@ -243,7 +239,6 @@ impl<'h> Logs<'h> {
         }
     }
 
-    /// Records that a response reports a message at an offset.
     fn record_offset(&mut self, id: u32, offset: u64, response: EventRef<'h>) {
         let message = &mut self.messages[id as usize];
         match self.slots.entry((message.log, offset)) {
@@ -316,7 +311,6 @@ impl<'h> Logs<'h> {
         id
     }
 
-    /// Whether the isolation level is read-committed.
     pub(super) fn is_read_committed(&self) -> bool {
         self.guarantees.is_committed
     }

@@ -3,7 +3,6 @@
 use history::{Op, ValueRef};
 use verdict::params::{Param, Takes};
 
-/// The client functions that `message-log` reads.
 pub(super) const FUNCTIONS: &[&str] = &["send", "poll", "txn", "subscribe", "assign"];
 
 /// The parameter that says whether consumers may see uncommitted messages.

@@ -176,7 +176,6 @@ impl Rule {
     }
 }
 
-/// The results of all successful reads.
 fn read_results(history: &History) -> impl Iterator<Item = ValueRef<'_>> {
     let reads = history.ops_of(&["read", "final-read"]);
     reads.filter_map(Op::output)
@@ -193,7 +192,6 @@ fn adds_name_elements(history: &History) -> bool {
     history.ops_of(&["add"]).all(|op| !op.input().is_null())
 }
 
-/// Whether locks have a TTL.
 pub(crate) fn has_leases(history: &History) -> bool {
     let values = history
         .ops_of(&["acquire"])

@@ -29,7 +29,6 @@ pub(crate) use walk::Sessions;
 /// Why one access precedes another. Accesses are identified by index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The second access follows the first in their session.
     Session,
     /// The second access read the value that the first wrote.
     ReadsFrom,
@@ -40,7 +39,6 @@ pub(crate) enum Link {
     Missed(u32),
 }
 
-/// A violation of causal consistency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Violation {
     /// A read saw the initial value, and a write of its key is in its past.
@@ -49,7 +47,6 @@ pub(crate) enum Violation {
     Cycle(Vec<Before<Link>>),
 }
 
-/// The consistency model to check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Level {
     /// Causal consistency: no read returns a value that was overwritten in its causal past.
@@ -64,7 +61,6 @@ pub(crate) struct CausalOrder {
     pub(crate) constraints: Constraints<Link>,
     /// How many write-order constraints were inferred from reads.
     pub(crate) missed: u64,
-    /// The first violation, if any.
     pub(crate) violation: Option<Violation>,
 }
 

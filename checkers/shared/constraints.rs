@@ -23,7 +23,6 @@ pub(crate) struct Constraints<W> {
 const VISITS_MAX: usize = 4_000_000;
 
 impl<W: Copy> Constraints<W> {
-    /// A graph with `count` nodes and no constraints.
     pub(crate) fn new(count: u32) -> Constraints<W> {
         Constraints {
             list: Vec::new(),
@@ -31,7 +30,6 @@ impl<W: Copy> Constraints<W> {
         }
     }
 
-    /// Adds the constraint that `from` precedes `to`.
     pub(crate) fn add(&mut self, from: u32, to: u32, why: W) {
         self.list.push(Before { from, to, why });
     }

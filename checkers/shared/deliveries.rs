@@ -7,7 +7,6 @@ use crate::shared::elements::{self, Elements};
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Counterexample, ties};
 
-/// The client functions of a queue.
 pub(crate) const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
 
 /// The most enqueue rows, and the most delivery rows, in a counterexample.
@@ -22,7 +21,6 @@ pub(crate) const DELIVERY: Param = Param {
             `at-least-once`: it may be delivered again",
 };
 
-/// The kinds of violation of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Anomaly {
     Unexpected,
@@ -51,7 +49,6 @@ pub(crate) fn violations_by_kind(
         .collect()
 }
 
-/// The delivery guarantees that the header declares.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DeliveryGuarantees {
     /// No element is lost.

@@ -102,7 +102,6 @@ fn write_section(page: &mut String, checker: &dyn Checker) {
     }
 }
 
-/// Appends the section on the models of `linearizable`.
 fn write_models(page: &mut String) {
     page.push_str(
         "\n### Models\n\nChosen by the parameter `model`. `register`, also called `cas-register`: `read`, \
@@ -162,7 +161,6 @@ fn write_example(page: &mut String, example: &Example) {
     page.push_str("```\n");
 }
 
-/// Escapes text for a Markdown table cell.
 fn escape_cell(text: &str) -> String {
     text.replace('|', "\\|")
 }

@@ -15,7 +15,6 @@ const RECORDING_DELAY_MAX: u64 = 1_000_000_000;
 /// The exit that stands for a panic or a crash signal in the `exits` of a fault.
 const CRASH: &str = "crash";
 
-/// Why a process exited.
 #[derive(Clone, Copy)]
 pub(crate) enum Cause<'h> {
     /// A fault stopped the process, in a way that the fault lists.
@@ -49,7 +48,6 @@ fn exits_with_cause(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<
     wanted.map(|(exit, _)| exit).collect()
 }
 
-/// Every exit with its cause.
 pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let damaged = DamagedNodes::of(history);
     let mut exits = attribute_to_faults(history);
@@ -83,7 +81,6 @@ pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     exits
 }
 
-/// Whether a fault lists this exit in its `exits`.
 fn lists_exit(fault: &Fault<'_>, how: &str) -> bool {
     let exits = fault.begin.value().get("exits").and_then(ValueRef::as_list);
     exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))

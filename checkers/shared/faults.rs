@@ -21,15 +21,12 @@ pub(crate) const ELECTION_TIMEOUT: &str = "election_timeout_ms";
 const FREEZES: &[&str] = &["freeze", "pause"];
 /// Names of faults that kill processes, for histories that do not declare a fault's effect.
 const KILLS: &[&str] = &["kill", "die", "crash"];
-/// The wildcard in a fault's `exits`.
 const ANY_EXIT: &str = "any";
-/// The exit of a killed process.
 const KILLED: &str = "signal 9";
 
 /// A fault's effect on the processes of its targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProcessEffect {
-    /// The processes keep running.
     Run,
     /// The processes are paused until the fault ends.
     Frozen,

@@ -200,12 +200,10 @@ impl<'h> Period<'h> {
         periods.map(period).collect()
     }
 
-    /// The period that contains this time.
     pub(crate) fn at<'a>(periods: &'a [Period<'h>], time: u64) -> &'a Period<'h> {
         &periods[periods[1..].partition_point(|period| period.from <= time)]
     }
 
-    /// The time spans of the periods that satisfy a predicate.
     pub(crate) fn spans(periods: &[Period<'h>], is_wanted: impl Fn(&Period<'h>) -> bool) -> Spans {
         let wanted = periods.iter().filter(|period| is_wanted(period));
         wanted.map(|period| (period.from, period.to)).collect()

@@ -62,7 +62,6 @@ pub(crate) enum End {
     Died,
 }
 
-/// A renewal that was acknowledged.
 #[derive(Clone, Copy)]
 pub(crate) struct Renewal<'h> {
     pub(crate) op: Op<'h>,
@@ -75,11 +74,9 @@ pub(crate) struct Hold<'h> {
     pub(crate) key: u32,
     /// The holder's thread; see [`crate::actors`].
     pub(crate) owner: u32,
-    /// The acquire operation.
     pub(crate) acquire: Op<'h>,
     /// The completion that granted the lock.
     pub(crate) granted: EventRef<'h>,
-    /// The fencing token.
     pub(crate) token: Option<i128>,
     /// The term, if the grant of a leadership reports one.
     pub(crate) term: Option<i128>,
@@ -212,7 +209,6 @@ impl<'h> Hold<'h> {
 pub(crate) struct Drift(Option<u64>);
 
 impl Drift {
-    /// The header parameter that sets the drift.
     pub(crate) const PARAM: Param = Param {
         name: "drift_ms",
         takes: Takes::Ms,
@@ -220,7 +216,6 @@ impl Drift {
         about: "maximum clock drift between holder and service over one lease",
     };
 
-    /// The header's `drift_ms`.
     pub(crate) fn of_header(history: &History) -> Drift {
         Drift(history.header.param_ms("drift_ms"))
     }
@@ -237,7 +232,6 @@ impl Drift {
 pub(crate) struct ClockError(u64);
 
 impl ClockError {
-    /// The header's `clock_error_ms`.
     pub(crate) fn of_header(history: &History) -> ClockError {
         ClockError(history.header.param_ms(CLOCK_ERROR.name).unwrap_or(0))
     }
@@ -273,7 +267,6 @@ pub(crate) struct Holds<'h> {
 }
 
 impl<'h> Holds<'h> {
-    /// Reconstructs the holds of a history.
     pub(crate) fn of(history: &'h History) -> Holds<'h> {
         let mut holds = reader::read(history);
         holds.infer_lease_starts(Drift::of_header(history), ClockError::of_header(history));

@@ -77,7 +77,6 @@ impl Host {
         join(self.problems.iter().copied().chain(after).collect())
     }
 
-    /// The time that does not count toward bounds.
     pub(crate) fn excluded(&self) -> &Spans {
         &self.excluded
     }
@@ -325,7 +324,6 @@ impl HostTimeline {
         spans.chain(broken)
     }
 
-    /// The [`Host`] that excuses all problems.
     fn excusing_all(&self) -> Host {
         let problems = join(self.problems().collect());
         let after = self.end.map(|end| (end, u64::MAX));
@@ -351,7 +349,6 @@ impl HostTimeline {
         }
     }
 
-    /// Describes the host problems.
     fn describe(&self) -> String {
         let sum = |spans: &Spans| spans.iter().map(|span| span.1 - span.0).sum::<u64>();
         let mut parts = Vec::new();

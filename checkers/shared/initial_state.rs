@@ -70,7 +70,6 @@ pub(crate) fn prepend_initial_writes(history: &History) -> Option<(History, usiz
     )
 }
 
-/// The initial state inferred so far.
 #[derive(Default)]
 struct InitialState {
     found: Vec<SetupOp>,

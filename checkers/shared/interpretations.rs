@@ -59,7 +59,6 @@ fn check_as_declared(checker: &dyn Checker, history: &History, budget: &Budget) 
     }
 }
 
-/// Whether the checker uses this parameter for this history.
 fn uses_param(checker: &dyn Checker, history: &History, name: &str) -> bool {
     let params = checker.params_of(&history.header);
     params.iter().any(|param| param.name == name)
@@ -158,7 +157,6 @@ fn with_parsed_numbers(history: &History) -> Option<History> {
     Some(builder.finish())
 }
 
-/// The value with numeric strings converted to numbers.
 fn parse_numeric_strings(value: &Value) -> Value {
     match value {
         Value::String(text) => text.parse::<i64>().map_or(value.clone(), Value::from),

@@ -12,7 +12,6 @@ pub(crate) struct Interval {
     pub(crate) tag: usize,
 }
 
-/// How much intervals of different owners overlap.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Overlap {
     /// Time during which at least two owners had an interval, nanoseconds.
@@ -96,7 +95,6 @@ pub(crate) struct Furthest {
 }
 
 impl Furthest {
-    /// Adds an interval.
     pub(crate) fn add(&mut self, interval: Interval) {
         match self.first {
             Some(first) if interval.end <= first.end => {

@@ -181,9 +181,7 @@ pub fn sampling(history: &History) -> (u64, u64) {
 
 /// A period in which a node reported itself as leader at every poll.
 pub(crate) struct Claim<'h> {
-    /// The first response of the period.
     pub(crate) first: EventRef<'h>,
-    /// The last response of the period.
     pub(crate) last: EventRef<'h>,
     /// When the last response was requested, in ns. The node claimed to lead at least until then.
     pub(crate) until: u64,
@@ -361,7 +359,6 @@ impl<'h> Leaders<'h> {
     }
 }
 
-/// A node's latest reported status.
 #[derive(Default)]
 struct NodeStatus {
     /// Whether the node responded to its latest poll.
@@ -382,7 +379,6 @@ struct LeaderTracker<'h> {
     /// The indices of the nodes that are not members now. Their statuses stay empty.
     absent: Vec<usize>,
     votes: FxHashMap<Ident, usize>,
-    /// The highest reported term.
     term_max: Option<i128>,
     /// The highest term that was reported together with a leader.
     led_term_max: Option<i128>,

@@ -67,7 +67,6 @@ impl<'h> Membership<'h> {
         }
     }
 
-    /// The members at this time.
     pub(crate) fn at(&self, time: u64) -> &[&'h str] {
         let changes = self.configurations[1..].partition_point(|&(from, _)| from <= time);
         &self.configurations[changes].1

@@ -59,7 +59,6 @@ pub(crate) const PARAMS: &[Param] = &[
     actors::THREADS,
 ];
 
-/// One read or write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Access {
     /// The event index of the invocation.
@@ -178,12 +177,10 @@ impl Registers {
         Ok(reader.finish())
     }
 
-    /// Whether nothing was read or written.
     pub(crate) fn is_empty(&self) -> bool {
         self.accesses.is_empty()
     }
 
-    /// The number of keys.
     pub(crate) fn key_count(&self) -> usize {
         self.keys.len()
     }
@@ -330,14 +327,12 @@ impl Registers {
     }
 }
 
-/// Access indices, grouped by key.
 pub(crate) struct ByKey {
     starts: Vec<u32>,
     indices: Vec<u32>,
 }
 
 impl ByKey {
-    /// The access indices of one key, in order.
     pub(crate) fn of(&self, key: usize) -> &[u32] {
         &self.indices[self.starts[key] as usize..self.starts[key + 1] as usize]
     }

@@ -74,7 +74,6 @@ pub(crate) const COUNTS: &[Metric] = &[
 /// The minimum evidence for a pass of any session guarantee.
 pub(crate) const EVIDENCE: &[Evidence] = &[Evidence::of(&["values_read"], 1)];
 
-/// A session guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guarantee {
     ReadYourWrites,

@@ -53,7 +53,6 @@ pub(crate) fn last_read_per_node(mut reads: Vec<Op<'_>>, ties: Ties) -> Vec<Op<'
     reads
 }
 
-/// The functions that remove an element from a set.
 const REMOVES: &[&str] = &["remove", "delete"];
 
 /// The invocation and completion indices of operations.
@@ -69,7 +68,6 @@ pub(crate) struct Removals {
 }
 
 impl Removals {
-    /// Collects the removals that may have taken effect.
     pub(crate) fn of(history: &History) -> Removals {
         let fails = params::FAILS.word(&history.header) == "certain";
         let span = |op: Op<'_>| {

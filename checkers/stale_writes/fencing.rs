@@ -26,7 +26,6 @@ const ORDER_SAMPLE_MIN: usize = 16;
 /// Random ids are further apart than this on average; counters are not.
 const RANDOM_DISTANCE_MIN: i128 = 1000;
 
-/// The header's `fencing` parameter, if it is set.
 pub(crate) fn declared_fencing(header: &Header) -> Option<bool> {
     header.params.get(FENCING.name).and_then(Value::as_bool)
 }

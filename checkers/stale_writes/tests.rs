@@ -7,7 +7,6 @@ fn check(text: &str) -> Checked {
     STALE_WRITES.check(&script::history("lock", text), &Budget::unlimited())
 }
 
-/// The reason for a history's `unknown` verdict.
 #[track_caller]
 fn unknown_reason(text: &str) -> String {
     match check(text).verdict {

@@ -69,7 +69,6 @@ impl<'h> Maxima<'h> {
         }
     }
 
-    /// The acceptances with a token larger than `token`.
     pub(super) fn larger_than(&self, token: i128) -> &[Acceptance<'h>] {
         &self.0[self.0.partition_point(|other| other.token <= token)..]
     }
@@ -120,7 +119,6 @@ pub(super) struct Suspect<'h> {
     pub(super) newer: i128,
 }
 
-/// The guarded operations of all keys.
 #[derive(Default)]
 pub(super) struct Writes<'h> {
     /// All guarded operations, in order of invocation.

@@ -10,7 +10,6 @@ use super::writes::Writes;
 use crate::ident::Ident;
 use crate::words;
 
-/// A watch guarantee, with the function that checks it.
 pub(super) struct Guarantee {
     pub(super) name: &'static str,
     /// The start of a violation's summary, and so its fingerprint.
@@ -122,7 +121,6 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
 /// A stream item that violates a guarantee, with a description.
 pub(super) struct Violation {
     pub(super) item: Item,
-    /// The item's index in the stream.
     pub(super) index: usize,
     /// A description of what the watcher received.
     pub(super) words: String,
@@ -133,7 +131,6 @@ pub(super) struct Violation {
 pub(super) struct Findings {
     pub(super) count: u64,
     pub(super) first: Option<Violation>,
-    /// Whether the stream exercised the guarantee.
     pub(super) is_exercised: bool,
 }
 
@@ -376,7 +373,6 @@ fn check_filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &
 /// The last state of a key that a stream reported.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum KeyState<'h> {
-    /// The key was deleted.
     Deleted,
     /// The key existed, with its value if the event reported one.
     Present(Option<ValueRef<'h>>),
@@ -493,7 +489,6 @@ fn check_is_create(
     });
 }
 
-/// Checks that each event matches a write.
 fn check_written(
     history: &History,
     stream: &Stream,

@@ -20,7 +20,6 @@ pub(super) struct Item {
     value: Packed,
 }
 
-/// The kind of a stream item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ItemKind {
     /// A change, with its index in its event list; [`NONE`] if it was not in a list.
@@ -39,7 +38,6 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// The number of events in the stream.
     pub(super) fn event_count(&self) -> usize {
         let events = |item: &&Item| matches!(item.kind, ItemKind::Event { .. });
         self.items.iter().filter(events).count()
@@ -190,7 +188,6 @@ impl Request<'_> {
     }
 }
 
-/// Whether a change deletes its key.
 pub(super) fn is_delete(change: ValueRef<'_>) -> bool {
     let kind = change.get("type").and_then(ValueRef::as_str);
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case("delete"))
@@ -205,7 +202,6 @@ pub(super) fn key_and_value(change: ValueRef<'_>) -> Option<(ValueRef<'_>, Optio
     Some((change.get("key")?, value))
 }
 
-/// The identity of a change's key, if it has one.
 pub(super) fn key_of(change: ValueRef<'_>) -> Option<Ident> {
     change.get("key").map(Ident::of)
 }
@@ -295,12 +291,10 @@ impl Commits {
         }
     }
 
-    /// Whether no committed revision is known.
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// The number of known committed revisions.
     pub(super) fn count(&self) -> u64 {
         self.all.len() as u64
     }

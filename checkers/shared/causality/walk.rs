@@ -21,7 +21,6 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// Groups all accesses by session.
     pub(crate) fn of(registers: &Registers) -> Sessions {
         let count = registers.sessions as usize;
         let session: Vec<u32> = registers
@@ -53,7 +52,6 @@ impl Sessions {
         }
     }
 
-    /// The number of sessions.
     pub(crate) fn count(&self) -> usize {
         self.starts.len() - 1
     }
@@ -64,17 +62,14 @@ impl Sessions {
         &self.indices[self.starts[session] as usize..self.starts[session + 1] as usize]
     }
 
-    /// The position of an access within its session.
     pub(crate) fn position(&self, index: u32) -> u32 {
         self.position[index as usize]
     }
 
-    /// The session of an access.
     pub(crate) fn session(&self, index: u32) -> u32 {
         self.session[index as usize]
     }
 
-    /// The next access of the same session.
     pub(crate) fn next_in_session(&self, index: u32) -> Option<u32> {
         let next = self.position(index) as usize + 1;
         self.access_indices(self.session(index)).get(next).copied()

@@ -21,7 +21,6 @@ const HANGS_AFTER: u64 = 1_000_000_000;
 /// with that error.
 const REDIRECTS_MIN: usize = 3;
 
-/// The name of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Key<'h> {
     Number(u64),
@@ -48,7 +47,6 @@ impl Scope<'_> {
     }
 }
 
-/// One unit of progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Unit<'h> {
     pub(super) scope: Scope<'h>,
@@ -88,7 +86,6 @@ enum RequestOutcome {
     Failed,
 }
 
-/// The tallies of all units of a history.
 pub(super) struct Units<'a, 'h> {
     tallies: FxHashMap<Unit<'h>, Tally<'h>>,
     keys: Keys,

@@ -41,7 +41,6 @@ pub(super) fn explain(
     Checked::invalid(story.finish(summary))
 }
 
-/// Formats accesses and the reasons for their order.
 struct Explainer<'r> {
     history: &'r History,
     registers: &'r Registers,
