@@ -369,6 +369,7 @@ impl InvalidRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -382,12 +383,11 @@ mod tests {
 
     #[test]
     fn a_read_with_a_wrong_total_is_reported() {
-        assert_eq!(check(GOOD).verdict, Verdict::Valid);
+        assert_valid(&check(GOOD));
         let bad = check(&GOOD.replace("\"a\":7", "\"a\":8"));
-        assert_eq!(bad.verdict, Verdict::Invalid);
         assert_eq!(bad.counted("wrong_total"), Some(1));
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&bad),
             "Wrong balances read by A: a total of 11 instead of 10"
         );
         let given = check(&format!("param total_amount 11\n{GOOD}"));
@@ -400,8 +400,8 @@ mod tests {
         let list = GOOD
             .replace(r#"{"a":10,"b":0}"#, "[10,0]")
             .replace(r#"{"a":7,"b":3}"#, "[7,3]");
-        assert_eq!(check(&list).verdict, Verdict::Valid);
-        let summary_of = |text: &str| check(text).counterexample.expect("a violation").summary;
+        assert_valid(&check(&list));
+        let summary_of = |text: &str| violation_summary(&check(text));
         assert_eq!(
             summary_of(&list.replace("[7,3]", "[7,1]")),
             "Wrong balances read by A: a total of 8 instead of 10"
@@ -416,9 +416,8 @@ mod tests {
 
     #[test]
     fn missing_accounts_are_named() {
-        let fewer = check(&GOOD.replace(r#"{"a":7,"b":3}"#, r#"{"b":3}"#));
         assert_eq!(
-            fewer.counterexample.unwrap().summary,
+            violation_summary(&check(&GOOD.replace(r#"{"a":7,"b":3}"#, r#"{"b":3}"#))),
             "Wrong balances read by A: a total of 3 instead of 10; 1 of 2 accounts is missing: a"
         );
     }
@@ -428,20 +427,20 @@ mod tests {
         let negative = GOOD.replace("\"a\":7,\"b\":3", "\"a\":-1,\"b\":11");
         assert_eq!(check(&negative).counted("negative"), Some(1));
         let allowed = check(&format!("param negative_balances true\n{negative}"));
-        assert_eq!(allowed.verdict, Verdict::Valid);
+        assert_valid(&allowed);
         let nil = check(&GOOD.replace("\"b\":3", "\"b\":null"));
-        assert_eq!(nil.verdict, Verdict::Invalid);
+        assert_invalid(&nil);
         assert_eq!(nil.counted("nil"), Some(1));
     }
 
     #[test]
     fn reads_are_compared_with_the_declared_accounts() {
         let named = format!("param accounts [\"a\",\"b\"]\n{GOOD}");
-        assert_eq!(check(&named).verdict, Verdict::Valid);
+        assert_valid(&check(&named));
         let more = check(&named.replace("\"b\":3", "\"b\":1,\"c\":2"));
         assert_eq!(more.counted("unexpected"), Some(1));
         let fewer = check(&named.replace("\"a\":7,\"b\":3", "\"a\":10"));
-        assert_eq!(fewer.verdict, Verdict::Invalid);
+        assert_invalid(&fewer);
         assert_eq!(fewer.counted("missing"), Some(1));
     }
 

@@ -124,7 +124,8 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         CAUSAL.check(&script::history("register", text), &Budget::unlimited())
@@ -140,15 +141,13 @@ mod tests {
 
     #[test]
     fn an_effect_without_its_cause_is_reported() {
-        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        assert_valid(&check(VALID));
         let mutant = check(&VALID.replace("8-9 C read q null -> 1", "8-9 C read q null -> null"));
-        assert_eq!(mutant.verdict, Verdict::Invalid);
-        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            counterexample.summary,
+            violation_summary(&mutant),
             "C read null of key q, the initial value, although the write of 1 was in its causal past"
         );
-        assert_eq!(counterexample.rows.len(), 5);
+        assert_eq!(mutant.counterexample.unwrap().rows.len(), 5);
     }
 
     #[test]
@@ -162,16 +161,11 @@ mod tests {
             10-11 C read q null -> 1"#;
         for level in ["cc", "ccv"] {
             let text = format!("param causal \"{level}\"\n{text}");
-            let found = check(&text);
-            assert_eq!(found.verdict, Verdict::Invalid);
             assert_eq!(
-                found.counterexample.unwrap().summary,
+                violation_summary(&check(&text)),
                 "C read 1 of key q, although 2, which was written after it, was in its causal past"
             );
-            assert_eq!(
-                check(&text.replace("10-11 C", "10-11 D")).verdict,
-                Verdict::Valid
-            );
+            assert_valid(&check(&text.replace("10-11 C", "10-11 D")));
         }
     }
 
@@ -184,16 +178,11 @@ mod tests {
             4-5 C read x null -> 2
             2-3 D read x null -> 2
             4-5 D read x null -> 1"#;
-        let found = check(text);
-        assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&check(text)),
             "Sessions saw the writes to key x in contradictory orders"
         );
-        assert_eq!(
-            check(&format!("param causal \"cc\"\n{text}")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&format!("param causal \"cc\"\n{text}")));
     }
 
     #[test]
@@ -204,7 +193,7 @@ mod tests {
             10-11 A write y 2 -> 2
             10-11 B write x 1 -> 1"#;
         let found = check(text);
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_invalid(&found);
         assert_eq!(found.counterexample.unwrap().rows.len(), 4);
     }
 
@@ -219,19 +208,10 @@ mod tests {
             4-5 A read x null -> 1
             6-7 A write x 2 -> 2
             8-9 A read x null -> 2"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        assert_eq!(
-            check(&text.replace("null -> 2", "null -> null")).verdict,
-            Verdict::Valid
-        );
-        assert_eq!(
-            check(&text.replace("null -> 2", "null -> 1")).verdict,
-            Verdict::Invalid
-        );
-        assert_eq!(
-            check(&text.replace("null -> 0", "null -> 5")).verdict,
-            Verdict::Invalid
-        );
+        assert_valid(&check(text));
+        assert_valid(&check(&text.replace("null -> 2", "null -> null")));
+        assert_invalid(&check(&text.replace("null -> 2", "null -> 1")));
+        assert_invalid(&check(&text.replace("null -> 0", "null -> 5")));
     }
 
     #[test]
@@ -239,9 +219,6 @@ mod tests {
         let text = VALID
             .replace("write a 2 -> 2", "write q 1 -> 1")
             .replace("read a null -> 2", "read a null -> null");
-        assert!(matches!(
-            check(&text).verdict,
-            Verdict::Unknown(Reason::Coverage(_))
-        ));
+        assert_inconclusive(&check(&text));
     }
 }

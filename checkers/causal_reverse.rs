@@ -274,7 +274,8 @@ fn explain(history: &History, reversal: &Reversal<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         CAUSAL_REVERSE.check(&script::history("set", text), &Budget::unlimited())
@@ -287,40 +288,28 @@ mod tests {
 
     #[test]
     fn a_later_value_without_an_earlier_one_is_reported() {
-        assert_eq!(check(VALID).verdict, Verdict::Valid);
-        assert_eq!(
-            check(&VALID.replace("[1,2]", "[1]")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(VALID));
+        assert_valid(&check(&VALID.replace("[1,2]", "[1]")));
         let mutant = check(&VALID.replace("[1,2]", "[2]"));
-        assert_eq!(mutant.verdict, Verdict::Invalid);
-        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            counterexample.summary,
+            violation_summary(&mutant),
             "C read 2 but not 1, whose write was acknowledged before that of 2 began"
         );
-        assert_eq!(counterexample.rows.len(), 4);
+        assert_eq!(mutant.counterexample.unwrap().rows.len(), 4);
     }
 
     #[test]
     fn an_unacknowledged_or_concurrent_write_may_be_missing() {
         let mutant = VALID.replace("[1,2]", "[2]");
-        assert_eq!(
-            check(&mutant.replace("0-1 A write - 1 -> 1", "0-1 A write - 1 -> info x")).verdict,
-            Verdict::Valid
-        );
-        assert_eq!(
-            check(&mutant.replace("0-1 A", "0-4 A")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(
+            &mutant.replace("0-1 A write - 1 -> 1", "0-1 A write - 1 -> info x"),
+        ));
+        assert_valid(&check(&mutant.replace("0-1 A", "0-4 A")));
         let tied = mutant
             .replace("0-1 A", "0-2 A")
             .replace("2-3 B", "2-6 B")
             .replace("2-5 C", "2-9 C");
-        assert_eq!(check(&tied).verdict, Verdict::Invalid);
-        assert_eq!(
-            check(&format!("param ties \"concurrent\"\n{tied}")).verdict,
-            Verdict::Valid
-        );
+        assert_invalid(&check(&tied));
+        assert_valid(&check(&format!("param ties \"concurrent\"\n{tied}")));
     }
 }

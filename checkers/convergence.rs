@@ -252,6 +252,7 @@ fn explain(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -276,7 +277,7 @@ mod tests {
             check(&host(6_000_000)).verdict,
             Verdict::Unknown(Reason::Host(_))
         ));
-        assert_eq!(check(&host(4_000_000)).verdict, Verdict::Invalid);
+        assert_invalid(&check(&host(4_000_000)));
     }
 
     #[test]
@@ -317,17 +318,12 @@ mod tests {
 
     #[test]
     fn nodes_that_disagree_are_reported() {
-        assert_eq!(check(AGREE).verdict, Verdict::Valid);
-        let found = check(&AGREE.replace("[2,1]", "[2,2]"));
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_valid(&check(AGREE));
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&check(&AGREE.replace("[2,1]", "[2,2]"))),
             "Final reads differ: n1 has 1, n2 does not"
         );
-        assert_eq!(
-            check(&format!("param ordered true\n{AGREE}")).verdict,
-            Verdict::Invalid
-        );
+        assert_invalid(&check(&format!("param ordered true\n{AGREE}")));
     }
 
     #[test]

@@ -387,6 +387,7 @@ impl BoundedRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -403,7 +404,7 @@ mod tests {
     #[test]
     fn a_read_beyond_its_bounds_is_reported() {
         let good = check(GOOD);
-        assert_eq!(good.verdict, Verdict::Valid);
+        assert_valid(&good);
         assert_eq!(good.counted("width_max"), Some(3));
         assert!(good.notes[0].contains("not exact"));
         for (from, to) in [("-> 5", "-> 6"), ("-> 2\n        8", "-> 1\n        8")] {
@@ -413,20 +414,19 @@ mod tests {
         }
         let low = GOOD.replace("-> 5", "-> 1");
         assert_eq!(
-            check(&low).counterexample.unwrap().summary,
+            violation_summary(&check(&low)),
             "Wrong count: C read 1 instead of 2 to 5"
         );
-        let uncertain = check(&format!("param fails \"uncertain\"\n{low}"));
-        assert_eq!(uncertain.verdict, Verdict::Valid);
+        assert_valid(&check(&format!("param fails \"uncertain\"\n{low}")));
     }
 
     #[test]
     fn a_null_read_counts_as_the_initial_value() {
         let text = "0-1 A read - null -> null\n2-3 A add - 1 -> 1";
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let late = format!("{text}\n4-5 A read - null -> null");
-        assert_eq!(check(&late).verdict, Verdict::Invalid);
+        assert_invalid(&check(&late));
         let seven = format!("param initial 7\n{text}\n4-5 A read - null -> 8");
-        assert_eq!(check(&seven).verdict, Verdict::Valid);
+        assert_valid(&check(&seven));
     }
 }

@@ -410,6 +410,7 @@ fn describe_restarts(history: &History) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(params: &str) -> Checked {
@@ -432,7 +433,7 @@ mod tests {
     #[test]
     fn operations_and_faults_are_counted() {
         let found = check("");
-        assert_eq!(found.verdict, Verdict::Valid);
+        assert_valid(&found);
         assert_eq!(found.counted_of("read", "ok_during_faults"), Some(2));
         assert_eq!(found.counted_of("read", "ok_after_faults"), Some(1));
         for (name, number) in [
@@ -483,7 +484,7 @@ mod tests {
             let history = script::history("register", text);
             COVERAGE.check(&history, &Budget::unlimited())
         };
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let found = check(&text.replace("null -> 2", "null -> null"));
         assert_eq!(found.counted("values_read"), Some(0));
         match found.verdict {
@@ -548,9 +549,6 @@ mod tests {
                 Verdict::Unknown(Reason::Coverage(shortfalls.to_owned()))
             );
         }
-        assert_eq!(
-            check("param required [\"cut\",\"read\"]").verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check("param required [\"cut\",\"read\"]"));
     }
 }

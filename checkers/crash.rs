@@ -186,6 +186,7 @@ fn explain(history: &History, exit: EventRef<'_>) -> Counterexample {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -201,12 +202,10 @@ mod tests {
     #[test]
     fn an_exit_that_no_fault_explains_is_reported() {
         let good = check(GOOD);
-        assert_eq!(good.verdict, Verdict::Valid);
+        assert_valid(&good);
         assert_eq!(good.counted("by_faults"), Some(1));
-        let bad = check(&GOOD.replace("signal 9", "exit status 101"));
-        assert_eq!(bad.verdict, Verdict::Invalid);
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&check(&GOOD.replace("signal 9", "exit status 101"))),
             "Unexpected exit of db on n1 at 0.011 s: exit status 101"
         );
         assert_eq!(
@@ -219,14 +218,14 @@ mod tests {
     #[test]
     fn a_fault_explains_only_its_declared_exits() {
         let restart = GOOD.replace("kill", "restart-gracefully");
-        assert_eq!(check(&restart).verdict, Verdict::Invalid);
+        assert_invalid(&check(&restart));
         let ends = restart.replace(
             "\"phase\":\"begin\"",
             r#""phase":"begin","programs":"ended","exits":["exit status 0"]"#,
         );
-        assert_eq!(check(&ends).verdict, Verdict::Invalid);
+        assert_invalid(&check(&ends));
         let exits = ends.replace("\"how\":\"signal 9\"", "\"how\":\"exit status 0\"");
-        assert_eq!(check(&exits).verdict, Verdict::Valid);
+        assert_valid(&check(&exits));
     }
 
     /// Checks a history in which `db` exits at `at_ms`, with a fault on its node from 1 s to 3 s.
@@ -242,21 +241,12 @@ mod tests {
     #[test]
     fn only_disk_errors_excuse_a_crash_signal() {
         let (any, errors) = (r#""exits":["any"]"#, r#""exits":["any","crash"]"#);
-        assert_eq!(
-            check_exit_with_fault(any, "", 2000, "exit status 1").verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check_exit_with_fault(any, "", 2000, "exit status 1"));
         for how in ["signal 11", "signal 6", "exit status 139"] {
-            assert_eq!(
-                check_exit_with_fault(any, "", 2000, how).verdict,
-                Verdict::Invalid
-            );
-            assert_eq!(
-                check_exit_with_fault(errors, "", 3100, how).verdict,
-                Verdict::Invalid
-            );
+            assert_invalid(&check_exit_with_fault(any, "", 2000, how));
+            assert_invalid(&check_exit_with_fault(errors, "", 3100, how));
             let excused = check_exit_with_fault(errors, "", 2000, how);
-            assert_eq!(excused.verdict, Verdict::Valid);
+            assert_valid(&excused);
             assert_eq!(
                 excused.blind_spots().collect::<Vec<_>>(),
                 [format!(
@@ -285,10 +275,8 @@ mod tests {
     fn one_kill_explains_one_exit() {
         let again =
             format!("{GOOD}\n30 observer exit - {{\"service\":\"db\",\"how\":\"signal 9\"}} @n1");
-        let found = check(&again);
-        assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&check(&again)),
             "Unexpected exit of db on n1 at 0.030 s: signal 9"
         );
     }
@@ -312,17 +300,14 @@ mod tests {
             text.replace("signal 9", "signal 6"),
             text.replace("700 ", "400 "),
         ] {
-            assert_eq!(check(&other).verdict, Verdict::Invalid);
+            assert_invalid(&check(&other));
         }
     }
 
     #[test]
     fn unmonitored_services_make_the_verdict_unknown() {
         let unwatched = GOOD.replace("start", "leader");
-        assert!(matches!(
-            check(&unwatched).verdict,
-            Verdict::Unknown(Reason::NotApplicable(_))
-        ));
+        assert_not_applicable(&check(&unwatched));
     }
 
     #[test]
@@ -340,11 +325,11 @@ mod tests {
 
     #[test]
     fn a_fault_does_not_explain_a_later_exit() {
-        assert_eq!(check(&GOOD.replace("11 ", "900 ")).verdict, Verdict::Valid);
+        assert_valid(&check(&GOOD.replace("11 ", "900 ")));
         let late = GOOD.replace("11 ", "2000 ");
-        assert_eq!(check(&late).verdict, Verdict::Invalid);
+        assert_invalid(&check(&late));
         let stall = r#"1990 observer host - {"why":"stopped","from_ns":30000000}"#;
-        assert_eq!(check(&format!("{late}\n{stall}")).verdict, Verdict::Valid);
+        assert_valid(&check(&format!("{late}\n{stall}")));
     }
 
     #[test]
@@ -353,7 +338,7 @@ mod tests {
             21 nemesis kill - {"id":2,"phase":"begin","target":"n1"}
             23 observer exit - {"service":"db","how":"signal 9"} @n1"#;
         let text = GOOD.replace("11 ", "22 ") + second;
-        assert_eq!(check(&text).verdict, Verdict::Valid);
+        assert_valid(&check(&text));
     }
 
     #[test]
@@ -364,10 +349,10 @@ mod tests {
             5 nemesis kill - {"id":1,"phase":"begin","target":"c2"}
             6 observer exit - {"service":"client","how":"signal 9"} @c2
             7 observer exit - {"service":"client","how":"exit status 1"} @c1"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
+        assert_invalid(&check(text));
         let text = format!("param asserts_all true{text}");
-        assert_eq!(check(&text).verdict, Verdict::Valid);
-        assert_eq!(check(&text.replace("@c1", "@n1")).verdict, Verdict::Invalid);
+        assert_valid(&check(&text));
+        assert_invalid(&check(&text.replace("@c1", "@n1")));
         assert_eq!(
             client_crashes(&script::history("register", &text)),
             ["Unexpected exit of client on c1 at 0.007 s: exit status 1"]

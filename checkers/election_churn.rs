@@ -194,7 +194,8 @@ fn explain(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
     use std::fmt::Write as _;
 
     fn check(params: &str, gap_ms: u64) -> Checked {
@@ -229,7 +230,7 @@ mod tests {
             .collect();
         let history = script::history("register", &format!("param max_terms 5{text}"));
         let found = ELECTION_CHURN.check(&history, &Budget::unlimited());
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_invalid(&found);
         assert_eq!(found.counted("terms"), Some(13));
         assert_eq!(found.counted("leader_changes"), Some(1));
     }
@@ -255,7 +256,7 @@ mod tests {
             }
             let history = script::history("register", &text);
             let found = ELECTION_CHURN.check(&history, &Budget::unlimited());
-            assert_eq!(found.verdict, Verdict::Valid);
+            assert_valid(&found);
             assert_eq!(found.counted("leader_changes"), Some(1));
             assert_eq!(found.counted("terms"), Some(2));
         }
@@ -264,17 +265,14 @@ mod tests {
     #[test]
     fn more_terms_than_allowed_in_a_minute_are_reported() {
         let found = check("param max_terms 5", 4_000);
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_invalid(&found);
         assert_eq!(found.counted("terms"), Some(10));
         assert_eq!(found.counted("leader_changes"), Some(9));
-        assert_eq!(check("param max_terms 10", 4_000).verdict, Verdict::Valid);
+        assert_valid(&check("param max_terms 10", 4_000));
         let slow = check("param max_terms 5", 15_000);
-        assert_eq!(slow.verdict, Verdict::Valid);
+        assert_valid(&slow);
         assert_eq!(slow.counted("terms_per_minute_max"), Some(4));
-        assert_eq!(
-            check("param max_leader_changes 5", 4_000).verdict,
-            Verdict::Invalid
-        );
-        assert!(matches!(check("", 4_000).verdict, Verdict::Unknown(_)));
+        assert_invalid(&check("param max_leader_changes 5", 4_000));
+        assert_unknown(&check("", 4_000));
     }
 }

@@ -108,8 +108,9 @@ fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::shared::oracle;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         JOB_ONCE.check(&script::history("job", text), &Budget::unlimited())
@@ -122,11 +123,9 @@ mod tests {
             2-3 n2 run j "12:01" -> "12:01"
             4-5 n2 run k "12:00" -> "12:00"
             6-7 n2 run j "12:00" -> info timeout"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        let found = check(&text.replace("\"12:01\"", "\"12:00\""));
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_valid(&check(text));
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&check(&text.replace("\"12:01\"", "\"12:00\""))),
             "Duplicate run: job j ran twice for 12:00, by n1 and by n2"
         );
     }

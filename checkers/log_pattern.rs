@@ -403,6 +403,7 @@ fn explain_missing(node: &str, pattern: &str, own: &[&Log<'_>]) -> Counterexampl
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Verdict, script};
 
     fn check(params: &str, text: &str) -> Checked {
@@ -423,20 +424,19 @@ mod tests {
     #[test]
     fn a_forbidden_pattern_is_reported() {
         let good = check(MUST_NOT, LOGS);
-        assert_eq!(good.verdict, Verdict::Valid);
+        assert_valid(&good);
         assert_eq!(good.counted("lines"), Some(170));
         let bad = LOGS.replace("\"pattern\":\"ready\"", "\"pattern\":\"panicked\"");
         assert_eq!(
-            check(MUST_NOT, &bad).counterexample.unwrap().summary,
+            violation_summary(&check(MUST_NOT, &bad)),
             "Forbidden pattern `panicked` found in db.log on n1, in 2 lines"
         );
     }
 
     #[test]
     fn a_missing_required_pattern_is_reported() {
-        let bad = check(MUST, LOGS);
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&check(MUST, LOGS)),
             "Required pattern `ready` not found in the logs of n2"
         );
     }
@@ -464,25 +464,22 @@ mod tests {
         let empty = r#"
             8 observer log - {"file":"db.log","lines":0,"looked_for":["panicked","ready"],"found":[]} @n1
             9 observer log - {"file":"db.log","lines":0,"looked_for":["panicked","ready"],"found":[]} @n2"#;
-        assert_eq!(check(MUST_NOT, empty).verdict, Verdict::Valid);
-        assert_eq!(check(MUST, empty).verdict, Verdict::Invalid);
+        assert_valid(&check(MUST_NOT, empty));
+        assert_invalid(&check(MUST, empty));
     }
 
     #[test]
     fn the_resource_has_its_own_forbidden_patterns() {
         let params = format!("{MUST}\nparam resource_must_not [\"corrupt\"]");
         let servers = LOGS.replace("[]", r#"[{"pattern":"ready"},{"pattern":"corrupt"}]"#);
-        assert!(matches!(
-            check(&params, &servers).verdict,
-            Verdict::Unknown(Reason::Coverage(_))
-        ));
+        assert_inconclusive(&check(&params, &servers));
         let resource = r#"
             9 observer log - {"file":"r.log","lines":1,"looked_for":["corrupt"],"found":[]} @vault"#;
         let clean = servers + resource;
-        assert_eq!(check(&params, &clean).verdict, Verdict::Valid);
+        assert_valid(&check(&params, &clean));
         let bad = clean.replace("[]", r#"[{"pattern":"corrupt"}]"#);
         assert_eq!(
-            check(&params, &bad).counterexample.unwrap().summary,
+            violation_summary(&check(&params, &bad)),
             "Forbidden pattern `corrupt` found in r.log on vault, in one line"
         );
     }

@@ -402,7 +402,8 @@ impl UnwrittenRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         LONG_FORK.check(&script::history("txn", text), &Budget::unlimited())
@@ -418,35 +419,33 @@ mod tests {
     #[test]
     fn opposite_orders_are_reported() {
         let good = check(GOOD);
-        assert_eq!(good.verdict, Verdict::Valid);
+        assert_valid(&good);
         assert_eq!(good.counted("groups"), Some(1));
         let fork = GOOD.replace(
             "-> [[\"r\",2,null],[\"r\",1,1]]",
             "-> [[\"r\",2,1],[\"r\",1,null]]",
         );
-        let bad = check(&fork);
-        assert_eq!(bad.verdict, Verdict::Invalid);
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&check(&fork)),
             "Long fork: C saw the write to 1 before that to 2, D the other way round"
         );
         let other = check(&format!("param group_size 3\n{fork}"));
         assert_eq!(other.counted("other_reads"), Some(3));
-        assert!(matches!(other.verdict, Verdict::Unknown(_)));
+        assert_unknown(&other);
         // Jepsen's histories use the functions `read` and `write`.
         let named = |text: &str| {
             text.replace("txn - [[\"r\"", "read - [[\"r\"")
                 .replace("txn", "write")
         };
-        assert_eq!(check(&named(GOOD)).verdict, Verdict::Valid);
-        assert_eq!(check(&named(&fork)).verdict, Verdict::Invalid);
+        assert_valid(&check(&named(GOOD)));
+        assert_invalid(&check(&named(&fork)));
     }
 
     #[test]
     fn a_read_of_an_unwritten_value_is_reported() {
         let bad = check(&GOOD.replace("-> [[\"r\",2,1]", "-> [[\"r\",2,7]"));
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&bad),
             "D read 7 of key 2, which nobody wrote"
         );
     }
@@ -454,9 +453,6 @@ mod tests {
     #[test]
     fn a_key_written_twice_makes_the_verdict_unknown() {
         let twice = format!("{GOOD}\n20-21 A txn - [[\"w\",2,3]] -> [[\"w\",2,3]]");
-        assert!(matches!(
-            check(&twice).verdict,
-            Verdict::Unknown(Reason::NotApplicable(_))
-        ));
+        assert_not_applicable(&check(&twice));
     }
 }

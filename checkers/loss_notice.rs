@@ -272,6 +272,7 @@ fn explain(history: &History, late: &LateNotice<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -289,20 +290,15 @@ mod tests {
     #[test]
     fn a_holder_that_keeps_using_a_lost_lock_is_reported() {
         let found = check(LATE);
-        assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(found.counted("noticed_after_max"), Some(34_900));
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&found),
             "Lost lock on L noticed too late: A kept using it for 34.9 s after its lease expired"
         );
-        assert_eq!(
-            check(&LATE.replace("40000-40100", "7000-7100")).verdict,
-            Verdict::Valid
-        );
-        assert_eq!(
-            check(&LATE.replace("A act L null -> null", "A act L null -> fail expired")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&LATE.replace("40000-40100", "7000-7100")));
+        assert_valid(&check(
+            &LATE.replace("A act L null -> null", "A act L null -> fail expired"),
+        ));
     }
 
     #[test]
@@ -312,25 +308,18 @@ mod tests {
             r#"3000 nemesis freeze - {"id":1,"phase":"begin","target":"c1","verified":true}
                39000 nemesis freeze - {"id":1,"phase":"end","target":"c1"}"#
         );
-        assert_eq!(check(&text).verdict, Verdict::Valid);
-        assert_eq!(
-            check(&text.replace("39000", "37000")).verdict,
-            Verdict::Invalid
-        );
+        assert_valid(&check(&text));
+        assert_invalid(&check(&text.replace("39000", "37000")));
     }
 
     #[test]
     fn a_late_lost_report_is_a_violation() {
         let text = LATE.replace("40000-40100 A act L null -> null", "40000 A lost L");
-        assert_eq!(check(&text).verdict, Verdict::Invalid);
-        assert_eq!(
-            check(&text.replace("40000", "6000")).verdict,
-            Verdict::Valid
-        );
-        assert_eq!(
-            check(&text.replace("40000 A lost L", "40000-40100 A release L")).verdict,
-            Verdict::Valid
-        );
+        assert_invalid(&check(&text));
+        assert_valid(&check(&text.replace("40000", "6000")));
+        assert_valid(&check(
+            &text.replace("40000 A lost L", "40000-40100 A release L"),
+        ));
     }
 
     /// A client that was paused during its grant may receive the response during another hold.
@@ -342,9 +331,9 @@ mod tests {
             9000-9100 A acquire L {"ttl_ms":60000} -> {"token":2}
             0-20000 B acquire L {"ttl_ms":4000} -> {"token":1}
             40000-40100 A act L null -> null"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let asked_later = text.replace("0-20000 B", "9200-20000 B");
-        assert_eq!(check(&asked_later).verdict, Verdict::Invalid);
+        assert_invalid(&check(&asked_later));
     }
 
     #[test]
@@ -356,9 +345,9 @@ mod tests {
             200 A lost L
             300-400 A acquire L {"ttl_ms":10000} -> {"token":2}
             5000-5100 A put r {"v":1,"token":1} -> {"v":1}"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let by_another = text.replace("300-400 A", "300-400 B");
-        assert_eq!(check(&by_another).verdict, Verdict::Invalid);
+        assert_invalid(&check(&by_another));
     }
 
     #[test]

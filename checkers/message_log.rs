@@ -192,6 +192,7 @@ mod tests {
     use history::Op;
 
     use super::*;
+    use crate::shared::assertions::*;
     use crate::shared::oracle;
     use crate::{Checker, Verdict, script};
 
@@ -218,7 +219,7 @@ mod tests {
 
     #[test]
     fn each_anomaly_has_its_summary() {
-        assert_eq!(check(GOOD).verdict, Verdict::Valid);
+        assert_valid(&check(GOOD));
         let last = r#"[["poll",{"x":[[3,"c"]]}]]"#;
         for (from, to, expected) in [
             (
@@ -254,11 +255,8 @@ mod tests {
         }
         let others = r#"
             9-10 D poll - [["poll"]] -> [["poll",{"x":[[0,"a"],[3,"c"]]}]]"#;
-        let reported = check(&format!("{GOOD}{others}"))
-            .counterexample
-            .expect("a violation");
         assert_eq!(
-            reported.summary,
+            violation_summary(&check(&format!("{GOOD}{others}"))),
             "Skipped message: D advanced from offset 0 to 3 of log x without receiving b"
         );
     }
@@ -267,24 +265,24 @@ mod tests {
     fn the_verdict_depends_on_the_declared_guarantees() {
         let lost = GOOD.replace(r#"[[0,"a"],"#, "[");
         let may_be_lost = check(&format!("param delivery \"at-most-once\"\n{lost}"));
-        assert_eq!(may_be_lost.verdict, Verdict::Valid);
+        assert_valid(&may_be_lost);
         // The poll whose response was lost may have consumed the message.
         let unanswered = check(&format!(
             "{lost}\n10-11 D poll - [[\"poll\"]] -> info timeout"
         ));
         assert_eq!(unanswered.counted("missing"), Some(1));
-        assert!(matches!(unanswered.verdict, Verdict::Unknown(_)));
+        assert_unknown(&unanswered);
         let aborted = r#"0-1 A txn - [["send","x",1]] -> fail aborted
             2-3 B send - [["send","x",2]] -> [["send","x",[1,2]]]
             4-5 C poll - [["poll"]] -> [["poll",{"x":[[0,1],[1,2]]}]]"#;
-        assert_eq!(check(aborted).verdict, Verdict::Invalid);
+        assert_invalid(&check(aborted));
         let uncommitted = format!("param isolation \"read-uncommitted\"\n{aborted}");
-        assert_eq!(check(&uncommitted).verdict, Verdict::Valid);
+        assert_valid(&check(&uncommitted));
         // A subscribed consumer may be rebalanced after each poll.
         let again = GOOD.replace(r#"{"x":[[3,"c"]]}"#, r#"{"x":[[0,"a"],[1,"b"],[3,"c"]]}"#);
-        assert_eq!(check(&again).verdict, Verdict::Invalid);
+        assert_invalid(&check(&again));
         let subscribed = format!("{again}\n0-1 C subscribe - [\"x\"] -> [\"x\"]");
-        assert_eq!(check(&subscribed).verdict, Verdict::Valid);
+        assert_valid(&check(&subscribed));
     }
 
     /// Operations for random histories, in addition to those of the example.

@@ -268,8 +268,9 @@ impl<'h> Observations<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::script;
+    use crate::shared::assertions::*;
     use crate::shared::oracle;
-    use crate::{Verdict, script};
 
     fn check(text: &str) -> Checked {
         let history = script::history("counters", text);
@@ -282,10 +283,9 @@ mod tests {
             0-9 A read - {"x":null,"y":null} -> {"x":3,"y":7}
             1-8 B read - {"x":null,"y":null} -> {"x":4,"y":7}
             2-7 C inc - "x" -> {"x":4}"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        let bad = check(&text.replace(r#""x":4,"y":7"#, r#""x":4,"y":6"#));
+        assert_valid(&check(text));
         assert_eq!(
-            bad.counterexample.expect("a violation").summary,
+            violation_summary(&check(&text.replace(r#""x":4,"y":7"#, r#""x":4,"y":6"#))),
             "Counters grow in no one order: A saw x = 3 and B saw x = 4, but B saw y = 6 and A \
              saw y = 7"
         );
@@ -298,13 +298,12 @@ mod tests {
             2-3 B read - null -> {"x":3}
             4-5 B read - null -> {"x":4}"#;
         assert_eq!(
-            check(text).counterexample.expect("a violation").summary,
+            violation_summary(&check(text)),
             "Counters grow in no one order: A completed before B began, but B saw x = 3 and A saw \
              x = 4"
         );
-        let any = check(&format!("param counter_order \"any\"\n{text}"));
-        assert_eq!(any.verdict, Verdict::Valid);
-        assert_eq!(check(&text.replace("2-3", "0-3")).verdict, Verdict::Valid);
+        assert_valid(&check(&format!("param counter_order \"any\"\n{text}")));
+        assert_valid(&check(&text.replace("2-3", "0-3")));
     }
 
     #[test]

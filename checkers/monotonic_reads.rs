@@ -50,7 +50,8 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         MONOTONIC_READS.check(&script::history("register", text), &Budget::unlimited())
@@ -65,9 +66,9 @@ mod tests {
 
     #[test]
     fn a_read_of_an_older_value_is_reported() {
-        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        assert_valid(&check(VALID));
         let mutant = check(&VALID.replace("8-9 C", "8-9 B"));
-        assert_eq!(mutant.verdict, Verdict::Invalid);
+        assert_invalid(&mutant);
         let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
             counterexample.summary,
@@ -75,7 +76,7 @@ mod tests {
         );
         let other = check(&VALID.replace("4-5 B", "4-5 D").replace("8-9 C", "8-9 B"));
         assert_eq!(
-            other.counterexample.unwrap().summary,
+            violation_summary(&other),
             "B read 1 of key x after it had read 2, although A wrote 2 after 1"
         );
     }
@@ -90,12 +91,9 @@ mod tests {
             10-11 D read x null -> 2
             12-13 D read x null -> 1"#;
         let found = check(text);
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_invalid(&found);
         assert_eq!(found.counterexample.unwrap().rows.len(), 4);
-        assert_eq!(
-            check(&text.replace("12-13 D", "12-13 E")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&text.replace("12-13 D", "12-13 E")));
     }
 
     #[test]
@@ -105,11 +103,8 @@ mod tests {
             2-3 A write x 2 -> 2
             4-5 B read x null -> 2
             6-7 B read x null -> 1"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
-        assert_eq!(
-            check(&format!("param write_order \"any\"\n{text}")).verdict,
-            Verdict::Valid
-        );
+        assert_invalid(&check(text));
+        assert_valid(&check(&format!("param write_order \"any\"\n{text}")));
     }
 
     #[test]
@@ -119,6 +114,6 @@ mod tests {
             2-3 A write x 2 -> 2
             4-5 B read-serializable x null -> 2
             6-7 B read-serializable x null -> 1"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
+        assert_invalid(&check(text));
     }
 }

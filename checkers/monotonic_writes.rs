@@ -51,7 +51,8 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         MONOTONIC_WRITES.check(&script::history("register", text), &Budget::unlimited())
@@ -65,30 +66,25 @@ mod tests {
 
     #[test]
     fn writes_seen_in_another_order_are_reported() {
-        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        assert_valid(&check(VALID));
         let mutant = check(
             &VALID
                 .replace("A write x 1 -> 1", "A write x 9 -> 9")
                 .replace("x 2 -> 2", "x 1 -> 1")
                 .replace("x 9 -> 9", "x 2 -> 2"),
         );
-        assert_eq!(mutant.verdict, Verdict::Invalid);
-        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            counterexample.summary,
+            violation_summary(&mutant),
             "B read 2 of key x after it had read 1, although A wrote 1 after 2"
         );
-        assert_eq!(counterexample.rows.len(), 4);
+        assert_eq!(mutant.counterexample.unwrap().rows.len(), 4);
     }
 
     #[test]
     fn a_cycle_of_reads_alone_makes_the_verdict_unknown() {
         let text = format!("{VALID}\n8-9 B read x null -> 1");
         let found = check(&text);
-        assert!(
-            matches!(found.verdict, Verdict::Unknown(crate::Reason::Coverage(_))),
-            "{found:?}"
-        );
+        assert_inconclusive(&found);
         assert_eq!(found.counted("keys_undecided"), Some(1));
     }
 }

@@ -387,6 +387,7 @@ fn explain(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -399,11 +400,11 @@ mod tests {
             0-1 A acquire L null -> {"token":1}
             2-3000 A release L {"token":1,"until_ns":3000000000} -> null
             4000-4001 B acquire L null -> {"token":2}"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let early = text.replace("4000-4001", "1000-1001");
-        assert!(matches!(check(&early).verdict, Verdict::Unknown(_)));
+        assert_unknown(&check(&early));
         let expired = early.replace("A acquire L null", r#"A acquire L {"ttl_ms":900}"#);
-        assert_eq!(check(&expired).verdict, Verdict::Valid);
+        assert_valid(&check(&expired));
     }
 
     #[test]
@@ -412,22 +413,12 @@ mod tests {
             param drift_ms 0
             0-100 A acquire L {"ttl_ms":10000} -> {"token":1}
             10000-10100 B acquire L {"ttl_ms":10000} -> {"token":2}"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let found = check(&text.replace("10000-10100", "9000-9500"));
-        assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(found.counted("two_holders_episodes"), Some(1));
-        assert!(
-            found
-                .counterexample
-                .unwrap()
-                .summary
-                .contains("got it while A still held it")
-        );
+        assert!(violation_summary(&found).contains("got it while A still held it"));
         // Different locks do not conflict.
-        assert_eq!(
-            check(&text.replace("B acquire L", "B acquire M")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&text.replace("B acquire L", "B acquire M")));
     }
 
     /// Two clients wait longer than the TTL behind a holder, and both are granted the lock when its
@@ -439,30 +430,19 @@ mod tests {
             10-11000 B acquire L {"ttl_ms":10000} -> {"token":2}
             20-11000 C acquire L {"ttl_ms":10000} -> {"token":3}"#;
         let found = check(text);
-        assert_eq!(found.verdict, Verdict::Invalid);
-        let counterexample = found.counterexample.unwrap();
-        assert!(
-            counterexample
-                .summary
-                .contains("C got it while B still held it")
-        );
-        assert_eq!(counterexample.rows.len(), 3);
-        assert!(
-            counterexample.rows[1]
-                .note
-                .ends_with("it had to wait for the hold of A to end")
-        );
+        assert!(violation_summary(&found).contains("C got it while B still held it"));
+        let rows = found.counterexample.unwrap().rows;
+        assert_eq!(rows.len(), 3);
+        let expected = "it had to wait for the hold of A to end";
+        assert!(rows[1].note.ends_with(expected));
         // Successive grants are valid, however late the responses arrive.
         for in_turn in ["20-20000 C", "20-21500 C"] {
-            assert_eq!(
-                check(&text.replace("20-11000 C", in_turn)).verdict,
-                Verdict::Valid
-            );
+            assert_valid(&check(&text.replace("20-11000 C", in_turn)));
         }
         // The same applies to waiters further back in the queue.
         let later = text.replace("20-11000 C", "20-21000 C")
             + "\n30-21100 D acquire L {\"ttl_ms\":10000} -> {\"token\":4}";
-        assert_eq!(check(&later).verdict, Verdict::Invalid);
+        assert_invalid(&check(&later));
     }
 
     /// A session that was opened before the wait may end soon after it.
@@ -473,11 +453,8 @@ mod tests {
             10-8100 B acquire L {"ttl_ms":10000} -> null
             20-10100 C acquire L {"ttl_ms":10000} -> null
             8000-8050 A release L null -> null"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        assert_eq!(
-            check(&text.replace("20-10100", "20-9100")).verdict,
-            Verdict::Invalid
-        );
+        assert_valid(&check(text));
+        assert_invalid(&check(&text.replace("20-10100", "20-9100")));
     }
 
     #[test]
@@ -487,12 +464,11 @@ mod tests {
             1000-3000 A release L null -> info timeout
             2000-2200 B acquire L null -> {"token":2}
             4000-4200 A release L null -> null"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         assert_eq!(check(text).counted("releases_not_owned"), Some(1));
-        assert_eq!(
-            check(&text.replace("1000-3000 A release L", "1000-3000 A renew L")).verdict,
-            Verdict::Invalid
-        );
+        assert_invalid(&check(
+            &text.replace("1000-3000 A release L", "1000-3000 A renew L"),
+        ));
     }
 
     #[test]
@@ -503,24 +479,17 @@ mod tests {
             0-100 A acquire L null -> {"token":1}
             1500-1600 B acquire L null -> {"token":2}
             1700-1800 A act L null -> null"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
+        assert_invalid(&check(text));
         // B's hold extends through its next grant.
         let again = text.replace("1700-1800", "1700-2500").to_owned()
             + "\n2000-2100 B acquire L null -> {\"token\":3}";
-        assert_eq!(check(&again).verdict, Verdict::Invalid);
+        assert_invalid(&check(&again));
         // The act may have taken effect before B got the lock.
-        assert_eq!(
-            check(&text.replace("1700-1800", "900-1800")).verdict,
-            Verdict::Valid
-        );
-        assert_eq!(
-            check(&text.replace("A act", "B act")).verdict,
-            Verdict::Valid
-        );
-        assert_eq!(
-            check(&text.replace("A act L null -> null", "A act L null -> fail expired")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&text.replace("1700-1800", "900-1800")));
+        assert_valid(&check(&text.replace("A act", "B act")));
+        assert_valid(&check(
+            &text.replace("A act L null -> null", "A act L null -> fail expired"),
+        ));
     }
 
     #[test]
@@ -528,18 +497,14 @@ mod tests {
         let text = r#"
             0-10 A acquire L {"ttl_ms":500} -> null
             100-110 B acquire L {"ttl_ms":500} -> null"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
+        assert_invalid(&check(text));
         let blind = check(&format!("param drift_ms 500\n{text}"));
         assert!(blind.verdict.describe().contains("lower `drift`"));
     }
 
     #[test]
     fn a_lock_that_was_never_granted_is_untested() {
-        let found = check("0-10 A acquire L null -> fail held").verdict;
-        assert!(matches!(
-            found,
-            Verdict::Unknown(crate::Reason::Coverage(_))
-        ));
+        assert_inconclusive(&check("0-10 A acquire L null -> fail held"));
     }
 
     #[test]

@@ -178,7 +178,8 @@ fn format_times(number: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         QUEUE.check(&script::history("queue", text), &Budget::unlimited())
@@ -193,35 +194,29 @@ mod tests {
 
     #[test]
     fn a_delivery_without_an_enqueue_is_reported() {
-        assert_eq!(check(GOOD).verdict, Verdict::Valid);
-        let bad = check(&GOOD.replace("[1]", "[7]"));
-        assert_eq!(bad.verdict, Verdict::Invalid);
+        assert_valid(&check(GOOD));
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&check(&GOOD.replace("[1]", "[7]"))),
             "Unexpected element: 7 was delivered to B and never enqueued before"
         );
         let failed = GOOD.replace("info timeout", "fail full");
-        assert_eq!(check(&failed).verdict, Verdict::Invalid);
+        assert_invalid(&check(&failed));
         let uncertain = format!("param fails \"uncertain\"\n{failed}");
-        assert_eq!(check(&uncertain).verdict, Verdict::Valid);
+        assert_valid(&check(&uncertain));
         // A delivery before the enqueue is invalid, even if the enqueue follows.
-        assert_eq!(
-            check(&GOOD.replace("0-1", "20-21")).verdict,
-            Verdict::Invalid
-        );
+        assert_invalid(&check(&GOOD.replace("0-1", "20-21")));
     }
 
     #[test]
     fn a_second_delivery_is_reported_unless_it_is_allowed() {
         let twice = GOOD.replace("[1]", "[1,1]");
         let found = check(&twice);
-        assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(found.counted("repeated"), Some(1));
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&found),
             "Duplicate delivery to B: 1 was delivered 2 times, but was enqueued at most once"
         );
         let allowed = check(&format!("param delivery \"at-least-once\"\n{twice}"));
-        assert_eq!(allowed.verdict, Verdict::Valid);
+        assert_valid(&allowed);
     }
 }

@@ -49,6 +49,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -62,18 +63,16 @@ mod tests {
 
     #[test]
     fn a_read_older_than_the_own_write_is_reported() {
-        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        assert_valid(&check(VALID));
         let mutant = check(&VALID.replace("null -> 2", "null -> 1"));
-        assert_eq!(mutant.verdict, Verdict::Invalid);
-        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            counterexample.summary,
+            violation_summary(&mutant),
             "A read 1 of key x after it had written 2, although A wrote 2 after 1"
         );
-        assert_eq!(counterexample.rows.len(), 3);
+        assert_eq!(mutant.counterexample.unwrap().rows.len(), 3);
         let initial = check(&VALID.replace("null -> 2", "null -> null"));
         assert_eq!(
-            initial.counterexample.unwrap().summary,
+            violation_summary(&initial),
             "A read null of key x, the initial value, after it had written 2"
         );
     }
@@ -84,12 +83,10 @@ mod tests {
             0-1 B write x 7 -> 7
             2-3 A write x 1 -> 1
             4-5 A read x null -> 7"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
+        assert_valid(&check(text));
         let known = format!("param write_order \"realtime\"\n{text}");
-        let found = check(&known);
-        assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&check(&known)),
             "A read 7 of key x after it had written 1, although the write of 7 was acknowledged \
              before that of 1 was asked for"
         );
@@ -102,13 +99,13 @@ mod tests {
             0-1 B write x 7 -> 7
             1-3 A write x 1 -> 1
             4-5 A read x null -> 7"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
+        assert_invalid(&check(text));
         let tied = format!("param ties \"concurrent\"\n{text}");
-        assert_eq!(check(&tied).verdict, Verdict::Valid);
+        assert_valid(&check(&tied));
         let later = tied.replace("1-3 A", "2-3 A");
-        assert_eq!(check(&later).verdict, Verdict::Invalid);
+        assert_invalid(&check(&later));
         let by_clocks = format!("param clock_error_ms 1\n{later}");
-        assert_eq!(check(&by_clocks).verdict, Verdict::Valid);
+        assert_valid(&check(&by_clocks));
     }
 
     #[test]
@@ -117,11 +114,11 @@ mod tests {
             0-1 0 write x 1 -> 1
             2-3 0 write x 2 -> info timeout
             4-5 0 read x null -> 1"#;
-        assert!(matches!(check(text).verdict, Verdict::Unknown(_)));
+        assert_unknown(&check(text));
         let by_thread = format!(
             "param sessions \"thread\"\nparam threads 4\n{text}\n6-7 4 read x null -> null"
         );
-        assert_eq!(check(&by_thread).verdict, Verdict::Invalid);
+        assert_invalid(&check(&by_thread));
         assert_eq!(
             check(&by_thread.replace("thread\"", "process\"")).verdict,
             Verdict::Unknown(crate::Reason::NotApplicable(
@@ -132,14 +129,9 @@ mod tests {
 
     #[test]
     fn a_value_written_twice_is_unknown_and_one_never_written_a_violation() {
-        let twice = check(&VALID.replace("x 1 -> 1", "x 2 -> 2"));
-        assert!(
-            matches!(twice.verdict, Verdict::Unknown(crate::Reason::Coverage(_))),
-            "{twice:?}"
-        );
-        let never = check(&VALID.replace("null -> 2", "null -> 9"));
+        assert_inconclusive(&check(&VALID.replace("x 1 -> 1", "x 2 -> 2")));
         assert_eq!(
-            never.counterexample.unwrap().summary,
+            violation_summary(&check(&VALID.replace("null -> 2", "null -> 9"))),
             "A read 9 of key x, which nobody wrote"
         );
     }

@@ -318,6 +318,7 @@ fn shortest_failing_suffix(
 mod tests {
     use super::*;
     use crate::script;
+    use crate::shared::assertions::*;
 
     fn check(text: &str) -> Checked {
         SEQUENTIAL.check(&script::history("register", text), &Budget::unlimited())
@@ -333,7 +334,7 @@ mod tests {
     #[test]
     fn two_sessions_that_miss_each_other_are_reported() {
         let found = check(INVALID);
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_invalid(&found);
         let counterexample = found.counterexample.unwrap();
         assert_eq!(counterexample.rows.len(), 4);
         assert_eq!(
@@ -341,12 +342,9 @@ mod tests {
             "No order of these 4 operations keeps that of each session and explains the reads"
         );
         let valid = check(&INVALID.replace("read x null -> null", "read x null -> 1"));
-        assert_eq!(valid.verdict, Verdict::Valid);
+        assert_valid(&valid);
         // Each key on its own is sequentially consistent.
-        assert_eq!(
-            check(&format!("param scope \"key\"\n{INVALID}")).verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&format!("param scope \"key\"\n{INVALID}")));
     }
 
     #[test]
@@ -358,11 +356,11 @@ mod tests {
             6-7 B read x null -> 2"#;
         let found = check(stale);
         assert_eq!(found.counted("by_linearizability"), Some(0));
-        assert_eq!(found.verdict, Verdict::Valid);
+        assert_valid(&found);
         let found = check(&stale.replace("4-5 B read x null -> 1", "4-5 B read x null -> 2"));
         assert_eq!(found.counterexample, None);
         let back = check(&stale.replace("read x null -> 2", "read x null -> null"));
-        assert_eq!(back.verdict, Verdict::Invalid);
+        assert_invalid(&back);
     }
 
     #[test]
@@ -371,11 +369,8 @@ mod tests {
             0-1 A write x 1 -> 1
             2-3 B cas x [1,2] -> [1,2]
             2-3 C cas x [1,3] -> [1,3]"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
-        assert_eq!(
-            check(&text.replace("[1,3]", "[2,3]")).verdict,
-            Verdict::Valid
-        );
+        assert_invalid(&check(text));
+        assert_valid(&check(&text.replace("[1,3]", "[2,3]")));
     }
 
     /// Linearizability under another model does not imply sequential consistency of registers.

@@ -575,6 +575,7 @@ impl MissingElement<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
@@ -591,7 +592,7 @@ mod tests {
     #[test]
     fn an_element_that_disappears_is_reported() {
         let good = check(GOOD);
-        assert_eq!(good.verdict, Verdict::Valid);
+        assert_valid(&good);
         for (name, number) in [
             ("stable", 2),
             ("never_read", 1),
@@ -603,24 +604,23 @@ mod tests {
         let bad = check(&format!("{GOOD}\n10-11 C read - null -> [3,1]"));
         assert_eq!(bad.counted("lost"), Some(1));
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&bad),
             "Lost element: 2 was read by B and is missing from the later read by C"
         );
         // The concurrent read that omits the element may have taken effect first.
-        let concurrent = check(&format!("{GOOD}\n6-11 C read - null -> [1]"));
-        assert_eq!(concurrent.verdict, Verdict::Valid);
+        assert_valid(&check(&format!("{GOOD}\n6-11 C read - null -> [1]")));
     }
 
     #[test]
     fn a_stale_read_is_reported_where_none_is_allowed() {
         let stale = GOOD.replace("-> [1]\n", "-> []\n");
         let found = check(&stale);
-        assert_eq!(found.verdict, Verdict::Valid);
+        assert_valid(&found);
         assert_eq!(found.counted("stale"), Some(1));
         assert_eq!(found.counted("stale_for_max"), Some(3));
         let strict = check(&format!("param stale_reads \"violation\"\n{stale}"));
         assert_eq!(
-            strict.counterexample.unwrap().summary,
+            violation_summary(&strict),
             "Stale read: 1 was acknowledged to A and is missing from the later read by B"
         );
     }
@@ -637,9 +637,8 @@ mod tests {
             assert_eq!(bad.counted(count), Some(1), "{items}");
         }
         let failed = GOOD.replace("info timeout", "fail full");
-        assert_eq!(check(&failed).verdict, Verdict::Invalid);
-        let uncertain = check(&format!("param fails \"uncertain\"\n{failed}"));
-        assert_eq!(uncertain.verdict, Verdict::Valid);
+        assert_invalid(&check(&failed));
+        assert_valid(&check(&format!("param fails \"uncertain\"\n{failed}")));
     }
 
     #[test]
@@ -653,7 +652,7 @@ mod tests {
             8-9 S final-read - null -> [1] @n2
             10-11 R final-read - null -> [1,2,3,4] @n3"#;
         let found = check(text);
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_invalid(&found);
         assert_eq!(found.counted("lost"), Some(0));
         assert_eq!(found.counted("lost_on_a_node"), Some(4));
         for (name, node, number) in [

@@ -117,6 +117,7 @@ fn describe_shortfalls(history: &History, by_function: &[(&str, [u64; 3])]) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
     fn check(params: &str) -> Checked {
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn too_few_successes_make_the_verdict_unknown() {
         let found = check("");
-        assert_eq!(found.verdict, Verdict::Valid);
+        assert_valid(&found);
         assert_eq!(found.counted_of("write", "fail"), Some(2));
         assert_eq!(found.counted_of("read", "info"), Some(1));
         for (params, shortfalls) in [

@@ -384,7 +384,8 @@ fn explain_loss(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         TOTAL_QUEUE.check(&script::history("queue", text), &Budget::unlimited())
@@ -400,31 +401,27 @@ mod tests {
     #[test]
     fn an_undelivered_element_is_reported() {
         let good = check(GOOD);
-        assert_eq!(good.verdict, Verdict::Valid);
+        assert_valid(&good);
         assert_eq!(good.counted("recovered"), Some(1));
         let lost = GOOD.replace("[1,3]", "[1]");
         let bad = check(&lost);
-        assert_eq!(bad.verdict, Verdict::Invalid);
         assert_eq!(bad.counted("lost"), Some(1));
         assert_eq!(
-            bad.counterexample.unwrap().summary,
+            violation_summary(&bad),
             "Lost element: the enqueue of 3 was acknowledged, and it was never delivered"
         );
         let allowed = check(&format!("param delivery \"at-most-once\"\n{lost}"));
-        assert_eq!(allowed.verdict, Verdict::Valid);
+        assert_valid(&allowed);
     }
 
     #[test]
     fn an_element_in_an_undrained_queue_is_not_lost() {
         let reasons = GOOD.replace("drain - null -> [1,3]", "dequeue - null -> 1");
         let found = check(&reasons);
-        assert!(matches!(
-            found.verdict,
-            Verdict::Unknown(Reason::Coverage(_))
-        ));
+        assert_inconclusive(&found);
         assert_eq!(found.counted("undrained"), Some(1));
         let empty = format!("{reasons}\n10-11 B dequeue - null -> fail empty");
-        assert_eq!(check(&empty).verdict, Verdict::Invalid);
+        assert_invalid(&check(&empty));
     }
 
     #[test]
@@ -432,7 +429,7 @@ mod tests {
         let two_lost = GOOD.replace("[1,3]", "[]");
         assert_eq!(check(&two_lost).counted("lost"), Some(2));
         let one_taken = check(&format!("{two_lost}\n2-3 C dequeue - null -> info timeout"));
-        assert_eq!(one_taken.verdict, Verdict::Invalid);
+        assert_invalid(&one_taken);
         assert_eq!(one_taken.counted("lost"), Some(1));
         assert_eq!(one_taken.counted("unaccounted"), Some(1));
     }

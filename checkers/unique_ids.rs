@@ -85,8 +85,9 @@ fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::assertions::*;
     use crate::shared::oracle;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         UNIQUE_IDS.check(&script::history("ids", text), &Budget::unlimited())
@@ -98,11 +99,9 @@ mod tests {
             0-1 A generate - null -> "a"
             2-3 B generate - null -> "b"
             4-5 A generate - null -> fail refused"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        let found = check(&text.replace("\"b\"", "\"a\""));
-        assert_eq!(found.verdict, Verdict::Invalid);
+        assert_valid(&check(text));
         assert_eq!(
-            found.counterexample.unwrap().summary,
+            violation_summary(&check(&text.replace("\"b\"", "\"a\""))),
             "Duplicate ID: a was given to A and to B"
         );
     }

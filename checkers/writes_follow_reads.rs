@@ -52,7 +52,8 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Checker, Verdict, script};
+    use crate::shared::assertions::*;
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         WRITES_FOLLOW_READS.check(&script::history("register", text), &Budget::unlimited())
@@ -67,24 +68,18 @@ mod tests {
 
     #[test]
     fn a_write_seen_before_the_write_it_depends_on_is_reported() {
-        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        assert_valid(&check(VALID));
         let mutant = check(&VALID.replace("6-7 C", "10-11 C"));
-        assert_eq!(mutant.verdict, Verdict::Invalid);
-        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            counterexample.summary,
+            violation_summary(&mutant),
             "C read 1 of key x after it had read 2, although B had read 1 when it wrote 2"
         );
-        assert_eq!(counterexample.rows.len(), 4);
+        assert_eq!(mutant.counterexample.unwrap().rows.len(), 4);
         // Without B's read, nothing orders the second write after the first.
-        assert_eq!(
-            check(&format!(
-                "{}\n20-21 D read y null -> null\n22-23 D write y 1 -> 1",
-                VALID.replace("6-7 C", "10-11 C").replace("2-3 B", "2-3 D")
-            ))
-            .verdict,
-            Verdict::Valid
-        );
+        assert_valid(&check(&format!(
+            "{}\n20-21 D read y null -> null\n22-23 D write y 1 -> 1",
+            VALID.replace("6-7 C", "10-11 C").replace("2-3 B", "2-3 D")
+        )));
     }
 
     #[test]
@@ -94,10 +89,7 @@ mod tests {
             2-3 B cas x [1,2] -> [1,2]
             4-5 C read x null -> 2
             6-7 C read x null -> 1"#;
-        assert_eq!(check(text).verdict, Verdict::Invalid);
-        assert_eq!(
-            check(&text.replace("6-7 C", "6-7 D")).verdict,
-            Verdict::Valid
-        );
+        assert_invalid(&check(text));
+        assert_valid(&check(&text.replace("6-7 C", "6-7 D")));
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::*;
+use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
@@ -20,7 +21,7 @@ const GAP: &str = r#"
 #[test]
 fn a_gap_longer_than_the_bound_is_reported() {
     let found = check(GAP);
-    assert_eq!(found.verdict, Verdict::Invalid);
+    assert_invalid(&found);
     for (name, number) in [
         ("longest_gap", 8_900),
         ("gap_refused", 1),
@@ -32,11 +33,8 @@ fn a_gap_longer_than_the_bound_is_reported() {
         assert_eq!(found.counted(name), Some(number), "{name}");
     }
     assert_eq!(found.counted_of("n1", "write_success"), Some(50));
-    assert_eq!(check(&GAP.replace("5000", "8900")).verdict, Verdict::Valid);
-    assert!(matches!(
-        check(&GAP.replace("param bound_ms 5000", "")).verdict,
-        Verdict::Unknown(Reason::NotApplicable(_))
-    ));
+    assert_valid(&check(&GAP.replace("5000", "8900")));
+    assert_not_applicable(&check(&GAP.replace("param bound_ms 5000", "")));
 }
 
 #[test]
@@ -46,12 +44,9 @@ fn a_majority_outage_excuses_a_gap() {
         r#"150 nemesis cut - {"id":1,"phase":"begin","majority":false}
            5000 nemesis cut - {"id":1,"phase":"end"}"#
     );
-    assert_eq!(check(&text).verdict, Verdict::Valid);
+    assert_valid(&check(&text));
     assert_eq!(check(&text).counted("longest_gap"), Some(4_000));
-    assert_eq!(
-        check(&text.replace("false", "true")).verdict,
-        Verdict::Invalid
-    );
+    assert_invalid(&check(&text.replace("false", "true")));
 }
 
 #[test]
@@ -63,9 +58,9 @@ fn time_without_lock_requests_is_not_a_gap() {
     let check =
         |text: &str| AVAILABILITY.check(&script::history("lock", text), &Budget::unlimited());
     assert_eq!(check(text).counted("longest_gap"), Some(1_000));
-    assert_eq!(check(text).verdict, Verdict::Valid);
+    assert_valid(&check(text));
     let waiting = format!("{text}\n50-40000 C acquire L null -> info timeout");
-    assert_eq!(check(&waiting).verdict, Verdict::Invalid);
+    assert_invalid(&check(&waiting));
 }
 
 #[test]
@@ -85,7 +80,7 @@ fn a_leader_needs_a_majority_of_the_observed_nodes() {
         "#,
     );
     assert_eq!(found.counted("longest_leaderless"), Some(4_500));
-    assert_eq!(found.verdict, Verdict::Invalid);
+    assert_invalid(&found);
 }
 
 /// A run on three servers with the default bound of 2 s. n1 leads at first.
@@ -140,22 +135,11 @@ fn fault_events(period: Range<u64>, name: &str, target: &str) -> String {
 
 #[test]
 fn only_the_leader_has_to_accept_writes() {
+    let refused = |until, reply| is_outage(&[&repeated_writes(1000..until, 1, reply)]);
     assert!(!is_outage(&[]));
-    assert!(!is_outage(&[&repeated_writes(
-        1000..9000,
-        1,
-        "fail not-leader @n2"
-    )]));
-    assert!(is_outage(&[&repeated_writes(
-        1000..4000,
-        1,
-        "fail unavailable @n1"
-    )]));
-    assert!(is_outage(&[&repeated_writes(
-        1000..4000,
-        1,
-        "fail not-leader"
-    )]));
+    assert!(!refused(9000, "fail not-leader @n2"));
+    assert!(refused(4000, "fail unavailable @n1"));
+    assert!(refused(4000, "fail not-leader"));
     assert!(is_outage(&["1000-4000 1 write x 1 -> info timeout"]));
 }
 
@@ -179,15 +163,9 @@ fn the_client_must_be_able_to_reach_the_leader() {
             ("freeze", "c1"),
             ("kill", "c1"),
         ] {
-            assert!(!is_outage(&[
-                &writes,
-                &fault_events(900..9000, name, target)
-            ]));
-            let other = target.replace("c1", "c2");
-            assert!(is_outage(&[
-                &writes,
-                &fault_events(900..9000, name, &other)
-            ]));
+            let with = |target: &str| is_outage(&[&writes, &fault_events(900..9000, name, target)]);
+            assert!(!with(target));
+            assert!(with(&target.replace("c1", "c2")));
         }
     }
     assert!(!is_outage(&[&repeated_writes(
@@ -215,16 +193,9 @@ fn waiting_at_a_paused_leader_counts_until_it_is_replaced() {
 fn premature_client_timeouts_do_not_count() {
     let timeouts = repeated_writes(1000..8000, 200, "info timeout @n1");
     for bound in ["", "param availability_bound_ms 2000"] {
-        assert!(!is_outage(&[
-            bound,
-            &timeouts,
-            &fault_events(900..9000, "slow", "n1-n2,n1-n3")
-        ]));
-        assert!(is_outage(&[
-            bound,
-            &timeouts,
-            &fault_events(900..9000, "slow", "n1-n3,n2-n3")
-        ]));
+        let with = |links| is_outage(&[bound, &timeouts, &fault_events(900..9000, "slow", links)]);
+        assert!(!with("n1-n2,n1-n3"));
+        assert!(with("n1-n3,n2-n3"));
     }
     let premature = repeated_writes(1000..8000, 5, "fail unreachable @n1");
     assert!(!is_outage(&["param op_timeout_ms 5", &premature]));
@@ -278,8 +249,8 @@ fn without_a_status_every_server_must_refuse() {
     let refused =
         |node: u64| repeated_writes(1000 + node..9000, 1, &format!("fail readonly @n{node}"));
     let two = format!("{RUN}\n{}{}", refused(2), refused(3));
-    assert_eq!(check(&two).verdict, Verdict::Valid);
-    assert_eq!(check(&(two + &refused(1))).verdict, Verdict::Invalid);
+    assert_valid(&check(&two));
+    assert_invalid(&check(&(two + &refused(1))));
 }
 
 #[test]
@@ -330,16 +301,11 @@ fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
         ))
     };
     let brief = checked(2000..5000, 1000..6000);
-    assert_eq!(brief.verdict, Verdict::Valid);
+    assert_valid(&brief);
     assert_eq!(brief.counted("suspended_gap"), Some(2751));
     assert_eq!(brief.blind_spots().count(), 1);
-    let verdict = checked(1100..10_500, 1000..10_900).verdict;
-    assert!(matches!(verdict, Verdict::Unknown(Reason::Coverage(_))));
-    let verdict = checked(2000..5000, 1000..19_000).verdict;
-    assert!(matches!(
-        verdict,
-        Verdict::Unknown(Reason::NotApplicable(_))
-    ));
+    assert_inconclusive(&checked(1100..10_500, 1000..10_900));
+    assert_not_applicable(&checked(2000..5000, 1000..19_000));
 }
 
 #[test]
@@ -391,22 +357,10 @@ fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool)
 #[test]
 fn each_group_must_serve_while_its_voters_have_a_majority() {
     let voters = Some(["n1", "n2", "n5"]);
-    let outage = check_two_groups("n2", voters, true)
-        .counterexample
-        .expect("an outage");
-    assert!(
-        outage
-            .summary
-            .starts_with("One group completed no write: b")
-    );
-    assert_eq!(
-        check_two_groups("n2,n5", voters, true).verdict,
-        Verdict::Valid
-    );
-    assert_eq!(
-        check_two_groups("n2,n4", voters, true).verdict,
-        Verdict::Valid
-    );
+    let summary = violation_summary(&check_two_groups("n2", voters, true));
+    assert!(summary.starts_with("One group completed no write: b"));
+    assert_valid(&check_two_groups("n2,n5", voters, true));
+    assert_valid(&check_two_groups("n2,n4", voters, true));
     let unnamed = check_two_groups("n2", voters, false).verdict;
     assert!(matches!(unnamed, Verdict::Unknown(Reason::Coverage(_))));
     let guessed = check_two_groups("n2", None, true);

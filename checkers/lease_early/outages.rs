@@ -290,6 +290,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
 #[cfg(test)]
 mod tests {
     use crate::lease_early::LEASE_EARLY;
+    use crate::shared::assertions::*;
     use crate::{Budget, Checked, Checker, Verdict, script};
 
     const LOST: &str = r#"
@@ -310,21 +311,10 @@ mod tests {
 
     #[test]
     fn a_lease_must_survive_an_outage_only_with_survives_outages() {
-        assert_eq!(
-            check(LOST)
-                .counterexample
-                .unwrap()
-                .summary
-                .split(": ")
-                .next(),
-            Some("Lease lost in an outage")
-        );
-        assert_eq!(
-            check(&LOST.replace("fail not-held", "null")).verdict,
-            Verdict::Valid
-        );
+        assert!(violation_summary(&check(LOST)).starts_with("Lease lost in an outage: "));
+        assert_valid(&check(&LOST.replace("fail not-held", "null")));
         let off = check(&LOST.replace("param survives_outages true", ""));
-        assert_eq!(off.verdict, Verdict::Valid);
+        assert_valid(&off);
         assert_eq!(off.counted("lost_in_outage"), None);
     }
 

@@ -1,6 +1,7 @@
 //! Small histories with known verdicts for `lease-stuck`.
 
 use super::*;
+use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
@@ -14,29 +15,16 @@ const STUCK: &str = r#"
 #[test]
 fn a_lock_that_stays_taken_is_reported() {
     let found = check(STUCK);
-    assert_eq!(found.verdict, Verdict::Invalid);
+    assert_invalid(&found);
     assert_eq!(found.counted("refused_after_max"), Some(30_000));
-    assert_eq!(
-        check(&STUCK.replace("30000-30100", "12000-12100")).verdict,
-        Verdict::Valid
-    );
-    assert_eq!(
-        check(&format!("param slack_ms 25000\n{STUCK}")).verdict,
-        Verdict::Valid
-    );
-    assert_eq!(
-        check(&STUCK.replace("held", "not-leader")).verdict,
-        Verdict::Valid
-    );
+    assert_valid(&check(&STUCK.replace("30000-30100", "12000-12100")));
+    assert_valid(&check(&format!("param slack_ms 25000\n{STUCK}")));
+    assert_valid(&check(&STUCK.replace("held", "not-leader")));
 }
 
 #[test]
 fn background_renewals_make_the_verdict_unknown() {
-    let found = check(&format!("param renews \"background\"\n{STUCK}"));
-    assert!(matches!(
-        found.verdict,
-        Verdict::Unknown(Reason::NotApplicable(_))
-    ));
+    assert_not_applicable(&check(&format!("param renews \"background\"\n{STUCK}")));
 }
 
 #[test]
@@ -54,21 +42,18 @@ fn a_possible_holder_or_timer_restart_excuses_a_refusal() {
         assert_eq!(found.verdict, Verdict::Valid, "{excuse}");
     }
     let failed = "15000-15100 A renew L {\"ttl_ms\":10000} -> fail not-held";
-    assert_eq!(
-        check(&format!("{STUCK}\n{failed}")).verdict,
-        Verdict::Invalid
-    );
+    assert_invalid(&check(&format!("{STUCK}\n{failed}")));
 }
 
 #[test]
 fn a_lock_without_ttl_is_checked_once_it_is_released() {
     let text = STUCK.replace("{\"ttl_ms\":10000}", "null");
-    assert_eq!(check(&text).verdict, Verdict::Valid);
+    assert_valid(&check(&text));
     let released = format!("{text}\n200-300 A release L null -> null");
-    assert_eq!(check(&released).verdict, Verdict::Invalid);
+    assert_invalid(&check(&released));
     // The lock was still held when B requested it.
     let held = released.replace("200-300", "30040-30060");
-    assert_eq!(check(&held).verdict, Verdict::Valid);
+    assert_valid(&check(&held));
 }
 
 #[test]
@@ -79,13 +64,10 @@ fn a_system_can_declare_late_expiry() {
             "param lease_expiry_factor 1.5\nparam lock_delay_ms {ms}"
         ))
     };
-    assert_eq!(delayed(14_900).verdict, Verdict::Valid);
-    assert_eq!(delayed(14_899).verdict, Verdict::Invalid);
+    assert_valid(&delayed(14_900));
+    assert_invalid(&delayed(14_899));
     assert!(delayed(0).notes[0].contains("`lease-expiry-factor` and `lock-delay`"));
-    assert_eq!(
-        with("param lease_expiry_factor 1e300").verdict,
-        Verdict::Valid
-    );
+    assert_valid(&with("param lease_expiry_factor 1e300"));
     for bad in ["0.5", "\"two\""] {
         let found = with(&format!("param lease_expiry_factor {bad}")).verdict;
         assert!(matches!(found, Verdict::Unknown(Reason::Parameter(_))));
@@ -97,7 +79,7 @@ fn a_history_that_ends_within_the_default_slack_is_undecided() {
     let text = STUCK.replace("30000-30100", "20000-20100");
     assert!(check(&text).verdict.describe().contains("set `slack_ms`"));
     let freed = format!("{text}\n20200-20300 B acquire L null -> null");
-    assert_eq!(check(&freed).verdict, Verdict::Valid);
+    assert_valid(&check(&freed));
 }
 
 #[test]
@@ -107,11 +89,8 @@ fn a_renewal_lasts_for_the_granted_ttl() {
         0-100 A acquire L {"ttl_ms":3000} -> {"ttl_ms":10000}
         9000-9100 A renew L {"ttl_ms":3000} -> null
         19100-19200 B acquire L {"ttl_ms":3000} -> fail held"#;
-    assert_eq!(check(text).verdict, Verdict::Valid);
-    assert_eq!(
-        check(&text.replace("19100", "19101")).verdict,
-        Verdict::Invalid
-    );
+    assert_valid(&check(text));
+    assert_invalid(&check(&text.replace("19100", "19101")));
 }
 
 #[test]
@@ -130,8 +109,8 @@ fn the_lease_timer_restarts_after_the_service_recovers() {
         30300 observer leader - {"leader":"n2","term":2}"#,
     ] {
         let text = format!("{STUCK}\n{recovery}");
-        assert_eq!(check(&text).verdict, Verdict::Valid);
+        assert_valid(&check(&text));
         let still = format!("{text}\n60000-60100 B acquire L null -> fail held");
-        assert_eq!(check(&still).verdict, Verdict::Invalid);
+        assert_invalid(&check(&still));
     }
 }

@@ -392,6 +392,7 @@ fn standstills(stalls: &Spans, mut pauses: Spans) -> Spans {
 mod tests {
     use super::*;
     use crate::availability::AVAILABILITY;
+    use crate::shared::assertions::*;
     use crate::{Budget, Checker, script};
 
     /// A write gap of about 4 s with a bound of 2 s.
@@ -420,13 +421,10 @@ mod tests {
 
     #[test]
     fn stalled_time_is_excluded_from_a_gap() {
-        assert_eq!(check_gap_with("").verdict, Verdict::Invalid);
+        assert_invalid(&check_gap_with(""));
         let found = check_gap_with(&host_event("stopped", 1200, 5000));
-        assert_eq!(found.verdict, Verdict::Valid);
-        assert_eq!(
-            check_gap_with(&host_event("stopped", 1200, 2500)).verdict,
-            Verdict::Invalid
-        );
+        assert_valid(&found);
+        assert_invalid(&check_gap_with(&host_event("stopped", 1200, 2500)));
         // The parts before and after the stall are each within the bound, but their sum is not.
         assert!(is_blamed_on_host(&check_gap_with(&host_event(
             "stopped", 3000, 3400
@@ -454,7 +452,7 @@ mod tests {
         assert_eq!(found.counted("longest_gap"), Some(4_100));
         assert!(found.counterexample.is_none());
         let elsewhere = check_gap_with(&host_event("starved", 5300, 6000));
-        assert_eq!(elsewhere.verdict, Verdict::Invalid);
+        assert_invalid(&elsewhere);
     }
 
     /// Each server may have delayed the others, so their waits add up.
@@ -475,7 +473,7 @@ mod tests {
         assert!(is_blamed_on_host(&waited(9_000_000_000_000)));
         // The gap is 4.1 s, and the bound is 2 s.
         assert!(is_blamed_on_host(&waited(421)));
-        assert_eq!(waited(419).verdict, Verdict::Invalid);
+        assert_invalid(&waited(419));
     }
 
     #[test]
@@ -506,8 +504,8 @@ mod tests {
                 "9000 observer asked - {{\"until_ns\":{until}000000}}"
             ))
         };
-        assert_eq!(asked(3000).verdict, Verdict::Valid);
+        assert_valid(&asked(3000));
         assert_eq!(asked(3000).counted("longest_gap"), Some(1_900));
-        assert_eq!(asked(3200).verdict, Verdict::Invalid);
+        assert_invalid(&asked(3200));
     }
 }

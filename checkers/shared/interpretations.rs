@@ -187,14 +187,11 @@ mod tests {
     use verdict::Reason;
 
     fn check(edn: &str, params: &[(&str, Value)]) -> Verdict {
-        let mut history = history::read_bytes(edn.as_bytes())
-            .expect("a history")
-            .history;
+        let read = history::read_bytes(edn.as_bytes()).expect("a history");
+        let mut history = read.history;
+        let header = &mut history.header;
         for (name, value) in params {
-            history
-                .header
-                .params
-                .insert((*name).to_owned(), value.clone());
+            header.params.insert((*name).to_owned(), value.clone());
         }
         let suited = autodetect::suited(&history);
         let checker = suited
@@ -244,19 +241,11 @@ mod tests {
             ":release nil nil, :acquire nil nil",
         ] {
             let history_edn = sequential_edn(ops);
-            let verdict_with = |params: &[(&str, Value)]| check(&history_edn, params);
-            assert!(
-                matches!(verdict_with(&[]), Verdict::Unknown(_)),
-                "{history_edn}"
-            );
-            assert_eq!(
-                verdict_with(&[("starts_empty", true.into())]),
-                Verdict::Invalid
-            );
-            assert_eq!(
-                verdict_with(&[("starts_empty", false.into())]),
-                Verdict::Valid
-            );
+            let undeclared = check(&history_edn, &[]);
+            assert!(matches!(undeclared, Verdict::Unknown(_)), "{history_edn}");
+            let starts_empty = |flag: bool| check(&history_edn, &[("starts_empty", flag.into())]);
+            assert_eq!(starts_empty(true), Verdict::Invalid);
+            assert_eq!(starts_empty(false), Verdict::Valid);
         }
         // No initial state explains these histories.
         for ops in [

@@ -6,6 +6,8 @@
 //! [`interpretations`] runs them and [`docs`] documents them.
 
 pub(crate) mod anomalies;
+#[cfg(test)]
+pub(crate) mod assertions;
 pub(crate) mod autodetect;
 pub(crate) mod causality;
 pub(crate) mod constraints;

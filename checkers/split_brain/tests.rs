@@ -4,6 +4,7 @@ use history::{Event, Kind, Process};
 use serde_json::Value;
 
 use super::*;
+use crate::shared::assertions::*;
 use crate::shared::leaders::MALFORMED_STATUS;
 use crate::{Checker, Verdict, script};
 
@@ -18,12 +19,10 @@ fn two_observed_leaders_of_one_term_are_reported() {
         1 observer leader - {"leader":"n2","term":6} @n2
         2 observer leader - {"leader":null,"term":6} @n3
         3 observer leader - {"leader":"n1","term":5} @n1"#;
-    assert_eq!(check("leader", good).verdict, Verdict::Valid);
+    assert_valid(&check("leader", good));
     let bad = good.replace("\"n2\",\"term\":6", "\"n2\",\"term\":5");
-    let found = check("leader", &bad);
-    assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(
-        found.counterexample.unwrap().summary,
+        violation_summary(&check("leader", &bad)),
         "Two leaders in term 5: n1 and n2"
     );
 }
@@ -37,10 +36,8 @@ fn a_leader_of_an_older_term_after_a_restart_is_reported() {
         300 nemesis kill - {"id":1,"phase":"begin","target":["n1","n2","n3"],"programs":"ended"}
         400 nemesis kill - {"id":1,"phase":"end","target":["n1","n2","n3"]}
         500 observer leader - {"leader":"n2","term":2} @n2"#;
-    let found = check("register", text);
-    assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(
-        found.counterexample.unwrap().summary,
+        violation_summary(&check("register", text)),
         "A term was forgotten: after a restart n2 led in term 2, though n3 had led in term 8 before"
     );
     // Valid variants: a newer term, no restart, and an earlier leader that resumes its own term.
@@ -70,19 +67,15 @@ fn overlapping_leadership_claims_are_measured() {
         }
     }
     let found = check("register", &text);
-    assert!(matches!(
-        found.verdict,
-        Verdict::Unknown(Reason::NotApplicable(_))
-    ));
+    assert_not_applicable(&found);
     assert_eq!(found.counted("overlapping_leaders"), Some(2_900));
     assert_eq!(found.counted("overlapping_leaders_episodes"), Some(1));
     assert_eq!(found.notes.len(), 1);
     let bound = |ms: u64| check("register", &format!("param {LEADERS_BOUND} {ms}{text}"));
-    assert_eq!(bound(2_900).verdict, Verdict::Valid);
+    assert_valid(&bound(2_900));
     let found = bound(2_000);
-    assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(
-        found.counterexample.unwrap().summary,
+        violation_summary(&found),
         "Two leaders at once for 2.9 s (bound 2.0 s): n1 and n2"
     );
 }
@@ -111,13 +104,10 @@ fn two_grants_of_one_token_are_two_leaders() {
     let text = r#"
         0-1 A acquire L {"ttl_ms":100} -> {"token":7}
         500-501 B acquire L {"ttl_ms":100} -> {"token":7}"#;
-    assert_eq!(check("leader", text).verdict, Verdict::Invalid);
-    assert_eq!(
-        check("leader", &text.replace("501 B", "501 A")).verdict,
-        Verdict::Valid
-    );
+    assert_invalid(&check("leader", text));
+    assert_valid(&check("leader", &text.replace("501 B", "501 A")));
     // In the `lock` workload a token is not a term, and no term is reported.
-    assert!(matches!(check("lock", text).verdict, Verdict::Unknown(_)));
+    assert_unknown(&check("lock", text));
 }
 
 #[test]
@@ -131,18 +121,14 @@ fn overlapping_holders_are_counted_but_not_a_violation() {
         14000-14100 B release L null -> null
         "#,
     );
-    assert!(matches!(found.verdict, Verdict::Unknown(_)));
+    assert_unknown(&found);
     assert_eq!(found.counted("overlapping_holders"), Some(11_100));
     assert_eq!(found.counted("overlapping_holders_episodes"), Some(1));
 }
 
 #[test]
 fn a_history_without_leaders_is_not_applicable() {
-    let found = check("register", "0-1 A read x null -> 1");
-    assert!(matches!(
-        found.verdict,
-        Verdict::Unknown(Reason::NotApplicable(_))
-    ));
+    assert_not_applicable(&check("register", "0-1 A read x null -> 1"));
 }
 
 /// Polls of one node every 100 ms: its name, the period in ms, and its status or an error.
@@ -255,7 +241,7 @@ fn leaders_without_terms_must_not_persist_after_healing() {
     let persistent = until(34_500, 34_500);
     let found = SPLIT_BRAIN.check(&history_with_polls(&cut, &persistent), &Budget::unlimited());
     assert_eq!(
-        found.counterexample.unwrap().summary,
+        violation_summary(&found),
         "Two leaders persist for 30.4 s with no fault active (bound 30.0 s): n1 and n2"
     );
     let stall = r#"7000 observer host - {"why":"stopped","from_ns":6300000000}"#;

@@ -1,6 +1,7 @@
 //! Small histories with known verdicts for `stale-writes`.
 
 use super::*;
+use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
@@ -25,18 +26,16 @@ const FENCED: &str = r#"
 #[test]
 fn an_accepted_write_of_a_former_holder_is_reported() {
     let good = check(FENCED);
-    assert_eq!(good.verdict, Verdict::Valid);
+    assert_valid(&good);
     assert_eq!(good.counted("stale_refused"), Some(1));
     let bad = check(&FENCED.replace("fail stale-token", "{\"v\":3}"));
-    assert_eq!(bad.verdict, Verdict::Invalid);
     assert_eq!(bad.counted("stale_accepted"), Some(1));
     assert_eq!(bad.counted("damage_window"), Some(2_800));
-    let counterexample = bad.counterexample.unwrap();
     assert_eq!(
-        counterexample.summary,
+        violation_summary(&bad),
         "Stale write accepted: A wrote r with fencing token 33 after token 34"
     );
-    assert_eq!(counterexample.rows.len(), 5);
+    assert_eq!(bad.counterexample.unwrap().rows.len(), 5);
 }
 
 #[test]
@@ -49,9 +48,8 @@ fn a_lock_without_tokens_is_explained_with_grant_numbers() {
         )
     };
     let text = numbered(&numbered(FENCED, 33), 34);
-    let bad = check(&text.replace("fail stale-token", "{\"v\":3}"));
     assert_eq!(
-        bad.counterexample.unwrap().summary,
+        violation_summary(&check(&text.replace("fail stale-token", "{\"v\":3}"))),
         "Stale write accepted: A wrote r under grant 33 after one under grant 34"
     );
 }
@@ -61,11 +59,8 @@ fn overlapping_writes_are_ordered_by_seq() {
     let text = r#"
             0-900 A put r {"v":1,"token":33} -> {"v":1,"seq":5}
             100-800 B put r {"v":2,"token":34} -> {"v":2,"seq":4}"#;
-    assert_eq!(check(text).verdict, Verdict::Invalid);
-    assert_eq!(
-        check(&text.replace("\"seq\":5", "\"seq\":3")).verdict,
-        Verdict::Valid
-    );
+    assert_invalid(&check(text));
+    assert_valid(&check(&text.replace("\"seq\":5", "\"seq\":3")));
     assert!(unknown_reason(&text.replace(",\"seq\":5", "")).contains("possibly after token 34"));
 }
 
@@ -76,7 +71,7 @@ fn an_order_that_contradicts_time_is_not_used() {
             0-100 A put r {"v":1,"token":33} -> {"v":1,"seq":9}
             200-300 B put r {"v":2,"token":34} -> {"v":2,"seq":2}"#,
     );
-    assert_eq!(found.verdict, Verdict::Valid);
+    assert_valid(&found);
     assert_eq!(found.notes.len(), 1);
 }
 
@@ -86,16 +81,13 @@ fn a_read_proves_an_unanswered_write() {
             0-100 B put r {"v":2,"token":34} -> {"v":2}
             200-300 A put r {"v":3,"token":33} -> info timeout
             400-500 C get r null -> {"v":3,"token":33}"#;
-    assert_eq!(check(text).verdict, Verdict::Invalid);
+    assert_invalid(&check(text));
     // The read shows which of two concurrent writes came last.
-    assert_eq!(
-        check(&text.replace("200-300 A", "50-300 A")).verdict,
-        Verdict::Invalid
-    );
+    assert_invalid(&check(&text.replace("200-300 A", "50-300 A")));
     let unread = text.replace(r#"-> {"v":3,"token":33}"#, "-> fail timeout");
     assert!(unknown_reason(&unread).contains("got no response"));
     let intact = text.replace(r#"-> {"v":3,"token":33}"#, r#"-> {"v":2,"token":34}"#);
-    assert_eq!(check(&intact).verdict, Verdict::Valid);
+    assert_valid(&check(&intact));
 }
 
 #[test]
@@ -104,7 +96,7 @@ fn a_read_of_a_newer_token_makes_a_later_write_stale() {
             0-100 C get r null -> {"v":2,"token":34}
             200-300 A put r {"v":3,"token":33} -> info timeout
             400-500 C get r null -> {"v":3,"token":33}"#;
-    assert_eq!(check(text).verdict, Verdict::Invalid);
+    assert_invalid(&check(text));
 }
 
 #[test]
@@ -124,7 +116,7 @@ fn a_fence_supersedes_older_tokens() {
     let text = r#"
             0-100 B fence r {"token":34} -> null
             200-300 A put r {"v":3,"token":33} -> {"v":3}"#;
-    assert_eq!(check(text).verdict, Verdict::Invalid);
+    assert_invalid(&check(text));
     assert!(unknown_reason(&text.replace("-> null", "-> info timeout")).contains("possibly after"));
 }
 
@@ -149,7 +141,7 @@ fn owner_ids_need_not_increase() {
     let text = text
         .replace("7211993842", r#""f3a9""#)
         .replace("1283746", r#""07bc""#);
-    assert!(matches!(check(&text).verdict, Verdict::Unknown(_)));
+    assert_unknown(&check(&text));
 }
 
 #[test]
@@ -157,13 +149,13 @@ fn tokens_must_increase_and_be_distinct() {
     let text = r#"
             0-100 A acquire L {"ttl_ms":1} -> {"token":115}
             200-300 B acquire L {"ttl_ms":1} -> {"token":116}"#;
-    assert_eq!(check(text).verdict, Verdict::Valid);
-    assert_eq!(check(&text.replace("116", "79")).verdict, Verdict::Invalid);
-    assert_eq!(check(&text.replace("116", "115")).verdict, Verdict::Invalid);
+    assert_valid(&check(text));
+    assert_invalid(&check(&text.replace("116", "79")));
+    assert_invalid(&check(&text.replace("116", "115")));
     // Concurrent grants may complete in any order, but must not share a token.
     let text = text.replace("200-300", "50-300");
-    assert_eq!(check(&text.replace("116", "79")).verdict, Verdict::Valid);
-    assert_eq!(check(&text.replace("116", "115")).verdict, Verdict::Invalid);
+    assert_valid(&check(&text.replace("116", "79")));
+    assert_invalid(&check(&text.replace("116", "115")));
 }
 
 #[test]
@@ -191,10 +183,10 @@ fn a_lagging_read_is_not_a_stale_write() {
             0-10 A put r {"v":1,"token":33} -> {"seq":1}
             20-30 B put r {"v":2,"token":34} -> {"seq":2}
             60-70 C get r null -> {"seq":1,"v":1,"token":33}"#;
-    assert_eq!(check(text).verdict, Verdict::Valid);
+    assert_valid(&check(text));
     assert!(unknown_reason(&text.replace(r#""seq":1,"#, "")).contains("stale read"));
     let replayed = text.replace(r#""seq":1,"#, r#""seq":3,"#);
-    assert_eq!(check(&replayed).verdict, Verdict::Invalid);
+    assert_invalid(&check(&replayed));
 }
 
 #[test]
@@ -205,15 +197,12 @@ fn without_seq_a_late_response_needs_a_read_or_a_refusal() {
             100-110 B put r {"v":3,"token":34} -> null
             120-130 B get r null -> {"v":3,"token":34}"#;
     assert!(unknown_reason(text).contains("have the resource return `seq`"));
-    assert_eq!(
-        check(&text.replace("true", "fail stale-token")).verdict,
-        Verdict::Valid
-    );
+    assert_valid(&check(&text.replace("true", "fail stale-token")));
     for read in [
         r#"5-10 C get r null -> {"v":1,"token":33}"#,
         r#"92-95 C get r null -> {"v":2,"token":34}"#,
     ] {
-        assert_eq!(check(&format!("{text}\n{read}")).verdict, Verdict::Valid);
+        assert_valid(&check(&format!("{text}\n{read}")));
     }
 }
 
@@ -291,10 +280,7 @@ fn a_grant_reported_after_a_pause_may_be_misnumbered() {
             510-520 A put L {"v":2,"token":2} -> {"seq":2}
             530-540 A renew L {"token":2} -> fail not-held"#;
     assert!(unknown_reason(text).contains("was paused while it acquired"));
-    assert_eq!(
-        check(&text.replace("fail not-held", "null")).verdict,
-        Verdict::Valid
-    );
+    assert_valid(&check(&text.replace("fail not-held", "null")));
 }
 
 #[test]

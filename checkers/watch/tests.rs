@@ -1,6 +1,7 @@
 //! A valid and an invalid stream for each watch guarantee.
 
 use super::*;
+use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
@@ -17,7 +18,7 @@ const STREAM: &str = r#"
 #[test]
 fn gaps_reordering_and_duplicates_are_reported() {
     let good = check(STREAM);
-    assert_eq!(good.verdict, Verdict::Valid);
+    assert_valid(&good);
     assert_eq!(good.counted("missing_at_end"), Some(1));
     for (from, to, count) in [
         ("11,", "9,", "out_of_order"),
@@ -128,11 +129,10 @@ fn a_stream_of_one_key_may_skip_revisions_of_other_keys() {
         9 w event a {"revision":10}
         10 w event a {"revision":12}
         11 w event a {"revision":13}"#;
-    assert_eq!(check(text).verdict, Verdict::Valid);
-    assert_eq!(
-        check(&text.replace("10 w event a {\"revision\":12}\n", "\n")).verdict,
-        Verdict::Invalid
-    );
+    assert_valid(&check(text));
+    assert_invalid(&check(
+        &text.replace("10 w event a {\"revision\":12}\n", "\n"),
+    ));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn polled_messages_form_a_stream() {
         1-2 w watch - {"from":10} -> null
         3-4 w poll - null -> [{"events":[{"revision":10},{"revision":11}]},{"progress":11}]
         5-6 w poll - null -> [{"events":[{"revision":12}]},{"oldest":14}]"#;
-    assert_eq!(check(text).verdict, Verdict::Valid);
+    assert_valid(&check(text));
     for (from, to, count) in [
         (r#"{"revision":10},"#, "", "not_resumed"),
         (r#""progress":11"#, r#""progress":12"#, "progress_wrong"),
@@ -189,7 +189,7 @@ fn a_notification_before_the_start_of_a_watch_is_not_a_gap() {
         3-4 w poll - null -> [{"progress":10},{"events":[{"revision":13}]}]"#;
     let found = check(text);
     assert_eq!(found.counted("gaps"), Some(0));
-    let summary = found.counterexample.unwrap().summary;
+    let summary = violation_summary(&found);
     assert!(
         summary.starts_with(
             "Wrong progress notification: w watched from revision 13, and got a notification for \
@@ -217,7 +217,7 @@ fn in_a_run_each_event_matches_a_write() {
         9 w event - {"revision":10,"key":"a","value":1}
         10 w event - {"revision":11,"key":"a","value":2}
         11 w event - {"revision":12,"key":"a","type":"delete"}"#;
-    assert_eq!(check_run(text).verdict, Verdict::Valid);
+    assert_valid(&check_run(text));
     for (from, to) in [
         (r#""value":1"#, r#""value":7"#),
         (r#""a","value":1"#, r#""b","value":1"#),
@@ -243,12 +243,9 @@ fn in_a_run_successive_writes_get_higher_revisions() {
         2-5 q write b 2 -> {"revision":9}
         6-7 q write a 3 -> {"revision":11}
         8 w event - {"revision":10,"key":"a","value":1}"#;
-    assert_eq!(check_run(text).verdict, Verdict::Valid);
+    assert_valid(&check_run(text));
     assert_eq!(
-        check_run(&text.replace(":11", ":10"))
-            .counterexample
-            .unwrap()
-            .summary,
+        violation_summary(&check_run(&text.replace(":11", ":10"))),
         "Reused revision: a write got revision 10 after revision 10 was acknowledged"
     );
 }

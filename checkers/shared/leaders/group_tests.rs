@@ -1,6 +1,7 @@
 //! Leaders and terms of different consensus groups are unrelated.
 
 use super::Leaders;
+use crate::shared::assertions::*;
 use crate::{Budget, Checked, Verdict, script};
 
 const TWO_GROUPS: &str = r#"
@@ -21,7 +22,7 @@ fn check(checker: &str, text: &str) -> Checked {
 
 #[test]
 fn split_brain_compares_leaders_within_a_group() {
-    assert_eq!(check("split-brain", TWO_GROUPS).verdict, Verdict::Valid);
+    assert_valid(&check("split-brain", TWO_GROUPS));
     for text in [
         TWO_GROUPS.replace('6', "5"),
         format!("param overlapping_leaders_bound_ms 50{TWO_GROUPS}"),
@@ -35,10 +36,7 @@ fn split_brain_compares_leaders_within_a_group() {
 fn a_proven_leader_of_one_group_does_not_vouch_for_another() {
     let text = r#"0 observer leader a {"leader":"n1"} @n1
         0 observer leader b {"leader":"store-7"} @n1"#;
-    assert!(matches!(
-        check("split-brain", text).verdict,
-        Verdict::Unknown(_)
-    ));
+    assert_unknown(&check("split-brain", text));
 }
 
 #[test]

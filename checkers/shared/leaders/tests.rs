@@ -1,6 +1,6 @@
 //! Tests leader reconstruction on small histories with known leaders.
 
-use history::{Event, Header, HistoryBuilder, Kind, Process};
+use history::{Event, Header, Kind, Process};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use testing::made::cases;
@@ -52,11 +52,7 @@ fn ms_to_ns(text: &str) -> u64 {
 
 fn build_history(mut events: Vec<Event>) -> History {
     events.sort_by_key(|event| event.time);
-    let mut builder = HistoryBuilder::new(Header::new("register", &[]));
-    for event in &events {
-        builder.push(event).expect("observations");
-    }
-    builder.finish()
+    testing::made::build(Header::new("register", &[]), events)
 }
 
 #[test]
