@@ -27,10 +27,11 @@ use crate::shared::host::{self, Host};
 use crate::shared::leaders::{View, views};
 use crate::shared::progress;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Metric,
-    Reason, Scope, actors,
+    Scope, actors,
 };
 
 const LEADERLESS_BOUND: &str = "leaderless_bound_ms";
@@ -173,7 +174,7 @@ pub(crate) static AVAILABILITY: Property = Property {
 fn check(history: &History, _budget: &Budget) -> Checked {
     match Analysis::of(history) {
         Some(analysis) => host::check(history, |host| check_gaps(history, &analysis, host)),
-        None => Checked::unknown(Reason::NotApplicable("nothing was written".to_owned())),
+        None => not_applicable("nothing was written"),
     }
 }
 
@@ -205,17 +206,25 @@ fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checke
     let (writes, measured) = (&analysis.writes, analysis.measure(host));
     let gap = measured.gap;
     let bound = analysis.gaps.bound(gap);
-    let result = match find_violations(history, analysis, &measured, host).into_iter().next() {
+    let result = match find_violations(history, analysis, &measured, host)
+        .into_iter()
+        .next()
+    {
         Some(violation) => Checked::invalid(violation),
-        None if bound.or(history.header.param_ms(LEADERLESS_BOUND)).is_some() => Checked::valid(),
-        None => Checked::unknown(Reason::NotApplicable(
-            "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`".to_owned(),
-        )),
+        None if bound
+            .or(history.header.param_ms(LEADERLESS_BOUND))
+            .is_some() =>
+        {
+            Checked::valid()
+        }
+        None => not_applicable(
+            "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`",
+        ),
     };
     let requests = Requests::of(history, gap);
     let result = result
         .count("writes_ok", writes.served.len() as u64)
-        .count("writes_tried", writes.tried)
+        .count("writes_tried", writes.invoked.len() as u64)
         .with(Count::ms("longest_gap", words::ms(gap.length)));
     let result = match history.header.rules() {
         1 => result,

@@ -12,6 +12,7 @@ use verdict::params::{Param, Takes};
 use crate::ident::integer;
 use crate::shared::elements::{at, key, key_index};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
@@ -116,7 +117,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         ))),
         _ if found.reads > 0 => ledger::check(history).unwrap_or_else(Checked::valid),
         _ if found.tried => Checked::unknown(Reason::Coverage("no balances were read".to_owned())),
-        _ => Checked::unknown(Reason::NotApplicable("there are no accounts".to_owned())),
+        _ => not_applicable("there are no accounts"),
     };
     result
         .count("transfers", found.transfers)

@@ -7,6 +7,7 @@ use crate::shared::causality::{self, Level, Sessions};
 use crate::shared::property::Property;
 use crate::shared::registers::{self, Registers};
 use crate::shared::sessions;
+use crate::shared::unknown::not_applicable;
 use crate::{
     Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
     Situation,
@@ -76,9 +77,7 @@ pub(crate) static CAUSAL: Property = Property {
 fn check(history: &History, budget: &Budget) -> Checked {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(limit) => {
-            return Checked::unknown(Reason::exhausted(limit, "reading the history".to_owned()));
-        }
+        Err(reason) => return Checked::unknown(reason),
     };
     let level = match LEVEL.word(&history.header) {
         "cc" => Level::Causal,
@@ -88,9 +87,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     let result = if let Some(read) = &registers.unwritten {
         sessions::explain_unwritten_read(history, &registers, read)
     } else if registers.is_empty() {
-        return Checked::unknown(Reason::NotApplicable(
-            "no register was read or written".to_owned(),
-        ));
+        return not_applicable("no register was read or written");
     } else {
         let of = Sessions::of(&registers);
         match causality::causal_order(&registers, &of, level, budget) {
@@ -116,9 +113,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::check_without_unwritten_reads(
-        &CAUSAL, history, budget,
-    ))
+    Vec::from_iter(sessions::hidden_violation(&CAUSAL, history, budget))
 }
 
 #[cfg(test)]

@@ -5,7 +5,9 @@ use rustc_hash::FxHashMap;
 use verdict::params;
 
 use crate::ident::Ident;
+use crate::shared::fields::param_names;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
@@ -57,14 +59,7 @@ pub(crate) static CAUSAL_REVERSE: Property = Property {
 
 fn check(history: &History, budget: &Budget) -> Checked {
     let header = &history.header;
-    let more = header
-        .params
-        .get(params::READS.name)
-        .and_then(serde_json::Value::as_array);
-    let more = more
-        .into_iter()
-        .flatten()
-        .filter_map(serde_json::Value::as_str);
+    let more = param_names(header, params::READS.name);
     let names: Vec<&str> = ["read", "final-read"].into_iter().chain(more).collect();
     let uncertain = params::FAILS.word(header) == "uncertain";
     let written = WriteIndex::of(history, uncertain);
@@ -81,9 +76,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
         scan.check_read(op, list);
     }
     if scan.reads == 0 || written.values.is_empty() {
-        return Checked::unknown(Reason::NotApplicable(
-            "no read returned a list of written values".to_owned(),
-        ));
+        return not_applicable("no read returned a list of written values");
     }
     let result = match scan.first {
         None => Checked::valid(),

@@ -9,6 +9,7 @@ use crate::shared::faults::faults;
 use crate::shared::leaders::views;
 use crate::shared::membership::Membership;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::shared::{exits, host};
 use crate::words::{self, Story};
 use crate::{
@@ -89,9 +90,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let result = if let Some(&(a, b)) = diverged.first() {
         host::unless_nodes_lagged(history, explain(history, a, b))
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
-        Checked::unknown(Reason::NotApplicable("there is no final read".to_owned()))
+        not_applicable("there is no final read")
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
-        Checked::unknown(Reason::NotApplicable("there is only one node".to_owned()))
+        not_applicable("there is only one node")
     } else if let Some(missing) = describe_missing_reads(history, &nodes) {
         Checked::unknown(Reason::Coverage(missing))
     } else {

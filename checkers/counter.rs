@@ -16,6 +16,7 @@ use self::subset_sum::is_reachable;
 use crate::ident::integer;
 use crate::shared::elements::{at, key, key_index};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -87,7 +88,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 /// Checks all reads, taking the order of events as real-time order.
 fn check_counters(history: &History, budget: &Budget) -> Checked {
     if history.ops_of(&["add"]).next().is_none() {
-        return Checked::unknown(Reason::NotApplicable("nothing was added".to_owned()));
+        return not_applicable("nothing was added");
     }
     let mut found = match Findings::of(history, budget) {
         Ok(found) => found,

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde_json::Value;
+
 use verdict::params::{self, Param, Takes};
 
 use crate::ident::Ident;
 use crate::shared::faults::{Fault, faults};
+use crate::shared::fields::{bool_field, param_names};
 use crate::shared::leaders::{Leaders, views};
 use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
@@ -201,11 +202,9 @@ impl<'h> Tally<'h> {
     }
 
     fn count_operations(&mut self, history: &'h History, fault_spans: &Spans) {
-        let more_reads = history.header.params.get("reads").and_then(Value::as_array);
+        let more_reads = param_names(&history.header, "reads");
         let is_read = |f: &str| {
-            history.header.meaning(f) == Meaning::Read
-                || f == "dequeue"
-                || more_reads.is_some_and(|names| names.iter().any(|name| name.as_str() == Some(f)))
+            history.header.meaning(f) == Meaning::Read || f == "dequeue" || more_reads.contains(&f)
         };
         let are_reads: Vec<bool> = history.functions().map(is_read).collect();
         let meanings = history.meanings();
@@ -307,8 +306,7 @@ impl<'h> Tally<'h> {
                 ));
             }
         }
-        let required = header.params.get("required").and_then(Value::as_array);
-        for name in required.into_iter().flatten().filter_map(Value::as_str) {
+        for name in param_names(header, "required") {
             let observed = || {
                 history
                     .events()
@@ -370,9 +368,7 @@ pub fn handovers(history: &History) -> u64 {
 
 /// Whether a fault was verified when it began, and still in effect before it was healed.
 fn stayed_in_effect(fault: &Fault<'_>) -> bool {
-    let at_the_end = fault
-        .end
-        .and_then(|end| end.value().get("verified")?.as_bool());
+    let at_the_end = fault.end.and_then(|end| bool_field(end, "verified"));
     fault.verified && at_the_end != Some(false)
 }
 

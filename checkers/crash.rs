@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::shared::exits::{Cause, causes, describe, text_field, unexplained};
 use crate::shared::host;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
@@ -86,8 +87,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             describe(*exit)
         )))
     } else if watched.is_empty() {
-        let why = "process exits were not monitored";
-        Checked::unknown(Reason::NotApplicable(why.to_owned()))
+        not_applicable("process exits were not monitored")
     } else {
         Checked::valid()
     };

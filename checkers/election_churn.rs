@@ -6,8 +6,9 @@ use verdict::params::{Param, Takes};
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::{Leaders, View, views};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Metric, Reason, Scope};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Metric, Scope};
 
 const MINUTE: u64 = 60_000_000_000;
 
@@ -68,9 +69,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 fn check_rates(history: &History, host: &Host) -> Checked {
     let observations = views(history).count() as u64;
     if observations == 0 {
-        return Checked::unknown(Reason::NotApplicable(
-            "the history has no leader observations".to_owned(),
-        ));
+        return not_applicable("the history has no leader observations");
     }
     let groups = Leaders::per_group(history);
     // Exclude the elections that a host stall may have caused.
@@ -98,9 +97,7 @@ fn check_rates(history: &History, host: &Host) -> Checked {
     } else if let Some(max) = max_changes.filter(|&max| changed.sum > max) {
         explain(history, &leaders, &changed, "leader changes", max)
     } else if max_terms.is_none() && max_changes.is_none() {
-        Checked::unknown(Reason::NotApplicable(
-            "neither max_terms nor max_leader_changes was given".to_owned(),
-        ))
+        not_applicable("neither max_terms nor max_leader_changes was given")
     } else {
         Checked::valid()
     };

@@ -5,10 +5,9 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
-};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Situation};
 
 pub(crate) static JOB_ONCE: Property = Property {
     name: "job-once",
@@ -59,7 +58,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         }
     }
     if tried == 0 {
-        return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
+        return not_applicable("no job was run");
     }
     let result = match duplicate {
         None => Checked::valid(),

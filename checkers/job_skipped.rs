@@ -6,10 +6,9 @@ use history::{History, NONE, Op, Outcome};
 
 use crate::job_once::{firing_time, job_name};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
-};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Situation};
 
 pub(crate) static JOB_SKIPPED: Property = Property {
     name: "job-skipped",
@@ -49,9 +48,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter(|op| op.outcome() != Outcome::Fail)
     {
         let Some(firing) = firing_time(op).and_then(|firing_time| firing_time.as_i64()) else {
-            return Checked::unknown(Reason::NotApplicable(
-                "a run has no firing number".to_owned(),
-            ));
+            return not_applicable("a run has no firing number");
         };
         let run = firings
             .entry((op.key_id().unwrap_or(NONE), firing))
@@ -59,7 +56,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         *run = run.or(op.is_ok().then_some(op));
     }
     if firings.is_empty() {
-        return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
+        return not_applicable("no job was run");
     }
     let runs: Vec<(u64, i64, Op<'_>)> = (0..)
         .zip(firings)

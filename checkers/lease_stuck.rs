@@ -17,6 +17,7 @@ use crate::shared::host::{self, Host};
 use crate::shared::leaders::Leaders;
 use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -111,14 +112,10 @@ fn check(history: &History, budget: &Budget) -> Checked {
 fn check_ordered(history: &History, host: &Host) -> Checked {
     if RENEWS.word(&history.header) == "background" {
         let why = "clients renew their leases in the background, so expiry times are unknown";
-        return Checked::unknown(Reason::NotApplicable(why.to_owned()));
+        return not_applicable(why);
     }
-    let configured = history
-        .header
-        .params
-        .get(EXPIRY_FACTOR.name)
-        .cloned()
-        .unwrap_or_else(|| 1.into());
+    let configured = history.header.params.get(EXPIRY_FACTOR.name);
+    let configured = configured.cloned().unwrap_or_else(|| 1.into());
     let Some(factor) = configured.as_f64().filter(|&factor| factor >= 1.0) else {
         let name = EXPIRY_FACTOR.name;
         let why = format!("`{name}`: expected a number, 1 or more, found {configured}");
@@ -269,11 +266,7 @@ impl<'h> Sweep<'h> {
 
     fn process_event(&mut self, event: EventRef<'h>) {
         let is_invoke = event.kind() == Kind::Invoke;
-        let Some(invoke) = (if is_invoke {
-            Some(event)
-        } else {
-            event.partner()
-        }) else {
+        let Some(invoke) = is_invoke.then_some(event).or_else(|| event.partner()) else {
             return;
         };
         let op = invoke.op();
@@ -418,11 +411,9 @@ impl<'h> Sweep<'h> {
 }
 
 pub(crate) fn scale_ttl(ttl: u64, factor: f64) -> u64 {
-    let scale_ttl = Duration::try_from_secs_f64(Duration::from_nanos(ttl).as_secs_f64() * factor);
-    scale_ttl
-        .ok()
-        .and_then(|scale_ttl| u64::try_from(scale_ttl.as_nanos()).ok())
-        .unwrap_or(u64::MAX)
+    let scaled = Duration::try_from_secs_f64(Duration::from_nanos(ttl).as_secs_f64() * factor);
+    let ns = scaled.map_or(u128::MAX, |scaled| scaled.as_nanos());
+    u64::try_from(ns).unwrap_or(u64::MAX)
 }
 
 /// Extends each outage to the first response to a later lock request: restarted servers take time

@@ -5,10 +5,12 @@
 
 use history::{EventRef, History, ValueRef};
 use rustc_hash::FxHashSet;
-use serde_json::Value;
+
 use verdict::params::{Param, Takes};
 
+use crate::shared::fields::{list_items, param_names};
 use crate::shared::host;
+use crate::shared::unknown::not_applicable;
 use crate::words::Story;
 use crate::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
@@ -114,11 +116,11 @@ impl Checker for LogPattern {
     }
 
     fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let lists = [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| patterns(history, param));
+        let lists =
+            [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| param_names(&history.header, param));
         let count: usize = lists.iter().map(Vec::len).sum();
         if count == 0 {
-            let none = "no pattern is given".to_owned();
-            return Checked::unknown(Reason::NotApplicable(none));
+            return not_applicable("no pattern is given");
         }
         let logs = latest_logs(history);
         let findings = Findings::of(history, &logs);
@@ -170,7 +172,7 @@ struct Findings {
 impl Findings {
     fn of(history: &History, logs: &[Log<'_>]) -> Findings {
         let [must_not, must, resource_must_not] =
-            [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| patterns(history, param));
+            [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| param_names(&history.header, param));
         let servers = expected_servers(history, logs);
         let mut findings = Findings::default();
         let mut lines = FxHashSet::default();
@@ -232,15 +234,6 @@ impl Findings {
     }
 }
 
-fn patterns<'h>(history: &'h History, param: &str) -> Vec<&'h str> {
-    let configured = history.header.params.get(param).and_then(Value::as_array);
-    configured
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect()
-}
-
 /// The search results for one log file.
 struct Log<'h> {
     event: EventRef<'h>,
@@ -262,11 +255,7 @@ struct PatternMatches<'h> {
 impl<'h> PatternMatches<'h> {
     /// The first match, and the later ones that differ from it.
     fn distinct_lines(self) -> impl Iterator<Item = PatternMatches<'h>> {
-        let others = self
-            .others
-            .and_then(ValueRef::as_list)
-            .into_iter()
-            .flatten();
+        let others = list_items(self.others);
         std::iter::once(self).chain(others.filter_map(move |other| {
             Some(PatternMatches {
                 line: other.get("line")?.as_u64()?,
@@ -345,8 +334,7 @@ fn expected_servers<'h>(history: &'h History, logs: &[Log<'h>]) -> Vec<&'h str> 
 
 impl<'h> Log<'h> {
     fn list_field(&self, name: &str) -> impl Iterator<Item = ValueRef<'h>> + use<'h> {
-        let list = self.event.value().get(name).and_then(ValueRef::as_list);
-        list.into_iter().flatten()
+        list_items(self.event.value().get(name))
     }
 
     fn was_searched_for(&self, pattern: &str) -> bool {

@@ -9,7 +9,9 @@ use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements;
+use crate::shared::fields::list_items;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 
@@ -92,9 +94,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     } else if let Some(unwritten) = &found.unwritten {
         unwritten.explain()
     } else if ops == 0 {
-        Checked::unknown(Reason::NotApplicable(
-            "there are no transactions of reads and writes".to_owned(),
-        ))
+        not_applicable("there are no transactions of reads and writes")
     } else if let Some(key) = &found.rewritten {
         let why = format!("key {key} is written more than once");
         Checked::unknown(Reason::NotApplicable(why))
@@ -146,13 +146,7 @@ fn parse_micro_ops<'h>(op: Op<'h>, into: &mut Vec<MicroOp<'h>>) -> bool {
             })
         }));
     } else {
-        into.extend(
-            value
-                .as_list()
-                .into_iter()
-                .flatten()
-                .filter_map(parse_micro_op),
-        );
+        into.extend(list_items(Some(value)).filter_map(parse_micro_op));
     }
     !into.is_empty()
 }

@@ -10,11 +10,10 @@ use crate::gravity::{InForce, gravest};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
 use crate::shared::host::{self, Host};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason, actors,
-};
+use crate::{Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, actors};
 
 const BOUND_DEFAULT: u64 = 10_000_000_000;
 
@@ -85,11 +84,10 @@ fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
     let check = |evidence: LastEvidence| check_holds(history, host, evidence);
     match history.header.param_str("holder") {
         None => check(last_reliance),
-        Some("fenced") => Checked::unknown(Reason::NotApplicable(
+        Some("fenced") => not_applicable(
             "a fenced holder relies on the resource and promises no bound; use \
-             `holder = \"deadline\"`"
-                .to_owned(),
-        )),
+             `holder = \"deadline\"`",
+        ),
         Some(_) => {
             let certain = check(|hold| Some(hold.last_certain_act?.invoke));
             let possible = check(|hold| Some(hold.last_act?.invoke));
@@ -273,7 +271,7 @@ fn explain(history: &History, late: &LateNotice<'_>) -> Checked {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checker, Reason, Verdict, script};
 
     fn check(text: &str) -> Checked {
         LOSS_NOTICE.check(&script::history("lock", text), &Budget::unlimited())

@@ -15,6 +15,7 @@ use crate::shared::host;
 use crate::shared::membership::undisturbed_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -125,7 +126,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         .count();
     let tried = history.ops_of(&["add", "write", "cas"]).next().is_some();
     if !tried {
-        return Checked::unknown(Reason::NotApplicable("nothing was written".to_owned()));
+        return not_applicable("nothing was written");
     }
     let reads = final_reads(history);
     if reads.is_empty() {
@@ -192,8 +193,8 @@ fn final_reads(history: &History) -> Vec<Op<'_>> {
     let mut left = last.len();
     let is_list = |op: &Op<'_>| op.output().is_some_and(|value| value.as_list().is_some());
     for op in history.ops_of(&["read"]).rev().filter(is_list) {
-        match last.entry(op.key_id()) {
-            Entry::Occupied(mut known) => match *known.get() {
+        if let Entry::Occupied(mut known) = last.entry(op.key_id()) {
+            match *known.get() {
                 None => {
                     known.insert(Some(op));
                     left -= 1;
@@ -202,8 +203,7 @@ fn final_reads(history: &History) -> Vec<Op<'_>> {
                     known.remove();
                 }
                 Some(_) => {}
-            },
-            Entry::Vacant(_) => {}
+            }
         }
         if left == 0 && ties == Ties::Ordered {
             break;

@@ -17,6 +17,7 @@ use verdict::params;
 
 use crate::shared::deliveries::DELIVERY;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::{
     Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
     Reason, Situation,
@@ -100,9 +101,7 @@ pub(crate) static MESSAGE_LOG: Property = Property {
 fn check(history: &History, _budget: &Budget) -> Checked {
     let logs = analyze(history);
     if logs.messages.is_empty() {
-        return Checked::unknown(Reason::NotApplicable(
-            "no messages were sent or polled".to_owned(),
-        ));
+        return not_applicable("no messages were sent or polled");
     }
     let found = &logs.found;
     let result = match found.anomalies().next() {

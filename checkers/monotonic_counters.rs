@@ -15,6 +15,7 @@ use verdict::params::{Param, Takes};
 use crate::ident::integer;
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 
@@ -68,9 +69,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
         .filter(|op| !READS.contains(&op.f()));
     let increments = increments.filter(|op| op.is_ok()).count() as u64;
     if observations.values.is_empty() {
-        return Checked::unknown(Reason::NotApplicable(
-            "no operation returned a counter value".to_owned(),
-        ));
+        return not_applicable("no operation returned a counter value");
     }
     let reads = observations
         .ops

@@ -388,7 +388,7 @@ fn explain(
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checker, script};
 
     fn check(text: &str) -> Checked {
         MUTUAL_EXCLUSION.check(&script::history("lock", text), &Budget::unlimited())

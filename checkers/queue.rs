@@ -9,6 +9,7 @@ use verdict::params;
 use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::shared::elements::{self, Elements};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -132,9 +133,7 @@ impl Findings {
     fn check(&self, history: &History, elements: &mut Elements) -> Checked {
         let result = match &self.first {
             Some(invalid) => invalid.explain(history, elements),
-            None if !self.tried => Checked::unknown(Reason::NotApplicable(
-                "the history has no queue operations".to_owned(),
-            )),
+            None if !self.tried => not_applicable("the history has no queue operations"),
             None if self.delivered == 0 => {
                 Checked::unknown(Reason::Coverage("nothing was delivered".to_owned()))
             }

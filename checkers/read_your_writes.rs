@@ -39,7 +39,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::check_without_unwritten_reads(
+    Vec::from_iter(sessions::hidden_violation(
         &READ_YOUR_WRITES,
         history,
         budget,

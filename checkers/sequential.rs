@@ -13,6 +13,7 @@ use crate::shared::causality::{self, Level, Sessions};
 use crate::shared::property::Property;
 use crate::shared::registers::{self, Registers};
 use crate::shared::sessions;
+use crate::shared::unknown::not_applicable;
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
@@ -101,18 +102,14 @@ pub(crate) static SEQUENTIAL: Property = Property {
 fn check(history: &History, budget: &Budget) -> Checked {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(limit) => {
-            return Checked::unknown(Reason::exhausted(limit, "reading the history".to_owned()));
-        }
+        Err(reason) => return Checked::unknown(reason),
     };
     let mut choices = 0;
     let is_linearizable = registers.unwritten.is_none() && is_linearizable(history, budget);
     let result = if let Some(read) = &registers.unwritten {
         sessions::explain_unwritten_read(history, &registers, read)
     } else if registers.is_empty() {
-        return Checked::unknown(Reason::NotApplicable(
-            "no register was read or written".to_owned(),
-        ));
+        return not_applicable("no register was read or written");
     } else if is_linearizable {
         Checked::valid()
     } else {
@@ -125,11 +122,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::check_without_unwritten_reads(
-        &SEQUENTIAL,
-        history,
-        budget,
-    ))
+    Vec::from_iter(sessions::hidden_violation(&SEQUENTIAL, history, budget))
 }
 
 /// Whether a cheap check proves the history linearizable. False unless `linearizable` is sure to

@@ -4,13 +4,15 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
+use history::{EventRef, History, NONE, Op, Outcome};
 use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements::at;
+use crate::shared::fields::list_items;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -152,12 +154,11 @@ fn first_anomaly_of_each_kind(history: &History) -> [Option<Checked>; KINDS] {
 /// Checks all sets, taking the order of events as real-time order.
 fn check_sets(history: &History) -> Checked {
     if !Removals::of(history).is_empty() {
-        let why = "the history removes elements; use `lost-writes`".to_owned();
-        return Checked::unknown(Reason::NotApplicable(why));
+        return not_applicable("the history removes elements; use `lost-writes`");
     }
     let mut sets = Sets::of(history);
     if sets.len() == 0 {
-        return Checked::unknown(Reason::NotApplicable("nothing was added".to_owned()));
+        return not_applicable("nothing was added");
     }
     let reads = Reads::of(history, &mut sets);
     let mut found = Findings::default();
@@ -271,12 +272,7 @@ impl<'h> Reads<'h> {
         let key = op.key_id().unwrap_or(NONE);
         let read = op.completion.unwrap_or(op.invoke);
         let answered = read.index() as u32;
-        for item in op
-            .output()
-            .and_then(ValueRef::as_list)
-            .into_iter()
-            .flatten()
-        {
+        for item in list_items(op.output()) {
             let element = sets.number(key, item);
             let seen = at(&mut self.seen, element);
             let is_duplicate = seen.stamp == stamp;
@@ -431,12 +427,7 @@ impl<'h> Findings<'h> {
         let mut present: Vec<u32> = Vec::new();
         let mut is_missing: Vec<bool> = Vec::new();
         for (number, ((node, _, key), read)) in (1u32..).zip(last) {
-            for item in read
-                .output()
-                .and_then(ValueRef::as_list)
-                .into_iter()
-                .flatten()
-            {
+            for item in list_items(read.output()) {
                 *at(&mut present, sets.number(key, item)) = number;
             }
             let invoked = read.invoke.index();

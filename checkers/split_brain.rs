@@ -26,6 +26,7 @@ use crate::shared::holds::{Hold, Holds};
 use crate::shared::intervals::{Interval, Overlap, overlap};
 use crate::shared::leaders::{Claim, TermProof, View, claims, views};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
@@ -119,9 +120,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     } else if let Some(reason) = unknown_reason(history, &terms, &claims, &rivals) {
         Checked::unknown(reason)
     } else if observations == 0 && terms.first.is_empty() {
-        Checked::unknown(Reason::NotApplicable(
-            "no node reported a leader, and no leadership was granted with a term".to_owned(),
-        ))
+        not_applicable("no node reported a leader, and no leadership was granted with a term")
     } else {
         Checked::valid()
     };
@@ -240,7 +239,7 @@ struct Terms<'h> {
     observations: u64,
     first: FxHashMap<Term, (Ident, EventRef<'h>)>,
     /// Terms with two leaders: the first two events that name different ones.
-    split: Vec<(Term, EventRef<'h>, EventRef<'h>)>,
+    split: Vec<Split<'h>>,
     split_terms: FxHashSet<Term>,
 }
 
@@ -286,25 +285,27 @@ impl<'h> Terms<'h> {
         if term.0 == TermSource::Observed && self.damaged.lost_data_between(*first, event) {
             (*known, *first) = (leader, event);
         } else if self.split_terms.insert(term) {
-            self.split.push((term, *first, event));
+            let (first, second) = (*first, event);
+            self.split.push(Split {
+                term,
+                first,
+                second,
+            });
         }
     }
 
     /// The first term and the first token with two leaders, in the order of the history.
     fn splits(&self) -> impl Iterator<Item = Split<'h>> {
         let mut splits = self.split.clone();
-        splits.sort_by_key(|(_, _, second)| second.index());
+        splits.sort_by_key(|split| split.second.index());
         let mut kinds = FxHashSet::default();
-        splits.retain(|(term, ..)| kinds.insert(term.0 == TermSource::Token));
-        splits.into_iter().map(|(term, first, second)| Split {
-            term,
-            first,
-            second,
-        })
+        splits.retain(|split| kinds.insert(split.term.0 == TermSource::Token));
+        splits.into_iter()
     }
 }
 
 /// Two events that name different leaders of one term.
+#[derive(Clone)]
 struct Split<'h> {
     term: Term,
     first: EventRef<'h>,

@@ -21,6 +21,7 @@ use self::writes::{Stale, Writes};
 use crate::gravity::{InForce, gravest};
 use crate::shared::holds::{self, Hold, Holds};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -124,8 +125,7 @@ enum Violation<'f> {
 /// order.
 fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
     if fencing::declared_fencing(&history.header) == Some(false) {
-        let none = "the locks have no fencing tokens".to_owned();
-        return Checked::unknown(Reason::NotApplicable(none));
+        return not_applicable("the locks have no fencing tokens");
     }
     let Writes {
         all: writes,

@@ -3,6 +3,8 @@
 //! Like `coverage`, it never returns `invalid`: a run in which nothing succeeded violates no
 //! property. `coverage` checks faults and phases; this checks each function.
 
+use std::collections::BTreeMap;
+
 use history::{History, Outcome};
 use verdict::params::{Param, Takes};
 
@@ -56,21 +58,15 @@ pub(crate) static STATS: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let mut by_function: Vec<(&str, [u64; 3])> = Vec::new();
+    let mut by_function: BTreeMap<&str, [u64; 3]> = BTreeMap::new();
     for op in history.ops() {
-        let known = by_function.iter().position(|(f, _)| *f == op.f());
-        let index = known.unwrap_or_else(|| {
-            by_function.push((op.f(), [0; 3]));
-            by_function.len() - 1
-        });
         let outcome = match op.outcome() {
             Outcome::Ok => 0,
             Outcome::Fail => 1,
             Outcome::Info => 2,
         };
-        by_function[index].1[outcome] += 1;
+        by_function.entry(op.f()).or_default()[outcome] += 1;
     }
-    by_function.sort_unstable_by_key(|&(f, _)| f);
     let shortfalls = describe_shortfalls(history, &by_function);
     let mut result = if by_function.is_empty() {
         Checked::unknown(Reason::Coverage("no operations were invoked".to_owned()))
@@ -80,10 +76,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         Checked::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
     for (name, outcome) in [("ok", 0), ("fail", 1), ("info", 2)] {
-        let sum = by_function
-            .iter()
-            .map(|(_, outcomes)| outcomes[outcome])
-            .sum();
+        let sum = by_function.values().map(|counts| counts[outcome]).sum();
         result = result.count(name, sum);
     }
     for (f, [ok, fail, info]) in by_function {
@@ -95,7 +88,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     result
 }
 
-fn describe_shortfalls(history: &History, by_function: &[(&str, [u64; 3])]) -> Vec<String> {
+fn describe_shortfalls(history: &History, by_function: &BTreeMap<&str, [u64; 3]>) -> Vec<String> {
     let least = history.header.param_u64(MIN_OK).unwrap_or(1);
     let percent = history.header.param_u64(MIN_SHARE).unwrap_or(0);
     let mut shortfalls = Vec::new();

@@ -8,6 +8,7 @@ use verdict::params;
 use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::shared::elements::{self, Elements};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -277,7 +278,7 @@ fn verdict_without_violation(
     sums: &Sums,
 ) -> Checked {
     if history.ops_of(&["enqueue"]).next().is_none() {
-        return Checked::unknown(Reason::NotApplicable("nothing was enqueued".to_owned()));
+        return not_applicable("nothing was enqueued");
     }
     if sums.acknowledged == 0 && sums.delivered == 0 {
         let nothing = "no enqueue was acknowledged and nothing was delivered";

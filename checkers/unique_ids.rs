@@ -5,8 +5,9 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric};
 
 pub(crate) static UNIQUE_IDS: Property = Property {
     name: "unique-ids",
@@ -52,7 +53,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         }
     }
     if tried == 0 {
-        return Checked::unknown(Reason::NotApplicable("no id was requested".to_owned()));
+        return not_applicable("no id was requested");
     }
     let result = match duplicate {
         None => Checked::valid(),

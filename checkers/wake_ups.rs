@@ -7,6 +7,7 @@ use verdict::params::{Param, Takes};
 
 use crate::actors::{Actors, THREADS};
 use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 
@@ -74,7 +75,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     }
     let candidates = candidates.len() as u64;
     if candidates == 0 {
-        return Checked::unknown(Reason::NotApplicable("no candidate waited".to_owned()));
+        return not_applicable("no candidate waited");
     }
     let leaders: BTreeSet<_> = history
         .ops_of(&["acquire"])

@@ -361,8 +361,7 @@ fn each_group_must_serve_while_its_voters_have_a_majority() {
     assert!(summary.starts_with("One group completed no write: b"));
     assert_valid(&check_two_groups("n2,n5", voters, true));
     assert_valid(&check_two_groups("n2,n4", voters, true));
-    let unnamed = check_two_groups("n2", voters, false).verdict;
-    assert!(matches!(unnamed, Verdict::Unknown(Reason::Coverage(_))));
+    assert_inconclusive(&check_two_groups("n2", voters, false));
     let guessed = check_two_groups("n2", None, true);
     assert_ne!(guessed.verdict, Verdict::Invalid);
     assert!(guessed.blind_spots().any(|spot| spot.contains("`voters`")));

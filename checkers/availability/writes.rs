@@ -16,7 +16,7 @@ pub(super) struct Writes<'h> {
     pub(super) served: Vec<EventRef<'h>>,
     /// The invocations of all writes, in order.
     pub(super) invoked: Vec<EventRef<'h>>,
-    pub(super) tried: u64,
+
     pub(super) last: u64,
     /// The numbers of served and invoked writes per node, in order of first use.
     by_node: Vec<(&'h str, u64, u64)>,
@@ -29,7 +29,7 @@ impl<'h> Writes<'h> {
         let mut writes = Writes {
             served: Vec::new(),
             invoked: Vec::new(),
-            tried: 0,
+
             last: 0,
             by_node: Vec::new(),
             ok: 0,
@@ -47,7 +47,7 @@ impl<'h> Writes<'h> {
                 continue;
             }
             writes.invoked.push(event);
-            writes.tried += 1;
+
             let decided = u64::from(is_decided(&op));
             writes.ok += decided;
             if op.completion.is_none() {
@@ -78,7 +78,8 @@ impl<'h> Writes<'h> {
     }
 
     pub(super) fn count_success_rates(&self, result: Checked) -> Checked {
-        let result = result.with(Count::percent("write_success", self.ok, self.tried));
+        let tried = self.invoked.len() as u64;
+        let result = result.with(Count::percent("write_success", self.ok, tried));
         let mut nodes = self.by_node.clone();
         nodes.sort_unstable();
         nodes.iter().fold(result, |result, &(node, ok, tried)| {

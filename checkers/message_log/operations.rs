@@ -3,6 +3,8 @@
 use history::{Op, ValueRef};
 use verdict::params::{Param, Takes};
 
+use crate::shared::fields::list_items;
+
 pub(super) const FUNCTIONS: &[&str] = &["send", "poll", "txn", "subscribe", "assign"];
 
 /// The parameter that says whether consumers may see uncommitted messages.
@@ -60,14 +62,5 @@ pub(super) fn polled_messages<'h>(
     output: ValueRef<'h>,
 ) -> impl Iterator<Item = (&'h str, impl Iterator<Item = (Option<u64>, ValueRef<'h>)>)> {
     let logs = output.as_map().into_iter().flatten();
-    logs.map(|(log, messages)| {
-        (
-            log,
-            messages
-                .as_list()
-                .into_iter()
-                .flatten()
-                .filter_map(parse_record),
-        )
-    })
+    logs.map(|(log, messages)| (log, list_items(Some(messages)).filter_map(parse_record)))
 }

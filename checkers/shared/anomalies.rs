@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use history::{History, Op, Outcome, ValueRef};
 
 use crate::Counterexample;
+use crate::shared::fields::param_names;
 use crate::words::{self, Story};
 
 /// Parameters that change what the operations of a register mean.
@@ -37,13 +38,8 @@ pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
     {
         return Vec::new();
     }
-    let reads = header
-        .params
-        .get("reads")
-        .and_then(|reads| reads.as_array());
-    let is_checked = |f: &str| {
-        f == "read" || f == "cas" || reads.is_some_and(|reads| reads.iter().any(|read| read == f))
-    };
+    let reads = param_names(header, "reads");
+    let is_checked = |f: &str| f == "read" || f == "cas" || reads.contains(&f);
     let mut registers: BTreeMap<Option<u32>, Register<'_>> = BTreeMap::new();
     for op in history.ops().filter(|op| op.outcome() != Outcome::Fail) {
         let register = registers.entry(op.key_id()).or_default();

@@ -7,6 +7,7 @@ use rustc_hash::FxHashSet;
 
 use crate::ident::{Ident, token};
 use crate::message_log::has_log_operations;
+use crate::shared::fields::list_items;
 use crate::{Checker, find};
 
 /// A pattern of operations, and the checkers that apply to a history that matches it.
@@ -224,12 +225,7 @@ pub(crate) fn reads_all_values(history: &History) -> bool {
     let written: FxHashSet<Ident> = writes.map(|op| Ident::of(op.input())).collect();
     let mut longest = 0;
     let all = all_reads_match(history, |read| {
-        let items: Vec<Ident> = read
-            .as_list()
-            .into_iter()
-            .flatten()
-            .map(Ident::of)
-            .collect();
+        let items: Vec<Ident> = list_items(Some(read)).map(Ident::of).collect();
         let distinct: FxHashSet<&Ident> = items.iter().collect();
         longest = longest.max(distinct.len());
         let is_written = distinct.iter().any(|&item| written.contains(item));

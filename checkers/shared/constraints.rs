@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use rustc_hash::FxHashMap;
+
 use crate::{Budget, Exhausted};
 
 /// The constraint that node `from` precedes node `to`, with a caller-defined reason.
@@ -180,8 +182,7 @@ impl<'c, W: Copy> Adjacency<'c, W> {
         remaining: &[bool],
         visits: &mut usize,
     ) -> Option<Vec<usize>> {
-        let mut parents: rustc_hash::FxHashMap<u32, (usize, usize)> =
-            rustc_hash::FxHashMap::default();
+        let mut parents: FxHashMap<u32, usize> = FxHashMap::default();
         let mut open = VecDeque::from([(start, 0)]);
         while let Some((node, depth)) = open.pop_front() {
             if depth + 1 >= limit {
@@ -195,7 +196,7 @@ impl<'c, W: Copy> Adjacency<'c, W> {
                     let mut cycle = vec![index];
                     let mut at = node;
                     while at != start {
-                        let (by, _) = parents[&at];
+                        let by = parents[&at];
                         cycle.push(by);
                         at = self.list[by].from;
                     }
@@ -203,7 +204,7 @@ impl<'c, W: Copy> Adjacency<'c, W> {
                     return Some(cycle);
                 }
                 if remaining[to as usize] && !parents.contains_key(&to) {
-                    parents.insert(to, (index, depth));
+                    parents.insert(to, index);
                     open.push_back((to, depth + 1));
                 }
             }

@@ -4,6 +4,7 @@ use history::{EventRef, Header, History, Kind, NONE, Outcome, ValueRef};
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements::{self, Elements};
+use crate::shared::fields::list_items;
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Counterexample, ties};
 
@@ -82,12 +83,7 @@ pub(crate) fn for_each_delivery<'h>(response: EventRef<'h>, mut each: impl FnMut
     }
     match response.f() {
         "dequeue" if !response.value().is_null() => each(response.value()),
-        "drain" => response
-            .value()
-            .as_list()
-            .into_iter()
-            .flatten()
-            .for_each(each),
+        "drain" => list_items(Some(response.value())).for_each(each),
         _ => {}
     }
 }

@@ -11,6 +11,7 @@ use history::{History, RecordedFault, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::actors::Actors;
+use crate::shared::fields::bool_field;
 use crate::shared::membership::servers;
 use crate::shared::spans::{Spans, covered, join};
 
@@ -73,11 +74,7 @@ impl<'h> Fault<'h> {
     /// When the fault's effect ended; `u64::MAX` if it never did. An instant fault ends after one
     /// election timeout at the latest.
     pub(crate) fn end_time(&self) -> u64 {
-        let instant = self
-            .begin
-            .value()
-            .get("instant")
-            .and_then(ValueRef::as_bool);
+        let instant = bool_field(self.begin, "instant");
         let header = &self.begin.history().header;
         let reaction = header
             .param_ms(ELECTION_TIMEOUT)
@@ -98,11 +95,8 @@ impl<'h> Fault<'h> {
 
     /// Whether the fault declares that its targets keep serving, so that it excuses nothing.
     pub(crate) fn is_transparent(&self) -> bool {
-        self.begin
-            .value()
-            .get("programs")
-            .and_then(ValueRef::as_str)
-            == Some("running")
+        let programs = self.begin.value().get("programs");
+        programs.and_then(ValueRef::as_str) == Some("running")
     }
 
     /// The time by which the fault's targets had lost synced data; `None` if they lost none.

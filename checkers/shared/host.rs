@@ -152,17 +152,18 @@ pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Chec
     }
     let strict = check(&timeline.excusing_standstills());
     match &strict.counterexample {
-        Some(violation) if strict.verdict == Verdict::Invalid => Checked {
-            verdict: Verdict::Unknown(Reason::Host(format!(
-                "{}; but {}",
-                violation.summary,
-                timeline.describe()
-            ))),
-            counterexample: None,
-            ..strict
-        },
+        Some(_) if strict.verdict == Verdict::Invalid => blame_host(strict, &timeline.describe()),
         _ => excused,
     }
+}
+
+/// Turns a violation into `unknown`, with the host problem that may explain it.
+fn blame_host(mut checked: Checked, problem: &str) -> Checked {
+    if let Some(violation) = checked.counterexample.take() {
+        let why = format!("{}; but {problem}", violation.summary);
+        checked.verdict = Verdict::Unknown(Reason::Host(why));
+    }
+    checked
 }
 
 /// The [`Host`] that excuses all problems: a bound that is exceeded even then is violated.
@@ -200,14 +201,9 @@ pub(crate) fn exit_cause(history: &History, exit: EventRef<'_>) -> Option<&'stat
 pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Checked {
     let was_full = || problems(history).any(|problem| problem.why == "disk-full");
     match &checked.counterexample {
-        Some(violation) if checked.verdict == Verdict::Invalid && was_full() => Checked {
-            verdict: Verdict::Unknown(Reason::Host(format!(
-                "{}; but the disk was full",
-                violation.summary
-            ))),
-            counterexample: None,
-            ..checked
-        },
+        Some(_) if checked.verdict == Verdict::Invalid && was_full() => {
+            blame_host(checked, "the disk was full")
+        }
         _ => checked,
     }
 }
@@ -235,14 +231,10 @@ pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checke
         })
     };
     match &checked.counterexample {
-        Some(violation) if checked.verdict == Verdict::Invalid && may_lag(violation) => Checked {
-            verdict: Verdict::Unknown(Reason::Host(format!(
-                "{}; but a recent host problem may have kept nodes from catching up",
-                violation.summary
-            ))),
-            counterexample: None,
-            ..checked
-        },
+        Some(violation) if checked.verdict == Verdict::Invalid && may_lag(violation) => blame_host(
+            checked,
+            "a recent host problem may have kept nodes from catching up",
+        ),
         _ => checked,
     }
 }

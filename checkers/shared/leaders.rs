@@ -16,6 +16,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::ident::{Ident, integer_at};
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::Fault;
+use crate::shared::fields::bool_field;
 use crate::shared::membership::{Membership, servers};
 use crate::shared::spans::Spans;
 use crate::words;
@@ -81,11 +82,7 @@ impl<'h> View<'h> {
 
     /// Whether the node no longer has a replica of the group.
     pub(crate) fn has_left(&self) -> bool {
-        self.event
-            .value()
-            .get("replica")
-            .and_then(ValueRef::as_bool)
-            == Some(false)
+        bool_field(self.event, "replica") == Some(false)
     }
 
     /// The reported term, or else the applied term, which is a lower bound on it.

@@ -5,6 +5,7 @@
 
 use history::{History, MemberRead, ValueRef};
 
+use crate::shared::fields::param_names;
 use crate::shared::host_problems;
 use crate::shared::spans::{covered, join};
 
@@ -13,12 +14,7 @@ pub const ROLE_NODES: &str = "role_nodes";
 
 /// The system's nodes other than its servers.
 pub fn role_nodes(history: &History) -> impl Iterator<Item = &str> {
-    let nodes = history
-        .header
-        .params
-        .get(ROLE_NODES)
-        .and_then(|nodes| nodes.as_array());
-    nodes.into_iter().flatten().filter_map(|node| node.as_str())
+    param_names(&history.header, ROLE_NODES).into_iter()
 }
 
 /// Every node that was a member at some time: the header's nodes, then the spares that joined.

@@ -23,7 +23,8 @@ use verdict::params::{self, Param, Takes};
 use crate::actors::{self, Actors};
 use crate::ident::Ident;
 use crate::shared::faults::{ClientFaults, faults};
-use crate::{Budget, Checked, Exhausted, words};
+use crate::shared::fields::param_names;
+use crate::{Budget, Checked, Reason, words};
 
 /// Identifies a write, and the reads that observed it. Writes are numbered from 1 in order of
 /// invocation.
@@ -137,13 +138,9 @@ impl Registers {
     ///
     /// # Errors
     /// If the budget is exhausted.
-    pub(crate) fn of(history: &History, budget: &Budget) -> Result<Registers, Exhausted> {
+    pub(crate) fn of(history: &History, budget: &Budget) -> Result<Registers, Reason> {
         let header = &history.header;
-        let more = header
-            .params
-            .get(params::READS.name)
-            .and_then(Value::as_array);
-        let more = more.into_iter().flatten().filter_map(Value::as_str);
+        let more = param_names(header, params::READS.name);
         let by_thread = SESSIONS.word(header) == "thread";
         let mut reader = Reader {
             reads: READS.iter().copied().chain(more).collect(),
@@ -167,10 +164,11 @@ impl Registers {
                 unwritten: None,
             },
         };
+        let exhausted = |limit| Reason::exhausted(limit, "reading the history".to_owned());
         for (count, op) in history.ops().enumerate() {
             if count.is_multiple_of(4096) {
-                budget.spend(4096)?;
-                budget.hold(reader.heap_bytes())?;
+                budget.spend(4096).map_err(exhausted)?;
+                budget.hold(reader.heap_bytes()).map_err(exhausted)?;
             }
             reader.add_op(op);
         }

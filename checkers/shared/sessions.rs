@@ -22,6 +22,7 @@ use verdict::params::{Param, Takes};
 
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::registers::{self, Access, INITIAL, Registers};
+use crate::shared::unknown::not_applicable;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Checker, Counterexample, Evidence, Exhausted, Metric, Reason};
@@ -113,14 +114,10 @@ enum Order {
 pub(crate) fn check(history: &History, budget: &Budget, guarantee: Guarantee) -> Checked {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(limit) => {
-            return Checked::unknown(Reason::exhausted(limit, "reading the history".to_owned()));
-        }
+        Err(reason) => return Checked::unknown(reason),
     };
     if registers.is_empty() && registers.unwritten.is_none() {
-        return Checked::unknown(Reason::NotApplicable(
-            "no register was read or written".to_owned(),
-        ));
+        return not_applicable("no register was read or written");
     }
     let mut check = Check::new(history, &registers, budget, guarantee);
     let result = if let Some(read) = registers.unwritten {
@@ -448,7 +445,7 @@ impl Guarantee {
 
 /// The violation that a checker finds after removing the reads of unwritten values, which it would
 /// report first.
-pub(crate) fn check_without_unwritten_reads(
+pub(crate) fn hidden_violation(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,

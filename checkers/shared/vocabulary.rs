@@ -5,9 +5,10 @@
 
 use history::{FUNCTIONS, History, Meaning, Outcome};
 use rustc_hash::FxHashSet;
-use serde_json::Value;
+
 use verdict::params::{FAILS, READS};
 
+use crate::shared::fields::param_names;
 use crate::shared::hints;
 use crate::shared::registry::CHECKERS;
 use crate::{Checked, Checker, Functions, Reason, Verdict};
@@ -78,8 +79,7 @@ pub(crate) fn effective_functions(
 /// Whether the header tells this checker what a function does.
 fn is_declared(checker: &dyn Checker, history: &History, function: &str) -> bool {
     let header = &history.header;
-    let reads = header.params.get(READS.name).and_then(Value::as_array);
-    let is_read = reads.is_some_and(|reads| reads.iter().any(|read| read == function));
+    let is_read = param_names(header, READS.name).contains(&function);
     let has_meaning = header
         .params
         .get(FUNCTIONS)

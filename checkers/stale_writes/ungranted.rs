@@ -1,22 +1,18 @@
 //! Writes by a node that had never been granted the lock. Only an observed run marks them, because
 //! only it knows whether every grant is reported.
 
-use history::{History, NONE, ValueRef};
+use history::{History, NONE};
 
 use super::writes::Write;
+use crate::shared::fields::bool_field;
 use crate::shared::holds::Hold;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
 fn ungranted_writes<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<'h>> {
-    writes.iter().filter(|write| {
-        write
-            .op
-            .input()
-            .get("ungranted")
-            .and_then(ValueRef::as_bool)
-            == Some(true)
-    })
+    writes
+        .iter()
+        .filter(|write| bool_field(write.op.invoke, "ungranted") == Some(true))
 }
 
 /// The `invalid` verdict for the first accepted write without a grant, if there is one.

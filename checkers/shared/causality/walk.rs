@@ -188,18 +188,15 @@ impl<'r> Walk<'r> {
                 });
             of_key[at].writes.push((sessions.position(index), index));
         }
-        let mut clocks = Vec::new();
-        clocks.resize_with(sessions.count(), || None);
-        let mut of_write = Vec::new();
-        of_write.resize_with(versions, || None);
+
         Walk {
             registers,
             sessions,
             budget,
             level,
             done: vec![0; sessions.count()],
-            clocks,
-            of_write,
+            clocks: vec![None; sessions.count()],
+            of_write: vec![None; versions],
             readers,
             waiting: FxHashMap::default(),
             waits: vec![false; sessions.count()],
