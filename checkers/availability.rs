@@ -1,9 +1,9 @@
 //! `availability`: writes complete while a majority of servers is connected.
 //!
-//! A violation needs writes that a healthy majority could have served. [`phases`] determines who
-//! could have served them, [`demand`] when clients sent them, and [`gaps`] how long they went
-//! unserved. [`crate::shared::groups`] does the same for each consensus group that replies name,
-//! and [`crate::shared::progress`] finds the units that never recovered.
+//! A violation needs writes that a healthy majority could have accepted. [`phases`] determines
+//! which server could accept them, [`demand`] when clients sent them, and [`gaps`] how long none
+//! completed. [`crate::shared::groups`] does the same for each consensus group, and
+//! [`crate::shared::progress`] finds the functions, keys and servers that never recovered.
 
 mod analysis;
 mod blind_spots;
@@ -179,7 +179,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
-    let host = host::excusing_all(history);
+    let host = host::with_all_problems_excluded(history);
     Analysis::of(history).map_or_else(Vec::new, |analysis| {
         find_violations(history, &analysis, &analysis.measure(&host), &host)
     })
@@ -221,7 +221,7 @@ fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checke
             "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`",
         ),
     };
-    let requests = Requests::of(history, gap);
+    let requests = GapRequestCounts::of(history, gap);
     let result = result
         .count("writes_ok", writes.served.len() as u64)
         .count("writes_tried", writes.invoked.len() as u64)
@@ -243,21 +243,21 @@ fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checke
             "longest_leaderless",
             words::ms(measured.leaderless.length),
         ));
-    writes.count_success_rates(result)
+    writes.add_success_rates(result)
 }
 
 /// Outcomes of the requests that were invoked in a gap.
 #[derive(Default)]
-struct Requests {
+struct GapRequestCounts {
     refused: u64,
     queued: u64,
     reads: u64,
     unanswered: u64,
 }
 
-impl Requests {
-    fn of(history: &History, gap: Gap) -> Requests {
-        let mut requests = Requests::default();
+impl GapRequestCounts {
+    fn of(history: &History, gap: Gap) -> GapRequestCounts {
+        let mut requests = GapRequestCounts::default();
         let test = WriteClassifier::of(history);
         for op in history.ops() {
             if op.start() < gap.from || op.start() >= gap.to {
@@ -276,9 +276,9 @@ impl Requests {
     }
 }
 
-/// Starts a counterexample with the served writes on both sides of a gap, and returns the range of
-/// events between them.
-fn bounding_writes(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range<usize>) {
+/// Starts a counterexample with the completed writes before and after a gap, and returns the range
+/// of events between them.
+fn start_gap_story(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range<usize>) {
     let mut story = Story::default();
     let after = served.partition_point(|event| event.time() <= gap.from);
     let mut range = 0..history.len();
@@ -294,7 +294,7 @@ fn bounding_writes(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Sto
 }
 
 fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexample {
-    let (mut story, range) = bounding_writes(history, group.served, group.gap);
+    let (mut story, range) = start_gap_story(history, group.served, group.gap);
     story.add_faults(history, range);
     story.finish(format!(
         "One group completed no write: {} was unavailable for {} while it had a quorum (bound {})",
@@ -305,7 +305,7 @@ fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexam
 }
 
 fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Counterexample {
-    let (mut story, range) = bounding_writes(history, &writes.served, gap);
+    let (mut story, range) = start_gap_story(history, &writes.served, gap);
     let next = writes
         .invoked
         .partition_point(|invoked| invoked.time() < gap.from);

@@ -77,7 +77,7 @@ pub(crate) static BANK: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let rules = Rules::of(history);
+    let rules = BalanceRules::of(history);
     let mut found = Findings::default();
     let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
     let mut malformed = None;
@@ -104,7 +104,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         if first.is_none() && summary.is_complete() {
             *first = Some((summary.total, response));
         }
-        found.check(response, &summary, total, other, rules.accounts.as_ref());
+        found.record_read(response, &summary, total, other, rules.accounts.as_ref());
     }
     // Other tools record an unanswered read as null.
     let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
@@ -129,7 +129,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("missing", found.missing)
 }
 
-struct Rules<'h> {
+struct BalanceRules<'h> {
     total: Option<i128>,
     accounts: Option<FxHashSet<&'h str>>,
     may_be_negative: bool,
@@ -191,11 +191,11 @@ impl BalanceSummary<'_> {
     }
 }
 
-impl<'h> Rules<'h> {
-    fn of(history: &'h History) -> Rules<'h> {
+impl<'h> BalanceRules<'h> {
+    fn of(history: &'h History) -> BalanceRules<'h> {
         let params = &history.header.params;
         let names = params.get("accounts").and_then(Value::as_array);
-        Rules {
+        BalanceRules {
             total: history.header.param_u64("total_amount").map(i128::from),
             accounts: names.map(|names| names.iter().filter_map(Value::as_str).collect()),
             may_be_negative: params.get("negative_balances") == Some(&Value::Bool(true)),
@@ -253,7 +253,7 @@ struct Findings<'h> {
 }
 
 impl<'h> Findings<'h> {
-    fn check(
+    fn record_read(
         &mut self,
         read: EventRef<'h>,
         summary: &BalanceSummary<'h>,
@@ -275,7 +275,7 @@ impl<'h> Findings<'h> {
             format!("unexpected account {}", account.name())
         } else if summary.missing > 0 {
             let all = accounts.map_or(0, FxHashSet::len);
-            describe_missing(read.value(), accounts.into_iter().flatten().copied(), all)
+            describe_missing_accounts(read.value(), accounts.into_iter().flatten().copied(), all)
         } else if let Some((account, balance)) = summary.nil {
             let account = account.name();
             format!("{} as the balance of {account}", words::value(balance))
@@ -291,7 +291,7 @@ impl<'h> Findings<'h> {
                     let names = before.iter().map(|name| &**name);
                     format!(
                         "{total}; {}",
-                        describe_missing(read.value(), names, before.len())
+                        describe_missing_accounts(read.value(), names, before.len())
                     )
                 }
             }
@@ -313,7 +313,7 @@ impl<'h> Findings<'h> {
 }
 
 /// Describes which of the `all` expected accounts a read omits.
-fn describe_missing<'n>(
+fn describe_missing_accounts<'n>(
     read: ValueRef<'_>,
     accounts: impl Iterator<Item = &'n str>,
     all: usize,

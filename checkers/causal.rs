@@ -109,11 +109,11 @@ fn check(history: &History, budget: &Budget) -> Checked {
             }
         }
     };
-    registers.count(result).count("orders_told", orders)
+    registers.add_counts(result).count("orders_told", orders)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::hidden_violation(&CAUSAL, history, budget))
+    Vec::from_iter(sessions::masked_violation(&CAUSAL, history, budget))
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
         CAUSAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    /// B writes a reply after reading A's write, and C reads the reply first.
+    /// A valid history: B reads A's write and then writes; C observes both writes.
     const VALID: &str = r#"
         0-1 A write q 1 -> 1
         2-3 B read q null -> 1
@@ -135,7 +135,7 @@ mod tests {
         8-9 C read q null -> 1"#;
 
     #[test]
-    fn an_effect_without_its_cause_is_reported() {
+    fn a_read_missing_a_causal_predecessor_is_reported() {
         assert_valid(&check(VALID));
         let mutant = check(&VALID.replace("8-9 C read q null -> 1", "8-9 C read q null -> null"));
         assert_eq!(

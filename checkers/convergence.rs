@@ -88,7 +88,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter_map(|key| first_divergence(&last[key], ordered == Some(true)))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        host::unless_nodes_lagged(history, explain(history, a, b))
+        host::downgrade_if_nodes_lagged(history, explain(history, a, b))
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
@@ -102,7 +102,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("final_reads", reads.len() as u64)
         .count(
             "answers",
-            reads.iter().filter(|read| is_non_empty(**read)).count() as u64,
+            reads.iter().filter(|read| has_content(**read)).count() as u64,
         )
         .count("nodes", nodes.len() as u64)
         .count("keys", keys.len() as u64)
@@ -110,7 +110,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 /// Whether a read returned something other than null or an empty list.
-fn is_non_empty(read: Op<'_>) -> bool {
+fn has_content(read: Op<'_>) -> bool {
     read.output().is_some_and(|value| {
         let is_empty = value
             .as_list()
@@ -151,7 +151,7 @@ fn describe_missing_reads(history: &History, nodes: &[&str]) -> Option<String> {
 /// Whether a service of this node exited on damaged data and did not come back. A run does not read
 /// a node with a dead service, even if another service there still reports a status.
 fn is_down_on_damaged_data(history: &History, node: &str) -> bool {
-    let mut exits = exits::on_damaged_data(history).into_iter();
+    let mut exits = exits::caused_by_damaged_data(history).into_iter();
     exits
         .rfind(|exit| exit.node() == Some(node))
         .is_some_and(|exit| {
@@ -266,7 +266,7 @@ mod tests {
         4-5 R final-read - null -> [2,1] @n2"#;
 
     #[test]
-    fn a_starved_node_may_lag_behind() {
+    fn a_cpu_starved_node_makes_divergence_unknown() {
         let differ = AGREE.replace("[2,1]", "[2,2]");
         let host = |until: u64| {
             format!(
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_had_time_to_catch_up_after_a_stall_does_not_lag() {
+    fn an_old_host_stall_does_not_excuse_divergence() {
         let verdict = |stalled_until_ms: u64, read_ms: u64| {
             let text = format!(
                 r#"1000 observer asked - {{"until_ns":1000000000}}

@@ -12,7 +12,7 @@ use history::{EventRef, History, Kind, NONE, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
-use self::subset_sum::is_reachable;
+use self::subset_sum::has_subset_sum;
 use crate::ident::integer;
 use crate::shared::elements::{at, key, key_index};
 use crate::shared::property::Property;
@@ -27,7 +27,7 @@ use crate::{
 const READS: &[&str] = &["read", FINAL_READ];
 const FINAL_READ: &str = "final-read";
 
-/// Whether replicas may merge additions later.
+/// The parameter that allows reads to miss additions which replicas have not merged yet.
 pub(crate) const LAGGING_READS: Param = Param {
     name: "lagging_reads",
     takes: Takes::Word(&["wrong", "allowed"]),
@@ -103,9 +103,9 @@ fn check_counters(history: &History, budget: &Budget) -> Checked {
         _ if found.reads == 0 => {
             Checked::unknown(Reason::Coverage("the counter was never read".to_owned()))
         }
-        _ if may_lag(history) && !found.has_final_read => Checked::unknown(Reason::Coverage(
-            "lagging reads are allowed, and there is no final read".to_owned(),
-        )),
+        _ if allows_lagging_reads(history) && !found.has_final_read => Checked::unknown(
+            Reason::Coverage("lagging reads are allowed, and there is no final read".to_owned()),
+        ),
         _ => Checked::valid().note(
             "not exact: each read was checked independently; `linearizable` \
              with the model `counter` checks them together",
@@ -119,7 +119,7 @@ fn check_counters(history: &History, budget: &Budget) -> Checked {
         .count("width_max", found.width_max)
 }
 
-fn may_lag(history: &History) -> bool {
+fn allows_lagging_reads(history: &History) -> bool {
     LAGGING_READS.word(&history.header) == "allowed"
 }
 
@@ -139,7 +139,7 @@ impl Sums {
 
 /// The additions to one counter up to some event.
 #[derive(Debug, Clone, Default)]
-struct State {
+struct CounterState {
     /// The additions that may have taken effect: all invoked ones that did not definitely fail.
     invoked: Sums,
     /// The acknowledged additions.
@@ -151,8 +151,8 @@ struct State {
     acknowledged: Vec<u64>,
 }
 
-impl State {
-    fn request(&mut self, by: i128) {
+impl CounterState {
+    fn record_invocation(&mut self, by: i128) {
         self.invoked.add(by);
         if by != 0 {
             *self.requested.entry(by.unsigned_abs()).or_default() += 1;
@@ -160,7 +160,7 @@ impl State {
         }
     }
 
-    fn acknowledge(&mut self, by: i128) {
+    fn record_acknowledgement(&mut self, by: i128) {
         self.certain.add(by);
         let magnitude = by.unsigned_abs();
         if let Some(count) = self.pending.get_mut(&magnitude) {
@@ -172,7 +172,7 @@ impl State {
         }
     }
 
-    /// Whether a read is possible that must include the first `required` acknowledged additions.
+    /// Whether the read's value is possible, given the first `required` acknowledged additions.
     fn allows_read(
         &self,
         read: &BoundedRead<'_>,
@@ -188,7 +188,7 @@ impl State {
             0 => (&self.requested, &[][..]),
             _ => (&self.pending, &self.acknowledged[required..]),
         };
-        // Small amounts leave no gaps, which settles most reads without a search.
+        // Small amounts can form every sum in a range, which decides most reads without a search.
         let mut gapless = 0;
         for (&amount, &count) in counted {
             if gapless >= distance || amount > gapless + 1 {
@@ -201,7 +201,7 @@ impl State {
         }
         let counted = counted.iter().map(|(&amount, &count)| (amount, count));
         let recent = recent.iter().map(|&amount| (u128::from(amount), 1));
-        is_reachable(
+        has_subset_sum(
             &mut counted.chain(recent).collect::<Vec<_>>(),
             distance,
             budget,
@@ -231,7 +231,7 @@ struct Findings<'h> {
 }
 
 /// The amount of an addition; null means 1.
-fn amount(value: ValueRef<'_>) -> Option<i128> {
+fn parse_delta(value: ValueRef<'_>) -> Option<i128> {
     if value.is_null() {
         return Some(1);
     }
@@ -248,8 +248,8 @@ impl<'h> Findings<'h> {
         })?);
         let fail_is_certain = params::FAILS.word(header) == "certain";
         let nil_is_unknown = params::NIL_READS.word(header) == "unknown";
-        let may_lag = may_lag(history);
-        let mut states: Vec<State> = Vec::new();
+        let may_lag = allows_lagging_reads(history);
+        let mut states: Vec<CounterState> = Vec::new();
         // The acknowledged additions at the invocation of each pending read.
         let mut before: FxHashMap<usize, (Sums, usize)> = FxHashMap::default();
         let mut found = Findings::default();
@@ -259,13 +259,14 @@ impl<'h> Findings<'h> {
                 ("add", Kind::Invoke)
                     if !(fail_is_certain && event.op().outcome() == Outcome::Fail) =>
                 {
-                    let by = amount(event.value()).ok_or_else(|| non_integer_reason(event))?;
-                    at(&mut states, state).request(by);
+                    let by = parse_delta(event.value()).ok_or_else(|| non_integer_reason(event))?;
+                    at(&mut states, state).record_invocation(by);
                 }
                 ("add", Kind::Ok) => {
                     let invoked = event.partner().unwrap_or(event);
-                    let by = amount(invoked.value()).ok_or_else(|| non_integer_reason(invoked))?;
-                    at(&mut states, state).acknowledge(by);
+                    let by =
+                        parse_delta(invoked.value()).ok_or_else(|| non_integer_reason(invoked))?;
+                    at(&mut states, state).record_acknowledgement(by);
                     found.additions += 1;
                 }
                 (f, Kind::Invoke) if f == FINAL_READ || !may_lag && READS.contains(&f) => {
@@ -293,7 +294,7 @@ impl<'h> Findings<'h> {
                     let is_possible = found
                         .exhausted
                         .map_or_else(|| state.allows_read(&read, required, budget), Err);
-                    found.check(read, is_possible);
+                    found.record_read(read, is_possible);
                 }
                 _ => {}
             }
@@ -301,7 +302,7 @@ impl<'h> Findings<'h> {
         Ok(found)
     }
 
-    fn check(&mut self, read: BoundedRead<'h>, is_possible: Result<bool, Exhausted>) {
+    fn record_read(&mut self, read: BoundedRead<'h>, is_possible: Result<bool, Exhausted>) {
         let width = u64::try_from(read.high - read.low).unwrap_or(u64::MAX);
         self.reads += 1;
         self.exact_reads += u64::from(width == 0);

@@ -112,14 +112,14 @@ pub(crate) static COVERAGE: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let tally = Tally::of(history);
-    let shortfalls = tally.shortfalls(history);
+    let coverage = CoverageCounts::of(history);
+    let shortfalls = coverage.shortfalls(history);
     let result = if shortfalls.is_empty() {
         Checked::valid()
     } else {
         Checked::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
-    let result = tally.count(result, handovers(history));
+    let result = coverage.add_counts(result, handovers(history));
     let result = describe_restarts(history).fold(result, Checked::blind_spot);
     let sends_nothing =
         Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
@@ -133,22 +133,22 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Phases {
+struct PhaseCounts {
     before: u64,
     during: u64,
     after: u64,
 }
 
-impl Phases {
+impl PhaseCounts {
     fn total(self) -> u64 {
         self.before + self.during + self.after
     }
 }
 
 /// Counts of the operations, faults and leader changes in a history.
-struct Tally<'h> {
+struct CoverageCounts<'h> {
     /// Successful operations by function, in order of first use.
-    by_function: Vec<(&'h str, Phases)>,
+    by_function: Vec<(&'h str, PhaseCounts)>,
     /// The number of attempts of each function that never succeeded.
     failed_attempts: BTreeMap<&'h str, u64>,
     fail: u64,
@@ -163,8 +163,8 @@ struct Tally<'h> {
     leader_changes: u64,
 }
 
-impl<'h> Tally<'h> {
-    fn of(history: &'h History) -> Tally<'h> {
+impl<'h> CoverageCounts<'h> {
+    fn of(history: &'h History) -> CoverageCounts<'h> {
         let faults = faults(history);
         let (verified_faults, unverified): (Vec<&Fault<'_>>, Vec<&Fault<'_>>) =
             faults.iter().partition(|fault| stayed_in_effect(fault));
@@ -178,7 +178,7 @@ impl<'h> Tally<'h> {
                 })
                 .collect(),
         );
-        let mut tally = Tally {
+        let mut coverage = CoverageCounts {
             by_function: Vec::new(),
             failed_attempts: BTreeMap::new(),
             fail: 0,
@@ -197,8 +197,8 @@ impl<'h> Tally<'h> {
                 .flat_map(|group| group.changes())
                 .count() as u64,
         };
-        tally.count_operations(history, &fault_spans);
-        tally
+        coverage.count_operations(history, &fault_spans);
+        coverage
     }
 
     fn count_operations(&mut self, history: &'h History, fault_spans: &Spans) {
@@ -225,7 +225,7 @@ impl<'h> Tally<'h> {
                     let next = self.by_function.len();
                     let at = *index_by_function.entry(op.f()).or_insert(next);
                     if at == next {
-                        self.by_function.push((op.f(), Phases::default()));
+                        self.by_function.push((op.f(), PhaseCounts::default()));
                     }
                     let answered = op.completion.map_or(0, EventRef::time);
                     let phases = &mut self.by_function[at].1;
@@ -250,11 +250,11 @@ impl<'h> Tally<'h> {
             .retain(|f, _| !index_by_function.contains_key(f));
     }
 
-    fn sum(&self, of: impl Fn(Phases) -> u64) -> u64 {
+    fn sum_counts(&self, of: impl Fn(PhaseCounts) -> u64) -> u64 {
         self.by_function.iter().map(|&(_, phases)| of(phases)).sum()
     }
 
-    fn successes(&self, f: &str) -> u64 {
+    fn success_count(&self, f: &str) -> u64 {
         let mut functions = self.by_function.iter();
         functions
             .find(|(name, _)| *name == f)
@@ -265,11 +265,16 @@ impl<'h> Tally<'h> {
         let header = &history.header;
         let mut shortfalls = Vec::new();
         let limits = [
-            ("min_ok", 1, self.sum(Phases::total), "operations succeeded"),
+            (
+                "min_ok",
+                1,
+                self.sum_counts(PhaseCounts::total),
+                "operations succeeded",
+            ),
             (
                 "min_ok_during_faults",
                 0,
-                self.sum(|phases| phases.during),
+                self.sum_counts(|phases| phases.during),
                 "operations succeeded during faults",
             ),
             (
@@ -312,27 +317,28 @@ impl<'h> Tally<'h> {
                     .events()
                     .any(|event| is_standalone_event(event) && event.f() == name)
             };
-            if self.successes(name) == 0 && !self.verified_faults.contains(name) && !observed() {
+            if self.success_count(name) == 0 && !self.verified_faults.contains(name) && !observed()
+            {
                 shortfalls.push(format!("`{name}` is required but never occurred"));
             }
         }
         shortfalls
     }
 
-    fn count(&self, result: Checked, handovers: u64) -> Checked {
+    fn add_counts(&self, result: Checked, handovers: u64) -> Checked {
         let mut result = result
-            .count("ok", self.sum(Phases::total))
+            .count("ok", self.sum_counts(PhaseCounts::total))
             .count("fail", self.fail)
             .count("info", self.info)
-            .count("ok_before_faults", self.sum(|phases| phases.before))
-            .count("ok_during_faults", self.sum(|phases| phases.during))
-            .count("ok_after_faults", self.sum(|phases| phases.after))
+            .count("ok_before_faults", self.sum_counts(|phases| phases.before))
+            .count("ok_during_faults", self.sum_counts(|phases| phases.during))
+            .count("ok_after_faults", self.sum_counts(|phases| phases.after))
             .count("values_read", self.values_read)
             .count("faults_landed", self.faults_landed)
             .count("faults_unverified", self.faults_unverified)
             .count("leader_changes", self.leader_changes)
             .count("handovers", handovers)
-            .count("final_reads", self.successes("final-read"));
+            .count("final_reads", self.success_count("final-read"));
         let mut functions = self.by_function.clone();
         functions.sort_unstable_by_key(|&(name, _)| name);
         for (f, phases) in functions {
@@ -381,7 +387,7 @@ fn is_standalone_event(event: EventRef<'_>) -> bool {
     event.kind() == Kind::Info && (event.is_observer() || event.is_unasked() || is_action)
 }
 
-fn phase_counter<'a>(phases: &'a mut Phases, fault_spans: &Spans, time: u64) -> &'a mut u64 {
+fn phase_counter<'a>(phases: &'a mut PhaseCounts, fault_spans: &Spans, time: u64) -> &'a mut u64 {
     let begun = fault_spans.partition_point(|span| span.0 <= time);
     match begun.checked_sub(1).map(|at| fault_spans[at]) {
         None => &mut phases.before,
@@ -390,7 +396,7 @@ fn phase_counter<'a>(phases: &'a mut Phases, fault_spans: &Spans, time: u64) -> 
     }
 }
 
-/// One sentence for each server that did not recover from a fault by itself.
+/// Describes each server that had to be restarted because it did not recover from a fault.
 fn describe_restarts(history: &History) -> impl Iterator<Item = String> {
     let ends = history.faults().into_iter().filter_map(|fault| fault.end);
     ends.flat_map(|end| {
@@ -457,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_deposed_holder_may_never_release() {
+    fn failed_releases_are_expected_only_after_a_lost_lease() {
         let verdict = |renewal: &str| {
             let hold = |at: u64| {
                 format!(

@@ -71,7 +71,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let (causes, unexplained) = (causes(history), unexplained(history));
     let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
         .iter()
-        .filter(|&&exit| is_under_test(exit))
+        .filter(|&&exit| can_be_violation(exit))
         .partition(|&&exit| host::exit_cause(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
         Checked::invalid(explain(history, first))
@@ -105,13 +105,13 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let mut services = FxHashSet::default();
     unexplained(history)
         .into_iter()
-        .filter(|&exit| is_under_test(exit) && host::exit_cause(history, exit).is_none())
+        .filter(|&exit| can_be_violation(exit) && host::exit_cause(history, exit).is_none())
         .filter(|&exit| services.insert((text_field(exit, "service"), text_field(exit, "how"))))
         .map(|exit| explain(history, exit))
         .collect()
 }
 
-/// Describes each kind of exit that no fault caused directly, but that is excused.
+/// Describes each kind of exit that was tolerated although no fault killed the process.
 fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<String> {
     if history.header.rules() < 2 {
         return Vec::new();
@@ -152,12 +152,12 @@ fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)
 pub fn client_crashes(history: &History) -> Vec<String> {
     let exits = unexplained(history).into_iter();
     exits
-        .filter(|&exit| is_client(exit))
+        .filter(|&exit| is_client_exit(exit))
         .map(describe)
         .collect()
 }
 
-fn is_client(exit: EventRef<'_>) -> bool {
+fn is_client_exit(exit: EventRef<'_>) -> bool {
     let header = &exit.history().header;
     let clients = header.params.get("clients").and_then(Value::as_object);
     exit.node().zip(clients).is_some_and(|(node, clients)| {
@@ -167,11 +167,10 @@ fn is_client(exit: EventRef<'_>) -> bool {
     })
 }
 
-/// Whether an exit can be a violation: clients are under test only if the user listed the
-/// assertions.
-fn is_under_test(exit: EventRef<'_>) -> bool {
+/// Whether an exit can be a violation. Client exits count only if the suite sets `asserts`.
+fn can_be_violation(exit: EventRef<'_>) -> bool {
     let asserts_all = exit.history().header.params.get("asserts_all");
-    asserts_all != Some(&Value::Bool(true)) || !is_client(exit)
+    asserts_all != Some(&Value::Bool(true)) || !is_client_exit(exit)
 }
 
 fn explain(history: &History, exit: EventRef<'_>) -> Counterexample {
@@ -257,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_excuses_a_crash_only_while_it_lasts() {
+    fn data_damage_excuses_a_crash_only_until_restored() {
         let damage = r#""exits":["signal 9"],"data":"damaged","damaged_ns":1500000000"#;
         let verdict = |end, at_ms| check_exit_with_fault(damage, end, at_ms, "signal 11").verdict;
         let restored = r#","restored_ns":{"n1":2900000000}"#;

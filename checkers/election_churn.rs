@@ -73,14 +73,14 @@ fn check_rates(history: &History, host: &Host) -> Checked {
     }
     let groups = Leaders::per_group(history);
     // Exclude the elections that a host stall may have caused.
-    let rises = worst_group(groups.iter().map(|group| {
+    let rises = busiest_group_elections(groups.iter().map(|group| {
         let rises = group
             .terms
             .iter()
             .filter(|rise| !host.may_cause_election(rise.at));
         rises.map(|rise| (rise.at, rise.by, rise.event)).collect()
     }));
-    let leaders = worst_group(groups.iter().map(|group| {
+    let leaders = busiest_group_elections(groups.iter().map(|group| {
         let changes = group
             .changes()
             .filter(|change| !host.may_cause_election(change.from));
@@ -103,23 +103,25 @@ fn check_rates(history: &History, host: &Host) -> Checked {
     };
     result
         .count("observations", observations)
-        .count("terms", sum(&rises))
+        .count("terms", total_weight(&rises))
         .count("terms_per_minute_max", terms.sum)
         .count("leader_changes", leaders.len() as u64)
         .count("leader_changes_per_minute_max", changed.sum)
 }
 
 /// A term increase or leader change: its time, its weight, and the status response that shows it.
-type Step<'h> = (u64, u64, EventRef<'h>);
+type Election<'h> = (u64, u64, EventRef<'h>);
 
-/// The steps of the consensus group with the busiest minute.
-fn worst_group<'h>(groups: impl Iterator<Item = Vec<Step<'h>>>) -> Vec<Step<'h>> {
+/// The elections of the consensus group with the most of them in one minute.
+fn busiest_group_elections<'h>(
+    groups: impl Iterator<Item = Vec<Election<'h>>>,
+) -> Vec<Election<'h>> {
     groups
         .max_by_key(|steps| peak_window(steps).sum)
         .unwrap_or_default()
 }
 
-fn sum(steps: &[Step<'_>]) -> u64 {
+fn total_weight(steps: &[Election<'_>]) -> u64 {
     steps
         .iter()
         .fold(0, |sum, &(_, weight, _)| sum.saturating_add(weight))
@@ -133,7 +135,7 @@ struct PeakWindow {
     sum: u64,
 }
 
-fn peak_window(steps: &[Step<'_>]) -> PeakWindow {
+fn peak_window(steps: &[Election<'_>]) -> PeakWindow {
     let mut found = PeakWindow::default();
     let (mut from, mut sum) = (0, 0u128);
     for (to, &(at, weight, _)) in steps.iter().enumerate() {
@@ -156,7 +158,7 @@ fn peak_window(steps: &[Step<'_>]) -> PeakWindow {
 
 fn explain(
     history: &History,
-    steps: &[Step<'_>],
+    steps: &[Election<'_>],
     window: &PeakWindow,
     what: &str,
     max: u64,

@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {
-        oracle::agrees(&JOB_ONCE, |history| {
+        oracle::assert_agrees(&JOB_ONCE, |history| {
             let runs = history.ops_of(&["run"]).filter(|op| op.is_ok());
             let runs: Vec<_> = runs.map(|op| (op.key_id(), op.input().to_json())).collect();
             (0..runs.len()).any(|a| runs[..a].contains(&runs[a]))

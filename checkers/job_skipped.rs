@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {
-        oracle::agrees(&JOB_SKIPPED, |history| {
+        oracle::assert_agrees(&JOB_SKIPPED, |history| {
             let runs: Vec<Op<'_>> = history.ops_of(&["run"]).collect();
             let has = |firing: i64, outcome: Outcome| {
                 runs.iter()

@@ -97,7 +97,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let drift = Drift::of_header(history);
     let leases = holds.holds.iter().filter(|hold| hold.ttl.is_some()).count();
     if leases == 0 {
-        return holds::nothing_to_check(history, "no lease with a time to live was granted");
+        return holds::verdict_without_grants(history, "no lease with a time to live was granted");
     }
     let clocks = ClockError::of_header(history);
     let found = find_early_expiries(&holds, drift, clocks);
@@ -148,7 +148,7 @@ struct EarlyExpiry<'h> {
 enum LeaseEvent {
     Granted,
     Renewed(usize),
-    /// The lease is no longer guaranteed to its holder.
+    /// The holder released the lock or was killed.
     GivenUp,
     Refused,
 }
@@ -177,7 +177,7 @@ impl<'h> LiveLeases<'h> {
     }
 
     /// Records a grant or a renewal.
-    fn acknowledge(&mut self, owner: u32, hold: usize, response: EventRef<'h>, until: Option<u64>) {
+    fn set_lease(&mut self, owner: u32, hold: usize, response: EventRef<'h>, until: Option<u64>) {
         let old = self.remove_lease(owner);
         let since = old.filter(|old| old.deadline > response.time());
         if let Some(deadline) = until {
@@ -192,7 +192,7 @@ impl<'h> LiveLeases<'h> {
     }
 
     /// Removes the owner's lease if it still belongs to this hold.
-    fn drop_hold(&mut self, owner: u32, hold: usize) {
+    fn remove_lease_of_hold(&mut self, owner: u32, hold: usize) {
         if self
             .of_owner
             .get(&owner)
@@ -210,8 +210,8 @@ impl<'h> LiveLeases<'h> {
     }
 }
 
-/// Whether a grant that completed during a lease proves an early expiry, whichever of the two the
-/// service granted first: a response may arrive long after the grant.
+/// Whether a grant that completed during another client's lease proves an early expiry in either
+/// order of the two grants: a response may arrive long after the grant.
 fn proves_early_expiry(
     lease: Lease<'_>,
     of: &Hold<'_>,
@@ -305,18 +305,18 @@ fn find_early_expiries<'h>(
                 }
                 if !hold.is_superseded {
                     let deadline = hold.deadline_after(None, drift);
-                    live.acknowledge(hold.owner, index, hold.granted, deadline);
+                    live.set_lease(hold.owner, index, hold.granted, deadline);
                 }
             }
             LeaseEvent::Renewed(at) => {
                 let renewal = &hold.renewals[at];
                 let deadline = hold.deadline_after(Some(renewal), drift);
                 let response = renewal.op.completion.unwrap_or(renewal.op.invoke);
-                live.acknowledge(hold.owner, index, response, deadline);
+                live.set_lease(hold.owner, index, response, deadline);
             }
-            LeaseEvent::GivenUp => live.drop_hold(hold.owner, index),
+            LeaseEvent::GivenUp => live.remove_lease_of_hold(hold.owner, index),
             LeaseEvent::Refused => {
-                live.drop_hold(hold.owner, index);
+                live.remove_lease_of_hold(hold.owner, index);
                 if let (Some(deadline), Some(event)) = (hold.deadline(drift), hold.refused)
                     && deadline > event.time()
                 {

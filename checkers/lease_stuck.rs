@@ -104,12 +104,12 @@ pub(crate) static LEASE_STUCK: Property = Property {
 
 fn check(history: &History, budget: &Budget) -> Checked {
     host::check(history, |host| {
-        ties::check(history, budget, |history| check_ordered(history, host))
+        ties::check(history, budget, |history| check_refusals(history, host))
     })
 }
 
 /// Checks every refusal, taking the order of events as real-time order.
-fn check_ordered(history: &History, host: &Host) -> Checked {
+fn check_refusals(history: &History, host: &Host) -> Checked {
     if RENEWS.word(&history.header) == "background" {
         let why = "clients renew their leases in the background, so expiry times are unknown";
         return not_applicable(why);
@@ -121,12 +121,12 @@ fn check_ordered(history: &History, host: &Host) -> Checked {
         let why = format!("`{name}`: expected a number, 1 or more, found {configured}");
         return Checked::unknown(Reason::Parameter(why));
     };
-    let mut sweep = Sweep::new(history, host, factor);
+    let mut sweep = LockSweep::new(history, host, factor);
     for event in history.events() {
         sweep.process_event(event);
     }
     if sweep.grants == 0 {
-        return holds::nothing_to_check(history, "no lock was granted");
+        return holds::verdict_without_grants(history, "no lock was granted");
     }
     let overdue = sweep
         .locks
@@ -157,8 +157,8 @@ fn check_ordered(history: &History, host: &Host) -> Checked {
 
 #[derive(Default)]
 struct Lock<'h> {
-    /// The last request that may have granted or renewed the lock, the latest time at which such a
-    /// request may have taken effect, and when the lease expires.
+    /// The last request that may have granted or renewed the lock, its latest possible effect time,
+    /// and the resulting lease expiry.
     last: Option<Op<'h>>,
     last_time: u64,
     expires_at: u64,
@@ -168,8 +168,7 @@ struct Lock<'h> {
     granted_ttls: FxHashMap<Option<u64>, Option<u64>>,
     /// Threads that hold the lock without a time to live, and when each was granted it.
     without_ttl: FxHashMap<u32, u64>,
-    /// By how much the lock was overdue at a refusal that only the default slack excuses, unless it
-    /// has been granted since.
+    /// How overdue the lock was at the last refusal within the default slack; reset by a grant.
     overdue: Option<u64>,
     granted: bool,
 }
@@ -184,7 +183,7 @@ struct StuckLock<'h> {
     slack: u64,
 }
 
-struct Sweep<'h> {
+struct LockSweep<'h> {
     host: &'h Host,
     /// The meaning of each function, by function id.
     meanings: Vec<Meaning>,
@@ -209,8 +208,8 @@ struct Sweep<'h> {
     worst: Option<(Gravity, StuckLock<'h>)>,
 }
 
-impl<'h> Sweep<'h> {
-    fn new(history: &'h History, host: &'h Host, expiry_factor: f64) -> Sweep<'h> {
+impl<'h> LockSweep<'h> {
+    fn new(history: &'h History, host: &'h Host, expiry_factor: f64) -> LockSweep<'h> {
         let groups = Leaders::per_group(history);
         let mut leaders: Vec<u64> = Vec::new();
         for group in &groups {
@@ -221,9 +220,9 @@ impl<'h> Sweep<'h> {
         let faults = faults(history);
         let spans = faults
             .iter()
-            .filter(|fault| !fault.is_transparent())
+            .filter(|fault| !fault.is_non_disruptive())
             .map(|fault| (fault.begin_time(), fault.end_time()));
-        let mut outages = extend_until_served(history, outages(&faults));
+        let mut outages = extend_outages_to_next_response(history, outages(&faults));
         // A degraded leader may be unable to commit an expiry.
         let degrading = faults
             .iter()
@@ -237,12 +236,12 @@ impl<'h> Sweep<'h> {
         }
         // A host problem may restart a server's lease timers like an outage, and delay requests
         // like a fault.
-        let breaks = host.bound_breaks();
+        let breaks = host.unchecked_periods();
         let and_breaks = |mut spans: Spans| {
             spans.extend(&breaks);
             join(spans)
         };
-        Sweep {
+        LockSweep {
             host,
             meanings: history.meanings(),
             ttl_default: history.header.param_ms("ttl_ms"),
@@ -418,7 +417,7 @@ pub(crate) fn scale_ttl(ttl: u64, factor: f64) -> u64 {
 
 /// Extends each outage to the first response to a later lock request: restarted servers take time
 /// to recover, and count leases from then.
-fn extend_until_served(history: &History, mut outages: Spans) -> Spans {
+fn extend_outages_to_next_response(history: &History, mut outages: Spans) -> Spans {
     let meanings = history.meanings();
     let is_served = |op: &Op<'_>| match meanings[op.invoke.f_id() as usize] {
         Meaning::Acquire => op.is_ok() || is_refused_as_held(op),

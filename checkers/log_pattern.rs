@@ -26,7 +26,7 @@ pub const MUST_NOT: &str = "log_must_not";
 pub const MUST: &str = "log_must";
 /// The header parameter with the patterns that no log of the protected resource may match.
 pub const RESOURCE_MUST_NOT: &str = "resource_must_not";
-/// The node of the protected resource.
+/// The name of the node that runs the lock-protected resource.
 const RESOURCE: &str = "vault";
 
 impl Checker for LogPattern {
@@ -146,7 +146,7 @@ impl Checker for LogPattern {
                 "matches of fatal patterns that faults explain: {matches}"
             )),
         };
-        host::unless_disk_was_full(history, result)
+        host::downgrade_if_disk_full(history, result)
             .count("logs", logs.len() as u64)
             .count("lines", logs.iter().map(|log| log.lines).sum())
             .count("patterns", count as u64)
@@ -161,7 +161,7 @@ impl Checker for LogPattern {
 
 #[derive(Default)]
 struct Findings {
-    /// One per pattern and distinct line.
+    /// One counterexample per pattern and distinct log line.
     violations: Vec<Counterexample>,
     /// Descriptions of the logs and patterns that were not searched.
     gaps: Vec<String>,
@@ -223,7 +223,7 @@ impl Findings {
                 {
                     findings
                         .violations
-                        .push(explain_missing(node, pattern, &own));
+                        .push(explain_missing_pattern(node, pattern, &own));
                 }
             }
         }
@@ -377,7 +377,7 @@ impl<'h> Log<'h> {
     }
 }
 
-fn explain_missing(node: &str, pattern: &str, own: &[&Log<'_>]) -> Counterexample {
+fn explain_missing_pattern(node: &str, pattern: &str, own: &[&Log<'_>]) -> Counterexample {
     let mut story = Story::default();
     for log in own {
         let note = format!("{} of {node}: {} lines, none matches", log.file, log.lines);

@@ -71,7 +71,7 @@ pub(crate) static LONG_FORK: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let mut found = Analysis::default();
+    let mut found = ForkAnalysis::default();
     let mut mops: Vec<MicroOp<'_>> = Vec::new();
     let mut ops = 0u64;
     let fail_is_certain = params::FAILS.word(&history.header) == "certain";
@@ -98,7 +98,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     } else if let Some(key) = &found.rewritten {
         let why = format!("key {key} is written more than once");
         Checked::unknown(Reason::NotApplicable(why))
-    } else if found.groups_read_again() == 0 {
+    } else if found.reread_group_count() == 0 {
         let why = "no keys were read together more than once";
         Checked::unknown(Reason::Coverage(why.to_owned()))
     } else {
@@ -107,7 +107,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     result
         .count("writes", found.writes)
         .count("reads", found.reads)
-        .count("groups", found.groups_read_again())
+        .count("groups", found.reread_group_count())
         .count("other_reads", found.other_reads)
         .count("early_reads", found.early_reads)
         .count("late_reads", found.late_reads)
@@ -195,7 +195,7 @@ struct UnwrittenRead<'h> {
 }
 
 #[derive(Default)]
-struct Analysis<'h> {
+struct ForkAnalysis<'h> {
     keys: Numbers,
     values: Numbers,
     /// The first write of each key that may have taken effect.
@@ -219,7 +219,7 @@ struct Analysis<'h> {
     unexpected: u64,
 }
 
-impl<'h> Analysis<'h> {
+impl<'h> ForkAnalysis<'h> {
     fn add_writes(&mut self, mops: &[MicroOp<'h>]) {
         for micro in mops.iter().filter(|micro| micro.kind == MopKind::Write) {
             let key = self.keys.of(micro.key);
@@ -295,7 +295,7 @@ impl<'h> Analysis<'h> {
         }
     }
 
-    fn groups_read_again(&self) -> u64 {
+    fn reread_group_count(&self) -> u64 {
         self.groups.iter().filter(|group| group.reads > 1).count() as u64
     }
 

@@ -81,9 +81,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
-    let check = |evidence: LastEvidence| check_holds(history, host, evidence);
+    let check = |evidence: FindLastUse| check_holds(history, host, evidence);
     match history.header.param_str("holder") {
-        None => check(last_reliance),
+        None => check(last_lock_use),
         Some("fenced") => not_applicable(
             "a fenced holder relies on the resource and promises no bound; use \
              `holder = \"deadline\"`",
@@ -101,12 +101,12 @@ fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
     }
 }
 
-/// Returns the last event that shows that a holder still used its lock.
-type LastEvidence = for<'h> fn(&Hold<'h>) -> Option<EventRef<'h>>;
+/// A function that returns the last event in which a holder still used its lock.
+type FindLastUse = for<'h> fn(&Hold<'h>) -> Option<EventRef<'h>>;
 
 /// The last event that shows a client still relying on its hold, if the client chooses its own
 /// operations.
-fn last_reliance<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
+fn last_lock_use<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
     let noticed = match (hold.ended_by, hold.end) {
         // The client checked its lease before acting, and refused to act.
         (Some((_, End::Lost)), _) => None,
@@ -121,10 +121,10 @@ fn last_reliance<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
         .max_by_key(|event| event.index())
 }
 
-fn check_holds(history: &History, host: &Host, evidence: LastEvidence) -> Checked {
+fn check_holds(history: &History, host: &Host, evidence: FindLastUse) -> Checked {
     let holds = Holds::of(history);
     if holds.holds.is_empty() {
-        return holds::nothing_to_check(history, "no lock was granted");
+        return holds::verdict_without_grants(history, "no lock was granted");
     }
     let header = &history.header;
     let bound = header
@@ -133,11 +133,11 @@ fn check_holds(history: &History, host: &Host, evidence: LastEvidence) -> Checke
     let drift = Drift::of_header(history);
     let clocks = ClockError::of_header(history);
     let expires = holds::RENEWS.word(header) != "background";
-    let successors = successors(&holds, clocks);
+    let successor_holds = successor_holds(&holds, clocks);
     let mut too_late: Vec<LateNotice<'_>> = Vec::new();
     let (mut lost, mut late, mut longest) = (0, 0, 0);
     for (index, hold) in holds.holds.iter().enumerate() {
-        let successor = successors[index].map(|next| &holds.holds[next]);
+        let successor = successor_holds[index].map(|next| &holds.holds[next]);
         let expired = hold
             .latest_expiry(drift)
             .filter(|_| expires)
@@ -197,7 +197,7 @@ struct LateNotice<'h> {
 
 /// For each hold, the first grant of the same lock to another client that requested it after the
 /// hold began. An earlier request may have been granted first, with a delayed response.
-fn successors(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usize>> {
+fn successor_holds(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usize>> {
     let all = &holds.holds;
     let mut next: Vec<Option<usize>> = vec![None; all.len()];
     for mut group in holds.by_key() {
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_grant_release_or_kill_excuses_nothing() {
+    fn late_use_is_reported_despite_a_later_grant_release_or_kill() {
         for end in [
             r#"50000-50100 A acquire L null -> {"token":3}"#,
             "50000-50100 A release L null -> null",
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_is_not_blamed_for_what_the_harness_invokes() {
+    fn renewals_invoked_by_the_harness_are_not_lock_uses() {
         let verdict = |holder: &str, op: &str| {
             let text = LATE.replace("act L null -> null", op);
             check(&format!("param holder \"{holder}\"\n{text}")).verdict

@@ -12,7 +12,7 @@ use verdict::params;
 use crate::ident::Ident;
 use crate::shared::elements::{self, event_index};
 use crate::shared::host;
-use crate::shared::membership::undisturbed_reads;
+use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
 use crate::shared::unknown::not_applicable;
@@ -147,7 +147,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         None => Checked::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            host::unless_nodes_lagged(history, explain(history, loss))
+            host::downgrade_if_nodes_lagged(history, explain(history, loss))
         }
         Some(loss) => explain(history, loss),
     };
@@ -162,9 +162,9 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         .count("duplicates", found.duplicates)
 }
 
-/// The last read of each server before its removal, with the marker that it had to catch up to.
+/// Each removed server's last read, with the event index up to which it must have replicated.
 fn departing_member_reads(history: &History) -> impl Iterator<Item = (Op<'_>, usize)> {
-    let members = undisturbed_reads(history).into_iter();
+    let members = undisturbed_member_reads(history).into_iter();
     members.filter_map(|member| {
         let read = member.ops().last()?;
         (read.f() == "final-read" && read.is_ok()).then_some((read, member.begin.index()))
@@ -260,8 +260,8 @@ impl<'h> Findings<'h> {
 fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut Findings<'h>) {
     let mut sets = Sets::of(history);
     let removals = Removals::of(history);
-    // For each element: how many reads omit it, how many should contain it, and the 1-based number
-    // of the last read that contains it.
+    // For each element: the numbers of reads that omit it and that should contain it, and the
+    // 1-based index of the last read that contains it.
     let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.len()];
     let mut seen: Vec<u32> = vec![0; sets.len()];
     for (number, &(read, marker)) in (1u32..).zip(reads) {
@@ -272,7 +272,7 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
         };
         let response = read.completion.unwrap_or(read.invoke);
         for item in items {
-            let element = sets.number(key, item);
+            let element = sets.intern(key, item);
             match sets[element].best {
                 None => {
                     found.unexpected += 1;

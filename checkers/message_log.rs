@@ -24,7 +24,7 @@ use crate::{
 };
 
 use log::Logs;
-use operations::{FUNCTIONS, ISOLATION, parts};
+use operations::{FUNCTIONS, ISOLATION, sends_and_polls};
 
 pub(crate) static MESSAGE_LOG: Property = Property {
     name: "message-log",
@@ -99,7 +99,7 @@ pub(crate) static MESSAGE_LOG: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let logs = analyze(history);
+    let logs = reconstruct_and_check_logs(history);
     if logs.messages.is_empty() {
         return not_applicable("no messages were sent or polled");
     }
@@ -125,7 +125,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
-    let logs = analyze(history);
+    let logs = reconstruct_and_check_logs(history);
     let (anomalies, replica) = (logs.found.anomalies(), check_replicas(history, &logs));
     anomalies
         .map(|anomaly| counterexample::explain(history, &logs, anomaly))
@@ -133,7 +133,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
         .collect()
 }
 
-/// Checks that every server has all messages. Only runs replay the logs through each server.
+/// Checks that every server has all messages. Applies only to histories recorded by the harness.
 fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
     let header = &history.header;
     let applies =
@@ -143,7 +143,7 @@ fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> 
         .then(|| replicas::check(history, logs))?
 }
 
-fn analyze(history: &History) -> Logs<'_> {
+fn reconstruct_and_check_logs(history: &History) -> Logs<'_> {
     let mut logs = Logs::of(history);
     consumers::check_order(history, &mut logs);
     logs.check_messages();
@@ -180,7 +180,7 @@ fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Checked {
 pub(crate) fn has_log_operations(history: &History) -> bool {
     history
         .ops_of(FUNCTIONS)
-        .any(|op| parts(op).next().is_some())
+        .any(|op| sends_and_polls(op).next().is_some())
 }
 
 #[cfg(test)]
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn each_anomaly_has_its_summary() {
+    fn each_anomaly_kind_is_reported_with_its_summary() {
         assert_valid(&check(GOOD));
         let last = r#"[["poll",{"x":[[3,"c"]]}]]"#;
         for (from, to, expected) in [
@@ -343,7 +343,7 @@ mod tests {
         polls.map(batch).collect()
     }
 
-    fn has_poll(op: Op<'_>) -> bool {
+    fn contains_poll(op: Op<'_>) -> bool {
         op.input().to_json().to_string().contains("\"poll\"")
     }
 
@@ -359,7 +359,7 @@ mod tests {
                     is_subscribed = op.f() == "subscribe";
                     received.clear();
                 }
-                if has_poll(op) && !op.is_ok() {
+                if contains_poll(op) && !op.is_ok() {
                     received.iter_mut().for_each(|(.., failed)| *failed = true);
                 }
                 for batch in polled_batches(op) {
@@ -442,7 +442,7 @@ mod tests {
                 .any(|other| other.0 == *log && other.1 >= offset);
             let is_certain = !ops
                 .iter()
-                .any(|&op| has_poll(op) && op.outcome() == Outcome::Info)
+                .any(|&op| contains_poll(op) && op.outcome() == Outcome::Info)
                 || steps.iter().any(|(of, from, to, failed)| {
                     of == log && *from < offset && offset < *to && !failed
                 });
@@ -471,6 +471,6 @@ mod tests {
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {
-        oracle::agrees_on(&MESSAGE_LOG, &[MORE], violates_property);
+        oracle::assert_agrees_on(&MESSAGE_LOG, &[MORE], violates_property);
     }
 }

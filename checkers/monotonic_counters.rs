@@ -313,7 +313,7 @@ mod tests {
             0-1 C read - null -> {"y":8,"z":0}
             0-1 D inc - "z" -> {"z":1}
             0-1 E inc - "z" -> info timeout"#;
-        oracle::agrees_on(&MONOTONIC_COUNTERS, &[MORE], |history| {
+        oracle::assert_agrees_on(&MONOTONIC_COUNTERS, &[MORE], |history| {
             let ops: Vec<Op<'_>> = history.ops().filter(|op| op.is_ok()).collect();
             let maps: Vec<_> = ops
                 .iter()

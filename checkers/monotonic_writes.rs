@@ -41,7 +41,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::hidden_violation(
+    Vec::from_iter(sessions::masked_violation(
         &MONOTONIC_WRITES,
         history,
         budget,

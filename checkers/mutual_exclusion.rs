@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::intervals::{Furthest, Interval, overlap, overlapping_pairs};
+use crate::shared::intervals::{Interval, LatestEnding, overlap, overlapping_pairs};
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -73,13 +73,13 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    check_filtered(history, |_| true)
+    check_selected_violations(history, |_| true)
 }
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let kinds = [
-        check_filtered(history, |found| matches!(found, Violation::Holds(..))),
-        check_filtered(history, |found| matches!(found, Violation::Act(..))),
+        check_selected_violations(history, |found| matches!(found, Violation::Holds(..))),
+        check_selected_violations(history, |found| matches!(found, Violation::Act(..))),
     ];
     kinds
         .into_iter()
@@ -88,11 +88,11 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 }
 
 /// Checks a history, and reports the most severe violation that `is_wanted` selects.
-fn check_filtered(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checked {
+fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checked {
     let holds = Holds::of(history);
     let acts = acts_by_key(&holds.acts);
     if holds.holds.is_empty() {
-        return holds::nothing_to_check(history, "no lock was granted");
+        return holds::verdict_without_grants(history, "no lock was granted");
     }
     let drift = Drift::of_header(history);
     let clocks = ClockError::of_header(history);
@@ -100,8 +100,8 @@ fn check_filtered(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> C
     let faults = InForce::of(history);
     let mut found: Vec<(Gravity, Reverse<usize>, Violation<'_>)> = Vec::new();
     for group in holds.by_key() {
-        let certain = intervals(&holds, &group, |hold| hold.certain_end(drift), clocks);
-        let both = overlap(&clip_to(&certain, history.end()));
+        let certain = hold_intervals(&holds, &group, |hold| hold.certain_end(drift), clocks);
+        let both = overlap(&clip_intervals(&certain, history.end()));
         overlaps += both.episodes;
         overlap_ns += both.ns;
         found.extend(overlapping_pairs(&certain).map(|(a, b)| {
@@ -111,9 +111,9 @@ fn check_filtered(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> C
             (gravity, at, Violation::Holds(a.tag, b.tag))
         }));
         let key = holds.holds[group[0]].key;
-        let prefixes = Prefixes::of(&certain);
+        let lookup = HoldIndex::of(&certain);
         for &(act, actor) in acts.get(&key).into_iter().flatten() {
-            if let Some(holder) = prefixes.enclosing_hold(act, actor, clocks) {
+            if let Some(holder) = lookup.enclosing_hold(act, actor, clocks) {
                 intrusions += 1;
                 let gravity = faults.gravity((act.start(), act.start()), 0);
                 let at = Reverse(act.invoke.index());
@@ -139,8 +139,8 @@ fn check_filtered(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> C
         .count("releases_not_owned", holds.releases_not_owned)
 }
 
-/// An `unknown` verdict if an observed hold would be a violation had it ended at its latest
-/// possible time.
+/// Returns `unknown` if a hold with an uncertain end time may overlap another node's use of the
+/// lock.
 fn check_uncertain_ends(
     holds: &Holds<'_>,
     acts: &FxHashMap<u32, Vec<Act<'_>>>,
@@ -152,10 +152,10 @@ fn check_uncertain_ends(
         return None;
     }
     let hold = holds.by_key().into_iter().find_map(|group| {
-        let possible = intervals(holds, &group, |hold| hold.latest_end(drift), clocks);
-        let prefixes = Prefixes::of(&possible);
+        let possible = hold_intervals(holds, &group, |hold| hold.latest_end(drift), clocks);
+        let lookup = HoldIndex::of(&possible);
         let acts = acts.get(&holds.holds[group[0]].key).into_iter().flatten();
-        let intruded = acts.filter_map(|&(act, actor)| prefixes.enclosing_hold(act, actor, clocks));
+        let intruded = acts.filter_map(|&(act, actor)| lookup.enclosing_hold(act, actor, clocks));
         let overlapped = overlapping_pairs(&possible).flat_map(|(a, b)| [a.tag, b.tag]);
         let mut involved = overlapped.chain(intruded).map(|index| &holds.holds[index]);
         involved.find(|hold| has_uncertain_end(hold))
@@ -199,7 +199,7 @@ fn acts_by_key<'h>(acts: &[Act<'h>]) -> FxHashMap<u32, Vec<Act<'h>>> {
 /// The holds of one lock up to their `end`, sorted by start and shortened by the clock error, so
 /// that any overlap is definite. A hold that ended with a new grant to its owner extends through
 /// that next hold.
-fn intervals(
+fn hold_intervals(
     holds: &Holds<'_>,
     group: &[usize],
     end: impl Fn(&Hold<'_>) -> u64,
@@ -232,7 +232,7 @@ fn intervals(
 }
 
 /// Clips the intervals to the history, including the instant of its last event.
-fn clip_to(certain: &[Interval], end: u64) -> Vec<Interval> {
+fn clip_intervals(certain: &[Interval], end: u64) -> Vec<Interval> {
     let clip = |interval: &Interval| Interval {
         end: interval.end.min(end.saturating_add(1)),
         ..*interval
@@ -240,15 +240,15 @@ fn clip_to(certain: &[Interval], end: u64) -> Vec<Interval> {
     certain.iter().map(clip).collect()
 }
 
-/// The definite holds of one lock, with the latest-ending holds of each prefix.
-struct Prefixes<'a> {
+/// The definite holds of one lock, indexed to find a hold that spans a given time.
+struct HoldIndex<'a> {
     certain: &'a [Interval],
-    furthest: Vec<Furthest>,
+    furthest: Vec<LatestEnding>,
 }
 
-impl<'a> Prefixes<'a> {
-    fn of(certain: &'a [Interval]) -> Prefixes<'a> {
-        let mut so_far = Furthest::default();
+impl<'a> HoldIndex<'a> {
+    fn of(certain: &'a [Interval]) -> HoldIndex<'a> {
+        let mut so_far = LatestEnding::default();
         let furthest = certain
             .iter()
             .map(|&interval| {
@@ -256,7 +256,7 @@ impl<'a> Prefixes<'a> {
                 so_far
             })
             .collect();
-        Prefixes { certain, furthest }
+        HoldIndex { certain, furthest }
     }
 
     /// The index of another process's definite hold that contains the whole act. Holds are sorted
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_before_the_latest_end_of_an_observed_hold_is_undecided() {
+    fn a_grant_during_an_uncertain_release_is_unknown() {
         let text = r#"
             0-1 A acquire L null -> {"token":1}
             2-3000 A release L {"token":1,"until_ns":3000000000} -> null
@@ -447,7 +447,7 @@ mod tests {
 
     /// A session that was opened before the wait may end soon after it.
     #[test]
-    fn a_lease_may_have_begun_with_the_request() {
+    fn a_lease_may_start_at_the_acquire_invocation() {
         let text = r#"
             0-100 A acquire L {"ttl_ms":10000} -> null
             10-8100 B acquire L {"ttl_ms":10000} -> null
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn an_act_within_the_hold_of_another_process_is_reported() {
+    fn a_guarded_operation_while_another_process_holds_the_lock_is_reported() {
         let text = r#"
             param ttl_ms 1000
             param drift_ms 0
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_lease_is_checked_unless_drift_uses_it_up() {
+    fn a_short_lease_is_checked_unless_drift_exceeds_its_ttl() {
         let text = r#"
             0-10 A acquire L {"ttl_ms":500} -> null
             100-110 B acquire L {"ttl_ms":500} -> null"#;
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn both_kinds_of_violation_are_listed() {
+    fn overlapping_holds_and_unguarded_operations_are_both_listed() {
         let text =
             "0-1 A acquire L null -> null\n2-3 B acquire L null -> null\n4-5 A act L null -> null";
         let found =

@@ -76,14 +76,14 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         if event.kind() == Kind::Invoke {
             found.tried |= FUNCTIONS.contains(&event.f());
             if event.f() == "enqueue" && guarantees.may_have_effect(event) {
-                let element = elements.number(key, event.value());
+                let element = elements.intern(key, event.value());
                 elements::at(&mut counts, element).0 += 1;
                 found.enqueues += 1;
             }
             continue;
         }
         deliveries::for_each_delivery(event, |value| {
-            let element = elements.number(key, value);
+            let element = elements.intern(key, value);
             let (enqueued, delivered) = elements::at(&mut counts, element);
             *delivered += 1;
             found.delivered += 1;
@@ -106,7 +106,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
             }
         });
     }
-    found.check(history, &mut elements)
+    found.to_verdict(history, &mut elements)
 }
 
 /// An unexpected or duplicate delivery.
@@ -130,7 +130,7 @@ struct Findings {
 }
 
 impl Findings {
-    fn check(&self, history: &History, elements: &mut Elements) -> Checked {
+    fn to_verdict(&self, history: &History, elements: &mut Elements) -> Checked {
         let result = match &self.first {
             Some(invalid) => invalid.explain(history, elements),
             None if !self.tried => not_applicable("the history has no queue operations"),

@@ -39,7 +39,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::hidden_violation(
+    Vec::from_iter(sessions::masked_violation(
         &READ_YOUR_WRITES,
         history,
         budget,
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_write_is_older_only_with_a_known_write_order() {
+    fn reading_another_sessions_write_is_stale_only_in_real_time_order() {
         let text = r#"
             0-1 B write x 7 -> 7
             2-3 A write x 1 -> 1

@@ -116,13 +116,13 @@ fn check(history: &History, budget: &Budget) -> Checked {
         check_registers(history, &registers, budget, &mut choices)
     };
     registers
-        .count(result)
+        .add_counts(result)
         .count("by_linearizability", u64::from(is_linearizable))
         .count("choices", choices)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::hidden_violation(&SEQUENTIAL, history, budget))
+    Vec::from_iter(sessions::masked_violation(&SEQUENTIAL, history, budget))
 }
 
 /// Whether a cheap check proves the history linearizable. False unless `linearizable` is sure to
@@ -244,7 +244,10 @@ fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
         let access = part.accesses[index as usize];
         let op = history.event(access.event as usize).op();
         let who = words::who(op.invoke);
-        let (value, key) = (part.value(history, &access), part.key(history, access.key));
+        let (value, key) = (
+            part.format_value(history, &access),
+            part.format_key(history, access.key),
+        );
         let note = if access.is_write {
             format!("{who} writes {value} to {key}")
         } else {
@@ -325,7 +328,7 @@ mod tests {
         2-3 B read x null -> null"#;
 
     #[test]
-    fn two_sessions_that_miss_each_other_are_reported() {
+    fn sessions_that_miss_each_others_writes_are_reported() {
         let found = check(INVALID);
         assert_invalid(&found);
         let counterexample = found.counterexample.unwrap();
@@ -341,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn real_time_does_not_count() {
+    fn stale_reads_are_sequentially_consistent() {
         let stale = r#"
             0-1 A write x 1 -> 1
             2-3 A write x 2 -> 2

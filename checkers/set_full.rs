@@ -127,7 +127,7 @@ fn first_anomaly_of_each_kind(history: &History) -> [Option<Checked>; KINDS] {
     let mut sets = Sets::of(history);
     let reads = Reads::of(history, &mut sets);
     let mut found = Findings::default();
-    found.check(history, &sets, &reads);
+    found.check_elements(history, &sets, &reads);
     found.check_final_reads(&mut sets, &reads, Ties::of(&history.header));
     let stale = found
         .first_stale
@@ -162,7 +162,7 @@ fn check_sets(history: &History) -> Checked {
     }
     let reads = Reads::of(history, &mut sets);
     let mut found = Findings::default();
-    found.check(history, &sets, &reads);
+    found.check_elements(history, &sets, &reads);
     let by_node = found.check_final_reads(&mut sets, &reads, Ties::of(&history.header));
     let is_strict = STALE_READS.word(&history.header) == "violation";
     let result = found.verdict(history, &reads, is_strict);
@@ -193,7 +193,7 @@ struct Presence {
     /// The event indices of the first and last completion of a read that contains the element.
     first: u32,
     last: u32,
-    /// How many of the set's last reads all contain the element.
+    /// The number of consecutive reads at the end of the history that contain the element.
     tail: u32,
     /// The 1-based number of the most recently scanned read that contains the element.
     stamp: u32,
@@ -227,7 +227,7 @@ struct Reads<'h> {
     duplicated: u64,
     unexpected: u64,
     first_invalid: Option<InvalidElement<'h>>,
-    /// The first invalid element of the other kind than `first_invalid`.
+    /// The first duplicate if `first_invalid` is an unexpected element, and vice versa.
     other_invalid: Option<InvalidElement<'h>>,
 }
 
@@ -273,7 +273,7 @@ impl<'h> Reads<'h> {
         let read = op.completion.unwrap_or(op.invoke);
         let answered = read.index() as u32;
         for item in list_items(op.output()) {
-            let element = sets.number(key, item);
+            let element = sets.intern(key, item);
             let seen = at(&mut self.seen, element);
             let is_duplicate = seen.stamp == stamp;
             if !is_duplicate {
@@ -308,7 +308,7 @@ impl<'h> Reads<'h> {
     }
 
     /// The last-invoked read of the set that omits the element.
-    fn last_absent(&self, key: u32, element: usize) -> Option<Op<'h>> {
+    fn last_read_omitting(&self, key: u32, element: usize) -> Option<Op<'h>> {
         let of_set = self.of_set.get(&key)?;
         let tail = self.seen.get(element).map_or(0, |seen| seen.tail as usize);
         let index = of_set.len().checked_sub(tail + 1)?;
@@ -353,7 +353,7 @@ fn keep_earliest<'h>(first: &mut Option<MissingElement<'h>>, missing: MissingEle
 }
 
 impl<'h> Findings<'h> {
-    fn check(&mut self, history: &'h History, sets: &Sets, reads: &Reads<'h>) {
+    fn check_elements(&mut self, history: &'h History, sets: &Sets, reads: &Reads<'h>) {
         for key in sets.keys() {
             for &element in sets.elements(key).unwrap_or(&[]) {
                 self.check_element(history, sets, reads, key, element as usize);
@@ -378,7 +378,7 @@ impl<'h> Findings<'h> {
             return;
         }
         let known = known as usize;
-        let absent = reads.last_absent(key, element);
+        let absent = reads.last_read_omitting(key, element);
         let Some(read) = absent.filter(|read| read.invoke.index() > known) else {
             match seen.first {
                 NONE => self.never_read += 1,
@@ -428,7 +428,7 @@ impl<'h> Findings<'h> {
         let mut is_missing: Vec<bool> = Vec::new();
         for (number, ((node, _, key), read)) in (1u32..).zip(last) {
             for item in list_items(read.output()) {
-                *at(&mut present, sets.number(key, item)) = number;
+                *at(&mut present, sets.intern(key, item)) = number;
             }
             let invoked = read.invoke.index();
             let mut due: Vec<(u32, u32)> = Vec::new();
@@ -557,7 +557,7 @@ impl MissingElement<'_> {
         let mut sets = Sets::of(history);
         let adds = history.ops_of(&["add"]);
         let mut adds =
-            adds.filter(|op| sets.number(op.key_id().unwrap_or(NONE), op.input()) == self.element);
+            adds.filter(|op| sets.intern(op.key_id().unwrap_or(NONE), op.input()) == self.element);
         let add = adds.next();
         add.map_or_else(String::new, |op| words::value(op.input()))
     }

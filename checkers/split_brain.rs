@@ -17,14 +17,14 @@ use history::{EventRef, History, NONE};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{Param, Takes};
 
-use self::rivals::Rivals;
+use self::rivals::ClaimOverlaps;
 use self::term_regression::TermRegression;
 use crate::ident::Ident;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::ELECTION_TIMEOUT;
 use crate::shared::holds::{Hold, Holds};
 use crate::shared::intervals::{Interval, Overlap, overlap};
-use crate::shared::leaders::{Claim, TermProof, View, claims, views};
+use crate::shared::leaders::{Claim, LeaderProofFilter, View, claims, views};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
@@ -113,7 +113,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let (observations, grants) = (terms.observations, holds.holds.len() as u64);
     let claims = Claims::of(history);
     let bound = history.header.param_ms(LEADERS_BOUND);
-    let rivals = Rivals::of(history, &claims.claims);
+    let rivals = ClaimOverlaps::of(history, &claims.claims);
     let found = find_violations(history, &terms, &claims, &rivals);
     let result = if let Some(first) = found.into_iter().next() {
         Checked::invalid(first)
@@ -126,7 +126,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     };
     let believed = holder_overlap(history, &holds);
     claims
-        .note(result, bound.is_some() || !terms.first.is_empty())
+        .add_overlap_note(result, bound.is_some() || !terms.first.is_empty())
         .count("observations", observations)
         .count("terms", terms.first.len() as u64)
         .count("grants", grants)
@@ -146,7 +146,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let terms = Terms::of(history, &Holds::of(history));
     let claims = Claims::of(history);
-    let rivals = Rivals::of(history, &claims.claims);
+    let rivals = ClaimOverlaps::of(history, &claims.claims);
     find_violations(history, &terms, &claims, &rivals)
 }
 
@@ -155,9 +155,12 @@ fn find_violations(
     history: &History,
     terms: &Terms<'_>,
     claims: &Claims<'_>,
-    rivals: &Rivals<'_, '_>,
+    rivals: &ClaimOverlaps<'_, '_>,
 ) -> Vec<Counterexample> {
-    let mut all: Vec<Counterexample> = terms.splits().map(|split| split.explain(history)).collect();
+    let mut all: Vec<Counterexample> = terms
+        .first_split_terms()
+        .map(|split| split.explain(history))
+        .collect();
     all.extend(TermRegression::find(history).map(|regression| regression.explain(history)));
     let bound = history.header.param_ms(LEADERS_BOUND);
     let exceeded = bound.filter(|&bound| claims.longest_overlap() > bound);
@@ -168,22 +171,24 @@ fn find_violations(
     all
 }
 
-/// Why a history without a violation cannot pass.
+/// The reason for an `unknown` verdict on a history without a violation, if any.
 fn unknown_reason(
     history: &History,
     terms: &Terms<'_>,
     claims: &Claims<'_>,
-    rivals: &Rivals<'_, '_>,
+    rivals: &ClaimOverlaps<'_, '_>,
 ) -> Option<Reason> {
     let needs_terms = history.header.param_ms(LEADERS_BOUND).is_none();
-    let undecidable = needs_terms.then(|| rivals.describe_undecidable()).flatten();
+    let undecidable = needs_terms
+        .then(|| rivals.describe_undecidable_overlap())
+        .flatten();
     let unreadable =
         blind_spots::describe_unreadable_node(history).or_else(|| match history.header.rules() {
             ..2 => undecidable.clone(),
-            _ => rivals.describe_unresolved(),
+            _ => rivals.describe_overlap_at_end(),
         });
     let unknown_reason = unreadable
-        .or_else(|| conflicts::conflicting_reports(history))
+        .or_else(|| conflicts::describe_conflicting_reports(history))
         .or_else(|| describe_unproven_leader(history, terms, claims));
     unknown_reason
         .map(Reason::Coverage)
@@ -239,7 +244,7 @@ struct Terms<'h> {
     observations: u64,
     first: FxHashMap<Term, (Ident, EventRef<'h>)>,
     /// Terms with two leaders: the first two events that name different ones.
-    split: Vec<Split<'h>>,
+    split: Vec<SplitTerm<'h>>,
     split_terms: FxHashSet<Term>,
 }
 
@@ -249,10 +254,10 @@ impl<'h> Terms<'h> {
             damaged: DamagedNodes::of(history),
             ..Terms::default()
         };
-        let mut proof = TermProof::default();
+        let mut proof = LeaderProofFilter::default();
         for view in views(history) {
             terms.observations += u64::from(view.leader.is_some());
-            if proof.accepts(&view)
+            if proof.proves_leader(&view)
                 && let Some((leader, term)) = view.leader.zip(view.term)
             {
                 let group = (
@@ -286,7 +291,7 @@ impl<'h> Terms<'h> {
             (*known, *first) = (leader, event);
         } else if self.split_terms.insert(term) {
             let (first, second) = (*first, event);
-            self.split.push(Split {
+            self.split.push(SplitTerm {
                 term,
                 first,
                 second,
@@ -294,25 +299,25 @@ impl<'h> Terms<'h> {
         }
     }
 
-    /// The first term and the first token with two leaders, in the order of the history.
-    fn splits(&self) -> impl Iterator<Item = Split<'h>> {
-        let mut splits = self.split.clone();
-        splits.sort_by_key(|split| split.second.index());
+    /// The first term with two leaders and the first token granted twice, in history order.
+    fn first_split_terms(&self) -> impl Iterator<Item = SplitTerm<'h>> {
+        let mut first_split_terms = self.split.clone();
+        first_split_terms.sort_by_key(|split| split.second.index());
         let mut kinds = FxHashSet::default();
-        splits.retain(|split| kinds.insert(split.term.0 == TermSource::Token));
-        splits.into_iter()
+        first_split_terms.retain(|split| kinds.insert(split.term.0 == TermSource::Token));
+        first_split_terms.into_iter()
     }
 }
 
 /// Two events that name different leaders of one term.
 #[derive(Clone)]
-struct Split<'h> {
+struct SplitTerm<'h> {
     term: Term,
     first: EventRef<'h>,
     second: EventRef<'h>,
 }
 
-impl Split<'_> {
+impl SplitTerm<'_> {
     fn explain(&self, history: &History) -> Counterexample {
         let (group, _, term) = self.term;
         let mut story = Story::default();
@@ -394,8 +399,8 @@ impl<'h> Claims<'h> {
         self.overlap_total.longest.1 - self.overlap_total.longest.0
     }
 
-    /// Adds a note about overlapping claims that neither terms nor a bound check.
-    fn note(&self, result: Checked, is_checked: bool) -> Checked {
+    /// Adds a note about overlapping leadership claims, unless terms or a bound were checked.
+    fn add_overlap_note(&self, result: Checked, is_checked: bool) -> Checked {
         if self.overlap_total.episodes == 0 || is_checked {
             return result;
         }

@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 use history::{History, Meaning, NONE, NUMBERED};
 use rustc_hash::FxHashMap;
 
-use self::fencing::{FENCING, Ids};
+use self::fencing::{FENCING, TokenKinds};
 use self::sequence::Sequences;
-use self::writes::{Stale, Writes};
+use self::writes::{StaleWrite, Writes};
 use crate::gravity::{InForce, gravest};
 use crate::shared::holds::{self, Hold, Holds};
 use crate::shared::property::Property;
@@ -85,7 +85,7 @@ pub(crate) static STALE_WRITES: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    ties::check(history, budget, |history| check_ordered(history, None))
+    ties::check(history, budget, |history| check_fencing(history, None))
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
@@ -94,7 +94,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
         .ops()
         .filter(|op| meanings[op.invoke.f_id() as usize] == Meaning::Guarded);
     let functions: BTreeSet<&str> = guarded.map(|op| op.f()).collect();
-    let stale = functions.into_iter().map(Violation::Stale);
+    let stale = functions.into_iter().map(Violation::StaleWrite);
     stale
         .chain([
             Violation::TokenRepeated,
@@ -103,7 +103,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
         ])
         .map(|kind| {
             ties::check(history, budget, |history| {
-                check_ordered(history, Some(kind))
+                check_fencing(history, Some(kind))
             })
         })
         .filter_map(|checked| checked.counterexample)
@@ -113,8 +113,8 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 /// The kinds of violation; each has its own fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Violation<'f> {
-    /// A stale call of this function was accepted.
-    Stale(&'f str),
+    /// A call of this function was accepted with a stale fencing token.
+    StaleWrite(&'f str),
     TokenRepeated,
     TokenDecreased,
     /// A write was accepted from a node that had never been granted the lock.
@@ -123,7 +123,7 @@ enum Violation<'f> {
 
 /// Checks for `only` one kind of violation or for all, taking the order of events as real-time
 /// order.
-fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
+fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
     if fencing::declared_fencing(&history.header) == Some(false) {
         return not_applicable("the locks have no fencing tokens");
     }
@@ -139,7 +139,7 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
     let refused = writes.iter().filter(|write| write.is_refused()).count();
     if refused == 0 && grants.is_empty() && writes.iter().all(|write| write.token.is_none()) {
         let why = "no operation or grant has a fencing token";
-        return holds::nothing_to_check(history, why);
+        return holds::verdict_without_grants(history, why);
     }
     let sequences = Sequences::of(&writes, Ties::of(&history.header));
     stale.extend(sequences.stale_writes());
@@ -151,11 +151,11 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
         )
     });
     stale.dedup_by_key(|found| found.op.invoke.index());
-    let mut disorder = out_of_order(&grants);
+    let mut disorder = out_of_order_grants(&grants);
     if let Some(kind) = only {
-        stale.retain(|found| kind == Violation::Stale(found.op.f()));
+        stale.retain(|found| kind == Violation::StaleWrite(found.op.f()));
         disorder.retain(|(first, second)| match kind {
-            Violation::Stale(_) | Violation::Ungranted => false,
+            Violation::StaleWrite(_) | Violation::Ungranted => false,
             Violation::TokenRepeated => first.token == second.token,
             Violation::TokenDecreased => first.token != second.token,
         });
@@ -163,22 +163,25 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
     let accepted = writes
         .iter()
         .filter_map(|write| Some((write.key, write.acceptance()?.token)));
-    let ids = Ids::of(&history.header, &grants, accepted.clone());
+    let ids = TokenKinds::of(&history.header, &grants, accepted.clone());
     let mut key_with_ids: Option<u32> = None;
-    let mut requires_order = |key: u32, are_ids: bool| {
-        if are_ids {
+    let mut requires_order = |key: u32, resemble_ids: bool| {
+        if resemble_ids {
             key_with_ids.get_or_insert(key);
         }
-        !are_ids
+        !resemble_ids
     };
     stale.retain(|found| {
         let key = found.op.key_id().unwrap_or(NONE);
-        requires_order(key, ids.may_be_ids(key, [found.token, found.newer.token]))
+        requires_order(
+            key,
+            ids.may_be_owner_ids(key, [found.token, found.newer.token]),
+        )
     });
-    disorder.retain(|(_, second)| requires_order(second.key, ids.are_granted_by(second.key)));
+    disorder.retain(|(_, second)| requires_order(second.key, ids.grants_owner_ids(second.key)));
     let describe_suspect = || {
-        let suspects = undecided::suspects(history, &writes, &sequences);
-        let first = suspects
+        let suspect_writes = undecided::suspect_writes(history, &writes, &sequences);
+        let first = suspect_writes
             .iter()
             .chain(&old_reads)
             .min_by_key(|suspect| suspect.op.invoke.index())?;
@@ -195,7 +198,9 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
     {
         result
     } else if let Some(key) = key_with_ids {
-        Checked::unknown(Reason::NotApplicable(Ids::describe_unchecked(history, key)))
+        Checked::unknown(Reason::NotApplicable(TokenKinds::describe_unchecked(
+            history, key,
+        )))
     } else if let Some(why) =
         describe_suspect().or_else(|| undecided::describe_misnumbered_grant(history, &holds))
     {
@@ -222,7 +227,7 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
 fn explain_most_severe(
     history: &History,
     grants: &[&Hold<'_>],
-    stale: &[Stale<'_>],
+    stale: &[StaleWrite<'_>],
     disorder: &[(&Hold<'_>, &Hold<'_>)],
 ) -> Option<Checked> {
     let faults = InForce::of(history);
@@ -231,15 +236,15 @@ fn explain_most_severe(
         faults.gravity((since, now), now.saturating_sub(since))
     });
     if let Some(worst) = worst {
-        return Some(explain_stale(history, grants, worst));
+        return Some(explain_stale_write(history, grants, worst));
     }
     let (first, second) = gravest(disorder, |(first, second)| {
         faults.gravity((first.granted.time(), second.granted.time()), 0)
     })?;
-    Some(explain_disorder(history, first, second))
+    Some(explain_token_order(history, first, second))
 }
 
-fn damage_window(stale: &[Stale<'_>]) -> u64 {
+fn damage_window(stale: &[StaleWrite<'_>]) -> u64 {
     stale
         .iter()
         .map(|found| found.event.time().saturating_sub(found.since))
@@ -249,7 +254,7 @@ fn damage_window(stale: &[Stale<'_>]) -> u64 {
 
 /// The pairs of grants of one lock whose tokens decrease or repeat, earlier grant first, in order
 /// of the later grant.
-fn out_of_order<'a, 'h>(grants: &[&'a Hold<'h>]) -> Vec<(&'a Hold<'h>, &'a Hold<'h>)> {
+fn out_of_order_grants<'a, 'h>(grants: &[&'a Hold<'h>]) -> Vec<(&'a Hold<'h>, &'a Hold<'h>)> {
     let mut points: Vec<(usize, usize, bool)> = Vec::with_capacity(grants.len() * 2);
     for (at, hold) in grants.iter().enumerate() {
         points.push((hold.acquire.invoke.index(), at, true));
@@ -284,7 +289,7 @@ fn out_of_order<'a, 'h>(grants: &[&'a Hold<'h>]) -> Vec<(&'a Hold<'h>, &'a Hold<
     found
 }
 
-fn explain_stale(history: &History, grants: &[&Hold<'_>], found: &Stale<'_>) -> Checked {
+fn explain_stale_write(history: &History, grants: &[&Hold<'_>], found: &StaleWrite<'_>) -> Checked {
     let mut story = Story::default();
     let on = words::on_key(history, found.op.key_id().unwrap_or(NONE));
     let (old, new) = (found.token, found.newer.token);
@@ -351,7 +356,7 @@ fn explain_stale(history: &History, grants: &[&Hold<'_>], found: &Stale<'_>) -> 
     Checked::invalid(story.finish(format!("Stale {what} accepted: {who} {action} {under}")))
 }
 
-fn explain_disorder(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> Checked {
+fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> Checked {
     let mut story = Story::default();
     let on = words::on_key(history, second.key);
     let (before, after) = (words::number(first.token), words::number(second.token));

@@ -103,7 +103,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let result = match (wrong, leaking) {
         (Some(element), _) => {
             let account = accounts[element];
-            explain_excess(history, &mut elements, element, account)
+            explain_excess_delivery(history, &mut elements, element, account)
         }
         (None, Some(queue_index)) if guarantees.no_loss && Anomaly::Lost.is_selected_by(only) => {
             let element = accounts
@@ -154,7 +154,7 @@ impl Queue {
     }
 }
 
-fn finds_empty(op: Op<'_>) -> bool {
+fn found_queue_empty(op: Op<'_>) -> bool {
     match (op.f(), op.outcome()) {
         ("drain", Outcome::Ok) => true,
         ("dequeue", Outcome::Ok) => op.output().is_some_and(|value| value.is_null()),
@@ -168,7 +168,7 @@ fn queue_states(history: &History) -> Vec<Queue> {
     let mut queues: Vec<Queue> = Vec::new();
     for op in history.ops_of(FUNCTIONS) {
         let queue = elements::at(&mut queues, elements::key_index(op.key_id()));
-        if finds_empty(op) {
+        if found_queue_empty(op) {
             queue.emptied = Some(op.invoke.index());
         }
         if op.outcome() == Outcome::Info {
@@ -210,7 +210,7 @@ fn count_elements(
         let queue_index = elements::key_index(key);
         if event.kind() == Kind::Invoke {
             if event.f() == "enqueue" && guarantees.may_have_effect(event) {
-                let element = elements.number(key.unwrap_or(NONE), event.value());
+                let element = elements.intern(key.unwrap_or(NONE), event.value());
                 let account = elements::at(&mut accounts, element);
                 let response = event
                     .partner()
@@ -225,7 +225,7 @@ fn count_elements(
             continue;
         }
         deliveries::for_each_delivery(event, |value| {
-            let element = elements.number(key.unwrap_or(NONE), value);
+            let element = elements.intern(key.unwrap_or(NONE), value);
             let account = elements::at(&mut accounts, element);
             account.queue_index = queue_index;
             account.delivered += 1;
@@ -235,7 +235,7 @@ fn count_elements(
 }
 
 #[derive(Default)]
-struct Sums {
+struct QueueTotals {
     acknowledged: u64,
     delivered: u64,
     lost: u64,
@@ -246,8 +246,8 @@ struct Sums {
     undrained: u64,
 }
 
-fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> Sums {
-    let mut sums = Sums::default();
+fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> QueueTotals {
+    let mut sums = QueueTotals::default();
     for account in accounts {
         let (enqueued, delivered) = (account.enqueued, account.delivered);
         let missing = account.acknowledged.saturating_sub(delivered);
@@ -275,7 +275,7 @@ fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> Sums {
 fn verdict_without_violation(
     history: &History,
     guarantees: DeliveryGuarantees,
-    sums: &Sums,
+    sums: &QueueTotals,
 ) -> Checked {
     if history.ops_of(&["enqueue"]).next().is_none() {
         return not_applicable("nothing was enqueued");
@@ -303,7 +303,7 @@ fn verdict_without_violation(
     }
 }
 
-fn explain_excess(
+fn explain_excess_delivery(
     history: &History,
     elements: &mut Elements,
     element: usize,
@@ -334,7 +334,7 @@ fn last_delivery(
         let key = elements::key(event).unwrap_or(NONE);
         let mut delivers_element = false;
         deliveries::for_each_delivery(event, |value| {
-            if elements.number(key, value) == element {
+            if elements.intern(key, value) == element {
                 delivers_element = true;
                 *name = words::value(value);
             }
@@ -355,7 +355,7 @@ fn explain_loss(
     let mut story = Story::default();
     let end = queue.emptied.unwrap_or(0);
     let enqueues_element = |op: &Op<'_>, elements: &mut Elements| {
-        elements.number(op.key_id().unwrap_or(NONE), op.input()) == element
+        elements.intern(op.key_id().unwrap_or(NONE), op.input()) == element
     };
     let mut enqueues = history.ops_of(&["enqueue"]).filter(|op| op.is_ok());
     let enqueue = enqueues.find(|op| enqueues_element(op, elements));

@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {
-        oracle::agrees(&UNIQUE_IDS, |history| {
+        oracle::assert_agrees(&UNIQUE_IDS, |history| {
             let ids = history.ops_of(&["generate"]).filter_map(Op::output);
             let ids: Vec<_> = ids.map(|id| id.to_json()).collect();
             (0..ids.len()).any(|a| ids[..a].contains(&ids[a]))

@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {
-        oracle::agrees(&WAKE_UPS, |history| {
+        oracle::assert_agrees(&WAKE_UPS, |history| {
             let cause = |op: Op<'_>| Some((op.key_id(), op.output()?.get("token")?.to_json()));
             let causes: Vec<_> = history.ops_of(&["wait"]).filter_map(cause).collect();
             (0..causes.len()).any(|at| causes[..at].contains(&causes[at]))

@@ -120,13 +120,13 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 
 /// The findings of one guarantee over all streams.
 #[derive(Default)]
-struct Total<'s> {
+struct GuaranteeTotals<'s> {
     count: u64,
     is_exercised: bool,
     first: Option<(&'s Stream, Violation)>,
 }
 
-impl<'s> Total<'s> {
+impl<'s> GuaranteeTotals<'s> {
     fn add(&mut self, stream: &'s Stream, found: Findings) {
         self.count += found.count;
         self.is_exercised |= found.is_exercised;
@@ -146,7 +146,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         let reason = Reason::NotApplicable("no watcher saw an event".to_owned());
         return (Checked::unknown(reason), Vec::new());
     }
-    let mut totals: [Total<'_>; GUARANTEES.len()] = Default::default();
+    let mut totals: [GuaranteeTotals<'_>; GUARANTEES.len()] = Default::default();
     let mut at_end = 0;
     for (index, stream) in all.iter().enumerate() {
         if let Err(limit) = budget.spend((GUARANTEES.len() * stream.items.len()) as u64) {
@@ -157,7 +157,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
             revisions: &known.of_stream(history, stream),
             writes: writes.as_ref(),
         };
-        at_end += stream.missing_at_end(expected.revisions);
+        at_end += stream.missing_tail_count(expected.revisions);
         for (guarantee, total) in GUARANTEES.iter().zip(&mut totals) {
             let mut found = Findings::default();
             (guarantee.check)(history, stream, &expected, &mut found);
@@ -173,10 +173,14 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
     let violations: Vec<Counterexample> = broken
         .into_iter()
         .map(|(guarantee, (stream, violation))| explain(history, guarantee, stream, violation))
-        .chain(is_run.then(|| writes::reused_revision(history)).flatten())
+        .chain(
+            is_run
+                .then(|| writes::find_reused_revision(history))
+                .flatten(),
+        )
         .chain(
             (is_run && history.header.rules() >= 2)
-                .then(|| silence::silent_watch(history))
+                .then(|| silence::find_silent_watch(history))
                 .flatten(),
         )
         .collect();

@@ -42,7 +42,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::hidden_violation(
+    Vec::from_iter(sessions::masked_violation(
         &WRITES_FOLLOW_READS,
         history,
         budget,

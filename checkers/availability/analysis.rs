@@ -1,13 +1,13 @@
-//! Measures the gaps of a whole system, of each group that replies name, and of the time that the
-//! bound does not cover.
+//! Measures write gaps for the whole system, for each consensus group, and during periods in which
+//! the availability bound is suspended.
 
 use history::{EventRef, History, Op};
 use serde_json::Value;
 
-use super::gaps::{Gap, Gaps, MAJORITY_CONNECTED};
+use super::gaps::{Gap, GapMeter, MAJORITY_CONNECTED};
 use super::group_demand;
 use super::writes::Writes;
-use crate::shared::error_codes::is_decided;
+use crate::shared::error_codes::has_definite_result;
 use crate::shared::faults::{Effect, Fault, faults, majority, outages};
 use crate::shared::groups::{GroupNames, Groups, Period};
 use crate::shared::host::Host;
@@ -16,27 +16,27 @@ use crate::shared::membership::Membership;
 use crate::shared::spans::{Spans, complement, covered, join, within};
 use crate::shared::topology::Topology;
 
-/// The writes of one group.
+/// The completed writes and write gaps of one consensus group.
 struct GroupWrites<'h> {
     name: &'h str,
     served: Vec<EventRef<'h>>,
-    gaps: Gaps,
-    /// When the group had no quorum.
+    gaps: GapMeter,
+    /// The periods in which the group had no quorum.
     excluded: Spans,
 }
 
 /// The intermediate results that do not depend on how host stalls are treated.
 pub(super) struct Analysis<'h> {
     pub(super) writes: Writes<'h>,
-    pub(super) gaps: Gaps,
+    pub(super) gaps: GapMeter,
     groups: Vec<GroupWrites<'h>>,
-    /// The failures of writes whose group is unknown, in a system with several groups.
-    ungrouped: Option<Gaps>,
+    /// In a sharded system, the gaps of the writes whose consensus group is unknown.
+    ungrouped: Option<GapMeter>,
     /// The leaderless periods of all groups, which may overlap.
     leaderless: Vec<(u64, u64)>,
     /// Time before the first write, after the last one, or without a majority.
     excluded: Spans,
-    /// When some group had no quorum.
+    /// The periods in which at least one consensus group had no quorum.
     group_outages: Spans,
     /// The part of `group_outages` that is a guess, because `status` lists no voters.
     guessed_outages: Spans,
@@ -50,7 +50,7 @@ pub(super) struct GroupGap<'a, 'h> {
     pub(super) bound: u64,
 }
 
-/// The gaps and suspensions of one history. Times are in nanoseconds.
+/// The measured write gaps and bound suspensions of a history. Times are in nanoseconds.
 pub(super) struct Measurements<'a, 'h> {
     /// The worst gap between writes.
     pub(super) gap: Gap,
@@ -58,14 +58,14 @@ pub(super) struct Measurements<'a, 'h> {
     pub(super) leaderless: Gap,
     /// The first group that exceeded its bound.
     pub(super) group: Option<GroupGap<'a, 'h>>,
-    /// How long the workload wrote, and for how much of that the bound was suspended.
+    /// The duration of the write workload, and the part of it with a suspended bound.
     pub(super) run_ns: u64,
     pub(super) suspended_ns: u64,
     /// The longest gap that overlaps a suspension.
     pub(super) suspended_gap: Gap,
-    /// How long a group may have lacked a quorum.
+    /// The unchecked time in which a group with unknown voters may have lacked a quorum.
     pub(super) guessed_ns: u64,
-    /// The longest time in which some writes of unknown groups kept failing.
+    /// The longest period of repeated failures among writes whose consensus group is unknown.
     pub(super) ungrouped_gap: Option<Gap>,
 }
 
@@ -81,7 +81,7 @@ impl<'h> Analysis<'h> {
             Some(spans) => (complement(&spans), Spans::new()),
             None => (
                 majority_outages(&faults, &periods),
-                Period::spans(&periods, |p| p.groups.lack_quorum(None, &p.topology)),
+                Period::spans(&periods, |p| p.groups.any_lacks_quorum(None, &p.topology)),
             ),
         };
         excluded.extend(Period::spans(&periods, |p| {
@@ -89,7 +89,7 @@ impl<'h> Analysis<'h> {
         }));
         excluded.extend([(0, first), (writes.last, u64::MAX)]);
         group_outages = join(group_outages);
-        let guesses = join(Period::spans(&periods, |p| !p.groups.have_voters()));
+        let guesses = join(Period::spans(&periods, |p| !p.groups.all_list_voters()));
         let guessed = guesses
             .iter()
             .flat_map(|&(from, to)| within(&group_outages, from, to));
@@ -97,7 +97,7 @@ impl<'h> Analysis<'h> {
             .iter()
             .map(|p| (p.from, p.topology.clone()))
             .collect();
-        let gaps = Gaps::of(history, &writes, &faults, &topologies, &leaders);
+        let gaps = GapMeter::of(history, &writes, &faults, &topologies, &leaders);
         let names = GroupNames::of(history);
         let ops_of = |name: Option<&str>| -> Vec<Op<'h>> {
             let ops = writes.invoked.iter().map(|event| event.op());
@@ -105,16 +105,15 @@ impl<'h> Analysis<'h> {
         };
         let group = |&name: &&'h str| {
             let ops = ops_of(Some(name));
-            let decided = ops.iter().filter(|op| is_decided(op));
+            let decided = ops.iter().filter(|op| has_definite_result(op));
             let mut served: Vec<EventRef<'h>> = decided.filter_map(|op| op.completion).collect();
             served.sort_by_key(|event| event.index());
             GroupWrites {
                 name,
                 served,
-                gaps: gaps
-                    .with_demand(group_demand::demand_of_group(history, name, &ops, &periods)),
+                gaps: gaps.with_demand(group_demand::group_demand(history, name, &ops, &periods)),
                 excluded: Period::spans(&periods, |p| {
-                    p.groups.lack_quorum(Some(name), &p.topology)
+                    p.groups.any_lacks_quorum(Some(name), &p.topology)
                 }),
             }
         };
@@ -122,12 +121,11 @@ impl<'h> Analysis<'h> {
             && Groups::at(history, [u64::MAX].into_iter())[0].count() > 1;
         let ungrouped = is_sharded
             .then(|| ops_of(None))
-            .filter(|ops| names.names.is_empty() || ops.iter().any(|op| !is_decided(op)));
+            .filter(|ops| names.names.is_empty() || ops.iter().any(|op| !has_definite_result(op)));
         Some(Analysis {
             groups: names.names.iter().map(group).collect(),
-            ungrouped: ungrouped.map(|ops| {
-                gaps.with_demand(group_demand::demand_of_unknown_groups(&ops, &periods))
-            }),
+            ungrouped: ungrouped
+                .map(|ops| gaps.with_demand(group_demand::ungrouped_demand(&ops, &periods))),
             guessed_outages: guessed.collect(),
             gaps,
             writes,
@@ -142,7 +140,7 @@ impl<'h> Analysis<'h> {
 
     pub(super) fn measure(&self, host: &Host) -> Measurements<'_, 'h> {
         let checked_without = |more: &Spans| {
-            let mut excluded = host.bound_breaks();
+            let mut excluded = host.unchecked_periods();
             excluded.extend(self.excluded.iter().chain(more));
             complement(&join(excluded))
         };
@@ -206,14 +204,14 @@ fn majority_outages(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
             .into_iter()
             .filter(|fault| fault.degrades() || is_alone(fault)),
     );
-    // The nemesis counts all servers. Where the voters are known, they decide.
+    // The nemesis counts a majority among all servers; a known voter list takes precedence.
     let is_decided_by_voters = |fault: &Fault<'_>| {
         let servers = &fault.begin.history().header.nodes;
         let stops_server = |effect| matches!(effect, Effect::Killed(node) | Effect::Paused(node) if servers.iter().any(|server| server == node));
         let (from, to) = (fault.begin_time(), fault.end_time());
         let is_concurrent = |other: &&Fault<'_>| other.begin_time() < to && from < other.end_time();
         let mut concurrent = faults.iter().filter(is_concurrent);
-        Period::at(periods, from).groups.have_voters()
+        Period::at(periods, from).groups.all_list_voters()
             && concurrent
                 .all(|other| other.effects().next().is_some() && other.effects().all(stops_server))
     };

@@ -1,18 +1,18 @@
-//! Reports the time that the bound did not cover, and withholds a pass if that time may hide an
-//! outage.
+//! Reports the time in which the availability bound was not checked, and makes the verdict
+//! `unknown` if that time may hide an outage.
 
 use super::analysis::Measurements;
-use super::gaps::Gaps;
+use super::gaps::GapMeter;
 use crate::words::{self, span};
 use crate::{Checked, Count, Reason, Verdict};
 
-/// Adds the blind spots to a result, and makes it unknown if one of them may hide an outage.
+/// Notes unchecked periods in the result, and makes it `unknown` if one may hide an outage.
 pub(super) fn add_blind_spots(
     mut result: Checked,
     measured: &Measurements<'_, '_>,
-    gaps: &Gaps,
+    gaps: &GapMeter,
 ) -> Checked {
-    let Some(far) = gaps.doubtful_gap_length() else {
+    let Some(far) = gaps.inconclusive_gap_length() else {
         return result;
     };
     let mut doubt = None;

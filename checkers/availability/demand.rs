@@ -10,17 +10,17 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::phases::{Leader, Phase};
 use super::writes::Writes;
 use crate::actors::{self, Actors};
-use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
+use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
 use crate::shared::faults::ELECTION_TIMEOUT;
 use crate::shared::spans::{Spans, join};
 
 pub(super) const OP_TIMEOUT: &str = "op_timeout_ms";
 
-/// Consecutive failures at one server that show it to be unavailable in between.
+/// How many consecutive failures at one server prove that it was unavailable between them.
 const STREAK_MIN: usize = 3;
 /// The shortest client timeout that a healthy server must meet, in nanoseconds.
 const TIMEOUT_MIN: u64 = 100_000_000;
-/// The same minimum, as a multiple of the median write latency; the larger applies.
+/// The minimum timeout in median write latencies; applies if it exceeds [`TIMEOUT_MIN`].
 const TIMEOUT_LATENCIES_MIN: u64 = 4;
 
 /// Whether a timeout counts while the quorum needs slow or lossy links.
@@ -31,8 +31,8 @@ pub(super) enum SlowTimeouts {
     Counted,
 }
 
-/// The periods in which clients demanded servable writes. `servers` are the servers known to
-/// clients.
+/// The periods in which clients sent writes that should have succeeded. `servers` are the servers
+/// known to clients.
 pub(super) fn demand(
     history: &History,
     writes: &Writes<'_>,
@@ -43,9 +43,9 @@ pub(super) fn demand(
     let actors = Actors::of(history);
     let timeout = history.header.param_ms(OP_TIMEOUT);
     let ops = writes.invoked.iter().map(|event| event.op());
-    let sent = ops.filter(|op| !arises_in_client(op));
+    let sent = ops.filter(|op| !is_client_side_error(op));
     let mut attempts = sent.map(|op| Attempt::of(op, &actors, timeout)).peekable();
-    let mut sweep = Sweep {
+    let mut sweep = DemandSweep {
         servers,
         slow_timeouts,
         served: &writes.served,
@@ -55,7 +55,7 @@ pub(super) fn demand(
                 .saturating_mul(TIMEOUT_LATENCIES_MIN),
         ),
         election: history.header.param_ms(ELECTION_TIMEOUT).unwrap_or(0),
-        ..Sweep::default()
+        ..DemandSweep::default()
     };
     // Each pending write, and whether it has been at a working server since it was sent.
     let mut pending: Vec<(Attempt<'_>, bool)> = Vec::new();
@@ -70,15 +70,15 @@ pub(super) fn demand(
             sweep.leaderless_demand = None;
         }
         for (attempt, is_direct) in &mut pending {
-            *is_direct &= current.0 == previous.0 && sweep.is_at_working_server(attempt, phase);
-            sweep.count_pending(attempt, phase, *is_direct);
+            *is_direct &= current.0 == previous.0 && sweep.is_at_healthy_server(attempt, phase);
+            sweep.record_pending(attempt, phase, *is_direct);
         }
         pending.retain(|(attempt, _)| attempt.end > phase.to);
         while let Some(attempt) = attempts.next_if(|attempt| attempt.start < phase.to) {
             sweep.advance_to(attempt.start);
-            let is_direct = sweep.is_at_working_server(&attempt, phase);
-            sweep.count_pending(&attempt, phase, is_direct);
-            sweep.count_outcome(&attempt, phase);
+            let is_direct = sweep.is_at_healthy_server(&attempt, phase);
+            sweep.record_pending(&attempt, phase, is_direct);
+            sweep.record_outcome(&attempt, phase);
             if attempt.end > phase.to {
                 pending.push((attempt, is_direct));
             }
@@ -115,7 +115,7 @@ impl<'h> Attempt<'h> {
             .max(start);
         let deadline = timeout.map_or(u64::MAX, |timeout| start.saturating_add(timeout));
         let reports_timeout = op.outcome() == Outcome::Info && error_code(&op) == Some("timeout");
-        let (end, outcome) = if is_decided(&op) {
+        let (end, outcome) = if has_definite_result(&op) {
             (answered, AttemptOutcome::Served)
         } else if answered >= deadline || reports_timeout {
             (answered.min(deadline), AttemptOutcome::TimedOut)
@@ -133,14 +133,14 @@ impl<'h> Attempt<'h> {
     }
 
     /// Whether the write's client is running and has an unimpaired link to the server.
-    fn reaches(&self, server: &str, phase: &Phase<'_>) -> bool {
+    fn reaches_server(&self, server: &str, phase: &Phase<'_>) -> bool {
         self.client.is_none_or(|client| {
-            phase.topology.is_up(client) && phase.topology.is_clear(client, server)
+            phase.topology.is_up(client) && phase.topology.is_link_healthy(client, server)
         })
     }
 }
 
-/// Failures since the last served write, fault event or leader change.
+/// Write failures since the last completed write, fault event or leader change.
 #[derive(Default)]
 struct Failures<'h> {
     /// For each thread, the start of its first failed write and the number of them.
@@ -149,22 +149,22 @@ struct Failures<'h> {
 }
 
 #[derive(Default)]
-struct Sweep<'h> {
+struct DemandSweep<'h> {
     servers: &'h [&'h str],
-    /// The completions of the served writes that the sweep has not reached yet.
+    /// The responses to completed writes that the sweep has not reached yet.
     served: &'h [EventRef<'h>],
     timeout_min: u64,
     slow_timeouts: SlowTimeouts,
     election: u64,
     failures: Failures<'h>,
-    /// Threads that had a write served since the last fault event or leader change.
+    /// Threads that completed a write since the last fault event or leader change.
     connected: FxHashSet<u32>,
-    /// When the first write failed since the servers lost their leader.
+    /// The start of the first failed write of the current leaderless period.
     leaderless_demand: Option<u64>,
     spans: Spans,
 }
 
-impl<'h> Sweep<'h> {
+impl<'h> DemandSweep<'h> {
     fn advance_to(&mut self, time: u64) {
         while let Some((_, later)) = self
             .served
@@ -184,30 +184,30 @@ impl<'h> Sweep<'h> {
             && (self.servers.is_empty() || topology.reaches_quorum(server))
     }
 
-    fn reaches_all(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
+    fn reaches_all_servers(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
         self.servers
             .iter()
-            .all(|server| attempt.reaches(server, phase))
+            .all(|server| attempt.reaches_server(server, phase))
     }
 
-    /// Whether the write could reach a server that should serve it, and waited long enough.
-    fn is_servable(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
+    /// Whether the write could reach a server able to accept it, and did not time out prematurely.
+    fn should_succeed(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
         let gave_up_early = attempt.outcome == AttemptOutcome::TimedOut
             && (phase.is_degraded && self.slow_timeouts == SlowTimeouts::Excused
                 || attempt.end - attempt.start < self.timeout_min);
         let is_usable =
-            |server: &str| phase.topology.is_up(server) && attempt.reaches(server, phase);
+            |server: &str| phase.topology.is_up(server) && attempt.reaches_server(server, phase);
         match (phase.leader, attempt.server) {
             (Leader::Missing, Some(server)) => is_usable(server),
             (Leader::Missing, None) => self.servers.iter().any(|server| is_usable(server)),
             _ if gave_up_early => false,
             (Leader::Node(leader), server) => {
-                // A follower may redirect or forward. A served write was not redirected.
+                // A follower may redirect or forward. A completed write was not redirected.
                 let is_forwarded = |server| {
                     attempt.outcome == AttemptOutcome::Served
                         && is_usable(server)
                         && phase.topology.is_responsive(server)
-                        && phase.topology.is_clear(server, leader)
+                        && phase.topology.is_link_healthy(server, leader)
                 };
                 match server.filter(|&server| server != leader) {
                     Some(follower) => is_forwarded(follower),
@@ -216,12 +216,12 @@ impl<'h> Sweep<'h> {
                 }
             }
             (Leader::Unknown, Some(server)) => is_usable(server) && self.is_healthy(server, phase),
-            (Leader::Unknown, None) => self.reaches_all(attempt, phase),
+            (Leader::Unknown, None) => self.reaches_all_servers(attempt, phase),
         }
     }
 
-    /// Whether the write is known to be waiting at a server that should serve it.
-    fn is_at_working_server(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
+    /// Whether the write is known to be pending at a server that should accept it.
+    fn is_at_healthy_server(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
         // Systems drop requests during a failover, which may be invisible without a status.
         let may_be_dropped = phase.leader.node().is_none()
             && self.election > 0
@@ -232,15 +232,17 @@ impl<'h> Sweep<'h> {
             .iter()
             .any(|server| phase.topology.is_unreliable(server));
         !may_be_dropped
-            && self.is_servable(attempt, phase)
+            && self.should_succeed(attempt, phase)
             && (attempt.server.is_some()
                 || !may_hang && self.connected.contains(&attempt.thread)
-                || !may_hang && !phase.has_dead_end && self.reaches_all(attempt, phase))
+                || !may_hang
+                    && !phase.has_hanging_server
+                    && self.reaches_all_servers(attempt, phase))
     }
 
-    fn count_pending(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
+    fn record_pending(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
         let (mut from, to) = (attempt.start.max(phase.from), attempt.end.min(phase.to));
-        if phase.leader == Leader::Missing && self.is_servable(attempt, phase) {
+        if phase.leader == Leader::Missing && self.should_succeed(attempt, phase) {
             if attempt.outcome != AttemptOutcome::Served {
                 from = *self.leaderless_demand.get_or_insert(from);
             }
@@ -250,14 +252,14 @@ impl<'h> Sweep<'h> {
         self.spans.push((from, to));
     }
 
-    fn count_outcome(&mut self, attempt: &Attempt<'h>, phase: &Phase<'_>) {
+    fn record_outcome(&mut self, attempt: &Attempt<'h>, phase: &Phase<'_>) {
         if attempt.outcome == AttemptOutcome::Served {
             if attempt.end <= phase.to {
                 self.connected.insert(attempt.thread);
             }
             return;
         }
-        if !self.is_servable(attempt, phase) {
+        if !self.should_succeed(attempt, phase) {
             return;
         }
         self.failures.servers.extend(attempt.server);

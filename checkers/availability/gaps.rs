@@ -1,4 +1,4 @@
-//! Measures the gaps between served writes and decides which bound applies to each.
+//! Measures the gaps between completed writes and decides which bound applies to each.
 
 use history::{EventRef, History};
 
@@ -13,15 +13,15 @@ use crate::shared::topology::Topology;
 
 pub(super) const MAJORITY_CONNECTED: &str = "majority_connected_ms";
 
-/// A longer time without demand ends a gap: the service may have been available. Nanoseconds.
+/// A longer time without write requests ends a gap: the service may have recovered. Nanoseconds.
 const IDLE_MAX: u64 = 500_000_000;
 /// The default bound grows by at most this many election timeouts.
 const EXTRA_ELECTIONS_MAX: usize = 3;
 
-/// A gap is far beyond the default bound if it exceeds it by this many election timeouts.
+/// The margin over the bound, in election timeouts, above which an unchecked gap prevents a pass.
 const FAR_ELECTIONS: u64 = 6;
 
-/// A period without a served write or without a leader, in nanoseconds.
+/// A period without a completed write or without a leader, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Gap {
     pub(super) from: u64,
@@ -45,19 +45,19 @@ impl Gap {
     }
 }
 
-/// The bounds, demand and elections from which the gaps of one history are measured.
+/// The inputs for measuring write gaps: bounds, periods with write requests, and elections.
 #[derive(Clone)]
-pub(super) struct Gaps {
-    /// The bound in the header.
+pub(super) struct GapMeter {
+    /// The availability bound from the history header, in nanoseconds.
     bound: Option<u64>,
     /// The election timeout, if the bound was derived from it and not chosen by the user.
     election: Option<u64>,
     demand: Spans,
-    /// Periods after which the bound starts again.
+    /// Fault transitions, at which the measurement of a gap restarts.
     restarts: Spans,
     /// Periods in which the default bound does not apply.
     suspensions: Spans,
-    /// The demand including timeouts during suspensions.
+    /// Like `demand`, but including writes that timed out while the bound was suspended.
     demand_when_suspended: Spans,
     /// Periods without a known working leader.
     electing: Spans,
@@ -65,14 +65,14 @@ pub(super) struct Gaps {
     terms: Vec<u64>,
 }
 
-impl Gaps {
+impl GapMeter {
     pub(super) fn of(
         history: &History,
         writes: &Writes<'_>,
         faults: &[Fault<'_>],
         topologies: &[(u64, Topology<'_>)],
         leaders: &[Leaders<'_>],
-    ) -> Gaps {
+    ) -> GapMeter {
         let header = &history.header;
         let servers: Vec<&str> = header.nodes.iter().map(String::as_str).collect();
         let phases = phases(history, &crate::servers(history), topologies);
@@ -106,7 +106,7 @@ impl Gaps {
             true => vec![(0, u64::MAX)],
             false => demand(history, writes, &servers, &phases, slow_timeouts),
         };
-        Gaps {
+        GapMeter {
             bound,
             election,
             demand: demand(SlowTimeouts::Excused),
@@ -134,14 +134,14 @@ impl Gaps {
         Some(self.bound?.saturating_add(extra))
     }
 
-    /// The gap length above which a pass is withheld even where the bound does not apply.
-    pub(super) fn doubtful_gap_length(&self) -> Option<u64> {
+    /// The gap length above which the verdict is `unknown` even if the bound is suspended.
+    pub(super) fn inconclusive_gap_length(&self) -> Option<u64> {
         let extra = self.election.unwrap_or(0).saturating_mul(FAR_ELECTIONS);
         Some(self.bound?.saturating_add(extra))
     }
 
-    pub(super) fn with_demand(&self, demand: Spans) -> Gaps {
-        Gaps {
+    pub(super) fn with_demand(&self, demand: Spans) -> GapMeter {
+        GapMeter {
             demand,
             ..self.clone()
         }
@@ -188,7 +188,7 @@ impl Gaps {
         longest
     }
 
-    /// Visits each period of demand that no break, restart of the bound or served write interrupts.
+    /// Visits each period of pending writes, split at `breaks`, fault transitions and completions.
     fn for_each_gap(
         &self,
         mut breaks: Spans,

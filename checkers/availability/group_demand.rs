@@ -1,4 +1,4 @@
-//! Finds the time during which one consensus group failed to serve the writes that clients sent it.
+//! Finds the periods in which writes sent to one consensus group kept failing.
 //!
 //! Clients of a sharded system route by key and may have stale routes. A failure therefore counts
 //! only if the group had no working leader, or that leader is known to have failed it.
@@ -6,7 +6,7 @@
 use history::{EventRef, History, Op, ValueRef};
 
 use crate::actors;
-use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
+use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
 use crate::shared::groups::Period;
 use crate::shared::leaders::{claims, sampling};
 use crate::shared::spans::{Spans, join};
@@ -15,7 +15,7 @@ use crate::shared::spans::{Spans, join};
 const FAILURE_DISTANCE_MAX: u64 = 1_000_000_000;
 
 /// The periods in which a node claimed to lead the group and reached its quorum, with that node.
-fn working_leaders<'h>(
+fn quorate_leaderships<'h>(
     history: &'h History,
     group: &str,
     periods: &[Period<'h>],
@@ -30,7 +30,7 @@ fn working_leaders<'h>(
         let from = claim.first.time().saturating_sub(interval);
         let to = claim.last.time().saturating_add(interval);
         for period in periods.iter().filter(|p| p.from < to && from < p.to) {
-            let voters = period.groups.electorate(group, &period.topology);
+            let voters = period.groups.voter_topology(group, &period.topology);
             if voters.is_up(node) && voters.reaches_quorum(node) {
                 leaders.push((from.max(period.from), to.min(period.to), node));
             }
@@ -40,31 +40,31 @@ fn working_leaders<'h>(
 }
 
 /// The failed writes that a running client sent over clear links to a working server.
-fn counted_failures<'a, 'h>(
+fn server_caused_failures<'a, 'h>(
     writes: impl Iterator<Item = Op<'h>> + 'a,
     periods: &'a [Period<'h>],
 ) -> impl Iterator<Item = (Op<'h>, &'a Period<'h>)> {
-    let failed = writes.filter(|op| !is_decided(op) && !arises_in_client(op));
+    let failed = writes.filter(|op| !has_definite_result(op) && !is_client_side_error(op));
     let timed = failed.map(|op| (op, Period::at(periods, op.start())));
     timed.filter(|(op, period)| {
         let (topology, history) = (&period.topology, op.invoke.history());
         let client = actors::node(history, op.invoke.process()).map(|(node, _)| node);
-        let reaches_all = |client| {
+        let reaches_all_servers = |client| {
             let mut servers = history.header.nodes.iter();
-            topology.is_up(client) && servers.all(|server| topology.is_clear(client, server))
+            topology.is_up(client) && servers.all(|server| topology.is_link_healthy(client, server))
         };
         let works = |server| topology.is_responsive(server) && topology.reaches_quorum(server);
-        client.is_none_or(reaches_all) && op.invoke.node().is_none_or(works)
+        client.is_none_or(reaches_all_servers) && op.invoke.node().is_none_or(works)
     })
 }
 
-pub(super) fn demand_of_group<'h>(
+pub(super) fn group_demand<'h>(
     history: &'h History,
     group: &str,
     writes: &[Op<'h>],
     periods: &[Period<'h>],
 ) -> Spans {
-    let leaders = working_leaders(history, group, periods);
+    let leaders = quorate_leaderships(history, group, periods);
     let span = |(op, period): (Op<'h>, &Period<'h>)| {
         let start = op.start();
         let end = op.completion.map_or(history.end(), EventRef::time);
@@ -81,16 +81,16 @@ pub(super) fn demand_of_group<'h>(
         };
         Some((start, end.min(until).min(period.to).max(start)))
     };
-    merge_nearby(
-        counted_failures(writes.iter().copied(), periods)
+    merge_nearby_spans(
+        server_caused_failures(writes.iter().copied(), periods)
             .filter_map(span)
             .collect(),
     )
 }
 
 /// The periods in which some of these writes kept failing, even if others succeeded.
-pub(super) fn demand_of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
-    let failed = counted_failures(writes.iter().copied(), periods);
+pub(super) fn ungrouped_demand<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
+    let failed = server_caused_failures(writes.iter().copied(), periods);
     let refused = failed.filter(|(op, _)| error_code(op) != Some("not-leader"));
     let span = |(op, period): (Op<'h>, &Period<'h>)| {
         let end = op.completion.map_or(u64::MAX, EventRef::time);
@@ -99,10 +99,10 @@ pub(super) fn demand_of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<
             end.min(period.to).min(op.invoke.history().end()),
         )
     };
-    merge_nearby(refused.map(span).collect())
+    merge_nearby_spans(refused.map(span).collect())
 }
 
-fn merge_nearby(spans: Spans) -> Spans {
+fn merge_nearby_spans(spans: Spans) -> Spans {
     let extended = spans
         .into_iter()
         .map(|(from, to)| (from, to + FAILURE_DISTANCE_MAX));

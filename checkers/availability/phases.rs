@@ -33,8 +33,8 @@ pub(super) struct Phase<'h> {
     /// When a fault last started or ended.
     pub(super) topology_since: u64,
     pub(super) leader: Leader<'h>,
-    /// Whether a request could hang at a paused, partitioned or outdated server.
-    pub(super) has_dead_end: bool,
+    /// Whether a request could hang at a server that is paused, partitioned or has a stale leader.
+    pub(super) has_hanging_server: bool,
     /// Whether consensus may take arbitrarily long although a majority is connected: the quorum
     /// needs slow or lossy links, or the only servers that reach one may be too far behind to be
     /// elected.
@@ -61,14 +61,14 @@ pub(super) fn phases<'h>(
     let mut phases = Vec::new();
     for (at, (since, topology)) in topologies.iter().enumerate() {
         let until = topologies.get(at + 1).map_or(u64::MAX, |next| next.0);
-        let is_meshed = servers.is_empty() || topology.has_meshed_majority();
+        let is_meshed = servers.is_empty() || topology.has_fully_connected_majority();
         let mut from = *since;
         while from < until {
             while let Some((_, server, status)) = changes.next_if(|change| change.0 <= from) {
                 statuses[server] = status;
             }
             let to = changes.peek().map_or(until, |change| change.0.min(until));
-            let cluster = Snapshot {
+            let cluster = ClusterState {
                 servers,
                 statuses: &statuses,
                 topology,
@@ -80,7 +80,7 @@ pub(super) fn phases<'h>(
                 topology,
                 topology_since: *since,
                 leader,
-                has_dead_end: cluster.has_dead_end(leader),
+                has_hanging_server: cluster.has_hanging_server(leader),
                 is_degraded: cluster.is_degraded(leader, is_meshed),
                 is_unreliable: cluster.is_unreliable(leader),
             });
@@ -90,8 +90,8 @@ pub(super) fn phases<'h>(
     phases
 }
 
-/// Time, server index and new status. Empty if no server ever claimed to lead, or if there are
-/// several consensus groups, because the group that serves a write is unknown.
+/// Each status change as time, server index and new status. Empty if no server ever claimed to
+/// lead, or if there are several consensus groups, because a write's group is unknown.
 fn status_changes<'h>(
     history: &'h History,
     servers: &[&str],
@@ -119,15 +119,15 @@ fn status_changes<'h>(
 }
 
 /// The statuses and connectivity of the cluster at one time.
-struct Snapshot<'a, 'h> {
+struct ClusterState<'a, 'h> {
     servers: &'a [&'h str],
     statuses: &'a [Option<Status<'h>>],
     topology: &'a Topology<'h>,
 }
 
-impl<'h> Snapshot<'_, 'h> {
+impl<'h> ClusterState<'_, 'h> {
     /// The current members with their statuses.
-    fn nodes(&self) -> impl Iterator<Item = (&'h str, Option<Status<'h>>)> {
+    fn member_statuses(&self) -> impl Iterator<Item = (&'h str, Option<Status<'h>>)> {
         self.servers
             .iter()
             .copied()
@@ -136,8 +136,8 @@ impl<'h> Snapshot<'_, 'h> {
     }
 
     fn leader(&self) -> Leader<'h> {
-        let candidates = self.nodes().filter_map(|(node, status)| {
-            let readable = self.nodes().filter_map(|(_, status)| status);
+        let candidates = self.member_statuses().filter_map(|(node, status)| {
+            let readable = self.member_statuses().filter_map(|(_, status)| status);
             let votes = readable.filter(|other| other.leader == Some(node)).count();
             // Votes override the topology: a flapping link is up part of the time.
             let is_followed = votes * 2 > self.topology.members.len();
@@ -150,7 +150,7 @@ impl<'h> Snapshot<'_, 'h> {
         });
         let is_complete = self.statuses.iter().any(Option::is_some)
             && self
-                .nodes()
+                .member_statuses()
                 .all(|(node, status)| status.is_some() || !self.topology.is_responsive(node));
         match candidates.max() {
             Some((.., node)) => Leader::Node(node),
@@ -159,18 +159,20 @@ impl<'h> Snapshot<'_, 'h> {
         }
     }
 
-    fn has_dead_end(&self, leader: Leader<'_>) -> bool {
+    fn has_hanging_server(&self, leader: Leader<'_>) -> bool {
         let topology = self.topology;
         // A killed server refuses connections at once.
-        let mut living = self.nodes().filter(|(node, _)| !topology.is_killed(node));
+        let mut living = self
+            .member_statuses()
+            .filter(|(node, _)| !topology.is_killed(node));
         living.any(|(node, status)| {
             let is_connected = match (leader.node(), status.and_then(|status| status.leader)) {
                 (Some(leader), Some(followed)) => leader == followed,
-                (Some(leader), None) => topology.is_clear(node, leader),
+                (Some(leader), None) => topology.is_link_healthy(node, leader),
                 (None, _) => topology
                     .members
                     .iter()
-                    .all(|peer| topology.is_clear(node, peer)),
+                    .all(|peer| topology.is_link_healthy(node, peer)),
             };
             !topology.is_responsive(node) || !is_connected
         })
@@ -196,7 +198,7 @@ impl<'h> Snapshot<'_, 'h> {
         match leader {
             Leader::Node(node) => is_slow(node),
             // A leader that has lost its quorum must step down in any topology.
-            Leader::Missing => !is_meshed && !self.nodes().any(claims),
+            Leader::Missing => !is_meshed && !self.member_statuses().any(claims),
             Leader::Unknown => !is_meshed || self.topology.members.iter().any(|node| is_slow(node)),
         }
     }

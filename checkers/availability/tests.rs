@@ -64,7 +64,7 @@ fn time_without_lock_requests_is_not_a_gap() {
 }
 
 #[test]
-fn a_leader_needs_a_majority_of_the_observed_nodes() {
+fn a_leader_named_by_a_minority_counts_as_leaderless() {
     let found = check(
         r#"
         param leaderless_bound_ms 3000
@@ -93,7 +93,7 @@ const RUN: &str = r#"
     10-12 0 write x 1 -> 1 @n1
     20000-20002 0 write x 1 -> 1 @n1"#;
 
-fn is_outage(parts: &[&str]) -> bool {
+fn has_outage(parts: &[&str]) -> bool {
     let text = format!(
         "{RUN}\n{}{}",
         status_reports(0, "n1 n1 n1", 1),
@@ -135,21 +135,26 @@ fn fault_events(period: Range<u64>, name: &str, target: &str) -> String {
 
 #[test]
 fn only_the_leader_has_to_accept_writes() {
-    let refused = |until, reply| is_outage(&[&repeated_writes(1000..until, 1, reply)]);
-    assert!(!is_outage(&[]));
+    let refused = |until, reply| has_outage(&[&repeated_writes(1000..until, 1, reply)]);
+    assert!(!has_outage(&[]));
     assert!(!refused(9000, "fail not-leader @n2"));
     assert!(refused(4000, "fail unavailable @n1"));
     assert!(refused(4000, "fail not-leader"));
-    assert!(is_outage(&["1000-4000 1 write x 1 -> info timeout"]));
+    assert!(has_outage(&["1000-4000 1 write x 1 -> info timeout"]));
 }
 
 #[test]
 fn isolated_failures_do_not_prove_an_outage() {
     let lost = |at| repeated_writes(at..at + 1, 1, "info connection-lost @n1");
-    assert!(!is_outage(&[&lost(1000), &lost(9000)]));
-    assert!(is_outage(&[&lost(1000), &lost(5000), &lost(9000)]));
+    assert!(!has_outage(&[&lost(1000), &lost(9000)]));
+    assert!(has_outage(&[&lost(1000), &lost(5000), &lost(9000)]));
     let served = "3000-3001 1 write x 1 -> 1 @n1";
-    assert!(!is_outage(&[&lost(1000), served, &lost(5000), &lost(9000)]));
+    assert!(!has_outage(&[
+        &lost(1000),
+        served,
+        &lost(5000),
+        &lost(9000)
+    ]));
 }
 
 #[test]
@@ -163,12 +168,13 @@ fn the_client_must_be_able_to_reach_the_leader() {
             ("freeze", "c1"),
             ("kill", "c1"),
         ] {
-            let with = |target: &str| is_outage(&[&writes, &fault_events(900..9000, name, target)]);
+            let with =
+                |target: &str| has_outage(&[&writes, &fault_events(900..9000, name, target)]);
             assert!(!with(target));
             assert!(with(&target.replace("c1", "c2")));
         }
     }
-    assert!(!is_outage(&[&repeated_writes(
+    assert!(!has_outage(&[&repeated_writes(
         1000..8000,
         100,
         "fail client is dead"
@@ -176,12 +182,12 @@ fn the_client_must_be_able_to_reach_the_leader() {
 }
 
 #[test]
-fn waiting_at_a_paused_leader_counts_until_it_is_replaced() {
+fn writes_pending_at_a_paused_leader_count_until_failover() {
     let paused = fault_events(1000..7000, "freeze", "n1");
     let waiting = "1100-6100 1 write x 1 -> info timeout\n2100-6900 2 write x 1 -> info timeout";
     let lost = status_reports(1500, "- - -", 1);
-    assert!(is_outage(&[&paused, waiting, &lost]));
-    assert!(!is_outage(&[
+    assert!(has_outage(&[&paused, waiting, &lost]));
+    assert!(!has_outage(&[
         &paused,
         waiting,
         &lost,
@@ -193,22 +199,22 @@ fn waiting_at_a_paused_leader_counts_until_it_is_replaced() {
 fn premature_client_timeouts_do_not_count() {
     let timeouts = repeated_writes(1000..8000, 200, "info timeout @n1");
     for bound in ["", "param availability_bound_ms 2000"] {
-        let with = |links| is_outage(&[bound, &timeouts, &fault_events(900..9000, "slow", links)]);
+        let with = |links| has_outage(&[bound, &timeouts, &fault_events(900..9000, "slow", links)]);
         assert!(!with("n1-n2,n1-n3"));
         assert!(with("n1-n3,n2-n3"));
     }
     let premature = repeated_writes(1000..8000, 5, "fail unreachable @n1");
-    assert!(!is_outage(&["param op_timeout_ms 5", &premature]));
+    assert!(!has_outage(&["param op_timeout_ms 5", &premature]));
     let abandoned = "1000-19000 1 write x 1 -> info no answer @n1";
-    assert!(!is_outage(&["param op_timeout_ms 1000", abandoned]));
+    assert!(!has_outage(&["param op_timeout_ms 1000", abandoned]));
 }
 
 #[test]
-fn a_leader_without_a_quorum_must_step_down() {
+fn a_leader_without_a_quorum_must_step_down_within_the_bound() {
     let hub = fault_events(900..9000, "cut", "n1-n3,n1-n4,n1-n5,n3-n4,n3-n5,n4-n5");
     let refused = repeated_writes(1000..8000, 1, "fail not-leader @n2");
     let with = |leaders| {
-        is_outage(&[
+        has_outage(&[
             "nodes n1 n2 n3 n4 n5",
             &hub,
             &refused,
@@ -227,25 +233,25 @@ fn the_default_bound_allows_for_repeated_elections() {
     let leaderless = |until| {
         status_reports(1000, "- - -", 1) + &repeated_writes(1000..until, 1, "fail not-leader @n2")
     };
-    assert!(is_outage(&[&leaderless(5500)]));
+    assert!(has_outage(&[&leaderless(5500)]));
     let split_votes: String = (2..9)
         .map(|term| status_reports(term * 900, "- - -", term))
         .collect();
     for cause in [split_votes, fault_events(3000..3500, "kill", "n3")] {
-        assert!(!is_outage(&[&leaderless(5500), &cause]));
-        assert!(is_outage(&[&leaderless(9000), &cause]));
+        assert!(!has_outage(&[&leaderless(5500), &cause]));
+        assert!(has_outage(&[&leaderless(9000), &cause]));
         for bound in ["param availability_bound_ms 2000", "param bound_ms 4000"] {
-            assert!(is_outage(&[&leaderless(5500), &cause, bound]));
+            assert!(has_outage(&[&leaderless(5500), &cause, bound]));
         }
     }
-    assert!(is_outage(&[
+    assert!(has_outage(&[
         &leaderless(5500),
         &fault_events(3000..3500, "kill", "vault")
     ]));
 }
 
 #[test]
-fn without_a_status_every_server_must_refuse() {
+fn with_an_unknown_leader_an_outage_needs_failures_at_all_servers() {
     let refused =
         |node: u64| repeated_writes(1000 + node..9000, 1, &format!("fail readonly @n{node}"));
     let two = format!("{RUN}\n{}{}", refused(2), refused(3));
@@ -261,12 +267,12 @@ fn a_brief_loss_of_the_majority_does_not_excuse_a_long_fault() {
         2000 nemesis kill - {"id":2,"phase":"end","majority":false}
         9000 nemesis kill - {"id":1,"phase":"end","majority":false}"#;
     let refused = |until| repeated_writes(1000..until, 1, "fail unavailable @n1");
-    assert!(!is_outage(&[faults, &refused(3900)]));
-    assert!(is_outage(&[faults, &refused(8000)]));
+    assert!(!has_outage(&[faults, &refused(3900)]));
+    assert!(has_outage(&[faults, &refused(8000)]));
 }
 
 #[test]
-fn resource_writes_do_not_count_for_the_lock_service() {
+fn resource_writes_do_not_end_a_lock_service_outage() {
     let verdict = |slow: &str, fast: &str| {
         let text = format!(
             "param bound_ms 2000\n0-3000 A {slow} L null -> 1\n1500-1501 B {fast} L null -> 1"
@@ -280,7 +286,7 @@ fn resource_writes_do_not_count_for_the_lock_service() {
 }
 
 #[test]
-fn both_kinds_of_violation_are_listed() {
+fn write_gaps_and_leaderless_gaps_are_both_listed() {
     let text = format!(
         "param leaderless_bound_ms 10{GAP}\n{}",
         status_reports(0, "-", 1)
@@ -317,9 +323,9 @@ fn an_instant_fault_excuses_one_election_timeout() {
         )
     };
     let refused = |until| repeated_writes(1000..until, 1, "fail unavailable @n1");
-    assert!(is_outage(&[&refused(5000), &reset(true)]));
-    assert!(!is_outage(&[&refused(3500), &reset(true)]));
-    assert!(!is_outage(&[&refused(5000), &reset(false)]));
+    assert!(has_outage(&[&refused(5000), &reset(true)]));
+    assert!(!has_outage(&[&refused(3500), &reset(true)]));
+    assert!(!has_outage(&[&refused(5000), &reset(false)]));
 }
 
 /// Group `a` on n1 and n3 always serves. Group `b` on n2 and n4 refuses from 2 s to 12 s.

@@ -1,10 +1,10 @@
-//! Identifies the writes to the system under test, and which of them it served.
+//! Identifies the writes to the system under test, and which of them completed.
 
 use history::{EventRef, History, Kind, Meaning, Op, Operation, Operations};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
-use crate::shared::error_codes::is_decided;
+use crate::shared::error_codes::has_definite_result;
 use crate::{Checked, Count};
 
 /// Functions that count as writes regardless of their [`Meaning`], in a history that does not
@@ -18,7 +18,7 @@ pub(super) struct Writes<'h> {
     pub(super) invoked: Vec<EventRef<'h>>,
 
     pub(super) last: u64,
-    /// The numbers of served and invoked writes per node, in order of first use.
+    /// The numbers of completed and invoked writes per node, in order of first use.
     by_node: Vec<(&'h str, u64, u64)>,
     ok: u64,
 }
@@ -41,14 +41,14 @@ impl<'h> Writes<'h> {
             };
             writes.last = writes.last.max(event.time());
             if event.kind() != Kind::Invoke {
-                if is_decided(&op) {
+                if has_definite_result(&op) {
                     writes.served.push(event);
                 }
                 continue;
             }
             writes.invoked.push(event);
 
-            let decided = u64::from(is_decided(&op));
+            let decided = u64::from(has_definite_result(&op));
             writes.ok += decided;
             if op.completion.is_none() {
                 writes.last = history.end();
@@ -66,7 +66,7 @@ impl<'h> Writes<'h> {
         writes
     }
 
-    /// The median latency of served writes in nanoseconds; 0 if there is none.
+    /// The median latency of completed writes in nanoseconds; 0 if there is none.
     pub(super) fn median_latency(&self) -> u64 {
         let latency =
             |event: &EventRef<'_>| Some(event.time().saturating_sub(event.partner()?.time()));
@@ -77,7 +77,7 @@ impl<'h> Writes<'h> {
         }
     }
 
-    pub(super) fn count_success_rates(&self, result: Checked) -> Checked {
+    pub(super) fn add_success_rates(&self, result: Checked) -> Checked {
         let tried = self.invoked.len() as u64;
         let result = result.with(Count::percent("write_success", self.ok, tried));
         let mut nodes = self.by_node.clone();
@@ -97,7 +97,7 @@ fn client_op(event: EventRef<'_>) -> Option<Op<'_>> {
     }
 }
 
-/// Whether a history that does not declare its operations is about locks.
+/// Whether the history's workload name is that of a lock workload.
 pub(super) fn is_lock_workload(history: &History) -> bool {
     matches!(
         history.header.workload.as_str(),

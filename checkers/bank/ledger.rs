@@ -12,7 +12,7 @@ use rustc_hash::FxHashSet;
 use crate::ident::integer_at;
 use crate::shared::host;
 use crate::shared::host_problems::workload_stop;
-use crate::shared::membership::undisturbed_reads;
+use crate::shared::membership::undisturbed_member_reads;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
@@ -20,7 +20,7 @@ use crate::{Checked, Reason};
 const STEPS_MAX: usize = 2_000_000;
 /// With this many indeterminate transfers, a few lost ones are likely to go unnoticed.
 const MASKING_MIN: usize = 16;
-/// How far a departing member may lag, in nanoseconds.
+/// The maximum replication lag of a member that is being removed, in nanoseconds.
 const LAG_MAX_NS: u64 = 5_000_000_000;
 
 /// A transfer between two accounts, identified by their indices in the header's list.
@@ -37,7 +37,7 @@ struct Ledger<'h> {
     opening: i128,
 }
 
-/// The verdict on the balances at the end; `None` unless a run recorded the history to its end.
+/// Checks the final balances; `None` unless the history is a complete harness run.
 pub(super) fn check(history: &History) -> Option<Checked> {
     let header = &history.header;
     if header.rules() < 2 {
@@ -70,7 +70,7 @@ impl<'h> Ledger<'h> {
             .collect();
         let may_lag = wrong.len() < last.len();
         match wrong.into_iter().next() {
-            Some(wrong) if may_lag => return host::unless_nodes_lagged(self.history, wrong),
+            Some(wrong) if may_lag => return host::downgrade_if_nodes_lagged(self.history, wrong),
             Some(wrong) => return wrong,
             None => {}
         }
@@ -127,7 +127,7 @@ impl<'h> Ledger<'h> {
         }
         let difference = found.iter().zip(&expected).map(|(a, b)| a - b).collect();
         let count = uncertain.len();
-        if may_sum_to(uncertain, difference) {
+        if subset_may_explain_difference(uncertain, difference) {
             return None;
         }
         let list = |balances: &[i128]| {
@@ -157,7 +157,7 @@ impl<'h> Ledger<'h> {
 
     /// A removed member whose last read matches no recent state of the accounts.
     fn inconsistent_member(&self) -> Option<&'h str> {
-        let mut members = undisturbed_reads(self.history).into_iter();
+        let mut members = undisturbed_member_reads(self.history).into_iter();
         let is_inconsistent = |member: &MemberRead<'h>| {
             let read = member.ops().filter(|op| op.is_ok()).last();
             read.and_then(|read| self.matches_recent_state(read)) == Some(false)
@@ -165,7 +165,7 @@ impl<'h> Ledger<'h> {
         members.find(is_inconsistent).map(|member| member.node)
     }
 
-    /// Whether each balance of a read was within its bounds at one moment shortly before it.
+    /// Whether the balances of a read were all possible at one instant shortly before the read.
     fn matches_recent_state(&self, read: Op<'h>) -> Option<bool> {
         let (found, response) = (self.balances(read)?, read.completion?);
         let mut bounds = vec![(self.opening, self.opening); found.len()];
@@ -204,8 +204,8 @@ impl<'h> Ledger<'h> {
 
 /// Whether a subset of the transfers changes the balances by `difference`. True if the search gives
 /// up.
-fn may_sum_to(mut transfers: Vec<Transfer>, difference: Vec<i128>) -> bool {
-    // This settles one account after another, which keeps the set of partial sums small.
+fn subset_may_explain_difference(mut transfers: Vec<Transfer>, difference: Vec<i128>) -> bool {
+    // Processing one account at a time keeps the set of partial sums small.
     transfers.sort_unstable_by_key(|transfer| transfer.from.min(transfer.to));
     let mut bounds = vec![(0, 0); difference.len()];
     for transfer in &transfers {
@@ -293,7 +293,7 @@ mod tests {
                 }
                 sum == difference
             });
-            prop_assert_eq!(may_sum_to(transfers, difference), is_possible);
+            prop_assert_eq!(subset_may_explain_difference(transfers, difference), is_possible);
         }
     }
 }

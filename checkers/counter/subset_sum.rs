@@ -10,7 +10,7 @@ use crate::{Budget, Exhausted};
 ///
 /// # Errors
 /// If the budget is exhausted.
-pub(crate) fn is_reachable(
+pub(crate) fn has_subset_sum(
     amounts: &mut [(u128, u64)],
     target: u128,
     budget: &Budget,
@@ -60,7 +60,7 @@ mod tests {
                 sums = sums.into_iter().flat_map(extend).collect();
             }
             for target in 0..120 {
-                let found = is_reachable(&mut amounts, target, &Budget::unlimited());
+                let found = has_subset_sum(&mut amounts, target, &Budget::unlimited());
                 prop_assert_eq!(found.ok(), Some(sums.contains(&target)));
             }
         }

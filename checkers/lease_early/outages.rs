@@ -48,7 +48,7 @@ impl OutageResults {
         if history.header.params.get(SURVIVES_OUTAGES.name) != Some(&Value::Bool(true)) {
             return None;
         }
-        let analysis = Analysis::of(history, holds);
+        let analysis = OutageAnalysis::of(history, holds);
         let mut results = OutageResults::default();
         for outage in quorum_loss::periods_without_quorum(history) {
             for hold in &holds.holds {
@@ -99,7 +99,7 @@ enum LeaseOutcome<'h> {
     Undecided(EventRef<'h>),
 }
 
-struct Analysis<'a, 'h> {
+struct OutageAnalysis<'a, 'h> {
     history: &'h History,
     holds: &'a Holds<'h>,
     /// Every renewal, successful or not, by thread and key.
@@ -111,7 +111,7 @@ struct Analysis<'a, 'h> {
     suspensions: Vec<u64>,
 }
 
-impl<'a, 'h> Analysis<'a, 'h> {
+impl<'a, 'h> OutageAnalysis<'a, 'h> {
     fn of(history: &'h History, holds: &'a Holds<'h>) -> Self {
         let (actors, meanings) = (Actors::of(history), history.meanings());
         let mut attempts: FxHashMap<_, Vec<_>> = FxHashMap::default();
@@ -126,7 +126,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
                 .push(op);
         }
         let factor = history.header.params.get(EXPIRY_FACTOR.name);
-        Analysis {
+        OutageAnalysis {
             history,
             holds,
             attempts,
@@ -166,7 +166,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
             .iter()
             .find(|renewal| renewal.op.start() >= to)
             .and_then(|renewal| renewal.op.completion);
-        let loss = self.first_loss(hold, acknowledged);
+        let loss = self.lease_loss(hold, acknowledged);
         let Some(loss) =
             loss.filter(|loss| renewed.is_none_or(|renewed| loss.index() < renewed.index()))
         else {
@@ -191,8 +191,8 @@ impl<'a, 'h> Analysis<'a, 'h> {
         )
     }
 
-    /// The first response that shows the lease gone while its holder still wanted it.
-    fn first_loss(&self, hold: &Hold<'h>, acknowledged: EventRef<'h>) -> Option<EventRef<'h>> {
+    /// The first response showing that the lease was lost before its holder released it.
+    fn lease_loss(&self, hold: &Hold<'h>, acknowledged: EventRef<'h>) -> Option<EventRef<'h>> {
         // A kill is recorded some time after its `since_ns`.
         let since = hold.end.and_then(|(end, _)| end.value().get("since_ns"));
         let wanted_until = since.and_then(ValueRef::as_u64).unwrap_or(hold.end_time());
@@ -233,9 +233,10 @@ impl<'a, 'h> Analysis<'a, 'h> {
         let idle = complement(&join(in_flight.collect()));
         !attempts.is_empty()
             && within(&idle, from, to).all(|(start, end)| end - start < ttl)
-            && attempts
-                .iter()
-                .all(|&op| hold.ttl_after(op).is_none_or(|requested| requested >= ttl))
+            && attempts.iter().all(|&op| {
+                hold.ttl_granted_to(op)
+                    .is_none_or(|requested| requested >= ttl)
+            })
             && self
                 .holds
                 .client_faults
@@ -319,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_without_proof_is_unknown() {
+    fn an_unproven_lease_loss_is_unknown() {
         let with = |lines: &str| format!("{LOST}\n{lines}");
         for text in [
             LOST.replace("n1,n2", "n1"),

@@ -12,19 +12,19 @@ use crate::shared::leaders::views;
 use crate::shared::membership::Membership;
 use crate::shared::spans::{Spans, complement, join};
 
-/// A shorter period may be just the time between two signs of a quorum. Nanoseconds.
+/// The minimum outage length in nanoseconds; a shorter one may be only a gap between observations.
 const LENGTH_MIN: u64 = 1_000_000_000;
 
 pub(super) fn periods_without_quorum(history: &History) -> Spans {
     let membership = Membership::of(history);
-    let mut possible = complement(&periods_implied_by_faults(history, &membership));
-    possible.extend(signs_of_quorum(history, &membership));
+    let mut possible = complement(&quorum_losses_from_faults(history, &membership));
+    possible.extend(quorum_evidence(history, &membership));
     let mut periods = complement(&join(possible));
     periods.retain(|(from, to)| to - from >= LENGTH_MIN);
     periods
 }
 
-fn periods_implied_by_faults(history: &History, membership: &Membership<'_>) -> Spans {
+fn quorum_losses_from_faults(history: &History, membership: &Membership<'_>) -> Spans {
     let mut faults = faults(history);
     faults.retain(|fault| {
         let held = fault.end.and_then(|end| end.value().get("verified"));
@@ -66,8 +66,8 @@ fn rules_out_quorum(effects: &FxHashSet<Effect<'_>>, members: &[&str]) -> bool {
         })
 }
 
-/// The instants at which a lease was granted or renewed, or a majority named one leader.
-fn signs_of_quorum(history: &History, membership: &Membership<'_>) -> Spans {
+/// The instants that prove a quorum: a lease grant or renewal, or a majority naming one leader.
+fn quorum_evidence(history: &History, membership: &Membership<'_>) -> Spans {
     let meanings = history.meanings();
     let served = history.events().filter(|event| {
         event.kind() == Kind::Ok
@@ -79,7 +79,7 @@ fn signs_of_quorum(history: &History, membership: &Membership<'_>) -> Spans {
     let mut signs: Spans = served.map(|event| (event.time(), event.time())).collect();
     let mut latest = FxHashMap::default();
     for view in views(history) {
-        // A paused node answers with its old status when it resumes; that is no vote meanwhile.
+        // A paused node returns its old status when it resumes, so a slow response is not a vote.
         let is_prompt = view.event.time() - view.asked < LENGTH_MIN;
         let group = view.event.key_id();
         latest.insert(

@@ -13,7 +13,7 @@ const STUCK: &str = r#"
     30000-30100 B acquire L {"ttl_ms":10000} -> fail held"#;
 
 #[test]
-fn a_lock_that_stays_taken_is_reported() {
+fn a_lock_held_long_after_expiry_is_reported() {
     let found = check(STUCK);
     assert_invalid(&found);
     assert_eq!(found.counted("refused_after_max"), Some(30_000));

@@ -36,7 +36,7 @@ fn an_acknowledged_element_that_is_missing_is_reported() {
 
 /// A node that was recently stalled may not have received every write yet.
 #[test]
-fn a_node_may_catch_up() {
+fn a_lagging_node_may_catch_up_before_its_last_final_read() {
     let late = SET.replace("[1,2] @n2", "[1] @n2");
     assert_invalid(&check(&late));
     let stopped = r#"13 observer host - {"why":"stopped","from_ns":8000000,"until_ns":13000000}"#;

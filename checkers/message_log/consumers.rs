@@ -4,7 +4,7 @@ use history::{EventRef, History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use super::operations::{FUNCTIONS, Part, parts, polled_messages};
+use super::operations::{FUNCTIONS, LogOp, polled_messages, sends_and_polls};
 use crate::shared::elements;
 
 #[derive(Clone, Copy)]
@@ -40,17 +40,17 @@ pub(super) fn check_order<'h>(history: &'h History, logs: &mut Logs<'h>) {
         }
         sent.clear();
         let mut has_polled = false;
-        for part in parts(op) {
+        for part in sends_and_polls(op) {
             match part {
-                Part::Send { log, value, offset } => {
-                    let log = logs.log_id(log);
-                    let message = logs.message_id(log, value);
+                LogOp::Send { log, value, offset } => {
+                    let log = logs.intern_log(log);
+                    let message = logs.intern_message(log, value);
                     sent.push(message);
                     if let (Some(offset), Some(response)) = (offset, op.completion) {
                         client.check_send(logs, log, offset, message, response);
                     }
                 }
-                Part::Poll(output) => {
+                LogOp::Poll(output) => {
                     has_polled = true;
                     if op.is_ok() {
                         client.check_poll(logs, op, output, &sent);
@@ -92,10 +92,10 @@ impl<'h> Client<'h> {
         }
         let must_hide_own_sends = op.f() == "txn" && logs.is_read_committed() && !sent.is_empty();
         for (log, messages) in polled_messages(output) {
-            let log = logs.log_id_by_name(log);
+            let log = logs.intern_log_name(log);
             for (offset, value) in messages {
                 if must_hide_own_sends {
-                    let message = logs.message_id(log, value);
+                    let message = logs.intern_message(log, value);
                     if sent.contains(&message) {
                         let poll = response;
                         logs.found
@@ -104,7 +104,7 @@ impl<'h> Client<'h> {
                     }
                 }
                 match offset {
-                    Some(offset) => self.advance(logs, log, offset, response),
+                    Some(offset) => self.seek_to(logs, log, offset, response),
                     None => {
                         self.read.remove(&log);
                     }
@@ -113,7 +113,7 @@ impl<'h> Client<'h> {
         }
     }
 
-    fn advance(&mut self, logs: &mut Logs<'h>, log: u32, offset: u64, response: EventRef<'h>) {
+    fn seek_to(&mut self, logs: &mut Logs<'h>, log: u32, offset: u64, response: EventRef<'h>) {
         let failed_polls = self.failed_polls;
         let now = Position {
             offset,

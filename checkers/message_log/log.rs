@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use verdict::numbers::Numbers;
 use verdict::params;
 
-use super::operations::{FUNCTIONS, ISOLATION, Part, parts, polled_messages};
+use super::operations::{FUNCTIONS, ISOLATION, LogOp, polled_messages, sends_and_polls};
 use crate::shared::deliveries::DELIVERY;
 
 #[derive(Clone, Copy)]
@@ -178,11 +178,11 @@ impl<'h> Logs<'h> {
             found: Findings::default(),
         };
         for op in history.ops_of(FUNCTIONS) {
-            for part in parts(op) {
+            for part in sends_and_polls(op) {
                 match part {
-                    Part::Send { log, value, offset } => logs.record_send(op, log, value, offset),
-                    Part::Poll(output) if op.is_ok() => logs.record_poll(op, output),
-                    Part::Poll(_) => {
+                    LogOp::Send { log, value, offset } => logs.record_send(op, log, value, offset),
+                    LogOp::Poll(output) if op.is_ok() => logs.record_poll(op, output),
+                    LogOp::Poll(_) => {
                         logs.unanswered_polls += u64::from(op.outcome() == Outcome::Info);
                     }
                 }
@@ -204,8 +204,8 @@ impl<'h> Logs<'h> {
         value: ValueRef<'h>,
         offset: Option<u64>,
     ) {
-        let log = self.log_id(log);
-        let id = self.message_id(log, value);
+        let log = self.intern_log(log);
+        let id = self.intern_message(log, value);
         let may_happen = op.outcome() != Outcome::Fail || !self.guarantees.fail_is_certain;
         let message = &mut self.messages[id as usize];
         message.sends += u32::from(may_happen);
@@ -225,9 +225,9 @@ impl<'h> Logs<'h> {
             return;
         };
         for (log, messages) in polled_messages(output) {
-            let log = self.log_id_by_name(log);
+            let log = self.intern_log_name(log);
             for (offset, value) in messages {
-                let id = self.message_id(log, value);
+                let id = self.intern_message(log, value);
                 self.found.polled += 1;
                 self.messages[id as usize].poll.get_or_insert(response);
                 if let Some(offset) = offset {
@@ -266,21 +266,21 @@ impl<'h> Logs<'h> {
     }
 
     /// The id of the log that a send names, allocated on first use.
-    pub(super) fn log_id(&mut self, log: ValueRef<'h>) -> u32 {
+    pub(super) fn intern_log(&mut self, log: ValueRef<'h>) -> u32 {
         if let Some(name) = log.as_str() {
-            return self.log_id_by_name(name);
+            return self.intern_log_name(name);
         }
         let number = log.as_i64();
         if let Some(&known) = number.and_then(|number| self.by_number.get(&number)) {
             return known;
         }
-        let known = self.log_id_by_name(&log.to_string());
+        let known = self.intern_log_name(&log.to_string());
         self.by_number.extend(number.map(|number| (number, known)));
         known
     }
 
     /// The id of the log with this name, allocated on first use.
-    pub(super) fn log_id_by_name(&mut self, name: &str) -> u32 {
+    pub(super) fn intern_log_name(&mut self, name: &str) -> u32 {
         if let Some(&known) = self.by_name.get(name) {
             return known;
         }
@@ -294,7 +294,7 @@ impl<'h> Logs<'h> {
     }
 
     /// The id of a message, allocated on first use.
-    pub(super) fn message_id(&mut self, log: u32, value: ValueRef<'h>) -> u32 {
+    pub(super) fn intern_message(&mut self, log: u32, value: ValueRef<'h>) -> u32 {
         let next = u32::try_from(self.messages.len()).expect("fewer than 2^32 messages");
         let id = *self.ids.entry((log, self.values.of(value))).or_insert(next);
         if id == next {

@@ -17,7 +17,7 @@ pub(super) const ISOLATION: Param = Param {
 };
 
 /// One send or poll within an operation.
-pub(super) enum Part<'h> {
+pub(super) enum LogOp<'h> {
     Send {
         log: ValueRef<'h>,
         value: ValueRef<'h>,
@@ -28,23 +28,23 @@ pub(super) enum Part<'h> {
 }
 
 /// The sends and polls of an operation, from its result if it succeeded.
-pub(super) fn parts(op: Op<'_>) -> impl Iterator<Item = Part<'_>> {
+pub(super) fn sends_and_polls(op: Op<'_>) -> impl Iterator<Item = LogOp<'_>> {
     let is_ok = op.is_ok();
     let value = op.output().unwrap_or(op.input());
     let items = value.as_list().into_iter().flatten();
-    items.filter_map(move |item| parse_part(item, is_ok))
+    items.filter_map(move |item| parse_log_op(item, is_ok))
 }
 
-fn parse_part(item: ValueRef<'_>, is_ok: bool) -> Option<Part<'_>> {
+fn parse_log_op(item: ValueRef<'_>, is_ok: bool) -> Option<LogOp<'_>> {
     let mut fields = item.as_list()?;
     match fields.next()?.as_str()? {
         "send" => {
             let (log, value) = (fields.next()?, fields.next()?);
             let record = parse_record(value).filter(|_| is_ok);
             let (offset, value) = record.unwrap_or((None, value));
-            Some(Part::Send { log, value, offset })
+            Some(LogOp::Send { log, value, offset })
         }
-        "poll" => Some(Part::Poll(fields.next().unwrap_or(item))),
+        "poll" => Some(LogOp::Poll(fields.next().unwrap_or(item))),
         _ => None,
     }
 }

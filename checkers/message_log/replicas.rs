@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Op};
 
 use super::log::Logs;
-use super::operations::{Part, parts, polled_messages};
+use super::operations::{LogOp, polled_messages, sends_and_polls};
 use crate::shared::host_problems;
-use crate::shared::membership::undisturbed_reads;
+use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::spans::covered;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
@@ -26,7 +26,7 @@ struct Replay<'h> {
     first: Option<(u64, Op<'h>)>,
     /// The offset after the last one that the server returned.
     next: u64,
-    /// When the server last returned a message, or else was first polled.
+    /// The time of the last poll that returned a message, or else of the first poll.
     active_ns: u64,
     last: Op<'h>,
 }
@@ -51,7 +51,7 @@ pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked
     let finals = finals
         .into_iter()
         .map(|(node, ops)| (node, ops[0].invoke, ops));
-    let members = undisturbed_reads(history).into_iter();
+    let members = undisturbed_member_reads(history).into_iter();
     let members = members.map(|read| (read.node, read.begin, read.ops().collect()));
     let mut results = Vec::new();
     for (node, marker, ops) in members.chain(finals) {
@@ -79,8 +79,8 @@ fn replays<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str, Replay
             last: op,
         });
         replay.last = op;
-        for part in parts(op) {
-            let Part::Poll(output) = part else { continue };
+        for part in sends_and_polls(op) {
+            let LogOp::Poll(output) = part else { continue };
             let messages = polled_messages(output).filter(|(name, _)| *name == log);
             for offset in messages
                 .flat_map(|(_, messages)| messages)
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
     use crate::{Verdict, script};
 
-    /// The verdict if n2 returns these messages, and nothing more until `last_ms`.
+    /// The verdict if server n2 returns `messages` and then only an empty poll at `last_ms`.
     fn replay_verdict(messages: &str, last_ms: u64) -> Option<Verdict> {
         let text = format!(
             r#"0-1 A send - [["send","x",7]] -> [["send","x",[1,7]]]

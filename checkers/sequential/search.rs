@@ -19,7 +19,7 @@ use crate::shared::constraints::Constraints;
 use crate::shared::registers::{INITIAL, Registers};
 use crate::{Budget, Exhausted};
 
-/// One step of one session.
+/// One read, write or cas of a session.
 #[derive(Debug, Clone, Copy)]
 struct Move {
     session: u32,
@@ -94,7 +94,7 @@ pub(super) fn search(
             if let Some(&session) = frame.options.get(frame.tried) {
                 frame.tried += 1;
                 *choices += 1;
-                search.apply_next(session);
+                search.apply_next_move(session);
                 break;
             }
             failed.insert(frame.fingerprint);
@@ -147,13 +147,13 @@ impl<'r> Search<'r> {
                 *due = (*due).min(u32::try_from(answered).unwrap_or(u32::MAX));
             }
             if !access.is_write {
-                *search.readers_of(access.version, access.key) += 1;
+                *search.pending_readers_mut(access.version, access.key) += 1;
             }
         }
         search
     }
 
-    fn readers_of(&mut self, version: u32, key: u32) -> &mut u32 {
+    fn pending_readers_mut(&mut self, version: u32, key: u32) -> &mut u32 {
         if version == INITIAL {
             &mut self.initial_readers[key as usize]
         } else {
@@ -195,7 +195,7 @@ impl<'r> Search<'r> {
         }
         let own = u32::from(step.reads.is_some());
         step.writes.is_none_or(|(index, _)| {
-            self.before[index as usize] == 0 && *self.readers_of(current, step.key) == own
+            self.before[index as usize] == 0 && *self.pending_readers_mut(current, step.key) == own
         })
     }
 
@@ -204,7 +204,7 @@ impl<'r> Search<'r> {
         let before = self.current[key];
         self.fingerprint ^= self.state_hash(step.session);
         if let Some(version) = step.reads {
-            *self.readers_of(version, step.key) -= 1;
+            *self.pending_readers_mut(version, step.key) -= 1;
             self.done[step.session as usize] += 1;
             self.remaining -= 1;
         }
@@ -222,7 +222,7 @@ impl<'r> Search<'r> {
         self.applied.push((step, before));
     }
 
-    fn apply_next(&mut self, session: u32) {
+    fn apply_next_move(&mut self, session: u32) {
         if let Some(step) = self.next_move(session) {
             self.apply(step);
         }
@@ -247,7 +247,7 @@ impl<'r> Search<'r> {
                 self.remaining += 1;
             }
             if let Some(version) = step.reads {
-                *self.readers_of(version, step.key) += 1;
+                *self.pending_readers_mut(version, step.key) += 1;
                 self.done[step.session as usize] -= 1;
                 self.remaining += 1;
             }

@@ -54,7 +54,7 @@ pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
         .values()
         .flat_map(Register::anomalous_reads)
         .collect();
-    let servers = Servers::of(&registers, &anomalous_reads);
+    let servers = ServerEvidence::of(&registers, &anomalous_reads);
     let mut named: Vec<_> = anomalous_reads
         .iter()
         .map(|anomaly| (servers.classify(anomaly), anomaly))
@@ -84,9 +84,9 @@ struct AnomalousRead<'h> {
     writer: Option<Op<'h>>,
     /// An update that replaced the value; `None` if the value was never written.
     overwriter: Option<Op<'h>>,
-    /// Whether a later operation observes one of the updates that this one missed.
+    /// Whether a later operation observes an update that this read missed.
     survives: bool,
-    /// Whether no successful update of the key began after this operation.
+    /// Whether no successful update of the key began after this read.
     is_final: bool,
 }
 
@@ -186,23 +186,23 @@ impl<'h> Register<'h> {
 
 /// Evidence about each server, used to tell lost writes from stale reads.
 #[derive(Default)]
-struct Servers<'h> {
+struct ServerEvidence<'h> {
     /// The server and time of each acknowledged update.
     accepted: BTreeSet<(Option<&'h str>, u64)>,
     /// The servers that missed updates which were observed later.
     lagging: BTreeSet<Option<&'h str>>,
-    /// A server that read its own write while it missed another's, that other server, and when.
+    /// Divergences: a server that read its own write but missed another's, that server, the time.
     diverged: BTreeSet<(&'h str, &'h str, u64)>,
 }
 
-impl<'h> Servers<'h> {
+impl<'h> ServerEvidence<'h> {
     fn of(
         registers: &BTreeMap<Option<u32>, Register<'h>>,
         anomalous_reads: &[AnomalousRead<'h>],
-    ) -> Servers<'h> {
+    ) -> ServerEvidence<'h> {
         let updates = registers.values().flat_map(|register| &register.updates);
         let surviving = anomalous_reads.iter().filter(|anomaly| anomaly.survives);
-        Servers {
+        ServerEvidence {
             accepted: updates
                 .map(|&update| (update.node(), acknowledgement_time(update)))
                 .collect(),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn each_anomaly_has_one_name() {
+    fn anomalies_are_classified_by_kind() {
         for (rest, expected) in [
             ("5-6 A read x null -> 2 @n1", ""),
             ("3-6 A read x null -> 1 @n1", ""),

@@ -78,7 +78,8 @@ const RULES: &[Rule] = &[
         functions: &["add", "read", "final-read"],
         needed: &["add"],
         shape: |history| {
-            adds_name_elements(history) && all_reads_match(history, |read| read.as_list().is_some())
+            all_adds_have_arguments(history)
+                && all_reads_match(history, |read| read.as_list().is_some())
         },
         checkers: &["set-full"],
     },
@@ -86,7 +87,8 @@ const RULES: &[Rule] = &[
         functions: &["add", "remove", "read", "final-read"],
         needed: &["add"],
         shape: |history| {
-            adds_name_elements(history) && all_reads_match(history, |read| read.as_list().is_some())
+            all_adds_have_arguments(history)
+                && all_reads_match(history, |read| read.as_list().is_some())
         },
         checkers: &["lost-writes"],
     },
@@ -189,7 +191,7 @@ fn all_reads_match(history: &History, predicate: impl FnMut(ValueRef<'_>) -> boo
 }
 
 /// Whether every `add` names its element, so that the system does not choose it.
-fn adds_name_elements(history: &History) -> bool {
+fn all_adds_have_arguments(history: &History) -> bool {
     history.ops_of(&["add"]).all(|op| !op.input().is_null())
 }
 

@@ -62,11 +62,11 @@ impl<W: Copy> Constraints<W> {
         budget.spend(self.list.len() as u64 + u64::from(self.count))?;
         budget.hold(self.heap_bytes())?;
         let adjacency = Adjacency::of(self);
-        let remaining = adjacency.nodes_after_cycles();
+        let remaining = adjacency.nodes_reachable_from_cycles();
         if !remaining.contains(&true) {
             return Ok(None);
         }
-        let first = adjacency.any_cycle(&remaining);
+        let first = adjacency.find_any_cycle(&remaining);
         let mut visits = 0;
         let mut best = first.clone();
         let rest = (0..self.count).filter(|&node| remaining[node as usize]);
@@ -75,7 +75,7 @@ impl<W: Copy> Constraints<W> {
                 break;
             }
             if let Some(shorter) =
-                adjacency.cycle_through(start, best.len(), &remaining, &mut visits)
+                adjacency.shortest_cycle_through(start, best.len(), &remaining, &mut visits)
             {
                 best = shorter;
             }
@@ -123,7 +123,7 @@ impl<'c, W: Copy> Adjacency<'c, W> {
 
     /// Repeatedly removes nodes without predecessors. Returns which nodes remain: those reachable
     /// from a cycle.
-    fn nodes_after_cycles(&self) -> Vec<bool> {
+    fn nodes_reachable_from_cycles(&self) -> Vec<bool> {
         let count = self.starts.len() - 1;
         let mut before = vec![0u32; count];
         for edge in self.list {
@@ -146,7 +146,7 @@ impl<'c, W: Copy> Adjacency<'c, W> {
     }
 
     /// Finds a cycle by following predecessors from a remaining node until a node repeats.
-    fn any_cycle(&self, remaining: &[bool]) -> Vec<usize> {
+    fn find_any_cycle(&self, remaining: &[bool]) -> Vec<usize> {
         let mut back = vec![usize::MAX; remaining.len()];
         for (index, edge) in self.list.iter().enumerate() {
             let known = &mut back[edge.to as usize];
@@ -175,7 +175,7 @@ impl<'c, W: Copy> Adjacency<'c, W> {
     }
 
     /// A shortest cycle through `start`, if it is shorter than `limit`.
-    fn cycle_through(
+    fn shortest_cycle_through(
         &self,
         start: u32,
         limit: usize,

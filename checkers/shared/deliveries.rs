@@ -101,14 +101,14 @@ pub(crate) fn explain(
     for event in history.events().take(until + 1) {
         let key = elements::key(event).unwrap_or(NONE);
         if event.kind() == Kind::Invoke && event.f() == "enqueue" {
-            if enqueues.len() < ROWS_PER_KIND_MAX && elements.number(key, event.value()) == element
+            if enqueues.len() < ROWS_PER_KIND_MAX && elements.intern(key, event.value()) == element
             {
                 enqueues.push(event);
             }
         } else {
             let mut delivers_element = false;
             for_each_delivery(event, |value| {
-                delivers_element |= elements.number(key, value) == element;
+                delivers_element |= elements.intern(key, value) == element;
             });
             if delivers_element {
                 deliveries.push(event);

@@ -8,10 +8,10 @@ use rustc_hash::FxHashMap;
 
 use verdict::numbers::Numbers;
 
-/// Numbers elements almost densely from 0, in order of first use.
+/// Interns elements as nearly dense indices from 0, in order of first use.
 pub(crate) struct Elements {
     values: Numbers,
-    /// The second level of numbering, needed only if there are several collections.
+    /// Indices for (collection, value) pairs, needed only if there are several collections.
     keyed: Option<KeyedIndices>,
 }
 
@@ -38,20 +38,19 @@ impl Elements {
         }
     }
 
-    /// The element number of a value in the collection `key`; [`history::NONE`] is the unkeyed
-    /// collection.
-    pub(crate) fn number(&mut self, key: u32, value: ValueRef<'_>) -> usize {
+    /// Interns a value of the collection `key`; [`history::NONE`] is the unkeyed collection.
+    pub(crate) fn intern(&mut self, key: u32, value: ValueRef<'_>) -> usize {
         let value = self.values.of(value);
         let number = match &mut self.keyed {
             None => value,
-            Some(keyed) => keyed.number(key, value),
+            Some(keyed) => keyed.intern(key, value),
         };
         number as usize
     }
 }
 
 impl KeyedIndices {
-    fn number(&mut self, key: u32, value: u32) -> u32 {
+    fn intern(&mut self, key: u32, value: u32) -> u32 {
         let next = self.count;
         let collection = u64::from(key) + 1;
         let first = at(&mut self.first, value as usize);
@@ -106,7 +105,7 @@ mod tests {
             let history = script::history("set", text);
             let mut elements = Elements::of(&history, &["add"]);
             let adds = history.ops_of(&["add"]);
-            adds.map(|op| elements.number(op.key_id().unwrap_or(NONE), op.input()))
+            adds.map(|op| elements.intern(op.key_id().unwrap_or(NONE), op.input()))
                 .collect()
         };
         let one = numbers(text);

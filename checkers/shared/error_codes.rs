@@ -13,7 +13,7 @@ const CLIENT_ERRORS: &[&str] = &[
 ];
 
 /// Whether an operation failed before it left its client.
-pub(crate) fn arises_in_client(op: &Op<'_>) -> bool {
+pub(crate) fn is_client_side_error(op: &Op<'_>) -> bool {
     error_code(op).is_some_and(|code| CLIENT_ERRORS.contains(&code))
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
 
 /// Whether a write got a definite decision from the service: it succeeded, or its precondition did
 /// not hold.
-pub(crate) fn is_decided(op: &Op<'_>) -> bool {
+pub(crate) fn has_definite_result(op: &Op<'_>) -> bool {
     match op.outcome() {
         Outcome::Ok => true,
         Outcome::Info => false,

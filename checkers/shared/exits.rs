@@ -12,12 +12,12 @@ use crate::words;
 /// How long after a fault's end the exit of its target may still be recorded, in nanoseconds.
 const RECORDING_DELAY_MAX: u64 = 1_000_000_000;
 
-/// The exit that stands for a panic or a crash signal in the `exits` of a fault.
+/// The entry in a fault's `exits` that permits a panic or a crash signal.
 const CRASH: &str = "crash";
 
 #[derive(Clone, Copy)]
 pub(crate) enum Cause<'h> {
-    /// A fault stopped the process, in a way that the fault lists.
+    /// A fault stopped the process with one of the fault's declared exit statuses.
     Stopped,
     /// The process exited by itself, which this fault allows.
     Excused(Fault<'h>),
@@ -35,7 +35,7 @@ pub(crate) fn unexplained(history: &History) -> Vec<EventRef<'_>> {
 }
 
 /// The exits that only damaged data explains.
-pub(crate) fn on_damaged_data(history: &History) -> Vec<EventRef<'_>> {
+pub(crate) fn caused_by_damaged_data(history: &History) -> Vec<EventRef<'_>> {
     exits_with_cause(history, |cause| {
         matches!(cause, Cause::Damage | Cause::PossibleDamage)
     })
@@ -118,7 +118,7 @@ fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
                 fault.begin_time() <= time
                     && is_recent(fault.end_time())
                     && fault.targets_service(service)
-                    && fault.may_exit(how)
+                    && fault.permits_exit(how)
                     // The `end` follows the last disk error by more than the recording delay.
                     && (!is_crash || lists_exit(fault, how) || lists_exit(fault, CRASH) && time <= fault.end_time())
             });

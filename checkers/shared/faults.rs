@@ -93,8 +93,8 @@ impl<'h> Fault<'h> {
         self.process_effect() == ProcessEffect::Degraded && self.was_attempted()
     }
 
-    /// Whether the fault declares that its targets keep serving, so that it excuses nothing.
-    pub(crate) fn is_transparent(&self) -> bool {
+    /// Whether the fault declares that its targets keep running normally, so no outage is allowed.
+    pub(crate) fn is_non_disruptive(&self) -> bool {
         let programs = self.begin.value().get("programs");
         programs.and_then(ValueRef::as_str) == Some("running")
     }
@@ -110,7 +110,7 @@ impl<'h> Fault<'h> {
 
     /// Whether the fault permits this exit: one of its `exits`, where `any` is a wildcard. Without
     /// `exits`, a non-degrading fault permits `signal 9`.
-    pub(crate) fn may_exit(&self, how: &str) -> bool {
+    pub(crate) fn permits_exit(&self, how: &str) -> bool {
         let exits = self.begin.value().get("exits").and_then(ValueRef::as_list);
         match exits {
             Some(mut exits) => exits
@@ -133,8 +133,8 @@ impl<'h> Fault<'h> {
         })
     }
 
-    /// False for a fault that never found its target, and so changed nothing. A run records its
-    /// declared effect, but no `since_ns`.
+    /// Whether the fault may have been injected. A fault that found no target is recorded with its
+    /// declared effect but no `since_ns`.
     pub(crate) fn was_attempted(&self) -> bool {
         self.verified || self.begin.value().get("since_ns").is_some() || !self.declares_effect()
     }
@@ -155,7 +155,7 @@ impl<'h> Fault<'h> {
             ProcessEffect::Degraded => Some(Effect::Degraded(target)),
             ProcessEffect::Frozen => Some(Effect::Paused(target)),
             ProcessEffect::Ended => Some(Effect::Killed(target)),
-            ProcessEffect::Run if self.is_transparent() => None,
+            ProcessEffect::Run if self.is_non_disruptive() => None,
             ProcessEffect::Run if links == Some("impaired") => {
                 parse_link(target).map(|(a, b)| Effect::Impaired(a, b))
             }
@@ -174,7 +174,7 @@ impl<'h> Fault<'h> {
 
     /// Whether the fault may have affected a server or a link between two servers.
     pub(crate) fn affects_servers(&self) -> bool {
-        self.targets_servers && self.was_attempted() && !self.is_transparent()
+        self.targets_servers && self.was_attempted() && !self.is_non_disruptive()
     }
 
     fn may_target(&self, servers: &[&str]) -> bool {

@@ -22,7 +22,7 @@ pub(crate) struct FinalState<'h> {
     pub(crate) is_intact: bool,
     /// Whether every group has a quorum, and no other node that the workload may need is down.
     pub(crate) can_serve: bool,
-    /// Whether the system is also required to tolerate the servers that are down.
+    /// Whether the system must stay available despite the servers that are down.
     pub(crate) must_serve: bool,
     pub(crate) retired_groups: Vec<&'h str>,
 }
@@ -52,9 +52,10 @@ impl<'h> FinalState<'h> {
         let clients = clients.into_iter().flatten();
         let clients: BTreeSet<&str> = clients.filter_map(|(_, node)| node.as_str()).collect();
         let lost: BTreeSet<&str> = topology.unresponsive().collect();
-        let has_majority = topology.has_meshed_majority() && !topology.needs_damaged_members();
-        let can_serve = (has_majority || groups.have_voters())
-            && !groups.lack_quorum(None, &topology)
+        let has_majority =
+            topology.has_fully_connected_majority() && !topology.needs_damaged_members();
+        let can_serve = (has_majority || groups.all_list_voters())
+            && !groups.any_lacks_quorum(None, &topology)
             && lost
                 .iter()
                 .all(|node| servers.contains(node) || clients.contains(node))

@@ -9,14 +9,14 @@ use crate::shared::leaders::{View, views};
 use crate::shared::spans::Spans;
 use crate::shared::topology::Topology;
 
-/// The function of the observer event that follows a reply which names its group. The group is
-/// the event's key.
+/// The name of the observer event that follows a response and whose key is the consensus group that
+/// handled the request.
 pub const SERVED_BY_GROUP: &str = "group";
 
-/// Fewer replicas than this cannot replace their leader by a majority of their own.
+/// The minimum number of replicas with which a group can elect a new leader by itself.
 const SELF_ELECTING_MIN: usize = 3;
 
-/// The groups that replies name.
+/// The consensus groups named in responses to clients.
 pub(crate) struct GroupNames<'h> {
     /// The group that was last named for each key.
     by_key: FxHashMap<u32, &'h str>,
@@ -39,7 +39,7 @@ impl<'h> GroupNames<'h> {
         GroupNames { by_key, names }
     }
 
-    /// The group that the reply names, or else the group of its key.
+    /// The consensus group named in the operation's response, or else the last one for its key.
     pub(crate) fn group_of(&self, op: Op<'h>) -> Option<&'h str> {
         if self.names.is_empty() {
             return None;
@@ -111,33 +111,33 @@ impl<'h> Groups<'h> {
         self.live_groups().count()
     }
 
-    /// The groups that no server has a replica of any more.
+    /// The consensus groups that no longer have any replica.
     pub(crate) fn retired_groups(&self) -> Vec<&'h str> {
         let empty = self.0.iter().filter(|(_, group)| group.replicas.is_empty());
         empty.filter_map(|(name, _)| *name).collect()
     }
 
     /// Whether there are groups, and `status` lists the voters of each.
-    pub(crate) fn have_voters(&self) -> bool {
+    pub(crate) fn all_list_voters(&self) -> bool {
         self.count() > 0 && self.live_groups().all(|group| group.voters.is_some())
     }
 
     /// The voters of a system that has a single group, if `status` lists them.
-    pub(crate) fn sole_voters(&self) -> Option<&[&'h str]> {
+    pub(crate) fn single_group_voters(&self) -> Option<&[&'h str]> {
         let only = self.live_groups().next().filter(|_| self.count() == 1)?;
         only.voters.as_deref()
     }
 
     /// A topology whose members are the voters of a group. Without a list of voters, these are the
     /// group's replicas, or the leaders of all groups if it has too few.
-    pub(crate) fn electorate(&self, name: &str, topology: &Topology<'h>) -> Topology<'h> {
+    pub(crate) fn voter_topology(&self, name: &str, topology: &Topology<'h>) -> Topology<'h> {
         match self.0.get(&Some(name)) {
-            Some(group) => self.electorate_of(group, topology),
+            Some(group) => self.voter_topology_of(group, topology),
             None => topology.clone(),
         }
     }
 
-    fn electorate_of(&self, group: &Group<'h>, topology: &Topology<'h>) -> Topology<'h> {
+    fn voter_topology_of(&self, group: &Group<'h>, topology: &Topology<'h>) -> Topology<'h> {
         let members = match &group.voters {
             Some(voters) => voters.clone(),
             None if group.replicas.len() >= SELF_ELECTING_MIN => {
@@ -154,10 +154,10 @@ impl<'h> Groups<'h> {
         }
     }
 
-    /// Whether the named group, or else any group, lacks a working quorum.
-    pub(crate) fn lack_quorum(&self, name: Option<&str>, topology: &Topology<'h>) -> bool {
+    /// Whether the named group lacks a working quorum; with no name, whether any group does.
+    pub(crate) fn any_lacks_quorum(&self, name: Option<&str>, topology: &Topology<'h>) -> bool {
         let lacks = |group: &Group<'h>| {
-            let voters = self.electorate_of(group, topology);
+            let voters = self.voter_topology_of(group, topology);
             let can_lead = |node: &&str| voters.is_up(node) && voters.reaches_quorum(node);
             voters.needs_damaged_members() || !group.replicas.iter().any(can_lead)
         };
@@ -191,7 +191,7 @@ impl<'h> Period<'h> {
             |(((from, topology), to), groups): ((&(u64, Topology<'h>), u64), Groups<'h>)| Period {
                 from: *from,
                 to,
-                topology: match groups.sole_voters() {
+                topology: match groups.single_group_voters() {
                     Some(voters) => topology.with_members(voters.to_vec()),
                     None => topology.clone(),
                 },

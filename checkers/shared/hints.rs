@@ -44,13 +44,13 @@ pub fn mapping_hint(history: &History) -> Option<String> {
             "no checker knows `{}`; if it matches what the client does, use --map {} \
          (NAME=ignore skips a function; see `schism docs histories`)",
             unknown.join("`, `"),
-            rules(history, &unknown)
+            mapping_rules(history, &unknown)
         )
     })
 }
 
 /// The `--map` rules for these functions, with a placeholder where there is no guess.
-pub(crate) fn rules(history: &History, functions: &[&str]) -> String {
+pub(crate) fn mapping_rules(history: &History, functions: &[&str]) -> String {
     const RULES_MAX: usize = 12;
     let mut rules = Vec::new();
     let mut renamings = Vec::new();
@@ -77,7 +77,7 @@ pub(crate) fn rules(history: &History, functions: &[&str]) -> String {
         let renamed = renamings.iter().find(|(from, _)| *from == op.f());
         history.header.meaning(renamed.map_or(op.f(), |(_, to)| to))
     };
-    let paths = lock_interpretations::key_paths(history, &meaning);
+    let paths = lock_interpretations::candidate_lock_name_paths(history, &meaning);
     rules.extend(paths.first().map(|path| format!("{path}=key")));
     rules.join(",")
 }

@@ -24,7 +24,7 @@ use verdict::params::{Param, Takes};
 
 use crate::shared::error_codes::error_code;
 use crate::shared::faults::ClientFaults;
-use crate::shared::intervals::{Furthest, Interval};
+use crate::shared::intervals::{Interval, LatestEnding};
 use crate::ties::CLOCK_ERROR;
 use crate::{Checked, Reason, words};
 
@@ -89,8 +89,8 @@ pub(crate) struct Hold<'h> {
     pub(crate) after: Option<usize>,
     /// Acknowledged renewals, in order.
     pub(crate) renewals: Vec<Renewal<'h>>,
-    /// The invocation time and TTL of a later lease request by the owner that was not acknowledged
-    /// as a renewal, but may have taken effect since. Of several, the one that expires first.
+    /// The invocation time and TTL of an unacknowledged lease request that may have shortened the
+    /// lease. If there are several, the one that expires first.
     pub(crate) shortened: Option<(u64, u64)>,
     /// When the last renewal that may have taken effect completed; `u64::MAX` if one never
     /// completed.
@@ -147,9 +147,9 @@ impl<'h> Hold<'h> {
         Some(from.saturating_add(ttl).saturating_add(drift.of(ttl)))
     }
 
-    /// The TTL that a later request of the holder obtains. Unless the response says otherwise,
-    /// asking for the same TTL again obtains what was granted the first time.
-    pub(crate) fn ttl_after(&self, request: Op<'_>) -> Option<u64> {
+    /// The TTL granted to a renewal or repeated acquire. If the response has none, a request for
+    /// the original TTL is assumed to get the originally granted one.
+    pub(crate) fn ttl_granted_to(&self, request: Op<'_>) -> Option<u64> {
         if let Some(granted) = request.output().and_then(ttl_of) {
             return Some(granted);
         }
@@ -165,7 +165,7 @@ impl<'h> Hold<'h> {
             .or(Some(requested))
     }
 
-    /// Whether the allowances for clocks leave any time in which the lease was certainly valid.
+    /// Whether the lease was certainly valid at some time, after subtracting drift and clock error.
     fn is_checkable(&self, drift: Drift, clocks: ClockError) -> bool {
         let ttl = self.renewals.last().map_or(self.ttl, |renewal| renewal.ttl);
         let deadline = self.deadline(drift).unwrap_or(u64::MAX);
@@ -281,8 +281,8 @@ impl<'h> Holds<'h> {
             if !group.iter().any(waited) {
                 continue;
             }
-            let mut before: Vec<(Interval, Furthest)> = Vec::new();
-            let mut furthest = Furthest::default();
+            let mut before: Vec<(Interval, LatestEnding)> = Vec::new();
+            let mut furthest = LatestEnding::default();
             for index in group {
                 let hold = &mut self.holds[index];
                 if let Some(ttl) = hold.ttl_after_long_wait(drift) {
@@ -302,7 +302,7 @@ impl<'h> Holds<'h> {
         }
     }
 
-    /// The result when no certain hold was violated: `unknown` if there was none to violate.
+    /// The verdict without a violation: `valid`, or `unknown` if no lease was ever certainly valid.
     pub(crate) fn valid_if_checkable(&self, drift: Drift, clocks: ClockError) -> Checked {
         if self
             .holds
@@ -351,7 +351,7 @@ impl<'h> Holds<'h> {
 fn earliest_lease_start(
     hold: &Hold<'_>,
     ttl: u64,
-    before: &[(Interval, Furthest)],
+    before: &[(Interval, LatestEnding)],
     clocks: ClockError,
 ) -> (u64, Option<usize>) {
     let (mut begun, mut after) = (hold.acquire.start(), None);
@@ -395,7 +395,7 @@ pub(crate) fn ttl_of(value: ValueRef<'_>) -> Option<u64> {
 
 /// The result for a history without the grants that a checker needs. If clients asked for a lock
 /// and never got it, the property applies but was not tested.
-pub(crate) fn nothing_to_check(history: &History, why: &str) -> Checked {
+pub(crate) fn verdict_without_grants(history: &History, why: &str) -> Checked {
     let meanings = history.meanings();
     let is_acquire = |op: &Op<'_>| meanings[op.invoke.f_id() as usize] == Meaning::Acquire;
     let mut acquires = history.ops().filter(is_acquire).peekable();

@@ -30,7 +30,7 @@ use crate::{Checked, Counterexample, Reason, Verdict, words};
 const DISRUPTIVE_STALL: u64 = 300_000_000;
 /// A single stall of this length means that the process was stopped. Shorter ones may be CPU
 /// starvation, with progress in between.
-const STANDSTILL: u64 = 1_000_000_000;
+const FULL_STALL: u64 = 1_000_000_000;
 /// How long after a host problem elections may still be caused by it.
 pub(crate) const AFTERMATH: u64 = 3_000_000_000;
 
@@ -72,7 +72,7 @@ impl Wait {
 impl Host {
     /// The periods that a bound may not span: host problems, and the time after the workload
     /// stopped.
-    pub(crate) fn bound_breaks(&self) -> Spans {
+    pub(crate) fn unchecked_periods(&self) -> Spans {
         let after = self.end.map(|end| (end, u64::MAX));
         join(self.problems.iter().copied().chain(after).collect())
     }
@@ -86,7 +86,7 @@ impl Host {
         to.saturating_sub(from) - self.excluded_time(from, to)
     }
 
-    /// How much of `from..to` counts after the last host problem in it, in nanoseconds. Unlike
+    /// The time in `from..to` after the last host problem, in nanoseconds. Unlike
     /// [`Host::counted_time`], it includes time after the workload's time limit.
     pub(crate) fn undisturbed_time(&self, from: u64, to: u64) -> u64 {
         let earlier = self.problems.iter().filter(|span| span.0 < to);
@@ -95,9 +95,9 @@ impl Host {
         self.counted_time(from, end) + (to - end).saturating_sub(self.cpu_wait_time(end, to))
     }
 
-    /// How long the slowest node ran during `from..to`, excluding host problems and their
-    /// aftermath. Use it for a server that responds promptly, where the delays of different nodes
-    /// do not add up.
+    /// How long the slowest node ran during `from..to`, excluding host problems and recovery from
+    /// them. Use it for a server that responds promptly, where the delays of different nodes do not
+    /// add up.
     pub(crate) fn running_time(&self, from: u64, to: u64) -> u64 {
         let problems = self.problems.iter();
         let problems = problems.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
@@ -146,11 +146,11 @@ impl Host {
 /// cannot be attributed to the system or to the host.
 pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
     let timeline = HostTimeline::of(history);
-    let excused = check(&timeline.excusing_all());
+    let excused = check(&timeline.with_all_problems_excluded());
     if excused.verdict != Verdict::Valid || timeline.has_no_problems() {
         return excused;
     }
-    let strict = check(&timeline.excusing_standstills());
+    let strict = check(&timeline.with_full_stalls_excluded());
     match &strict.counterexample {
         Some(_) if strict.verdict == Verdict::Invalid => blame_host(strict, &timeline.describe()),
         _ => excused,
@@ -166,15 +166,15 @@ fn blame_host(mut checked: Checked, problem: &str) -> Checked {
     checked
 }
 
-/// The [`Host`] that excuses all problems: a bound that is exceeded even then is violated.
-pub(crate) fn excusing_all(history: &History) -> Host {
-    HostTimeline::of(history).excusing_all()
+/// The [`Host`] that excludes every host problem from real-time bounds.
+pub(crate) fn with_all_problems_excluded(history: &History) -> Host {
+    HostTimeline::of(history).with_all_problems_excluded()
 }
 
 /// The periods of host problems, extended by [`AFTERMATH`], and the time after the workload
 /// stopped.
 pub(crate) fn disturbed_periods(history: &History) -> Spans {
-    let host = excusing_all(history);
+    let host = with_all_problems_excluded(history);
     let problems = host.problems.iter();
     let extended = problems.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
     join(extended.chain(host.excluded).collect())
@@ -198,7 +198,7 @@ pub(crate) fn exit_cause(history: &History, exit: EventRef<'_>) -> Option<&'stat
 }
 
 /// Turns a violation into `unknown` if the host's disk was full.
-pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Checked {
+pub(crate) fn downgrade_if_disk_full(history: &History, checked: Checked) -> Checked {
     let was_full = || problems(history).any(|problem| problem.why == "disk-full");
     match &checked.counterexample {
         Some(_) if checked.verdict == Verdict::Invalid && was_full() => {
@@ -208,10 +208,10 @@ pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Check
     }
 }
 
-/// Nodes that a host problem kept from running after the workload may not have caught up. Their
-/// final reads count only if the nodes then ran undisturbed for [`AFTERMATH`], and for at least four
-/// fifths of the time since the workload stopped.
-pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checked {
+/// Turns a violation into `unknown` if a host problem may have kept nodes from catching up. Final
+/// reads count only if the nodes ran undisturbed for [`AFTERMATH`], and for at least four fifths of
+/// the time since the workload stopped.
+pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Checked) -> Checked {
     let end = workload_end(history).unwrap_or(0);
     let may_lag = |violation: &Counterexample| {
         let shown = violation.rows.iter().map(|row| history.event(row.event));
@@ -244,7 +244,7 @@ pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checke
 struct HostTimeline {
     stopped: Spans,
     /// The stalls in which nothing ran at all.
-    standstills: Spans,
+    full_stalls: Spans,
     /// The stalls after which a service needs time to recover.
     disruptive_stalls: Spans,
     starved: Spans,
@@ -267,7 +267,7 @@ impl HostTimeline {
                     waited: problem.waited,
                     node: problem.node.unwrap_or_default().to_owned(),
                 }),
-                "disk-full" => timeline.mark_broken(problem.from, "the disk was full"),
+                "disk-full" => timeline.record_permanent_problem(problem.from, "the disk was full"),
                 "out-of-memory" => out_of_memory = true,
                 why => {
                     timeline.stopped.push(problem.span());
@@ -280,14 +280,14 @@ impl HostTimeline {
         if out_of_memory {
             for exit in unexplained(history) {
                 if let Some(why) = exit_cause(history, exit) {
-                    timeline.mark_broken(exit.time(), why);
+                    timeline.record_permanent_problem(exit.time(), why);
                 }
             }
         }
         timeline.end = workload_end(history);
         let pauses = std::mem::take(&mut timeline.stopped);
         timeline.stopped = join(pauses.clone());
-        timeline.standstills = standstills(&timeline.stopped, pauses);
+        timeline.full_stalls = full_stalls(&timeline.stopped, pauses);
         let long = timeline
             .stopped
             .iter()
@@ -299,7 +299,7 @@ impl HostTimeline {
         timeline
     }
 
-    fn mark_broken(&mut self, time: u64, why: &'static str) {
+    fn record_permanent_problem(&mut self, time: u64, why: &'static str) {
         if self.broken.is_none_or(|(earliest, _)| time < earliest) {
             self.broken = Some((time, why));
         }
@@ -316,7 +316,7 @@ impl HostTimeline {
         spans.chain(broken)
     }
 
-    fn excusing_all(&self) -> Host {
+    fn with_all_problems_excluded(&self) -> Host {
         let problems = join(self.problems().collect());
         let after = self.end.map(|end| (end, u64::MAX));
         let excluded = self.stopped.iter().chain(&problems).copied().chain(after);
@@ -329,13 +329,13 @@ impl HostTimeline {
         }
     }
 
-    /// The [`Host`] that excludes only standstills and the time after the workload stopped.
-    fn excusing_standstills(&self) -> Host {
+    /// The [`Host`] that excludes only complete stalls and the time after the workload stopped.
+    fn with_full_stalls_excluded(&self) -> Host {
         let after = self.end.map(|end| (end, u64::MAX));
         Host {
             problems: Spans::new(),
-            excluded: join(self.standstills.iter().copied().chain(after).collect()),
-            stalls: self.standstills.clone(),
+            excluded: join(self.full_stalls.iter().copied().chain(after).collect()),
+            stalls: self.full_stalls.clone(),
             waits: Vec::new(),
             end: self.end,
         }
@@ -367,7 +367,7 @@ impl HostTimeline {
 
 /// The merged stalls that consist mostly of one long pause. A CPU-starved process has many short
 /// pauses instead.
-fn standstills(stalls: &Spans, mut pauses: Spans) -> Spans {
+fn full_stalls(stalls: &Spans, mut pauses: Spans) -> Spans {
     pauses.sort_unstable();
     let mut pauses = pauses.into_iter().peekable();
     let is_one = |&&(from, until): &&(u64, u64)| {
@@ -375,7 +375,7 @@ fn standstills(stalls: &Spans, mut pauses: Spans) -> Spans {
         while let Some(pause) = pauses.next_if(|pause| pause.1 <= until) {
             longest = longest.max(pause.1 - pause.0);
         }
-        longest >= STANDSTILL.max((until - from) / 10 * 9)
+        longest >= FULL_STALL.max((until - from) / 10 * 9)
     };
     stalls.iter().filter(is_one).copied().collect()
 }
@@ -428,9 +428,9 @@ mod tests {
         );
     }
 
-    /// Otherwise a run whose harness is always late would pass regardless of the system.
+    /// If short pauses were excused, a run on an overloaded host would always pass.
     #[test]
-    fn many_short_pauses_are_not_a_standstill() {
+    fn many_short_pauses_are_not_a_full_stall() {
         let late: Vec<String> = (12..50)
             .map(|tenth| host_event("stopped", tenth * 100, tenth * 100 + 100))
             .collect();

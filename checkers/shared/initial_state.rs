@@ -22,10 +22,10 @@ struct SetupOp {
 /// The history with operations prepended that create its inferred initial state, and the number of
 /// prepended events; `None` if it started empty.
 pub(crate) fn prepend_initial_state(history: &History) -> Option<(History, usize)> {
-    prepend(history, &InitialState::of(history).found)
+    prepend_setup_ops(history, &InitialState::of(history).found)
 }
 
-fn prepend(history: &History, found: &[SetupOp]) -> Option<(History, usize)> {
+fn prepend_setup_ops(history: &History, found: &[SetupOp]) -> Option<(History, usize)> {
     if found.is_empty() {
         return None;
     }
@@ -64,7 +64,7 @@ pub(crate) fn prepend_initial_writes(history: &History) -> Option<(History, usiz
         },
         key: seen.key,
     };
-    prepend(
+    prepend_setup_ops(
         history,
         &unwritten.into_iter().map(write).collect::<Vec<_>>(),
     )
@@ -73,7 +73,7 @@ pub(crate) fn prepend_initial_writes(history: &History) -> Option<(History, usiz
 #[derive(Default)]
 struct InitialState {
     found: Vec<SetupOp>,
-    /// The elements already written or inferred, by key and part.
+    /// The elements already written or inferred, by operation key and micro-operation key.
     known: FxHashSet<String>,
 }
 
@@ -96,13 +96,13 @@ impl InitialState {
     fn record_invocation(&mut self, invoke: &Event) {
         match invoke.f.as_str() {
             "add" | "enqueue" | "put" | "append" => {
-                self.is_new(invoke, &Value::Null, &invoke.value);
+                self.insert_element(invoke, &Value::Null, &invoke.value);
             }
-            "cas" => _ = self.is_new(invoke, &Value::Null, &invoke.value[1]),
-            "acquire" => _ = self.is_new(invoke, &Value::Null, &holder_marker(invoke)),
+            "cas" => _ = self.insert_element(invoke, &Value::Null, &invoke.value[1]),
+            "acquire" => _ = self.insert_element(invoke, &Value::Null, &holder_marker(invoke)),
             "txn" => {
                 for part in micro_ops(&invoke.value, "append") {
-                    self.is_new(invoke, &part[1], &part[2]);
+                    self.insert_element(invoke, &part[1], &part[2]);
                 }
             }
             _ => {}
@@ -120,34 +120,34 @@ impl InitialState {
             "txn" => {
                 for part in micro_ops(output, "r") {
                     for element in items(&part[2]) {
-                        if self.is_new(invoke, &part[1], element) {
-                            self.add_setup(invoke, "txn", json!([["append", part[1], element]]));
+                        if self.insert_element(invoke, &part[1], element) {
+                            self.add_setup_op(invoke, "txn", json!([["append", part[1], element]]));
                         }
                     }
                 }
             }
-            "get" => self.infer_string(invoke, output),
-            "cas" => self.infer_string(invoke, &invoke.value[0]),
-            "release" if self.is_new(invoke, &Value::Null, &holder_marker(invoke)) => {
-                self.add_setup(invoke, "acquire", invoke.value.clone());
+            "get" => self.infer_initial_string(invoke, output),
+            "cas" => self.infer_initial_string(invoke, &invoke.value[0]),
+            "release" if self.insert_element(invoke, &Value::Null, &holder_marker(invoke)) => {
+                self.add_setup_op(invoke, "acquire", invoke.value.clone());
             }
             _ => {}
         }
     }
 
-    /// Records an element of the operation's object, and returns whether it is new.
-    fn is_new(&mut self, invoke: &Event, part: &Value, element: &Value) -> bool {
+    /// Records an element as known, and returns whether it was unknown before.
+    fn insert_element(&mut self, invoke: &Event, part: &Value, element: &Value) -> bool {
         self.known.insert(element_id(invoke, part, element))
     }
 
     fn infer_element(&mut self, invoke: &Event, f: &'static str, element: &Value) {
-        if self.is_new(invoke, &Value::Null, element) {
-            self.add_setup(invoke, f, element.clone());
+        if self.insert_element(invoke, &Value::Null, element) {
+            self.add_setup_op(invoke, f, element.clone());
         }
     }
 
     /// Infers a key's initial value by removing the suffixes that are known to have been written.
-    fn infer_string(&mut self, invoke: &Event, value: &Value) {
+    fn infer_initial_string(&mut self, invoke: &Event, value: &Value) {
         let is_known = |text: &str| {
             let text = Value::from(text);
             self.known
@@ -171,7 +171,7 @@ impl InitialState {
         }
     }
 
-    fn add_setup(&mut self, invoke: &Event, f: &'static str, value: Value) {
+    fn add_setup_op(&mut self, invoke: &Event, f: &'static str, value: Value) {
         self.found.push(SetupOp {
             // A process that releases a lock must have held it.
             process: (f == "acquire").then(|| invoke.process.clone()),

@@ -8,7 +8,7 @@ use serde_json::Value;
 pub(crate) struct Unwritten {
     /// The key of the operation.
     pub key: Option<Value>,
-    /// The register within a transaction; null for other operations.
+    /// The micro-operation's key within a transaction; null for other operations.
     pub part: Value,
     pub value: Value,
 }

@@ -14,7 +14,7 @@ use crate::shared::deliveries::DELIVERY;
 use crate::shared::{autodetect, initial_state, initial_values, lock_interpretations, vocabulary};
 
 /// Runs one checker. A violation is rechecked under other interpretations of the history, and a
-/// pass needs enough evidence: see [`verdict::weigh`].
+/// pass requires minimum coverage: see [`verdict::weigh`].
 pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     run_beside(checker, &[], history, budget)
 }
@@ -28,11 +28,11 @@ pub fn run_beside(
     budget: &Budget,
 ) -> Checked {
     let found = lock_interpretations::check(checker, history, budget, &|history| {
-        let found = vocabulary::withhold_if_skipped(
+        let found = vocabulary::downgrade_if_ops_skipped(
             checker,
             requested,
             history,
-            check_as_declared(checker, history, budget),
+            check_with_initial_state(checker, history, budget),
         );
         match found.verdict {
             Verdict::Invalid => recheck_violation(checker, history, budget, found),
@@ -44,7 +44,7 @@ pub fn run_beside(
 
 /// Runs a checker on a history, with the inferred initial state prepended if `starts_empty` is
 /// false.
-fn check_as_declared(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     let starts_empty = history.header.params.get(STARTS_EMPTY.name);
     let extended = match starts_empty == Some(&false.into())
         && uses_param(checker, history, STARTS_EMPTY.name)
@@ -76,8 +76,9 @@ fn recheck_violation(
     budget: &Budget,
     found: Checked,
 ) -> Checked {
-    let is_valid =
-        |other: &History| check_as_declared(checker, other, budget).verdict == Verdict::Valid;
+    let is_valid = |other: &History| {
+        check_with_initial_state(checker, other, budget).verdict == Verdict::Valid
+    };
     // Each interpretation needs a copy of the history.
     if budget.hold(4 * history.heap_bytes() as u64).is_err() {
         return found;
@@ -100,7 +101,7 @@ fn recheck_violation(
     {
         return found.open(why.to_owned());
     }
-    for (name, value, default) in alternatives(history) {
+    for (name, value, default) in alternative_params(history) {
         if !uses_param(checker, history, name) || history.header.params.contains_key(name) {
             continue;
         }
@@ -124,7 +125,7 @@ fn recheck_violation(
 
 /// The alternative interpretations of an imported history: a parameter, its alternative value, and
 /// its default.
-fn alternatives(history: &History) -> Vec<(&'static str, Value, &'static str)> {
+fn alternative_params(history: &History) -> Vec<(&'static str, Value, &'static str)> {
     // One initial value for all registers assumes less than one for each.
     let initial = initial_values::unwritten_values(history).into_iter().next();
     let mut all = Vec::from_iter(initial.map(|seen| (INITIAL.name, seen.value, INITIAL.default)));

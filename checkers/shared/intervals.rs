@@ -76,7 +76,7 @@ pub(crate) fn overlap(intervals: &[Interval]) -> Overlap {
 pub(crate) fn overlapping_pairs(
     intervals: &[Interval],
 ) -> impl Iterator<Item = (Interval, Interval)> {
-    let mut furthest = Furthest::default();
+    let mut furthest = LatestEnding::default();
     let lasting = intervals
         .iter()
         .filter(|interval| interval.start < interval.end);
@@ -89,12 +89,12 @@ pub(crate) fn overlapping_pairs(
 
 /// The latest-ending interval, and the latest-ending one with a different owner.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Furthest {
+pub(crate) struct LatestEnding {
     first: Option<Interval>,
     second: Option<Interval>,
 }
 
-impl Furthest {
+impl LatestEnding {
     pub(crate) fn add(&mut self, interval: Interval) {
         match self.first {
             Some(first) if interval.end <= first.end => {
@@ -164,7 +164,7 @@ mod tests {
 
         #[test]
         fn furthest_finds_the_latest_end_among_other_owners(all in intervals(), owner in 0u32..3) {
-            let mut furthest = Furthest::default();
+            let mut furthest = LatestEnding::default();
             for &interval in &all {
                 furthest.add(interval);
             }

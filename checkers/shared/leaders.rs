@@ -21,7 +21,7 @@ use crate::shared::membership::{Membership, servers};
 use crate::shared::spans::Spans;
 use crate::words;
 
-/// A status response stays valid for this many polling intervals.
+/// How many polling intervals a status response stays valid.
 const VALIDITY_INTERVALS: u64 = 5;
 /// A status response stays valid for at least this long.
 const VALIDITY_MIN_NS: u64 = 1_000_000_000;
@@ -74,7 +74,7 @@ impl<'h> View<'h> {
         self.leader.is_some() && named.is_some() && named == self.event.node()
     }
 
-    /// ` of group NAME`, or nothing in a system without groups.
+    /// The text ` of group NAME` for messages; empty in a system without consensus groups.
     pub fn group_suffix(&self) -> String {
         let group = self.event.key().map(words::value);
         group.map_or_else(String::new, |name| format!(" of group {name}"))
@@ -130,14 +130,14 @@ pub(crate) fn groups(history: &History) -> BTreeMap<Option<u32>, Vec<usize>> {
 /// own claim is needed. A report about a node that is not polled is the best evidence available,
 /// and counts for the first term in which that node is named.
 #[derive(Default)]
-pub(crate) struct TermProof<'h> {
+pub(crate) struct LeaderProofFilter<'h> {
     polled: FxHashSet<&'h str>,
     first_term: FxHashMap<(Option<u32>, Ident), i128>,
 }
 
-impl<'h> TermProof<'h> {
-    /// Whether this response is proof. Call it for every response, in the order of [`views`].
-    pub(crate) fn accepts(&mut self, view: &View<'h>) -> bool {
+impl<'h> LeaderProofFilter<'h> {
+    /// Whether a status response proves who led its term. Call in the order of [`views`].
+    pub(crate) fn proves_leader(&mut self, view: &View<'h>) -> bool {
         if self.polled.is_empty() {
             self.polled.extend(servers(view.event.history()));
         }
@@ -370,7 +370,7 @@ struct NodeStatus {
 /// Derives the leaders of one group from its status responses, in order of request.
 #[derive(Default)]
 struct LeaderTracker<'h> {
-    proof: TermProof<'h>,
+    proof: LeaderProofFilter<'h>,
     damaged: DamagedNodes<'h>,
     statuses: Vec<NodeStatus>,
     /// The indices of the nodes that are not members now. Their statuses stay empty.
@@ -408,7 +408,7 @@ impl<'h> LeaderTracker<'h> {
             self.update_status(slot, &view);
         }
         self.track_leaderless(&view);
-        let is_proof = self.proof.accepts(&view);
+        let is_proof = self.proof.proves_leader(&view);
         let Some(leader) = &view.leader else { return };
         if let Some(term) = view.term.filter(|_| is_proof) {
             let first = self.found.by_term.entry(term);

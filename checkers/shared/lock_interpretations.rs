@@ -1,5 +1,5 @@
-//! Ambiguities of imported lock histories: which lock an operation works on, who owns it, and
-//! whether it expires. A verdict that depends on one is unknown, with the option that settles it.
+//! Detects ambiguities in imported lock histories: an operation's lock, its owner, and its expiry.
+//! A verdict that depends on one becomes `unknown` and names the option that resolves it.
 
 use std::mem::discriminant;
 
@@ -28,10 +28,10 @@ const KEYS: &[&str] = &[
 /// Fields that may be a time to live.
 const TTLS: &[&str] = &[".ttl", ".ttl-ms", ".ttl_ms", ".value.ttl", ".value.ttl-ms"];
 
-/// A time to live without a unit is implausibly short as milliseconds below this number.
+/// A TTL without a unit is read as seconds below this value, and otherwise as milliseconds.
 const TTL_MS_MIN: f64 = 100.0;
 
-/// A lock with fencing tokens is usually a lease. It is assumed to last at least this long.
+/// The TTL assumed for a lock that has fencing tokens but declares no expiry.
 const UNSTATED_TTL_MS: u64 = 1000;
 
 /// Checks a history, and compares the result with those of its other interpretations.
@@ -68,12 +68,15 @@ pub(crate) fn check(
                         .then(|| expiry_ambiguity(history, budget))?
                 }),
             Verdict::Invalid
-                if checker.name() == MUTUAL_EXCLUSION.name() && with_ttl(history).is_some() =>
+                if checker.name() == MUTUAL_EXCLUSION.name()
+                    && with_guessed_ttl(history).is_some() =>
             {
                 expiry_ambiguity(history, budget)
             }
-            Verdict::Valid if is_model && is_inferred_model(history, "lease") => with_ttl(history)
-                .and_then(|(leased, why)| has_overlapping_holds(&leased, budget).then_some(why)),
+            Verdict::Valid if is_model && is_inferred_model(history, "lease") => {
+                with_guessed_ttl(history)
+                    .and_then(|(leased, why)| has_overlapping_holds(&leased, budget).then_some(why))
+            }
             _ => None,
         };
         match ambiguity {
@@ -82,7 +85,7 @@ pub(crate) fn check(
         }
     };
     let mut found = settle(history, found);
-    for path in key_paths(history, &|op| op.invoke.meaning()) {
+    for path in candidate_lock_name_paths(history, &|op| op.invoke.meaning()) {
         let Some(keyed) = with_mapping(history, &format!("{path}=key")) else {
             continue;
         };
@@ -105,13 +108,13 @@ fn with_mapping(history: &History, rules: &str) -> Option<History> {
     Some(other)
 }
 
-fn model(history: &History) -> &'static str {
+fn model_name(history: &History) -> &'static str {
     linearizable::models::of_header(&history.header).name
 }
 
 /// Whether `name` is the model, and was inferred rather than chosen by the user.
 fn is_inferred_model(history: &History, name: &str) -> bool {
-    model(history) == name && !history.header.params.contains_key("model")
+    model_name(history) == name && !history.header.params.contains_key("model")
 }
 
 fn is_valid_with_model(
@@ -128,12 +131,12 @@ fn has_overlapping_holds(history: &History, budget: &Budget) -> bool {
     verdict::find(&MUTUAL_EXCLUSION, history, budget).verdict == Verdict::Invalid
 }
 
-fn field(op: Op<'_>, path: &str) -> Option<serde_json::Value> {
+fn op_field(op: Op<'_>, path: &str) -> Option<serde_json::Value> {
     op.invoke.field(path).or_else(|| op.completion?.field(path))
 }
 
 /// The fields that may distinguish several locks in a history without keys.
-pub(crate) fn key_paths(
+pub(crate) fn candidate_lock_name_paths(
     history: &History,
     meaning: &dyn Fn(Op<'_>) -> Meaning,
 ) -> Vec<&'static str> {
@@ -149,20 +152,20 @@ pub(crate) fn key_paths(
             let name = if path == ".value" {
                 op.invoke.field(path)
             } else {
-                field(op, path)
+                op_field(op, path)
             };
             let name = name.filter(|name| name.is_string() || name.is_number());
-            match name.filter(|name| field(op, ".value.uid").as_ref() != Some(name)) {
+            match name.filter(|name| op_field(op, ".value.uid").as_ref() != Some(name)) {
                 Some(name) => names.insert(name.to_string()),
                 None => return false,
             };
         }
-        // The id of a call never comes back in a release.
+        // A per-call id never reappears in a release, whereas a lock name does.
         acquired.len() > 1 && (reused.is_empty() || !reused.is_disjoint(&acquired))
     };
     // The argument of a semaphore is a number of permits or the id of a call.
     let is_taken =
-        |path| history.is_mapped(path) || path == ".value" && model(history) == "semaphore";
+        |path| history.is_mapped(path) || path == ".value" && model_name(history) == "semaphore";
     let paths = KEYS.iter().copied();
     paths
         .filter(|path| history.key_count() == 0 && !is_taken(*path) && names_locks(path))
@@ -198,7 +201,7 @@ fn ownership_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -
 fn call_id_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
     let mut seen = FxHashSet::default();
     let is_new = |op: Op<'_>| op.input().as_u64().is_some_and(|id| seen.insert(id));
-    let may_be_ids = model(history) == "semaphore" && history.ops_of(&["acquire"]).all(is_new);
+    let may_be_ids = model_name(history) == "semaphore" && history.ops_of(&["acquire"]).all(is_new);
     (may_be_ids && check(&with_mapping(history, ".value=ignore")?).verdict == Verdict::Valid).then(|| {
         "the verdict depends on whether `.value` counts permits: use --map .value=permits if it \
          does, or --map .value=ignore"
@@ -227,9 +230,9 @@ fn refused_release_ambiguity(
 
 /// The history with an unmapped field interpreted as the TTL, and a hint that names the `--map`
 /// options.
-fn with_ttl(history: &History) -> Option<(History, String)> {
+fn with_guessed_ttl(history: &History) -> Option<(History, String)> {
     TTLS.iter().filter(|path| !history.is_mapped(path)).find_map(|path| {
-        let ttl = history.ops().find_map(|op| field(op, path)?.as_f64())?;
+        let ttl = history.ops().find_map(|op| op_field(op, path)?.as_f64())?;
         let role = if path.ends_with("ms") || ttl >= TTL_MS_MIN { "ttl_ms" } else { "ttl_s" };
         let why = format!(
             "the verdict depends on when leases expire: use --map {path}=ttl_s, {path}=ttl_ms or \
@@ -244,7 +247,7 @@ fn expiry_ambiguity(history: &History, budget: &Budget) -> Option<String> {
     if autodetect::has_leases(history) || !has_overlapping_holds(history, budget) {
         return None;
     }
-    let (leased, why) = with_ttl(history).or_else(|| {
+    let (leased, why) = with_guessed_ttl(history).or_else(|| {
         let mut leased = autodetect::has_tokens(history).then(|| history.clone())?;
         leased
             .header

@@ -22,8 +22,8 @@ pub fn servers(history: &History) -> Vec<&str> {
     Membership::of(history).servers
 }
 
-/// The reads of departing members that neither a fault nor a host stall kept from catching up.
-pub(crate) fn undisturbed_reads(history: &History) -> Vec<MemberRead<'_>> {
+/// The reads from members about to be removed, unless a fault or host stall delayed replication.
+pub(crate) fn undisturbed_member_reads(history: &History) -> Vec<MemberRead<'_>> {
     let mut reads = MemberRead::all(history);
     reads.retain(|read| {
         let (begin, end) = (read.begin.time(), read.end.time());

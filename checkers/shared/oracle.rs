@@ -16,15 +16,15 @@ use crate::{Budget, Checker, Verdict};
 ///
 /// # Panics
 /// If checker and oracle disagree; the message shows the smallest such history.
-pub(crate) fn agrees(checker: &dyn Checker, is_broken: impl Fn(&History) -> bool) {
-    agrees_on(checker, &[], is_broken);
+pub(crate) fn assert_agrees(checker: &dyn Checker, is_broken: impl Fn(&History) -> bool) {
+    assert_agrees_on(checker, &[], is_broken);
 }
 
-/// Like [`agrees`], but also draws operations from these scripts.
+/// Like [`assert_agrees`], but also draws operations from these scripts.
 ///
 /// # Panics
-/// As [`agrees`].
-pub(crate) fn agrees_on(
+/// As [`assert_agrees`].
+pub(crate) fn assert_agrees_on(
     checker: &dyn Checker,
     scripts: &[&str],
     is_broken: impl Fn(&History) -> bool,

@@ -1,4 +1,4 @@
-//! Finds the units of a workload that stopped making progress.
+//! Finds the functions, keys, servers and groups ("units") that stopped making progress.
 //!
 //! A unit is a function, or a function on one key, at one server or in one consensus group. A unit
 //! that made progress must do so again after the faults, unless its server is permanently down or
@@ -6,7 +6,7 @@
 //! and records how long it waited as a [`Window`]. Then `availability` reports sustained refusals
 //! as a violation, and the verdict policy makes any other stall inconclusive.
 
-mod tally;
+mod stats;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -14,8 +14,8 @@ mod units;
 use history::{Event, History, Kind, Operations, Process, ValueRef};
 use serde_json::json;
 
-use self::tally::Tally;
-use self::units::{Scope, Unit, Units};
+use self::stats::RequestStats;
+use self::units::{ProgressUnits, Scope, Unit};
 use crate::Counterexample;
 use crate::shared::final_state::FinalState;
 use crate::shared::host::{self, Host};
@@ -36,7 +36,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// A window with this end and this time to recover.
+    /// Creates a window that ends at `until_ns` and allows `within_ns` for recovery.
     pub fn new(until_ns: u64, within_ns: u64) -> Window {
         Window {
             until_ns,
@@ -52,38 +52,36 @@ impl Window {
         Some(Window::new(ns("until_ns")?, ns("within_ns")?))
     }
 
-    /// How much of the time since `from_ns` counts toward `within_ns`: host problems do not.
+    /// The recovery time elapsed since `from_ns`, excluding host stalls, in nanoseconds.
     pub fn elapsed_since(self, from_ns: u64, history: &History) -> u64 {
-        host::excusing_all(history).undisturbed_time(from_ns, self.until_ns)
+        host::with_all_problems_excluded(history).undisturbed_time(from_ns, self.until_ns)
     }
 
-    /// The observer event; the recorder sets its time.
+    /// Converts the window to an observer event, whose time the recorder sets.
     pub fn to_event(self) -> Event {
         let value = json!({"until_ns": self.until_ns, "within_ns": self.within_ns});
         Event::new(0, Process::observer(), Kind::Info, PROGRESS, value)
     }
 }
 
-/// A unit that has not recovered.
+/// A function, key, server or group that made no progress after the faults were healed.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Stall {
-    /// A description of the unit and its stall.
+    /// A description of what stalled and for how long.
     pub description: String,
-    /// Whether the unit's requests fail. Otherwise there were too few, or their preconditions did
-    /// not hold.
+    /// Whether requests fail, as opposed to being too rare or failing their preconditions.
     pub is_refused: bool,
-    /// The counterexample, if the system refused the unit's requests for longer than it may take to
-    /// recover.
+    /// The counterexample, if requests were refused for longer than the allowed recovery time.
     pub violation: Option<Counterexample>,
 }
 
-/// The stalled units, the broadest first. Host stalls do not count toward a violation.
+/// Finds what did not recover after the faults, widest scope first. Host stalls are excluded.
 pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
-    find_stalls(history, window, &host::excusing_all(history))
+    find_stalls(history, window, &host::with_all_problems_excluded(history))
 }
 
-/// The broadest violation in the recorded window.
+/// The recovery violation with the widest scope in the history's progress window.
 pub(crate) fn violation(history: &History, host: &Host) -> Option<Counterexample> {
     let stalls = find_stalls(history, Window::of(history)?, host);
     stalls.into_iter().find_map(|stall| stall.violation)
@@ -97,7 +95,7 @@ fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
     if !state.can_serve {
         return Vec::new();
     }
-    let units = Units::of(history, &operations, &state, window.until_ns);
+    let units = ProgressUnits::of(history, &operations, &state, window.until_ns);
     let detector = StallDetector {
         history,
         window,
@@ -105,9 +103,9 @@ fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
         state: &state,
         has_leaders: views(history).any(|view| view.leader.is_some()),
     };
-    let tallies = units.sorted().into_iter();
-    tallies
-        .filter_map(|(unit, tally)| detector.detect_stall(unit, tally))
+    let stats_by_unit = units.sorted_by_scope().into_iter();
+    stats_by_unit
+        .filter_map(|(unit, stats)| detector.detect_stall(unit, stats))
         .collect()
 }
 
@@ -121,31 +119,31 @@ struct StallDetector<'a> {
 }
 
 impl StallDetector<'_> {
-    fn detect_stall(&self, unit: &Unit<'_>, tally: &Tally<'_>) -> Option<Stall> {
+    fn detect_stall(&self, unit: &Unit<'_>, stats: &RequestStats<'_>) -> Option<Stall> {
         let (now, healed) = (self.window.until_ns, self.state.healed_ns);
         let stall = |description, is_refused| Stall {
             description,
             is_refused,
             violation: None,
         };
-        if let Some(since) = tally.refused_since(unit, healed, now) {
-            let error = tally.last_failure().and_then(|op| op.error());
+        if let Some(since) = stats.failing_since(unit, healed, now) {
+            let error = stats.last_failure().and_then(|op| op.error());
             let description = format!(
                 "{unit} failed for the last {} (failures: {}, the last: {})",
                 words::span(now - since),
-                tally.failures().len(),
+                stats.failures().len(),
                 error.unwrap_or("no answer"),
             );
             return Some(Stall {
-                violation: self.violation(unit, tally, since, &description),
+                violation: self.prove_violation(unit, stats, since, &description),
                 ..stall(description, true)
             });
         }
-        if let Some(since) = tally.silent_since(unit, healed, now) {
+        if let Some(since) = stats.overdue_since(unit, healed, now) {
             let description = format!("{unit} has not succeeded since {}", words::at(since));
             return Some(stall(description, false));
         }
-        let (failed, tried) = tally
+        let (failed, tried) = stats
             .elevated_failure_rate(now)
             .filter(|_| self.state.is_intact)?;
         let description = format!(
@@ -154,23 +152,23 @@ impl StallDetector<'_> {
         Some(stall(description, true))
     }
 
-    fn violation(
+    fn prove_violation(
         &self,
         unit: &Unit<'_>,
-        tally: &Tally<'_>,
+        stats: &RequestStats<'_>,
         since: u64,
         description: &str,
     ) -> Option<Counterexample> {
         let now = self.window.until_ns;
         let bound = self.history.header.param_ms("availability_bound_ms");
         let allowed = self.window.within_ns.max(bound.unwrap_or(0));
-        let elapsed_ns = match tally.is_refused_outright() {
+        let elapsed_ns = match stats.has_mostly_rejections() {
             true => self.host.running_time(since, now),
             false => self.host.undisturbed_time(since, now),
         };
         let is_proven = unit.targets_system
             && self.state.must_serve
-            && tally.is_sustained()
+            && stats.has_sustained_failures()
             && elapsed_ns >= allowed
             && match unit.scope {
                 Scope::Server(server) => self.reported_healthy(server, now - allowed / 2),
@@ -180,9 +178,9 @@ impl StallDetector<'_> {
             return None;
         }
         let mut story = Story::default();
-        let last_response = tally.last_response()?;
+        let last_response = stats.last_response()?;
         story.add(last_response, "the last time that it is answered");
-        let ends = [tally.failures().first()?, tally.failures().last()?];
+        let ends = [stats.failures().first()?, stats.failures().last()?];
         for (op, which) in ends.into_iter().zip(["first", "last"]) {
             let event = op.completion.unwrap_or(op.invoke);
             story.add(

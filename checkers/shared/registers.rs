@@ -36,7 +36,7 @@ pub(crate) const INITIAL: Version = 0;
 /// The version of a value for which no write has been seen yet.
 const UNWRITTEN: Version = u32::MAX;
 
-/// Serializable reads may be stale, but the weaker models apply to them.
+/// The read functions. Serializable reads may be stale, but weaker models still apply to them.
 const READS: &[&str] = &["read", "read-init", "read-serializable"];
 
 /// The parameter that defines the extent of a session.
@@ -96,7 +96,7 @@ struct Slot {
     is_read: bool,
 }
 
-struct Reader<'h> {
+struct AccessExtractor<'h> {
     reads: Vec<&'h str>,
     initial: Option<&'h Value>,
     nil_unknown: bool,
@@ -142,7 +142,7 @@ impl Registers {
         let header = &history.header;
         let more = param_names(header, params::READS.name);
         let by_thread = SESSIONS.word(header) == "thread";
-        let mut reader = Reader {
+        let mut reader = AccessExtractor {
             reads: READS.iter().copied().chain(more).collect(),
             initial: header.params.get(params::INITIAL.name),
             nil_unknown: params::NIL_READS.word(header) == "unknown",
@@ -191,7 +191,7 @@ impl Registers {
 
     /// Adds the counts of keys, sessions, reads, writes, indeterminate writes, and reads of another
     /// session's write.
-    pub(crate) fn count(&self, result: Checked) -> Checked {
+    pub(crate) fn add_counts(&self, result: Checked) -> Checked {
         let count = |is: &dyn Fn(&Access) -> bool| {
             self.accesses.iter().filter(|&access| is(access)).count() as u64
         };
@@ -285,7 +285,7 @@ impl Registers {
     }
 
     /// Formats a key: `key x`, or `the register`.
-    pub(crate) fn key(&self, history: &History, key: u32) -> String {
+    pub(crate) fn format_key(&self, history: &History, key: u32) -> String {
         match self.keys[key as usize] {
             NONE => "the register".to_owned(),
             id => format!("key {}", words::value(history.key_value(id))),
@@ -293,7 +293,7 @@ impl Registers {
     }
 
     /// Formats the value of an access.
-    pub(crate) fn value(&self, history: &History, access: &Access) -> String {
+    pub(crate) fn format_value(&self, history: &History, access: &Access) -> String {
         let op = history.event(access.event as usize).op();
         if !access.is_write {
             let read = op.output().filter(|_| op.f() != "cas");
@@ -317,7 +317,7 @@ impl Registers {
              ambiguous",
             self.ambiguous.iter().flatten().count(),
             self.keys.len(),
-            self.key(history, key),
+            self.format_key(history, key),
             words::value(written_value(last)),
             writer(events[0]),
             writer(events[1]),
@@ -353,7 +353,7 @@ fn written_value(op: Op<'_>) -> ValueRef<'_> {
     }
 }
 
-impl<'h> Reader<'h> {
+impl<'h> AccessExtractor<'h> {
     fn heap_bytes(&self) -> u64 {
         let slots = self.slots.len() * (size_of::<Slot>() + 2 * size_of::<((u32, u64), u32)>());
         (self.found.accesses.capacity() * size_of::<Access>() + slots) as u64

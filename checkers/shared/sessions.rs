@@ -119,19 +119,19 @@ pub(crate) fn check(history: &History, budget: &Budget, guarantee: Guarantee) ->
     if registers.is_empty() && registers.unwritten.is_none() {
         return not_applicable("no register was read or written");
     }
-    let mut check = Check::new(history, &registers, budget, guarantee);
+    let mut check = GuaranteeCheck::new(history, &registers, budget, guarantee);
     let result = if let Some(read) = registers.unwritten {
         explain_unwritten_read(history, &registers, &read)
     } else {
         check.check_all_keys()
     };
     registers
-        .count(result)
+        .add_counts(result)
         .count("pairs", check.pairs)
         .count("keys_undecided", check.undecided)
 }
 
-struct Check<'r> {
+struct GuaranteeCheck<'r> {
     history: &'r History,
     registers: &'r Registers,
     budget: &'r Budget,
@@ -152,20 +152,20 @@ struct Check<'r> {
 const WRITE: usize = 0;
 const READ: usize = 1;
 
-impl<'r> Check<'r> {
+impl<'r> GuaranteeCheck<'r> {
     fn new(
         history: &'r History,
         registers: &'r Registers,
         budget: &'r Budget,
         guarantee: Guarantee,
-    ) -> Check<'r> {
+    ) -> GuaranteeCheck<'r> {
         let configured = match WRITE_ORDER.word(&history.header) {
             "realtime" => Order::Realtime,
             "any" => Order::Any,
             _ => Order::Session,
         };
         let sessions = registers.sessions as usize;
-        Check {
+        GuaranteeCheck {
             history,
             registers,
             budget,
@@ -199,7 +199,7 @@ impl<'r> Check<'r> {
                 }
                 Ok(Some(Contradiction::Reads)) => {
                     self.undecided += 1;
-                    let name = self.registers.key(
+                    let name = self.registers.format_key(
                         self.history,
                         self.registers.accesses[by_key.of(key)[0] as usize].key,
                     );
@@ -443,9 +443,9 @@ impl Guarantee {
     }
 }
 
-/// The violation that a checker finds after removing the reads of unwritten values, which it would
-/// report first.
-pub(crate) fn hidden_violation(
+/// The violation that a checker finds once reads of unwritten values, which it would report first,
+/// are removed.
+pub(crate) fn masked_violation(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
@@ -479,8 +479,8 @@ pub(crate) fn explain_unwritten_read(
     let mut story = Story::default();
     let op = history.event(read.event as usize).op();
     let who = words::who(op.invoke);
-    let value = registers.value(history, read);
-    let key = registers.key(history, read.key);
+    let value = registers.format_value(history, read);
+    let key = registers.format_key(history, read.key);
     story.add(
         op.completion.unwrap_or(op.invoke),
         format!("{who} reads {value} from {key}"),

@@ -148,7 +148,7 @@ impl Sets {
         };
         for op in history.ops_of(&["add"]) {
             let key = op.key_id().unwrap_or(NONE);
-            let element = sets.elements.number(key, op.input());
+            let element = sets.elements.intern(key, op.input());
             let adds = at(&mut sets.adds, element);
             if adds.invoked == NONE {
                 adds.invoked = event_index(op.invoke);
@@ -178,14 +178,14 @@ impl Sets {
         keys
     }
 
-    /// The number of an element that was read. It is allocated if the element was never added.
-    pub(crate) fn number(&mut self, key: u32, value: ValueRef<'_>) -> usize {
-        let element = self.elements.number(key, value);
+    /// Interns an element that was read, allocating an index if it was never added.
+    pub(crate) fn intern(&mut self, key: u32, value: ValueRef<'_>) -> usize {
+        let element = self.elements.intern(key, value);
         at(&mut self.adds, element);
         element
     }
 
-    /// The largest element number plus one.
+    /// The number of allocated element indices.
     pub(crate) fn len(&self) -> usize {
         self.adds.len()
     }

@@ -10,7 +10,7 @@ use crate::shared::membership::Membership;
 pub(crate) struct Topology<'h> {
     /// The number of active faults that cause each effect.
     effects: FxHashMap<Effect<'h>, usize>,
-    /// The servers that make up the quorum.
+    /// The voting members of the cluster.
     pub(crate) members: Vec<&'h str>,
 }
 
@@ -49,7 +49,7 @@ impl<'h> Topology<'h> {
         timeline
     }
 
-    /// The same faults, with a quorum of these servers.
+    /// A copy with the same fault effects, in which `members` form the cluster.
     pub(crate) fn with_members(&self, members: Vec<&'h str>) -> Topology<'h> {
         Topology {
             effects: self.effects.clone(),
@@ -116,8 +116,9 @@ impl<'h> Topology<'h> {
 
     /// Whether the node reaches a majority only if unreliable members are included.
     pub(crate) fn needs_unreliable_members(&self, node: &str) -> bool {
-        self.is_majority(|peer| self.is_clear(node, peer))
-            && !self.is_majority(|peer| self.is_clear(node, peer) && !self.is_unreliable(peer))
+        self.has_majority(|peer| self.is_link_healthy(node, peer))
+            && !self
+                .has_majority(|peer| self.is_link_healthy(node, peer) && !self.is_unreliable(peer))
     }
 
     fn is_cut(&self, a: &str, b: &str) -> bool {
@@ -130,21 +131,21 @@ impl<'h> Topology<'h> {
     }
 
     /// Whether no fault affects the link in either direction.
-    pub(crate) fn is_clear(&self, a: &str, b: &str) -> bool {
+    pub(crate) fn is_link_healthy(&self, a: &str, b: &str) -> bool {
         !self.is_cut(a, b) && !self.is_impaired(a, b)
     }
 
     /// Whether the node can exchange messages with a majority, however slowly.
     pub(crate) fn reaches_quorum(&self, node: &str) -> bool {
-        self.is_majority(|peer| !self.is_cut(node, peer))
+        self.has_majority(|peer| !self.is_cut(node, peer))
     }
 
     /// Whether the node reaches a majority only if slow or lossy links are included.
     pub(crate) fn needs_impaired_links(&self, node: &str) -> bool {
-        self.reaches_quorum(node) && !self.is_majority(|peer| self.is_clear(node, peer))
+        self.reaches_quorum(node) && !self.has_majority(|peer| self.is_link_healthy(node, peer))
     }
 
-    fn is_majority(&self, includes: impl Fn(&str) -> bool) -> bool {
+    fn has_majority(&self, includes: impl Fn(&str) -> bool) -> bool {
         let included = self
             .members
             .iter()
@@ -154,13 +155,15 @@ impl<'h> Topology<'h> {
 
     /// Whether a majority is up with clear links between all its members. The search is greedy; a
     /// missed majority can only excuse an outage.
-    pub(crate) fn has_meshed_majority(&self) -> bool {
+    pub(crate) fn has_fully_connected_majority(&self) -> bool {
         let mut members = self.members.clone();
         members.retain(|node| self.is_up(node));
         loop {
             let broken = |node: &&str| {
                 let peers = members.iter();
-                peers.filter(|peer| !self.is_clear(node, peer)).count()
+                peers
+                    .filter(|peer| !self.is_link_healthy(node, peer))
+                    .count()
             };
             match members.iter().map(broken).zip(0..).max() {
                 Some((1.., worst)) => members.swap_remove(worst),

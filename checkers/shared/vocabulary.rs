@@ -13,7 +13,7 @@ use crate::shared::hints;
 use crate::shared::registry::CHECKERS;
 use crate::{Checked, Checker, Functions, Reason, Verdict};
 
-/// The functions of [`Functions::Locks`] that need no declared meaning.
+/// The lock functions that checkers understand without a declaration in the header.
 const LOCKS: &[&str] = &[
     "acquire",
     "renew",
@@ -77,7 +77,7 @@ pub(crate) fn effective_functions(
 }
 
 /// Whether the header tells this checker what a function does.
-fn is_declared(checker: &dyn Checker, history: &History, function: &str) -> bool {
+fn is_function_declared(checker: &dyn Checker, history: &History, function: &str) -> bool {
     let header = &history.header;
     let is_read = param_names(header, READS.name).contains(&function);
     let has_meaning = header
@@ -92,9 +92,9 @@ fn is_declared(checker: &dyn Checker, history: &History, function: &str) -> bool
     is_read || has_meaning && (reads_meanings || is_passive)
 }
 
-/// Whether operations of `function` cannot explain a violation among those that are `known`:
-/// they use other keys, or the checker that interprets them uses none of the known functions.
-fn is_separate(history: &History, function: &str, theirs: &[&str], known: &[&str]) -> bool {
+/// Whether operations of `function` cannot explain a violation among the `known` functions: they
+/// use other keys, or their checker uses none of the known functions.
+fn is_independent(history: &History, function: &str, theirs: &[&str], known: &[&str]) -> bool {
     let keys: FxHashSet<_> = history.ops_of(&[function]).map(|op| op.key_id()).collect();
     let shared = history.ops().filter(|op| keys.contains(&op.key_id()));
     !shared
@@ -102,8 +102,8 @@ fn is_separate(history: &History, function: &str, theirs: &[&str], known: &[&str
         .any(|f| known.contains(&f) && theirs.contains(&f))
 }
 
-/// Withholds the verdict if the checker skipped operations that no other `requested` one interprets.
-pub(crate) fn withhold_if_skipped(
+/// Makes the verdict `unknown` if the checker skipped operations that no `requested` one reads.
+pub(crate) fn downgrade_if_ops_skipped(
     checker: &dyn Checker,
     requested: &[&dyn Checker],
     history: &History,
@@ -129,11 +129,11 @@ pub(crate) fn withhold_if_skipped(
             .filter_map(|other| listed_functions(other.functions_of(&history.header)));
         lists.any(|theirs| {
             theirs.contains(&f)
-                && (found.verdict != Verdict::Invalid || is_separate(history, f, theirs, &known))
+                && (found.verdict != Verdict::Invalid || is_independent(history, f, theirs, &known))
         })
     };
     let skipped = effective_functions(history, |f| {
-        !known.contains(&f) && !is_declared(checker, history, f) && !is_covered(f)
+        !known.contains(&f) && !is_function_declared(checker, history, f) && !is_covered(f)
     });
     if skipped.is_empty() {
         return found;
@@ -145,7 +145,7 @@ pub(crate) fn withhold_if_skipped(
     found.open(format!(
         "cannot interpret `{}`; try --map {}",
         skipped.join("`, `"),
-        hints::rules(history, &skipped)
+        hints::mapping_rules(history, &skipped)
     ))
 }
 
@@ -167,20 +167,20 @@ mod tests {
             for text in [example.history, &broken] {
                 let with =
                     |result| script::history("", &format!("{text}\n0-1 Z mystery - 1 -> {result}"));
-                let is_decided = |history: &History| {
+                let has_definite_result = |history: &History| {
                     let found = crate::run(checker, history, &Budget::unlimited());
                     !matches!(found.verdict, Verdict::Unknown(_))
                 };
                 let name = checker.name();
-                assert!(!is_decided(&with("1")), "{name}");
-                assert!(!is_decided(&with("info timeout")), "{name}");
+                assert!(!has_definite_result(&with("1")), "{name}");
+                assert!(!has_definite_result(&with("info timeout")), "{name}");
                 assert!(
-                    is_decided(&with("fail refused")),
+                    has_definite_result(&with("fail refused")),
                     "{name}: list its functions in its declaration"
                 );
                 let mut of_run = with("1");
                 of_run.header = of_run.header.with_end();
-                assert!(is_decided(&of_run), "{name}");
+                assert!(has_definite_result(&of_run), "{name}");
             }
         }
     }

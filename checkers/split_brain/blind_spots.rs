@@ -12,9 +12,9 @@ use crate::shared::membership::Membership;
 use crate::shared::spans::{Spans, covered, join};
 use crate::words;
 
-/// Unexplained silence of this length prevents a pass, in nanoseconds.
+/// A node that fails status polls for this long without a cause prevents a pass. Nanoseconds.
 const SILENCE_MAX: u64 = 2_000_000_000;
-/// How long after a fault a node that it silenced may take to respond again, in nanoseconds.
+/// How long after a fault an affected node may take to respond again, in nanoseconds.
 const RECOVERY: u64 = 30_000_000_000;
 
 /// Consecutive status requests to one node that failed in the same way.

@@ -9,7 +9,7 @@ use crate::shared::leaders::views;
 
 /// Describes a term for which nodes named two leaders, if neither name can be a follower's stale
 /// report from another term.
-pub(super) fn conflicting_reports(history: &History) -> Option<String> {
+pub(super) fn describe_conflicting_reports(history: &History) -> Option<String> {
     // The only term in which each leader was named; `None` if there were several.
     let mut only_term: FxHashMap<(Option<u32>, Ident), Option<i128>> = FxHashMap::default();
     for view in views(history) {

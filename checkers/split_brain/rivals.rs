@@ -17,13 +17,13 @@ use crate::shared::leaders::{Claim, View, views};
 use crate::shared::spans::{Spans, covered, join};
 use crate::words::{self, Story};
 
-/// Redis Sentinel takes up to 20 s to demote a primary that returns.
+/// How long two leaders may coexist, in ns. Redis Sentinel takes up to 20 s to demote a primary.
 const PERSISTENCE_MIN: u64 = 30_000_000_000;
 const PERSISTENCE_ELECTIONS: u64 = 4;
 /// How long a deposed leader may take to step down if the election timeout is unknown, in ns.
 const STEP_DOWN_DEFAULT: u64 = 1_000_000_000;
 
-/// The last polls of all nodes are this close together, in ns.
+/// The maximum time between the final status polls of different nodes, in ns.
 const LAST_POLLS_WITHIN: u64 = 1_000_000_000;
 
 /// How long two leaders without terms may persist while no fault is active, in nanoseconds.
@@ -32,14 +32,14 @@ pub fn rival_leaders_limit(election_timeout_ns: Option<u64>) -> u64 {
     PERSISTENCE_MIN.max(elections.saturating_mul(PERSISTENCE_ELECTIONS))
 }
 
-/// Two claims, and the period in which both held.
-struct Rivalry<'c, 'h> {
+/// Two nodes' leadership claims, and the period in which they overlapped.
+struct ClaimOverlap<'c, 'h> {
     claims: [&'c Claim<'h>; 2],
     from: u64,
     to: u64,
 }
 
-impl Rivalry<'_, '_> {
+impl ClaimOverlap<'_, '_> {
     fn format_names(&self) -> String {
         let [one, other] = self.claims.map(|claim| View::of(claim.last));
         let (one_name, other_name) = (one.node(), other.node());
@@ -47,7 +47,7 @@ impl Rivalry<'_, '_> {
     }
 
     /// The longest part of the overlap that none of these periods interrupts.
-    fn longest_outside(&self, periods: &Spans) -> (u64, u64) {
+    fn longest_span_outside(&self, periods: &Spans) -> (u64, u64) {
         let starts = [0].into_iter().chain(periods.iter().map(|period| period.1));
         let ends = periods.iter().map(|period| period.0).chain([u64::MAX]);
         let gaps = starts.zip(ends);
@@ -57,17 +57,17 @@ impl Rivalry<'_, '_> {
     }
 }
 
-/// All overlapping claims of a history that no terms order.
-pub(super) struct Rivals<'c, 'h> {
+/// All overlapping leadership claims that cannot be ordered by term.
+pub(super) struct ClaimOverlaps<'c, 'h> {
     history: &'h History,
-    all: Vec<Rivalry<'c, 'h>>,
+    all: Vec<ClaimOverlap<'c, 'h>>,
     /// When faults affected the servers.
     faults: Spans,
     step_down: u64,
 }
 
-impl<'c, 'h> Rivals<'c, 'h> {
-    pub(super) fn of(history: &'h History, claims: &'c [Claim<'h>]) -> Rivals<'c, 'h> {
+impl<'c, 'h> ClaimOverlaps<'c, 'h> {
+    pub(super) fn of(history: &'h History, claims: &'c [Claim<'h>]) -> ClaimOverlaps<'c, 'h> {
         let mut all = Vec::new();
         let mut latest: BTreeMap<Option<u32>, BTreeMap<&str, &Claim<'_>>> = BTreeMap::new();
         for claim in claims {
@@ -80,7 +80,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
                 let terms = view.known_term().zip(View::of(rival.last).known_term());
                 if from < to && terms.is_none_or(|(one, other)| one == other) {
                     let claims = [rival, claim];
-                    all.push(Rivalry { claims, from, to });
+                    all.push(ClaimOverlap { claims, from, to });
                 }
             }
             rivals.insert(view.node(), claim);
@@ -93,7 +93,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
         let faults = faults.iter().filter(|fault| fault.affects_servers());
         let faults = faults.map(|fault| (fault.begin_time(), fault.end_time()));
         let step_down = history.header.param_ms(ELECTION_TIMEOUT);
-        Rivals {
+        ClaimOverlaps {
             history,
             all,
             faults: join(faults.collect()),
@@ -106,7 +106,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
     pub(super) fn persistent_violation(&self) -> Option<Counterexample> {
         let limit = rival_leaders_limit(Some(self.step_down));
         let (rivalry, lasted) = self.all.iter().find_map(|rivalry| {
-            let (from, to) = rivalry.longest_outside(&self.faults);
+            let (from, to) = rivalry.longest_span_outside(&self.faults);
             let stalled = || covered(&host_problems::stalls(self.history), from, to);
             let is_too_long = to - from > limit && to - from - stalled() > limit;
             is_too_long.then_some((rivalry, to - from))
@@ -128,7 +128,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
 
     /// Describes two nodes that both still claimed to lead when the history of a healed cluster
     /// ended.
-    pub(super) fn describe_unresolved(&self) -> Option<String> {
+    pub(super) fn describe_overlap_at_end(&self) -> Option<String> {
         let (mut last, mut end) = (FxHashMap::default(), 0);
         for view in views(self.history).take_while(|_| !self.all.is_empty()) {
             last.insert((view.node(), view.event.key_id()), view.event.index());
@@ -152,7 +152,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
 
     /// Describes the first overlap that is not an ordinary failover, that is, not a short one after
     /// a fault or a host stall.
-    pub(super) fn describe_undecidable(&self) -> Option<String> {
+    pub(super) fn describe_undecidable_overlap(&self) -> Option<String> {
         self.all.first()?;
         let faults = self.faults.iter();
         let faults = faults.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
@@ -161,7 +161,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
                 .chain(host::disturbed_periods(self.history))
                 .collect(),
         );
-        let rivalry = self.all.iter().find(|&&Rivalry { from, to, .. }| {
+        let rivalry = self.all.iter().find(|&&ClaimOverlap { from, to, .. }| {
             to - from > self.step_down || covered(&failovers, from, to) == 0
         })?;
         Some(format!(

@@ -8,7 +8,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::Counterexample;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::{Fault, faults};
-use crate::shared::leaders::{TermProof, View, views};
+use crate::shared::leaders::{LeaderProofFilter, View, views};
 use crate::shared::membership::Membership;
 use crate::words::{self, Story};
 
@@ -27,14 +27,14 @@ pub(super) struct TermRegression<'h> {
 
 impl<'h> TermRegression<'h> {
     pub(super) fn find(history: &'h History) -> Option<TermRegression<'h>> {
-        let mut proof = TermProof::default();
+        let mut proof = LeaderProofFilter::default();
         let mut is_proof = vec![false; history.len()];
         let mut seen: Vec<View<'h>> = views(history)
-            .inspect(|view| is_proof[view.event.index()] = proof.accepts(view))
+            .inspect(|view| is_proof[view.event.index()] = proof.proves_leader(view))
             .filter(|view| view.leader.is_some())
             .collect();
         seen.sort_by_key(|view| view.event.index());
-        let search = Search {
+        let search = RegressionSearch {
             history,
             faults: faults(history),
             damaged: DamagedNodes::of(history),
@@ -81,7 +81,7 @@ impl<'h> TermRegression<'h> {
     }
 }
 
-struct Search<'h> {
+struct RegressionSearch<'h> {
     history: &'h History,
     faults: Vec<Fault<'h>>,
     damaged: DamagedNodes<'h>,
@@ -91,7 +91,7 @@ struct Search<'h> {
     seen: Vec<View<'h>>,
 }
 
-impl<'h> Search<'h> {
+impl<'h> RegressionSearch<'h> {
     /// A node that leads after its restart in an old term that it had not led before.
     fn find_new_leader_in_old_term(&self) -> Option<TermRegression<'h>> {
         let (history, seen) = (self.history, &self.seen);
@@ -105,7 +105,7 @@ impl<'h> Search<'h> {
             }
             let restarts = restarts_of
                 .entry(older.node())
-                .or_insert_with(|| restarts(history, &self.faults, older.node()));
+                .or_insert_with(|| restart_events(history, &self.faults, older.node()));
             let Some(&restart) = restarts
                 .iter()
                 .rfind(|restart| restart.time() <= older.asked)
@@ -120,7 +120,7 @@ impl<'h> Search<'h> {
             )) {
                 continue;
             }
-            if self.may_be_erased(older, older.event) {
+            if self.may_have_lost_newer_term(older, older.event) {
                 continue;
             }
             // A node may resume a term that it led before without an election.
@@ -153,7 +153,7 @@ impl<'h> Search<'h> {
         let membership = Membership::of(self.history);
         let nodes: BTreeSet<&str> = self.seen.iter().map(View::node).collect();
         let of_node = |node| {
-            let restarts = restarts(self.history, &self.faults, node);
+            let restarts = restart_events(self.history, &self.faults, node);
             restarts.into_iter().map(move |restart| (restart, node))
         };
         let mut restarts: Vec<_> = nodes.into_iter().flat_map(of_node).collect();
@@ -221,11 +221,11 @@ impl<'h> Search<'h> {
                 followers.entry(view.node()).or_insert(view.event);
             }
         }
-        followers.retain(|_, event| !self.may_be_erased(older, *event));
+        followers.retain(|_, event| !self.may_have_lost_newer_term(older, *event));
         followers
     }
 
-    /// The responses about the same group before an event.
+    /// The status responses for the same consensus group as `older` that precede `event`.
     fn views_before(
         &self,
         older: &View<'h>,
@@ -237,7 +237,7 @@ impl<'h> Search<'h> {
         earlier.filter(move |view| view.event.key_id() == group)
     }
 
-    /// The proof of the latest term with a leader before a restart, if that term is newer.
+    /// The response proving the newest term before a restart, if it is newer than that of `older`.
     fn newer_term_proof(&self, older: &View<'h>, restart: EventRef<'h>) -> Option<EventRef<'h>> {
         let earlier = self.views_before(older, restart);
         let proven = earlier.filter(|view| self.is_proof[view.event.index()]);
@@ -245,8 +245,8 @@ impl<'h> Search<'h> {
         (newest.term > older.term).then_some(newest.event)
     }
 
-    /// Whether a fault may have erased a newer term before a response.
-    fn may_be_erased(&self, older: &View<'h>, response: EventRef<'h>) -> bool {
+    /// Whether data loss before `response` may have erased a term newer than that of `older`.
+    fn may_have_lost_newer_term(&self, older: &View<'h>, response: EventRef<'h>) -> bool {
         self.views_before(older, response).any(|view| {
             view.term > older.term && self.damaged.lost_data_between(view.event, response)
         })
@@ -255,7 +255,7 @@ impl<'h> Search<'h> {
 
 /// The events that show when faults stopped a node, in order. For a fault that only degrades it,
 /// these are the observed exits.
-fn restarts<'h>(history: &'h History, faults: &[Fault<'h>], node: &str) -> Vec<EventRef<'h>> {
+fn restart_events<'h>(history: &'h History, faults: &[Fault<'h>], node: &str) -> Vec<EventRef<'h>> {
     let verified = || faults.iter().filter(|fault| fault.verified);
     let is_degraded = |time| {
         verified().any(|fault| {

@@ -31,25 +31,25 @@ pub(crate) fn declared_fencing(header: &Header) -> Option<bool> {
 }
 
 /// The tokens that look like owner ids rather than fencing tokens.
-pub(crate) struct Ids {
+pub(crate) struct TokenKinds {
     /// Whether the header declares all tokens to be fencing tokens.
     is_declared: bool,
     /// The locks that grant ids.
     locks: FxHashSet<u32>,
     /// Every granted token, and whether it was granted as an id.
     granted: FxHashMap<i128, bool>,
-    /// The resources whose accepted tokens are far apart.
+    /// The resources whose accepted tokens are so far apart that they look random.
     resources: FxHashSet<u32>,
 }
 
-impl Ids {
+impl TokenKinds {
     /// Classifies tokens from the grants, in order of completion, and from the tokens that each
     /// resource accepted.
     pub(crate) fn of(
         header: &Header,
         grants: &[&Hold<'_>],
         accepted: impl Iterator<Item = (u32, i128)>,
-    ) -> Ids {
+    ) -> TokenKinds {
         let mut by_lock: FxHashMap<u32, Vec<(u32, i128)>> = FxHashMap::default();
         for hold in grants {
             let owner_tokens = hold.token.map(|token| (hold.owner, token));
@@ -58,12 +58,12 @@ impl Ids {
         let mut granted = FxHashMap::default();
         let mut locks = FxHashSet::default();
         for (lock, owner_tokens) in by_lock {
-            let are_ids = are_ids(&owner_tokens);
-            if are_ids {
+            let resemble_ids = resemble_ids(&owner_tokens);
+            if resemble_ids {
                 locks.insert(lock);
             }
             for (_, token) in owner_tokens {
-                *granted.entry(token).or_insert(false) |= are_ids;
+                *granted.entry(token).or_insert(false) |= resemble_ids;
             }
         }
         let mut by_resource: FxHashMap<u32, Vec<i128>> = FxHashMap::default();
@@ -73,7 +73,7 @@ impl Ids {
         let far = by_resource
             .into_iter()
             .filter(|(_, tokens)| are_far_apart(tokens));
-        Ids {
+        TokenKinds {
             is_declared: declared_fencing(header) == Some(true),
             locks,
             granted,
@@ -82,18 +82,18 @@ impl Ids {
     }
 
     /// Whether this lock grants ids, which need not increase.
-    pub(crate) fn are_granted_by(&self, lock: u32) -> bool {
+    pub(crate) fn grants_owner_ids(&self, lock: u32) -> bool {
         !self.is_declared && self.locks.contains(&lock)
     }
 
     /// Whether these two tokens may be ids, so that the resource need not order them.
-    pub(crate) fn may_be_ids(&self, resource: u32, tokens: [i128; 2]) -> bool {
+    pub(crate) fn may_be_owner_ids(&self, resource: u32, tokens: [i128; 2]) -> bool {
         let known = tokens.map(|token| self.granted.get(&token).copied());
-        let are_ids = match known {
+        let resemble_ids = match known {
             [None, None] => self.resources.contains(&resource),
             known => known.contains(&Some(true)),
         };
-        !self.is_declared && are_ids
+        !self.is_declared && resemble_ids
     }
 
     /// Explains why the order of this key's tokens was not checked.
@@ -109,7 +109,7 @@ impl Ids {
 
 /// Whether these pairs of owner and token look like ids: one fixed token per owner, or random
 /// tokens.
-fn are_ids(owner_tokens: &[(u32, i128)]) -> bool {
+fn resemble_ids(owner_tokens: &[(u32, i128)]) -> bool {
     let pairs: FxHashSet<(u32, i128)> = owner_tokens.iter().copied().collect();
     let owners: FxHashSet<u32> = owner_tokens.iter().map(|&(owner, _)| owner).collect();
     let tokens: FxHashSet<i128> = owner_tokens.iter().map(|&(_, token)| token).collect();
@@ -142,7 +142,7 @@ mod tests {
     fn counters_are_distinguished_from_random_ids() {
         let of = |tokens: &[i128]| {
             let owner_tokens: Vec<(u32, i128)> = (0..).zip(tokens.iter().copied()).collect();
-            are_ids(&owner_tokens)
+            resemble_ids(&owner_tokens)
         };
         assert!(!of(&[115, 79]));
         assert!(!of(&[1, 2, 900, 3]));
@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn a_fixed_token_per_owner_is_an_id() {
-        assert!(are_ids(&[(1, 3), (2, 5), (1, 3)]));
-        assert!(!are_ids(&[(1, 3), (2, 5)]));
-        assert!(!are_ids(&[(1, 3), (2, 5), (1, 6)]));
-        assert!(!are_ids(&[(1, 3), (2, 3), (1, 3)]));
+        assert!(resemble_ids(&[(1, 3), (2, 5), (1, 3)]));
+        assert!(!resemble_ids(&[(1, 3), (2, 5)]));
+        assert!(!resemble_ids(&[(1, 3), (2, 5), (1, 6)]));
+        assert!(!resemble_ids(&[(1, 3), (2, 3), (1, 3)]));
     }
 }

@@ -1,9 +1,9 @@
-//! The resource's own order of accepted writes, `seq`, and what its gaps prove.
+//! Orders accepted writes by the resource's sequence number, `seq`, and analyzes its gaps.
 //!
-//! A resource numbers the writes of each key, or of all keys together. An unanswered write can only
-//! have taken a number that no other write has. The converse, that some write took each missing
-//! number, is assumed only if the unanswered writes can account for every gap: revisions and
-//! timestamps skip numbers.
+//! A resource numbers the writes of each key, or of all keys together. An indeterminate write can
+//! only have taken a number that no other write has. The converse, that some write took each
+//! missing number, is assumed only if the indeterminate writes can account for every gap: revisions
+//! and timestamps skip numbers.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BinaryHeap};
 use history::EventRef;
 use rustc_hash::FxHashMap;
 
-use super::writes::{Maxima, Stale, Write};
+use super::writes::{StaleWrite, TokenMaxima, Write};
 use crate::ties::Ties;
 
-/// Writes that share one counter.
+/// The writes that the resource numbered with one `seq` counter.
 pub(super) struct Sequence<'a, 'h> {
     ties: Ties,
     /// The writes with a known `seq`, in that order.
@@ -24,7 +24,7 @@ pub(super) struct Sequence<'a, 'h> {
     gaps: Vec<Gap>,
     /// Whether writes can account for all missing numbers.
     is_dense: bool,
-    /// The gaps up to which every candidate is needed to fill the missing numbers.
+    /// The gaps up to which there are exactly as many candidate writes as missing numbers.
     saturated: Vec<Gap>,
 }
 
@@ -32,18 +32,18 @@ struct Slot<'a, 'h> {
     seq: i128,
     write: &'a Write<'h>,
     proof: EventRef<'h>,
-    /// By when this number had been assigned, as a [`Ties::end`].
+    /// The latest time at which this number can have been assigned, as a [`Ties::end`].
     assigned_by: u64,
 }
 
-/// Consecutive numbers that no write is known to have.
+/// A range of sequence numbers that no write is known to have.
 #[derive(Clone, Copy)]
 struct Gap {
     first: i128,
     last: i128,
     /// The index of the slot that follows the gap.
     next: usize,
-    /// How many unplaced writes were invoked early enough to fill the gap.
+    /// How many writes without a known `seq` were invoked early enough to fill the gap.
     candidates: usize,
     /// Whether a write was refused during the gap. A database sequence spends numbers on refused
     /// writes too.
@@ -56,10 +56,10 @@ impl Gap {
     }
 }
 
-/// The counters of a resource.
+/// The `seq` counters of a resource: one shared by all keys, or one per key.
 pub(super) struct Sequences<'a, 'h> {
     shared: Option<Sequence<'a, 'h>>,
-    /// Without a shared counter: that of each key, or `None` if its numbers are not an order.
+    /// Each key's counter if none is shared; `None` if its numbers are inconsistent.
     by_key: BTreeMap<u32, Option<Sequence<'a, 'h>>>,
 }
 
@@ -96,7 +96,7 @@ impl<'a, 'h> Sequences<'a, 'h> {
         unusable_keys.map(|(&key, _)| key)
     }
 
-    pub(super) fn stale_writes(&self) -> Vec<Stale<'h>> {
+    pub(super) fn stale_writes(&self) -> Vec<StaleWrite<'h>> {
         let all = self.shared.iter().chain(self.by_key.values().flatten());
         all.flat_map(Sequence::stale_writes).collect()
     }
@@ -201,8 +201,8 @@ impl<'a, 'h> Sequence<'a, 'h> {
         needed_by.map_or(free, |gap| gap.last.min(free))
     }
 
-    /// The writes that follow a newer token, and one for each gap that only such writes can fill.
-    fn stale_writes(&self) -> Vec<Stale<'h>> {
+    /// The writes ordered after a newer token, plus one per gap that only a stale write can fill.
+    fn stale_writes(&self) -> Vec<StaleWrite<'h>> {
         let mut stale = Vec::new();
         let mut keys: FxHashMap<u32, KeyState<'h>> = FxHashMap::default();
         // Of the first `admitted` unplaced writes, those that would be stale from here on.
@@ -226,13 +226,13 @@ impl<'a, 'h> Sequence<'a, 'h> {
                     && !gap.spans_refusal
                     && let Some(write) = outdated.last().map(|&index| self.unplaced[index])
                     && let Some(token) = write.token
-                    && let Some(found) = Stale::if_preceded_by(
+                    && let Some(found) = StaleWrite::from_newer_writes(
                         keys[&write.key].maxima.larger_than(token),
                         write,
                         slot.proof,
                     )
                 {
-                    stale.push(Stale {
+                    stale.push(StaleWrite {
                         gap: Some(gap.last),
                         ..found
                     });
@@ -241,7 +241,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
             if let Some(accepted) = slot.write.acceptance() {
                 let key = keys.entry(slot.write.key).or_default();
                 let newer = key.maxima.larger_than(accepted.token);
-                stale.extend(Stale::if_preceded_by(newer, slot.write, slot.proof));
+                stale.extend(StaleWrite::from_newer_writes(newer, slot.write, slot.proof));
                 key.maxima.add(accepted);
                 key.drain_superseded(&mut outdated);
             }
@@ -253,8 +253,8 @@ impl<'a, 'h> Sequence<'a, 'h> {
 /// One key during the sweep over a sequence.
 #[derive(Default)]
 struct KeyState<'h> {
-    maxima: Maxima<'h>,
-    /// Token and index of the unanswered writes that a fenced resource would still accept.
+    maxima: TokenMaxima<'h>,
+    /// Token and index of the indeterminate writes that a fenced resource would still accept.
     current: BinaryHeap<Reverse<(i128, usize)>>,
 }
 

@@ -65,7 +65,7 @@ fn overlapping_writes_are_ordered_by_seq() {
 }
 
 #[test]
-fn an_order_that_contradicts_time_is_not_used() {
+fn seq_numbers_that_contradict_real_time_are_ignored() {
     let found = check(
         r#"
             0-100 A put r {"v":1,"token":33} -> {"v":1,"seq":9}
@@ -76,7 +76,7 @@ fn an_order_that_contradicts_time_is_not_used() {
 }
 
 #[test]
-fn a_read_proves_an_unanswered_write() {
+fn a_read_proves_that_an_indeterminate_write_was_accepted() {
     let text = r#"
             0-100 B put r {"v":2,"token":34} -> {"v":2}
             200-300 A put r {"v":3,"token":33} -> info timeout
@@ -100,7 +100,7 @@ fn a_read_of_a_newer_token_makes_a_later_write_stale() {
 }
 
 #[test]
-fn a_read_that_matches_two_writes_proves_neither() {
+fn a_read_matching_two_writes_proves_neither_was_accepted() {
     // The second read may still see the first of the two equal writes.
     let text = r#"
             0-10 A put r {"v":3,"token":33} -> info timeout
@@ -159,7 +159,7 @@ fn tokens_must_increase_and_be_distinct() {
 }
 
 #[test]
-fn a_read_exposes_a_write_whatever_its_response_was() {
+fn a_read_proves_a_stale_write_regardless_of_its_outcome() {
     for response in ["info timeout", "null", "fail refused"] {
         for read in [
             r#"{"v":1,"token":33}"#,
@@ -190,7 +190,7 @@ fn a_lagging_read_is_not_a_stale_write() {
 }
 
 #[test]
-fn without_seq_a_late_response_needs_a_read_or_a_refusal() {
+fn without_seq_concurrent_writes_are_unknown_unless_read_or_rejected() {
     let text = r#"
             0-90 A put r {"v":1,"token":33} -> true
             20-30 B put r {"v":2,"token":34} -> null
@@ -207,7 +207,7 @@ fn without_seq_a_late_response_needs_a_read_or_a_refusal() {
 }
 
 #[test]
-fn without_seq_an_unanswered_write_may_hide_between_two_newer_ones() {
+fn without_seq_an_indeterminate_write_between_newer_writes_is_unknown() {
     let text = r#"
         0-10 B put r {"v":1,"token":34} -> null
         20-30 A put r {"v":2,"token":33} -> info timeout
@@ -217,9 +217,9 @@ fn without_seq_an_unanswered_write_may_hide_between_two_newer_ones() {
     assert!(unknown_reason(text).contains("got no response"));
 }
 
-/// A script with an unanswered write of a deposed holder, and two writes of its successor with
+/// A script with an indeterminate write by a deposed holder, and two writes by its successor with
 /// these `seq` numbers.
-fn unanswered_write_script(first: u32, second: u32, more: &str) -> String {
+fn indeterminate_write_script(first: u32, second: u32, more: &str) -> String {
     format!(
         r#"0-1 A put r {{"v":1,"token":33}} -> {{"seq":1}}
             10-20 A put r {{"v":2,"token":33}} -> info timeout
@@ -230,7 +230,7 @@ fn unanswered_write_script(first: u32, second: u32, more: &str) -> String {
 }
 
 #[test]
-fn gaps_in_seq_settle_an_unanswered_write() {
+fn gaps_in_seq_decide_whether_an_indeterminate_write_is_stale() {
     let other_key = r#"40-41 C put s {"v":5,"token":7} -> {"seq":3}"#;
     let own_counter = format!(
         "{other_key}\n{}",
@@ -246,13 +246,13 @@ fn gaps_in_seq_settle_an_unanswered_write() {
         (3, 5, rival, Verdict::Valid),
         (2, 5, rival, Verdict::Invalid),
     ] {
-        let text = unanswered_write_script(first, second, more);
+        let text = indeterminate_write_script(first, second, more);
         assert_eq!(check(&text).verdict, verdict, "{text}");
     }
     let refusal = r#"40-41 C put r {"v":5,"token":33} -> fail stale-token"#;
     for (first, second, more) in [(2, 4, rival), (2, 4, refusal), (10, 12, "")] {
         assert!(
-            unknown_reason(&unanswered_write_script(first, second, more)).contains("op-timeout")
+            unknown_reason(&indeterminate_write_script(first, second, more)).contains("op-timeout")
         );
     }
 }
@@ -262,7 +262,7 @@ fn a_write_delayed_past_the_last_seq_needs_a_final_read() {
     let pause = r#"
             5 nemesis freeze - {"id":1,"phase":"begin","target":"A"}
             60 nemesis freeze - {"id":1,"phase":"end"}"#;
-    let text = unanswered_write_script(2, 3, pause);
+    let text = indeterminate_write_script(2, 3, pause);
     assert!(unknown_reason(&text).contains("final reads"));
     let read = |value| check(&format!("{text}\n70-71 B get r null -> {value}")).verdict;
     assert_eq!(read(r#"{"v":4,"token":34,"seq":3}"#), Verdict::Valid);

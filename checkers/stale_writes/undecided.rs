@@ -7,25 +7,25 @@ use std::cmp::Reverse;
 use history::{EventRef, History, Kind, Meaning, NONE, NUMBERED};
 
 use super::sequence::{Sequence, Sequences};
-use super::writes::{Suspect, Write};
+use super::writes::{SuspectWrite, Write};
 use crate::shared::faults::faults;
 use crate::shared::holds::Holds;
 use crate::shared::host_problems::workload_end;
 use crate::shared::spans::{Spans, join};
 use crate::words;
 
-/// The writes that no evidence places before all writes of their key with a newer token.
-pub(super) fn suspects<'h>(
+/// The writes that are not proven to precede all writes of their key with a newer token.
+pub(super) fn suspect_writes<'h>(
     history: &History,
     writes: &[Write<'h>],
     sequences: &Sequences<'_, 'h>,
-) -> Vec<Suspect<'h>> {
-    let horizon = Horizon::of(history, writes);
+) -> Vec<SuspectWrite<'h>> {
+    let horizon = ObservationWindow::of(history, writes);
     let possible = writes.iter().filter(|write| write.may_be_accepted());
     let mut sorted: Vec<&Write<'h>> = possible.collect();
     sorted.sort_by_key(|write| (write.key, Reverse(write.token)));
     let keys = sorted.chunk_by(|a, b| a.key == b.key);
-    keys.flat_map(|writes| suspects_of_key(writes, sequences.of_key(writes[0].key), &horizon))
+    keys.flat_map(|writes| suspect_writes_of_key(writes, sequences.of_key(writes[0].key), &horizon))
         .collect()
 }
 
@@ -36,11 +36,11 @@ struct NewerBounds {
     seq: i128,
     /// The event index of the earliest invocation.
     invoked: usize,
-    /// The index of the last read of the value, or else of the invocation. A write that took effect
-    /// before that event took effect first: otherwise the read would have returned it.
+    /// The event index of the last read of a newer write's value, or else of its invocation. An
+    /// older write proven before this event cannot have overwritten the newer one.
     current: usize,
-    /// The time of the last read of the value, if there is only one such write. A second one could
-    /// have overwritten a stale write unobserved.
+    /// The time of the last read of the newer write's value. `None` if there are several newer
+    /// writes, since one could have overwritten a stale write unobserved.
     read_at: Option<u64>,
 }
 
@@ -57,7 +57,7 @@ impl NewerBounds {
 
     /// Whether real time and reads show that `write` did not take effect after any of the newer
     /// writes.
-    fn is_known_to_follow(&self, write: &Write<'_>, horizon: &Horizon) -> bool {
+    fn are_proven_after(&self, write: &Write<'_>, horizon: &ObservationWindow) -> bool {
         match write.proof {
             Some(proof) if write.overwrites() => proof.index() < self.current,
             Some(proof) => proof.index() < self.invoked,
@@ -66,16 +66,16 @@ impl NewerBounds {
     }
 }
 
-/// The suspects among the writes of one key, which must be sorted by descending token.
-fn suspects_of_key<'h>(
+/// The possibly stale writes of one key. `writes` must be sorted by descending token.
+fn suspect_writes_of_key<'h>(
     writes: &[&Write<'h>],
     sequence: Option<&Sequence<'_, 'h>>,
-    horizon: &Horizon,
-) -> Vec<Suspect<'h>> {
+    horizon: &ObservationWindow,
+) -> Vec<SuspectWrite<'h>> {
     let placed = || writes.iter().filter(|write| write.seq.is_some());
     let last_seq = placed().filter_map(|write| write.seq).max();
     let observed_at = placed()
-        .map(|write| last_event_as_latest(write).time())
+        .map(|write| last_read_or_invocation(write).time())
         .max();
     let positions = |write: &Write<'h>| match (sequence, write.seq) {
         (None, _) => (i128::MIN, i128::MAX),
@@ -91,7 +91,7 @@ fn suspects_of_key<'h>(
             )
         }
     };
-    let mut suspects = Vec::new();
+    let mut suspect_writes = Vec::new();
     let mut so_far: Option<NewerBounds> = None;
     for same_token in writes.chunk_by(|a, b| a.token == b.token) {
         let newer = so_far;
@@ -103,9 +103,9 @@ fn suspects_of_key<'h>(
             };
             if let Some(newer) = newer
                 && newer.seq < latest
-                && !newer.is_known_to_follow(write, horizon)
+                && !newer.are_proven_after(write, horizon)
             {
-                suspects.push(Suspect {
+                suspect_writes.push(SuspectWrite {
                     op: write.op,
                     token,
                     newer: newer.token,
@@ -115,17 +115,17 @@ fn suspects_of_key<'h>(
                 token,
                 seq: earliest,
                 invoked: write.op.invoke.index(),
-                current: last_event_as_latest(write).index(),
+                current: last_read_or_invocation(write).index(),
                 read_at: write.last_read.map(EventRef::time),
             };
             so_far = Some(so_far.map_or(own, |others| others.min(own)));
         }
     }
-    suspects
+    suspect_writes
 }
 
-/// The last event after which an accepted write was, at some moment, the latest of its key.
-fn last_event_as_latest<'h>(write: &Write<'h>) -> EventRef<'h> {
+/// The last read that returned the write's value, or else the write's invocation.
+fn last_read_or_invocation<'h>(write: &Write<'h>) -> EventRef<'h> {
     let invoke = write.op.invoke;
     write
         .last_read
@@ -133,27 +133,27 @@ fn last_event_as_latest<'h>(write: &Write<'h>) -> EventRef<'h> {
         .unwrap_or(invoke)
 }
 
-/// Until when the resource must have been observed to show that an unanswered write never arrived.
-struct Horizon {
+/// Determines how long reads must continue to prove that an indeterminate write was not applied.
+struct ObservationWindow {
     faults: Spans,
     /// Reads after this time are final reads.
     workload_end: u64,
 }
 
-impl Horizon {
-    fn of(history: &History, writes: &[Write<'_>]) -> Horizon {
+impl ObservationWindow {
+    fn of(history: &History, writes: &[Write<'_>]) -> ObservationWindow {
         let spans = faults(history)
             .into_iter()
-            .filter(|fault| !fault.is_transparent())
+            .filter(|fault| !fault.is_non_disruptive())
             .map(|fault| (fault.begin_time(), fault.end_time()));
         let last_write = writes.last().map(|write| write.op.start());
-        Horizon {
+        ObservationWindow {
             faults: join(spans.collect()),
             workload_end: workload_end(history).max(last_write).unwrap_or(0),
         }
     }
 
-    /// When the client had given up and the faults that may have delayed the request were over.
+    /// The time by which the client had timed out and all faults delaying the request had ended.
     fn observation_deadline(&self, write: &Write<'_>) -> u64 {
         let given_up = write.op.completion.map_or(u64::MAX, EventRef::time);
         let begun = &self.faults[..self.faults.partition_point(|span| span.0 <= given_up)];
@@ -162,9 +162,9 @@ impl Horizon {
     }
 }
 
-/// Explains why a suspect makes the verdict `unknown`, and what would decide it.
-pub(super) fn describe(history: &History, suspect: &Suspect<'_>, has_seq: bool) -> String {
-    let Suspect { op, token, newer } = *suspect;
+/// Explains why a possibly stale write makes the verdict `unknown`, and how to resolve it.
+pub(super) fn describe(history: &History, suspect: &SuspectWrite<'_>, has_seq: bool) -> String {
+    let SuspectWrite { op, token, newer } = *suspect;
     let on = words::on_key(history, op.key_id().unwrap_or(NONE));
     let (who, at) = (words::who(op.invoke), words::at(op.start()));
     let doubt = if op.invoke.meaning() == Meaning::Read {

@@ -1,5 +1,5 @@
-//! Writes by a node that had never been granted the lock. Only an observed run marks them, because
-//! only it knows whether every grant is reported.
+//! Finds writes by a node that was never granted the lock. Only runs that observe an application
+//! mark such writes, because only they know whether every grant is reported.
 
 use history::{History, NONE};
 

@@ -58,11 +58,11 @@ pub(super) struct Acceptance<'h> {
     seq: Option<i128>,
 }
 
-/// The acceptances of one key whose token was larger than all before.
+/// The accepted writes of one key that each raised its highest fencing token.
 #[derive(Default)]
-pub(super) struct Maxima<'h>(Vec<Acceptance<'h>>);
+pub(super) struct TokenMaxima<'h>(Vec<Acceptance<'h>>);
 
-impl<'h> Maxima<'h> {
+impl<'h> TokenMaxima<'h> {
     pub(super) fn add(&mut self, accepted: Acceptance<'h>) {
         if self.0.last().is_none_or(|last| accepted.token > last.token) {
             self.0.push(accepted);
@@ -82,7 +82,7 @@ impl<'h> Maxima<'h> {
 }
 
 /// A write that was accepted after one with a newer token.
-pub(super) struct Stale<'h> {
+pub(super) struct StaleWrite<'h> {
     pub(super) op: Op<'h>,
     pub(super) token: i128,
     /// The event that proves the write's acceptance.
@@ -94,14 +94,14 @@ pub(super) struct Stale<'h> {
     pub(super) since: u64,
 }
 
-impl<'h> Stale<'h> {
-    /// The violation, if any `newer` acceptance preceded the write.
-    pub(super) fn if_preceded_by(
+impl<'h> StaleWrite<'h> {
+    /// The stale write, or `None` if `newer`, the earlier writes with larger tokens, is empty.
+    pub(super) fn from_newer_writes(
         newer: &[Acceptance<'h>],
         write: &Write<'h>,
         event: EventRef<'h>,
-    ) -> Option<Stale<'h>> {
-        Some(Stale {
+    ) -> Option<StaleWrite<'h>> {
+        Some(StaleWrite {
             op: write.op,
             token: write.token?,
             event,
@@ -113,7 +113,7 @@ impl<'h> Stale<'h> {
 }
 
 /// An operation that may be, or may have read, a stale write.
-pub(super) struct Suspect<'h> {
+pub(super) struct SuspectWrite<'h> {
     pub(super) op: Op<'h>,
     pub(super) token: i128,
     pub(super) newer: i128,
@@ -123,17 +123,17 @@ pub(super) struct Suspect<'h> {
 pub(super) struct Writes<'h> {
     /// All guarded operations, in order of invocation.
     pub(super) all: Vec<Write<'h>>,
-    pub(super) stale: Vec<Stale<'h>>,
-    /// Reads of a superseded token that a lagging read or a lost write would explain as well.
-    pub(super) old_reads: Vec<Suspect<'h>>,
+    pub(super) stale: Vec<StaleWrite<'h>>,
+    /// Reads of an outdated token, which may show a stale write, a stale read or a lost write.
+    pub(super) old_reads: Vec<SuspectWrite<'h>>,
     resources: FxHashMap<u32, Resource<'h>>,
 }
 
 #[derive(Default)]
 struct Resource<'h> {
-    accepted: Maxima<'h>,
+    accepted: TokenMaxima<'h>,
     /// Like `accepted`, but only for operations that replace the value that reads return.
-    visible: Maxima<'h>,
+    visible: TokenMaxima<'h>,
     /// The write that a read with this value and token returns; `None` if several match. A read
     /// may omit either part.
     sources: FxHashMap<(Option<Ident>, Option<i128>), Option<usize>>,
@@ -203,7 +203,7 @@ impl<'h> Writes<'h> {
             .accepted
             .larger_proven_before(accepted.token, write.op.invoke);
         self.stale
-            .extend(Stale::if_preceded_by(newer, write, event));
+            .extend(StaleWrite::from_newer_writes(newer, write, event));
         resource.accepted.add(accepted);
         if write.overwrites() {
             resource.visible.add(accepted);
@@ -249,10 +249,10 @@ impl<'h> Writes<'h> {
         let lags = read.seq.is_some() && read.seq < newest.seq;
         if let Some(write) = write.filter(landed_later) {
             self.stale
-                .extend(Stale::if_preceded_by(newer, write, event));
+                .extend(StaleWrite::from_newer_writes(newer, write, event));
         } else if !lags && resource.sources.contains_key(&(None, Some(token))) {
             let newer = newest.token;
-            self.old_reads.push(Suspect { op, token, newer });
+            self.old_reads.push(SuspectWrite { op, token, newer });
         }
     }
 }

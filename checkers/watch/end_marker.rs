@@ -10,26 +10,26 @@ use crate::ident::{integer, integer_at};
 use crate::shared::error_codes::error_code;
 use crate::words;
 
-/// An open watch that has yet to deliver the marker.
-struct Waiting<'h> {
+/// An open watch that has not delivered the run's final write.
+struct PendingWatch<'h> {
     watch: Op<'h>,
-    /// Whether the watch was polled after the marker was acknowledged.
+    /// Whether the watch was polled after the final write was acknowledged.
     is_due: bool,
 }
 
-/// Explains why the watches of a run are not known to be complete; `None` if they are.
+/// Describes a failure to deliver the run's final write to the watches, if there is one.
 pub(super) fn describe_undelivered_marker(history: &History) -> Option<String> {
     let mut writes = history.ops_of(&["write"]);
     let marker = writes.rfind(|op| op.is_ok() && integer(op.input()) == Some(0))?;
     let revision = integer_at(marker.output()?, "revision")?;
-    let mut waiting: BTreeMap<u32, Waiting<'_>> = BTreeMap::new();
+    let mut waiting: BTreeMap<u32, PendingWatch<'_>> = BTreeMap::new();
     let (mut replaced, mut was_delivered) = (None, false);
     for op in history.ops_of(&["watch", "multi-watch", "poll"]) {
         if op.f() != "poll" {
             replaced = replaced.or(waiting.remove(&op.process_id()).filter(|old| old.is_due));
             if op.is_ok() && integer_at(op.input(), "from") <= Some(revision) {
                 let (watch, is_due) = (op, false);
-                waiting.insert(op.process_id(), Waiting { watch, is_due });
+                waiting.insert(op.process_id(), PendingWatch { watch, is_due });
             }
             continue;
         }
@@ -42,7 +42,7 @@ pub(super) fn describe_undelivered_marker(history: &History) -> Option<String> {
         }
     }
     match replaced.or(waiting.into_values().find(|open| open.is_due)) {
-        Some(Waiting { watch, .. }) => Some(format!(
+        Some(PendingWatch { watch, .. }) => Some(format!(
             "the watch of {} on {} stayed open but never delivered revision {revision}, which was \
              committed after healing: see that server's log",
             words::who(watch.invoke),

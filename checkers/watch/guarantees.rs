@@ -158,7 +158,7 @@ fn revisions_between(committed: &[i128], after: i128, before: i128) -> &[i128] {
     committed.get(from..to).unwrap_or_default()
 }
 
-/// Whether a progress notification has yet to reach the start of its watch.
+/// Whether a progress notification's revision precedes the start revision of its watch.
 fn is_before_start(progress: &Item, from: Option<i128>) -> bool {
     from.is_some_and(|from| progress.revision < from.saturating_sub(1))
 }
@@ -352,7 +352,7 @@ fn check_filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &
     for (index, item) in stream.items.iter().enumerate() {
         request = item.request(history).or(request);
         let (Some(request), Some(change)) = (
-            request.filter(|request| request.is_filter()),
+            request.filter(|request| request.has_filter()),
             item.change(history),
         ) else {
             continue;
@@ -506,7 +506,7 @@ fn check_written(
             continue;
         };
         found.is_exercised = true;
-        if !writes.may_have_made(item.revision, key, value) {
+        if !writes.may_contain_change(item.revision, key, value) {
             let words = || {
                 let kind = value.map_or("a delete".to_owned(), words::value);
                 format!(

@@ -34,7 +34,7 @@ struct Watch<'h> {
 }
 
 /// The first watch that was silent for longer than the bound, and never delivered again.
-pub(super) fn silent_watch(history: &History) -> Option<Counterexample> {
+pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
     // A watch may still deliver while the workload runs.
     host_problems::workload_stop(history)?;
     let bound_ms = history.header.param_u64(SILENCE_BOUND.name);
@@ -113,7 +113,7 @@ fn excused_periods(history: &History) -> Spans {
     let mut spans = host_problems::stalls(history);
     for fault in faults(history)
         .iter()
-        .filter(|fault| !fault.is_transparent())
+        .filter(|fault| !fault.is_non_disruptive())
     {
         let (begin, end) = (fault.begin_time(), fault.end_time());
         let is_on_links = (fault.effects())
@@ -146,23 +146,25 @@ mod tests {
         9500-9501 W poll - null -> fail empty
         9600 observer asked - {}"#;
 
-    fn is_silent(text: &str) -> bool {
-        silent_watch(&script::history("watch", text)).is_some()
+    fn has_silent_watch(text: &str) -> bool {
+        find_silent_watch(&script::history("watch", text)).is_some()
     }
 
     #[test]
-    fn a_watch_must_deliver_within_the_bound_or_later() {
-        assert!(is_silent(SILENT));
-        assert!(!is_silent(&SILENT.replace("1000-1001", "2000-2001")));
-        assert!(!is_silent(&format!("param silence_bound_ms 9000{SILENT}")));
+    fn a_watch_is_silent_only_if_it_exceeds_the_bound_and_never_delivers() {
+        assert!(has_silent_watch(SILENT));
+        assert!(!has_silent_watch(&SILENT.replace("1000-1001", "2000-2001")));
+        assert!(!has_silent_watch(&format!(
+            "param silence_bound_ms 9000{SILENT}"
+        )));
         let late = r#"9700-9701 W poll - null -> [{"progress":6}]"#;
-        assert!(!is_silent(&format!("{SILENT}\n{late}")));
+        assert!(!has_silent_watch(&format!("{SILENT}\n{late}")));
     }
 
     #[test]
     fn faults_do_not_count_toward_the_bound() {
         let with = |effect: &str| {
-            is_silent(&format!(
+            has_silent_watch(&format!(
                 r#"{SILENT}
                 2000 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"{effect}"}}
                 4000 nemesis f - {{"id":1,"phase":"end","target":"n1"}}"#

@@ -44,7 +44,7 @@ impl Stream {
     }
 
     /// The number of committed revisions after the stream's last item.
-    pub(super) fn missing_at_end(&self, committed: &[i128]) -> u64 {
+    pub(super) fn missing_tail_count(&self, committed: &[i128]) -> u64 {
         let end = self.items.last().map_or(i128::MAX, |item| match item.kind {
             ItemKind::Resumed => item.revision.saturating_sub(1),
             _ => item.revision,
@@ -156,7 +156,7 @@ pub(super) struct Request<'h>(ValueRef<'h>);
 
 impl Request<'_> {
     /// Whether the request restricts keys or event types.
-    pub(super) fn is_filter(self) -> bool {
+    pub(super) fn has_filter(self) -> bool {
         self.0.get("prefix").is_some() || self.0.get("key").is_some() || self.filters_types()
     }
 
@@ -302,7 +302,7 @@ impl Commits {
     /// The revisions that a stream must deliver, in order.
     pub(super) fn of_stream<'k>(&'k self, history: &History, stream: &Stream) -> Cow<'k, [i128]> {
         let requests = || stream.items.iter().filter_map(|item| item.request(history));
-        if requests().any(Request::is_filter) {
+        if requests().any(Request::has_filter) {
             let wanted = |commit: &&Commit| {
                 let key = (commit.key != NONE).then(|| history.key_value(commit.key));
                 key.is_some()

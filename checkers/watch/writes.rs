@@ -1,4 +1,4 @@
-//! The writes of a run: their revisions increase, and events are compared with their content.
+//! Collects the writes of a watch workload, and checks that their revisions increase.
 
 use history::{EventRef, History, Kind, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -29,7 +29,7 @@ impl Writes {
     }
 
     /// Whether a write may have made this change.
-    pub(super) fn may_have_made(
+    pub(super) fn may_contain_change(
         &self,
         revision: i128,
         key: ValueRef<'_>,
@@ -44,7 +44,7 @@ impl Writes {
 
 /// The first write whose revision is not above one that was acknowledged before it was sent.
 /// Watchers never see such a write, because they resume after that revision.
-pub(super) fn reused_revision(history: &History) -> Option<Counterexample> {
+pub(super) fn find_reused_revision(history: &History) -> Option<Counterexample> {
     let mut highest: Option<(i128, EventRef<'_>)> = None;
     let mut at_invocation = FxHashMap::default();
     for event in history.events().filter(|event| event.f() == "write") {

@@ -25,9 +25,9 @@ pub(crate) fn explain(
             let summary = format!(
                 "{}, the initial value, although the write of {} was in its causal past",
                 explainer.describe(*read),
-                explainer.value(*write)
+                explainer.format_value(*write)
             );
-            explainer.finish(&explainer.causal_path(*write, *read), summary)
+            explainer.build_verdict(&explainer.causal_path(*write, *read), summary)
         }
         Violation::Cycle(cycle) => explainer.explain_cycle(cycle),
     }
@@ -40,21 +40,21 @@ struct Explainer<'r> {
 }
 
 impl Explainer<'_> {
-    fn value(&self, index: u32) -> String {
+    fn format_value(&self, index: u32) -> String {
         self.registers
-            .value(self.history, &self.registers.accesses[index as usize])
+            .format_value(self.history, &self.registers.accesses[index as usize])
     }
 
-    fn key(&self, index: u32) -> String {
+    fn format_key(&self, index: u32) -> String {
         self.registers
-            .key(self.history, self.registers.accesses[index as usize].key)
+            .format_key(self.history, self.registers.accesses[index as usize].key)
     }
 
     /// Describes an access: `A read 1 of key x` or `A wrote 1 to key x`.
     fn describe(&self, index: u32) -> String {
         let access = self.registers.accesses[index as usize];
         let who = words::who(self.history.event(access.event as usize));
-        let (value, key) = (self.value(index), self.key(index));
+        let (value, key) = (self.format_value(index), self.format_key(index));
         if access.is_write {
             format!("{who} wrote {value} to {key}")
         } else {
@@ -78,12 +78,12 @@ impl Explainer<'_> {
             ) => format!(
                 "{}, although {}, which was written after it, was in its causal past",
                 self.describe(*read),
-                self.value(*from)
+                self.format_value(*from)
             ),
             (None, _) => "Reads saw writes that depend on them".to_owned(),
             (Some(one), _) => format!(
                 "Sessions saw the writes to {} in contradictory orders",
-                self.key(one.from)
+                self.format_key(one.from)
             ),
         };
         let mut indices: Vec<u32> = Vec::new();
@@ -97,7 +97,7 @@ impl Explainer<'_> {
                 }
             }
         }
-        self.finish(
+        self.build_verdict(
             &self.without_intermediate_accesses(&indices, cycle),
             summary,
         )
@@ -175,7 +175,7 @@ impl Explainer<'_> {
         vec![from, to]
     }
 
-    fn finish(&self, indices: &[u32], summary: String) -> Checked {
+    fn build_verdict(&self, indices: &[u32], summary: String) -> Checked {
         let mut story = Story::default();
         for &index in indices {
             let access = self.registers.accesses[index as usize];

@@ -106,7 +106,7 @@ impl Writer {
 /// A vector clock: how many accesses of each session are in the causal past.
 type Clock = Box<[u32]>;
 
-struct Walk<'r> {
+struct CausalWalk<'r> {
     registers: &'r Registers,
     sessions: &'r Sessions,
     budget: &'r Budget,
@@ -138,7 +138,7 @@ pub(crate) fn walk(
     level: Level,
     budget: &Budget,
 ) -> Result<CausalOrder, Exhausted> {
-    let mut walk = Walk::new(registers, sessions, level, budget);
+    let mut walk = CausalWalk::new(registers, sessions, level, budget);
     for (index, access) in (0u32..).zip(&registers.accesses) {
         walk.advance_session(access.session, index)?;
         if walk.violation.is_some() {
@@ -155,13 +155,13 @@ pub(crate) fn walk(
     })
 }
 
-impl<'r> Walk<'r> {
+impl<'r> CausalWalk<'r> {
     fn new(
         registers: &'r Registers,
         sessions: &'r Sessions,
         level: Level,
         budget: &'r Budget,
-    ) -> Walk<'r> {
+    ) -> CausalWalk<'r> {
         let versions = registers.writes.len() + 1;
         let mut readers = vec![0; versions];
         let mut writers: Vec<Vec<Writer>> = Vec::new();
@@ -189,7 +189,7 @@ impl<'r> Walk<'r> {
             of_key[at].writes.push((sessions.position(index), index));
         }
 
-        Walk {
+        CausalWalk {
             registers,
             sessions,
             budget,
@@ -278,7 +278,7 @@ impl<'r> Walk<'r> {
                 self.of_write[version] = Some(clock.clone());
             }
         } else {
-            self.order_past_writes(index, access, &clock);
+            self.add_write_order_constraints(index, access, &clock);
             let writer = self.registers.write_of(access.version);
             if writer.is_some_and(|write| self.sessions.session(write) != access.session) {
                 self.readers[version] -= 1;
@@ -302,7 +302,7 @@ impl<'r> Walk<'r> {
     }
 
     /// Orders the writes to the key in a read's causal past before the write that it observed.
-    fn order_past_writes(&mut self, index: u32, access: Access, clock: &[u32]) {
+    fn add_write_order_constraints(&mut self, index: u32, access: Access, clock: &[u32]) {
         let registers = self.registers;
         let sessions = self.sessions;
         let seen = registers.write_of(access.version);

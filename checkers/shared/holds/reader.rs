@@ -20,7 +20,7 @@ const ACT: &str = "act";
 pub(super) fn read(history: &History) -> Holds<'_> {
     let actors = Actors::of(history);
     let client_faults = ClientFaults::of(history, &actors, &faults(history));
-    let mut reader = Reader {
+    let mut reader = HoldBuilder {
         actors,
         meanings: history.meanings(),
         ttl_default: history.header.param_ms("ttl_ms"),
@@ -39,10 +39,10 @@ pub(super) fn read(history: &History) -> Holds<'_> {
             // An observed holder survives the kill of another service on its node.
             let kill = history.event(*at);
             if kill.value().get("ends_holds").and_then(ValueRef::as_bool) != Some(false) {
-                reader.end_all(*owner, kill, End::Died);
+                reader.end_holds_of_owner(*owner, kill, End::Died);
             }
         }
-        reader.read(event);
+        reader.process_event(event);
     }
     Holds {
         holds: reader.holds,
@@ -52,7 +52,7 @@ pub(super) fn read(history: &History) -> Holds<'_> {
     }
 }
 
-struct Reader<'h> {
+struct HoldBuilder<'h> {
     actors: Actors,
     /// The meaning of each function, by function id.
     meanings: Vec<Meaning>,
@@ -61,20 +61,19 @@ struct Reader<'h> {
     acts: Vec<(Op<'h>, u32)>,
     /// The latest hold of a thread on a key.
     latest: FxHashMap<(u32, u32), usize>,
-    /// The index of a thread's latest invocation on a key that was granted, or that releases
-    /// whatever it holds.
+    /// For each thread and key, the event index of the latest granted acquire or tokenless release.
     newest_request: FxHashMap<(u32, u32), usize>,
     /// The latest hold of a key with a token.
     by_token: FxHashMap<(u32, i128), usize>,
     /// The latest hold of a thread with a token. A resource's key may differ from its lock's.
     by_owner_and_token: FxHashMap<(u32, i128), usize>,
-    /// The holds of a thread since all of them last ended; some may have ended already.
+    /// Each thread's holds since its last kill or `lost` report; some may have ended.
     of_owner: FxHashMap<u32, Vec<usize>>,
     releases_not_owned: u64,
 }
 
-impl<'h> Reader<'h> {
-    fn read(&mut self, event: EventRef<'h>) {
+impl<'h> HoldBuilder<'h> {
+    fn process_event(&mut self, event: EventRef<'h>) {
         if let Some(from) = host_problems::suspended_at(event) {
             // Other clocks kept running during the suspension, so any lease may have expired.
             let live = self.holds.iter_mut().filter(|hold| hold.end.is_none());
@@ -120,7 +119,7 @@ impl<'h> Reader<'h> {
         };
         let hold = &mut self.holds[index];
         let default = if renews { hold.ttl } else { self.ttl_default };
-        let Some(ttl) = hold.ttl_after(op).or(default) else {
+        let Some(ttl) = hold.ttl_granted_to(op).or(default) else {
             return;
         };
         let until = |(from, ttl): (u64, u64)| from.saturating_add(ttl);
@@ -147,7 +146,7 @@ impl<'h> Reader<'h> {
         if !is_superseded {
             *newest = op.invoke.index();
             if let Some(old) = self.latest.insert((owner, key), index) {
-                self.end(old, event, End::Replaced);
+                self.end_hold(old, event, End::Replaced);
             }
         }
         if let Some(token) = token
@@ -196,8 +195,8 @@ impl<'h> Reader<'h> {
         .copied()
     }
 
-    /// The hold that a response is about. A late one is not about a hold that its thread was
-    /// granted in the meantime.
+    /// The hold that an operation's response refers to, excluding holds granted to the same thread
+    /// after the invocation.
     fn hold_of_response(&self, op: Op<'h>) -> Option<usize> {
         let owner = self.actors.of_process(op.process_id());
         self.hold_of(op.invoke).filter(|&index| {
@@ -222,7 +221,7 @@ impl<'h> Reader<'h> {
         }
         match (op.outcome(), error_code(&op)) {
             (Outcome::Ok, _) if hold.end.is_none() => {
-                let ttl = hold.ttl_after(op).or(hold.ttl);
+                let ttl = hold.ttl_granted_to(op).or(hold.ttl);
                 let thread = |op: Op<'_>| self.actors.of_process(op.process_id());
                 let is_overtaken = hold.renewals.last().is_some_and(|last| {
                     last.op.start() > op.start() && last.ttl == ttl && thread(last.op) == thread(op)
@@ -241,10 +240,12 @@ impl<'h> Reader<'h> {
                 }
                 match error {
                     None | Some("not-held") => {
-                        self.end_by_failure(index, op, event, End::RenewRefused)
+                        self.end_failed_hold(index, op, event, End::RenewRefused)
                     }
-                    Some("stale-token") => self.end_by_failure(index, op, event, End::TokenRefused),
-                    Some("deadline-passed") => self.end_by_failure(index, op, event, End::Lost),
+                    Some("stale-token") => {
+                        self.end_failed_hold(index, op, event, End::TokenRefused)
+                    }
+                    Some("deadline-passed") => self.end_failed_hold(index, op, event, End::Lost),
                     Some(_) => {}
                 }
             }
@@ -260,7 +261,7 @@ impl<'h> Reader<'h> {
         let hold = self.hold_of(op.invoke);
         let held = hold.is_some_and(|index| self.holds[index].end.is_none());
         if let Some(index) = hold {
-            self.end(index, op.invoke, End::Released);
+            self.end_hold(index, op.invoke, End::Released);
         }
         if !held && op.is_ok() {
             self.releases_not_owned += 1;
@@ -272,9 +273,9 @@ impl<'h> Reader<'h> {
         let names_lock = event.key_id().is_some() || token.is_some_and(|token| !token.is_null());
         if !names_lock {
             let owner = self.actors.of_process(event.process_id());
-            self.end_all(owner, event, End::Lost);
+            self.end_holds_of_owner(owner, event, End::Lost);
         } else if let Some(index) = self.hold_of(event) {
-            self.end(index, event, End::Lost);
+            self.end_hold(index, event, End::Lost);
         }
     }
 
@@ -305,12 +306,12 @@ impl<'h> Reader<'h> {
         if op.outcome() == Outcome::Fail
             && let Some(index) = self.hold_of_response(op)
         {
-            self.end_by_failure(index, op, event, end);
+            self.end_failed_hold(index, op, event, end);
         }
     }
 
     /// Ends a hold because an operation failed with `event`.
-    fn end_by_failure(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
+    fn end_failed_hold(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
         let hold = &mut self.holds[index];
         if hold
             .end
@@ -318,10 +319,10 @@ impl<'h> Reader<'h> {
         {
             hold.ended_by.get_or_insert((op, end));
         }
-        self.end(index, event, end);
+        self.end_hold(index, event, end);
     }
 
-    fn end(&mut self, index: usize, event: EventRef<'h>, end: End) {
+    fn end_hold(&mut self, index: usize, event: EventRef<'h>, end: End) {
         let hold = &mut self.holds[index];
         // A kill is recorded once it is verified; the lock may have gone with the connection.
         if end == End::Died
@@ -339,9 +340,9 @@ impl<'h> Reader<'h> {
         }
     }
 
-    fn end_all(&mut self, owner: u32, event: EventRef<'h>, end: End) {
+    fn end_holds_of_owner(&mut self, owner: u32, event: EventRef<'h>, end: End) {
         for index in self.of_owner.remove(&owner).unwrap_or_default() {
-            self.end(index, event, end);
+            self.end_hold(index, event, end);
         }
     }
 }

@@ -65,7 +65,6 @@ fn a_grant_needs_no_token() {
     }
 }
 
-/// A waiter's lease begins when the preceding holds end.
 #[test]
 fn the_lease_of_a_waiter_begins_after_the_preceding_holds() {
     let text = r#"
@@ -159,7 +158,7 @@ fn each_reason_for_ending_a_hold_is_distinguished() {
 }
 
 #[test]
-fn a_renewal_obtains_the_ttl_that_was_granted() {
+fn a_renewal_reuses_the_granted_ttl() {
     // 3900 is what was left of the requested TTL when the grant arrived.
     for (granted, until) in [(10_000, 11_000), (2000, 3000), (3900, 5000)] {
         let text = format!(
@@ -194,7 +193,7 @@ fn a_late_response_does_not_affect_a_newer_hold_of_its_thread() {
 }
 
 #[test]
-fn a_grant_that_arrives_after_its_release_holds_nothing() {
+fn a_grant_received_after_its_release_is_an_empty_hold() {
     let text = "param threads 1\n0-300 0 acquire L null -> null\n100-310 1 release L null -> null";
     assert_eq!(certain_holds(text), [(300, 300, Some(End::Replaced))]);
 }

@@ -33,7 +33,7 @@ fn split_brain_compares_leaders_within_a_group() {
 }
 
 #[test]
-fn a_proven_leader_of_one_group_does_not_vouch_for_another() {
+fn each_group_needs_its_own_proven_leader() {
     let text = r#"0 observer leader a {"leader":"n1"} @n1
         0 observer leader b {"leader":"store-7"} @n1"#;
     assert_unknown(&check("split-brain", text));

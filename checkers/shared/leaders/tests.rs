@@ -89,7 +89,7 @@ fn stale_reports_do_not_count_as_new_terms() {
 }
 
 #[test]
-fn without_a_newer_term_a_majority_decides() {
+fn a_leader_change_without_a_newer_term_needs_a_majority() {
     for term in ["", " 5", " applied 5"] {
         let text = format!(
             "0 n1 n1{term}
@@ -113,7 +113,7 @@ fn without_a_newer_term_a_majority_decides() {
 }
 
 #[test]
-fn a_response_is_dated_by_its_request() {
+fn a_status_is_timestamped_at_its_request() {
     let history = status_history(
         "0 n1 n1
         10 n2 n1
@@ -184,7 +184,7 @@ struct SimulatedTerm {
     delays: Vec<u64>,
 }
 
-fn elections(nodes: usize) -> impl Strategy<Value = Vec<SimulatedTerm>> {
+fn arbitrary_elections(nodes: usize) -> impl Strategy<Value = Vec<SimulatedTerm>> {
     let election = (
         0..nodes,
         6u64..9,
@@ -203,7 +203,7 @@ fn elections(nodes: usize) -> impl Strategy<Value = Vec<SimulatedTerm>> {
 }
 
 /// The nodes that know of a term: its leader, and enough others for a majority.
-fn majority(election: &SimulatedTerm) -> Vec<usize> {
+fn majority_nodes(election: &SimulatedTerm) -> Vec<usize> {
     let mut nodes: Vec<usize> = (0..election.order.len()).collect();
     nodes.sort_by_key(|&node| (node != election.leader, election.order[node]));
     nodes.truncate(nodes.len() / 2 + 1);
@@ -219,7 +219,7 @@ fn simulate_polls(elections: &[SimulatedTerm], terms: Terms) -> History {
     let mut events = Vec::new();
     let mut begin = 0;
     for (term, election) in (1u64..).zip(elections) {
-        let majority = majority(election);
+        let majority = majority_nodes(election);
         for step in 0..election.lasts {
             for node in 0..count {
                 let asked = (begin + step) * 100 + node as u64 * 7;
@@ -259,8 +259,8 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn the_true_leaders_are_found(
-        elections in prop_oneof![elections(1), elections(3), elections(5)],
+    fn inferred_leaders_match_the_simulated_elections(
+        elections in prop_oneof![arbitrary_elections(1), arbitrary_elections(3), arbitrary_elections(5)],
         terms in prop::sample::select(vec![Terms::Current, Terms::Applied, Terms::None]),
     ) {
         let history = simulate_polls(&elections, terms);

@@ -13,12 +13,12 @@ const PAUSE: &str = r#"
 
 /// The stalls of a run with one request every 50 ms. `request` builds each from its number and from
 /// whether the fault is over.
-fn stalls_of(faults: &str, request: impl Fn(u64, bool) -> String) -> Vec<Stall> {
-    stalls_led_by(|_| Some("n1"), faults, request)
+fn stalls_with_requests(faults: &str, request: impl Fn(u64, bool) -> String) -> Vec<Stall> {
+    stalls_with_leader(|_| Some("n1"), faults, request)
 }
 
 /// Like `stalls_of`, with the leader that the servers report at each time in milliseconds.
-fn stalls_led_by(
+fn stalls_with_leader(
     leader: fn(u64) -> Option<&'static str>,
     faults: &str,
     request: impl Fn(u64, bool) -> String,
@@ -46,9 +46,9 @@ fn violation_title(stalls: &[Stall]) -> Option<&str> {
 }
 
 #[test]
-fn each_kind_of_unit_must_recover() {
+fn functions_servers_and_keys_must_recover_after_faults() {
     let refusing = |is_refused: fn(u64) -> bool| {
-        stalls_of(PAUSE, |i, healed| {
+        stalls_with_requests(PAUSE, |i, healed| {
             register_op(i, (healed && is_refused(i)).then_some("unavailable"))
         })
     };
@@ -71,7 +71,7 @@ fn each_kind_of_unit_must_recover() {
 #[test]
 fn an_unproven_stall_is_not_a_violation() {
     let unproven = |error: &'static str, is_hit: fn(u64) -> bool| {
-        let stalls = stalls_of(PAUSE, |i, healed| {
+        let stalls = stalls_with_requests(PAUSE, |i, healed| {
             register_op(i, (healed && is_hit(i)).then_some(error))
         });
         assert_eq!(violation_title(&stalls), None);
@@ -84,9 +84,9 @@ fn an_unproven_stall_is_not_a_violation() {
 }
 
 #[test]
-fn a_deposed_leader_may_decline_like_the_other_followers() {
+fn redirects_from_a_deposed_leader_are_not_a_stall() {
     for error in ["not-leader", "read-only"] {
-        let stalls = stalls_of(PAUSE, |i, healed| {
+        let stalls = stalls_with_requests(PAUSE, |i, healed| {
             register_op(i, (i % 3 != u64::from(healed)).then_some(error))
         });
         assert!(stalls.is_empty(), "{error}: {stalls:?}");
@@ -94,8 +94,8 @@ fn a_deposed_leader_may_decline_like_the_other_followers() {
 }
 
 #[test]
-fn reads_do_not_hide_that_transactions_cannot_write() {
-    let stalls = stalls_of(PAUSE, |i, healed| match (i % 2, healed) {
+fn read_only_transactions_do_not_mask_failing_writes() {
+    let stalls = stalls_with_requests(PAUSE, |i, healed| match (i % 2, healed) {
         (0, _) => r#"txn - [["r",1,null]] -> 1"#.to_owned(),
         (_, false) => r#"txn - [["w",1,1]] -> 1"#.to_owned(),
         (_, true) => r#"txn - [["w",1,1]] -> fail unavailable"#.to_owned(),
@@ -113,7 +113,7 @@ fn only_servers_that_stay_down_are_excused() {
             r#"
             4000 nemesis kill - {{"id":1,"phase":"begin","target":"{target}","programs":"ended"}}"#
         );
-        stalls_of(&kill, |i, after| {
+        stalls_with_requests(&kill, |i, after| {
             register_op(i, (after && is_refused(i)).then_some("unreachable"))
         })
     };
@@ -139,7 +139,7 @@ fn cpu_waits_of_all_nodes_excuse_timeouts_but_not_refusals() {
             });
             events += &format!("\n{}000 observer host - {value} @n{node}", second + 1);
         }
-        stalls_of(&events, |i, healed| {
+        stalls_with_requests(&events, |i, healed| {
             register_op(i, (healed && i % 2 == 1).then_some(error))
         })
     };
@@ -150,7 +150,7 @@ fn cpu_waits_of_all_nodes_excuse_timeouts_but_not_refusals() {
 }
 
 #[test]
-fn requests_that_usually_wait_have_not_failed_while_they_are_pending() {
+fn pending_long_polls_are_not_failures() {
     let mut text = format!("{HEADER}{PAUSE}\n");
     for i in 0..600 {
         text += &format!("{}-{} {i} read k 1 -> 1\n", i * 50, i * 50 + 1900);
@@ -163,7 +163,7 @@ fn requests_that_usually_wait_have_not_failed_while_they_are_pending() {
 #[test]
 fn a_missing_leader_explains_refusals_only_in_a_system_with_leaders() {
     let refusing = |leader| {
-        stalls_led_by(leader, PAUSE, |i, healed| {
+        stalls_with_leader(leader, PAUSE, |i, healed| {
             register_op(i, (healed && i % 2 == 1).then_some("unavailable"))
         })
     };

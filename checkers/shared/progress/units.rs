@@ -1,24 +1,24 @@
-//! Assigns each request to its units of progress, and tallies what happened to it.
+//! Groups requests by function, key, server and consensus group, and counts their outcomes.
 
 use std::fmt;
 
 use history::{Access, EventRef, History, Keys, Op, Operation, Operations, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
-use super::tally::Tally;
-use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
+use super::stats::RequestStats;
+use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
 use crate::shared::final_state::FinalState;
 use crate::shared::groups::GroupNames;
 
-/// Error codes that mean that there was nothing to receive.
+/// Error codes that mean that there was nothing to consume, rather than a failure.
 const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate"];
-/// The error of a server that does not lead.
+/// The error code with which a follower rejects a request.
 const REDIRECT: &str = "not-leader";
-/// A request without a reply has failed once it is this old, in nanoseconds, and twice as old as
-/// is usual for its function: some wait for a notification.
+/// A pending request counts as failed after this many nanoseconds, or after twice its function's
+/// median latency if that is longer: some functions block until notified.
 const HANGS_AFTER: u64 = 1_000_000_000;
-/// A server whose first responses are this many identical refusals is a follower that redirects
-/// with that error.
+/// If a server's first responses are this many identical errors, the error is treated as a
+/// follower's redirect.
 const REDIRECTS_MIN: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -86,8 +86,8 @@ enum RequestOutcome {
     Failed,
 }
 
-pub(super) struct Units<'a, 'h> {
-    tallies: FxHashMap<Unit<'h>, Tally<'h>>,
+pub(super) struct ProgressUnits<'a, 'h> {
+    stats_by_unit: FxHashMap<Unit<'h>, RequestStats<'h>>,
     keys: Keys,
     state: &'a FinalState<'h>,
     groups: GroupNames<'h>,
@@ -100,17 +100,17 @@ pub(super) struct Units<'a, 'h> {
     serving_since: Option<u64>,
 }
 
-impl<'a, 'h> Units<'a, 'h> {
+impl<'a, 'h> ProgressUnits<'a, 'h> {
     pub(super) fn of(
         history: &'h History,
         operations: &Operations,
         state: &'a FinalState<'h>,
         now: u64,
-    ) -> Units<'a, 'h> {
+    ) -> ProgressUnits<'a, 'h> {
         let declared = history.functions().map(|f| operations.functions.get(f));
         let declared: Vec<Option<&Operation>> = declared.collect();
-        let mut units = Units {
-            tallies: FxHashMap::default(),
+        let mut units = ProgressUnits {
+            stats_by_unit: FxHashMap::default(),
             keys: operations.keys,
             state,
             groups: GroupNames::of(history),
@@ -129,18 +129,18 @@ impl<'a, 'h> Units<'a, 'h> {
         ends.sort_by_key(|&(end, _)| end);
         for (end, op) in ends {
             if let Some(&operation) = declared[op.invoke.f_id() as usize]
-                && !arises_in_client(&op)
+                && !is_client_side_error(&op)
             {
                 let reply = op.completion.filter(|_| end <= now);
-                units.add(op, reply, operation, end.min(now));
+                units.record_op(op, reply, operation, end.min(now));
             }
         }
         units
     }
 
-    /// All units, the broadest first.
-    pub(super) fn sorted(&self) -> Vec<(&Unit<'h>, &Tally<'h>)> {
-        let mut all: Vec<_> = self.tallies.iter().collect();
+    /// All units with their statistics, widest scope first.
+    pub(super) fn sorted_by_scope(&self) -> Vec<(&Unit<'h>, &RequestStats<'h>)> {
+        let mut all: Vec<_> = self.stats_by_unit.iter().collect();
         all.retain(|(unit, _)| match unit.scope {
             Scope::Group(group) => !self.state.retired_groups.contains(&group),
             _ => true,
@@ -149,7 +149,13 @@ impl<'a, 'h> Units<'a, 'h> {
         all
     }
 
-    fn add(&mut self, op: Op<'h>, reply: Option<EventRef<'h>>, operation: Operation, end: u64) {
+    fn record_op(
+        &mut self,
+        op: Op<'h>,
+        reply: Option<EventRef<'h>>,
+        operation: Operation,
+        end: u64,
+    ) {
         let targets_system = operation.access != Access::Resource;
         let unit = |scope| Unit {
             scope,
@@ -176,16 +182,16 @@ impl<'a, 'h> Units<'a, 'h> {
             && error_code(&op) != Some("unreachable")
             && self.serving_since.is_some_and(|since| since < op.start());
         for scope in scopes.chain(at_server) {
-            let tally = self.tallies.entry(unit(scope)).or_default();
+            let stats = self.stats_by_unit.entry(unit(scope)).or_default();
             match reply.filter(|_| !has_failed) {
-                Some(reply) => tally.record_response(reply, ending == RequestOutcome::Success),
-                None if end > healed => tally.record_failure(op, end, is_refused_selectively),
+                Some(reply) => stats.record_response(reply, ending == RequestOutcome::Success),
+                None if end > healed => stats.record_failure(op, end, is_refused_selectively),
                 None => {}
             }
             if scope == Scope::Anywhere && end < self.state.first_fault_ns {
-                tally.count_before_faults(has_failed);
+                stats.count_before_faults(has_failed);
             } else if scope == Scope::Anywhere && op.start() > healed {
-                tally.count_after_faults(end, has_failed);
+                stats.count_after_faults(end, has_failed);
             }
         }
         if ending == RequestOutcome::Success && targets_system && op.start() > healed {
@@ -205,7 +211,7 @@ impl<'a, 'h> Units<'a, 'h> {
         let refusal = error_code(&op).filter(|_| op.outcome() == Outcome::Fail);
         let ending = match op.outcome() {
             Outcome::Ok if history::is_grant(reply.value()) => RequestOutcome::Success,
-            _ if is_decided(&op) => RequestOutcome::Decided,
+            _ if has_definite_result(&op) => RequestOutcome::Decided,
             _ if refusal.is_some_and(|code| NOTHING_TO_DO.contains(&code)) => {
                 RequestOutcome::Decided
             }
@@ -222,7 +228,7 @@ impl<'a, 'h> Units<'a, 'h> {
                 .filter(|&(code, _)| refusal == Some(code))
                 .map(|(code, count)| (code, count + 1));
             if let Some((code, REDIRECTS_MIN)) = *initial_refusal
-                && self.has_served(unit)
+                && self.is_served_elsewhere(unit)
             {
                 self.redirects.push(code);
             }
@@ -230,14 +236,14 @@ impl<'a, 'h> Units<'a, 'h> {
         ending
     }
 
-    /// Whether another server is serving the function of this unit.
-    fn has_served(&self, unit: Unit<'h>) -> bool {
+    /// Whether the unit's function has completed at any server.
+    fn is_served_elsewhere(&self, unit: Unit<'h>) -> bool {
         let anywhere = Unit {
             scope: Scope::Anywhere,
             ..unit
         };
-        let tally = self.tallies.get(&anywhere);
-        tally.is_some_and(|tally| tally.last_response().is_some())
+        let stats = self.stats_by_unit.get(&anywhere);
+        stats.is_some_and(|stats| stats.last_response().is_some())
     }
 
     fn key(&self, op: Op<'h>) -> Option<Key<'h>> {

@@ -55,15 +55,16 @@ impl Explainer<'_> {
         words::who(self.history.event(self.access(index).event as usize))
     }
 
-    fn value(&self, index: u32) -> String {
-        self.registers.value(self.history, self.access(index))
+    fn format_value(&self, index: u32) -> String {
+        self.registers
+            .format_value(self.history, self.access(index))
     }
 
     fn add_row(&self, index: u32, story: &mut Story) {
         let access = self.access(index);
         let op = self.history.event(access.event as usize).op();
-        let (who, value) = (words::who(op.invoke), self.value(index));
-        let key = self.registers.key(self.history, access.key);
+        let (who, value) = (words::who(op.invoke), self.format_value(index));
+        let key = self.registers.format_key(self.history, access.key);
         let is_cas = op.f() == "cas";
         let note = match (access.is_write, access.answered) {
             _ if is_cas && access.answered => {
@@ -99,7 +100,7 @@ impl Explainer<'_> {
                     format!(
                         "{} invokes a write of {}",
                         words::who(invoke),
-                        self.value(index)
+                        self.format_value(index)
                     ),
                 );
             }
@@ -120,23 +121,23 @@ impl Explainer<'_> {
                 format!(
                     "{} read {} of {}{remark} after it had {had} {}",
                     self.process_name(b),
-                    self.value(b),
-                    self.registers.key(self.history, self.access(b).key),
-                    self.value(a)
+                    self.format_value(b),
+                    self.registers.format_key(self.history, self.access(b).key),
+                    self.format_value(a)
                 )
             }
             Dependency::Wrote(a, b) => format!(
                 "{} wrote {} after {}",
                 self.process_name(b),
-                self.value(b),
-                self.value(a)
+                self.format_value(b),
+                self.format_value(a)
             ),
             Dependency::ReadThenWrote(a, b) => {
                 format!(
                     "{} had read {} when it wrote {}",
                     self.process_name(b),
-                    self.value(a),
-                    self.value(b)
+                    self.format_value(a),
+                    self.format_value(b)
                 )
             }
             _ => String::new(),
@@ -164,8 +165,8 @@ impl Explainer<'_> {
             {
                 format!(
                     ", although the write of {} was acknowledged before that of {} was asked for",
-                    self.value(*first),
-                    self.value(*second)
+                    self.format_value(*first),
+                    self.format_value(*second)
                 )
             }
             _ => ", although that comes after it by what the other rows say".to_owned(),

@@ -1,4 +1,4 @@
-//! The outcomes of one unit's requests, and the three ways in which a unit can be stalled.
+//! Request statistics per progress unit, and detection of failures, silence and high error rates.
 
 use std::collections::VecDeque;
 
@@ -8,18 +8,18 @@ use super::units::{Scope, Unit};
 use crate::shared::error_codes::error_code;
 
 const SECOND: u64 = 1_000_000_000;
-/// Fewer failures than this may be stale connections.
+/// The minimum number of failures for a stall; fewer may be due to stale connections.
 const FAILURES_MIN: usize = 3;
-/// A unit that nobody has tried for this long is no longer in use.
+/// A unit without requests for this long is considered unused.
 const IN_USE: u64 = 5 * SECOND;
-/// The shortest silence that is a stall, and the time over which failure rates are measured.
+/// The minimum time without a success for a stall, and the window for failure rates.
 const RECENT: u64 = 3 * SECOND;
-/// A silence must also be this many times the unit's mean interval.
+/// The minimum time without a success for a stall, in mean intervals between successes.
 const INTERVALS: u64 = 10;
 
 /// The requests of one unit. Times are in nanoseconds.
 #[derive(Default)]
-pub(super) struct Tally<'h> {
+pub(super) struct RequestStats<'h> {
     /// The latest response that was a success or a failed precondition.
     response: Option<EventRef<'h>>,
     /// The times of the first and the latest success, and the number of successes.
@@ -36,7 +36,7 @@ pub(super) struct Tally<'h> {
     recent: VecDeque<(u64, bool)>,
 }
 
-impl<'h> Tally<'h> {
+impl<'h> RequestStats<'h> {
     pub(super) fn record_response(&mut self, reply: EventRef<'h>, is_success: bool) {
         self.response = Some(reply);
         self.failures.clear();
@@ -78,18 +78,18 @@ impl<'h> Tally<'h> {
         failures.rfind(|op| op.error().is_some())
     }
 
-    /// Whether the system answered most failed requests with a refusal, and served others meanwhile.
-    pub(super) fn is_refused_outright(&self) -> bool {
+    /// Whether most failures were explicit rejections, while other requests succeeded.
+    pub(super) fn has_mostly_rejections(&self) -> bool {
         let refusals = self.failures.iter().filter(|op| is_refusal(op));
         self.is_refused_selectively && refusals.count() * 2 > self.failures.len()
     }
 
-    pub(super) fn is_sustained(&self) -> bool {
+    pub(super) fn has_sustained_failures(&self) -> bool {
         self.failures.len() >= FAILURES_MIN
     }
 
-    /// The time since which every request has failed, if the unit was served before.
-    pub(super) fn refused_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
+    /// The time since which every request has failed, if one succeeded before.
+    pub(super) fn failing_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
         let answered = self.response?.time();
         let first = self.failures.iter().map(|op| op.start()).min()?;
         let since = first.max(answered).max(healed);
@@ -97,13 +97,13 @@ impl<'h> Tally<'h> {
         let is_stalled = match unit.scope {
             Scope::Anywhere if self.is_refused_selectively && !unit.is_steady => true,
             Scope::Server(_) | Scope::Group(_) if unit.is_steady && answered < healed => true,
-            _ => self.is_sustained() && is_in_use && now.saturating_sub(since) >= SECOND,
+            _ => self.has_sustained_failures() && is_in_use && now.saturating_sub(since) >= SECOND,
         };
         is_stalled.then_some(since.min(now))
     }
 
-    /// The last success of a steady unit, if the next one is overdue.
-    pub(super) fn silent_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
+    /// The time of the last success of a regularly invoked unit, if the next one is overdue.
+    pub(super) fn overdue_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
         let (first, last, count) = self.successes.filter(|_| unit.is_steady)?;
         let interval = (last - first).checked_div(count - 1);
         let is_overdue = |least: u64| {
