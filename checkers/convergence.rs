@@ -57,11 +57,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .ops_of(&["final-read"])
         .filter(|op| op.is_ok() && op.node().is_some() && !op.is_member_read())
         .collect();
-    let ordered = history
-        .header
-        .params
-        .get("ordered")
-        .and_then(serde_json::Value::as_bool);
+    let ordered = history.header.params.get("ordered") == Some(&true.into());
     let mut keys: Vec<u32> = Vec::new();
     let mut last: FxHashMap<u32, Vec<(&str, Op<'_>)>> = FxHashMap::default();
     let mut index_by_node: FxHashMap<(u32, &str), usize> = FxHashMap::default();
@@ -85,7 +81,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     nodes.dedup();
     let diverged: Vec<(Op<'_>, Op<'_>)> = keys
         .iter()
-        .filter_map(|key| first_divergence(&last[key], ordered == Some(true)))
+        .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
         host::downgrade_if_nodes_lagged(history, explain(history, a, b))
@@ -111,12 +107,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 
 /// Whether a read returned something other than null or an empty list.
 fn has_content(read: Op<'_>) -> bool {
-    read.output().is_some_and(|value| {
-        let is_empty = value
-            .as_list()
-            .is_some_and(|mut items| items.next().is_none());
-        !value.is_null() && !is_empty
-    })
+    let is_empty_list = |value: ValueRef<'_>| value.as_list().is_some_and(|items| items.len() == 0);
+    read.output()
+        .is_some_and(|value| !value.is_null() && !is_empty_list(value))
 }
 
 /// Explains which final reads are missing for a comparison, if any.

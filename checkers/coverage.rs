@@ -510,15 +510,10 @@ mod tests {
             COVERAGE.check(&history, &Budget::unlimited()).verdict
         };
         assert_eq!(check(19), Verdict::Valid);
-        match check(20) {
-            Verdict::Unknown(Reason::Coverage(why)) => {
-                assert!(
-                    why.starts_with("`cas` never succeeded in 20 attempts"),
-                    "{why}"
-                );
-            }
-            other => panic!("{other:?}"),
-        }
+        let expected = "`cas` never succeeded in 20 attempts";
+        assert!(
+            matches!(check(20), Verdict::Unknown(Reason::Coverage(why)) if why.starts_with(expected))
+        );
     }
 
     #[test]

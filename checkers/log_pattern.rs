@@ -396,11 +396,8 @@ mod tests {
 
     fn check(params: &str, text: &str) -> Checked {
         let text = format!("nodes n1 n2\n{params}\n{text}");
-        crate::run(
-            &LogPattern,
-            &script::history("register", &text),
-            &Budget::unlimited(),
-        )
+        let history = script::history("register", &text);
+        crate::run(&LogPattern, &history, &Budget::unlimited())
     }
 
     const MUST_NOT: &str = r#"param log_must_not ["panicked"]"#;

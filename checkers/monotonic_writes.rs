@@ -82,8 +82,7 @@ mod tests {
 
     #[test]
     fn a_cycle_of_reads_alone_makes_the_verdict_unknown() {
-        let text = format!("{VALID}\n8-9 B read x null -> 1");
-        let found = check(&text);
+        let found = check(&format!("{VALID}\n8-9 B read x null -> 1"));
         assert_inconclusive(&found);
         assert_eq!(found.counted("keys_undecided"), Some(1));
     }

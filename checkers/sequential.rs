@@ -242,23 +242,15 @@ fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
     let mut story = Story::default();
     for &index in small.iter().rev() {
         let access = part.accesses[index as usize];
-        let op = history.event(access.event as usize).op();
-        let who = words::who(op.invoke);
-        let (value, key) = (
-            part.format_value(history, &access),
-            part.format_key(history, access.key),
-        );
+        let who = words::who(history.event(access.event as usize));
+        let value = part.format_value(history, &access);
+        let key = part.format_key(history, access.key);
         let note = if access.is_write {
             format!("{who} writes {value} to {key}")
         } else {
             format!("{who} reads {value} from {key}")
         };
-        story.add(
-            op.completion
-                .filter(|_| access.answered)
-                .unwrap_or(op.invoke),
-            note,
-        );
+        story.add(access.last_event(history), note);
     }
     story.add_faults_within(history);
     let result = Checked::invalid(story.finish(format!(

@@ -511,21 +511,18 @@ impl MissingElement<'_> {
         let known = history.event(self.known);
         let response = self.read.completion.unwrap_or(self.read.invoke);
         let (who, reader) = (words::who(known), words::who(response));
-        let mut value = None;
-        if known.f() == "add" {
+        let value = if known.f() == "add" {
             let invoked = known.partner().unwrap_or(known);
-            value = Some(words::value(invoked.value()));
-            story.add(
-                invoked,
-                format!("{who} invokes add {}", words::value(invoked.value())),
-            );
+            let value = words::value(invoked.value());
+            story.add(invoked, format!("{who} invokes add {value}"));
             story.add(known, format!("the add is acknowledged to {who}"));
-        }
-        let value = value.unwrap_or_else(|| self.format_value(history));
-        let seen = reads.seen.get(self.element).copied().unwrap_or_default();
-        if known.f() != "add" {
+            value
+        } else {
+            let value = self.format_value(history);
             story.add(known, format!("the read by {who} has {value}"));
-        }
+            value
+        };
+        let seen = reads.seen.get(self.element).copied().unwrap_or_default();
         if seen.first != NONE {
             let last = history.event(seen.last as usize);
             let reader = words::who(last);

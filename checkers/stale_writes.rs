@@ -198,9 +198,7 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
     {
         result
     } else if let Some(key) = key_with_ids {
-        Checked::unknown(Reason::NotApplicable(TokenKinds::describe_unchecked(
-            history, key,
-        )))
+        not_applicable(&TokenKinds::describe_unchecked(history, key))
     } else if let Some(why) =
         describe_suspect().or_else(|| undecided::describe_misnumbered_grant(history, &holds))
     {

@@ -146,11 +146,8 @@ mod tests {
             example.replacen(":1}", ":9}", 1),
             format!("param max_wake_ups 2\n{example}"),
         ] {
-            let found = crate::run(
-                &WAKE_UPS,
-                &script::history("herd", &text),
-                &Budget::unlimited(),
-            );
+            let history = script::history("herd", &text);
+            let found = crate::run(&WAKE_UPS, &history, &Budget::unlimited());
             assert!(matches!(found.verdict, Verdict::Unknown(_)), "{text}");
         }
     }

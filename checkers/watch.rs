@@ -170,19 +170,14 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         .collect();
     broken.sort_by_key(|(_, (_, violation))| violation.item.event);
     let is_run = writes.is_some();
+    let reused = is_run.then(|| writes::find_reused_revision(history));
+    let silent =
+        (is_run && history.header.rules() >= 2).then(|| silence::find_silent_watch(history));
     let violations: Vec<Counterexample> = broken
         .into_iter()
         .map(|(guarantee, (stream, violation))| explain(history, guarantee, stream, violation))
-        .chain(
-            is_run
-                .then(|| writes::find_reused_revision(history))
-                .flatten(),
-        )
-        .chain(
-            (is_run && history.header.rules() >= 2)
-                .then(|| silence::find_silent_watch(history))
-                .flatten(),
-        )
+        .chain(reused.flatten())
+        .chain(silent.flatten())
         .collect();
     let mut result = match violations.first() {
         Some(first) => Checked::invalid(first.clone()),

@@ -360,13 +360,7 @@ mod tests {
     #[test]
     fn the_first_occurrence_is_shown() {
         let found = anomalies("5-6 A read x null -> 1 @n1; 900-901 A read x null -> 1 @n1");
-        assert_eq!(
-            found[0]
-                .rows
-                .iter()
-                .map(|row| row.event)
-                .collect::<Vec<_>>(),
-            [1, 3, 5]
-        );
+        let events: Vec<_> = found[0].rows.iter().map(|row| row.event).collect();
+        assert_eq!(events, [1, 3, 5]);
     }
 }

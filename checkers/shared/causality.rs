@@ -83,10 +83,7 @@ pub(crate) fn causal_order(
         if let Some(next) = sessions.next_in_session(index) {
             found.constraints.add(index, next, Link::Session);
         }
-        if let Some(write) = registers
-            .write_of(access.version)
-            .filter(|_| !access.is_write)
-        {
+        if let Some(write) = registers.source_write(access) {
             found.constraints.add(write, index, Link::ReadsFrom);
         }
     }

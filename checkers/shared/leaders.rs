@@ -477,11 +477,8 @@ impl<'h> LeaderTracker<'h> {
             .count();
         let naming = self.statuses.iter().filter(|status| status.named.is_some());
         let is_undisputed = || naming.count() == backing;
-        match (backing * 2).cmp(&self.member_count()) {
-            std::cmp::Ordering::Greater => true,
-            std::cmp::Ordering::Equal => is_undisputed(),
-            std::cmp::Ordering::Less => false,
-        }
+        let members = self.member_count();
+        backing * 2 > members || backing * 2 == members && is_undisputed()
     }
 
     /// Starts a leadership at the earliest poll of the nodes that now name this leader, ignoring

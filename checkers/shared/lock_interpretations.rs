@@ -249,10 +249,8 @@ fn expiry_ambiguity(history: &History, budget: &Budget) -> Option<String> {
     }
     let (leased, why) = with_guessed_ttl(history).or_else(|| {
         let mut leased = autodetect::has_tokens(history).then(|| history.clone())?;
-        leased
-            .header
-            .params
-            .insert("ttl_ms".to_owned(), UNSTATED_TTL_MS.into());
+        let params = &mut leased.header.params;
+        params.insert("ttl_ms".to_owned(), UNSTATED_TTL_MS.into());
         let why =
             "holds overlap unless leases expire: use --param ttl_ms=N if they do, or --model mutex";
         Some((leased, why.to_owned()))

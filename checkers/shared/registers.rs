@@ -73,6 +73,14 @@ pub(crate) struct Access {
     pub(crate) answered: bool,
 }
 
+impl Access {
+    /// The access's response, or its invocation if the outcome is unknown.
+    pub(crate) fn last_event(self, history: &History) -> EventRef<'_> {
+        let op = history.event(self.event as usize).op();
+        op.completion.filter(|_| self.answered).unwrap_or(op.invoke)
+    }
+}
+
 /// All accesses in order of invocation, which is also session order.
 pub(crate) struct Registers {
     pub(crate) accesses: Vec<Access>,
@@ -189,6 +197,11 @@ impl Registers {
         self.writes.get(at as usize).copied()
     }
 
+    /// The index of the write that a read observed; `None` for a write or the initial value.
+    pub(crate) fn source_write(&self, access: &Access) -> Option<u32> {
+        self.write_of(access.version).filter(|_| !access.is_write)
+    }
+
     /// Adds the counts of keys, sessions, reads, writes, indeterminate writes, and reads of another
     /// session's write.
     pub(crate) fn add_counts(&self, result: Checked) -> Checked {
@@ -196,7 +209,7 @@ impl Registers {
             self.accesses.iter().filter(|&access| is(access)).count() as u64
         };
         let of_other = |access: &Access| {
-            let write = self.write_of(access.version).filter(|_| !access.is_write);
+            let write = self.source_write(access);
             write.is_some_and(|write| self.accesses[write as usize].session != access.session)
         };
         result
@@ -255,10 +268,8 @@ impl Registers {
 
     /// These access indices and those of the writes that they read, sorted.
     pub(crate) fn with_observed_writes(&self, indices: &[u32]) -> Vec<u32> {
-        let read = indices.iter().filter_map(|&index| {
-            let access = self.accesses[index as usize];
-            self.write_of(access.version).filter(|_| !access.is_write)
-        });
+        let accesses = indices.iter().map(|&index| &self.accesses[index as usize]);
+        let read = accesses.filter_map(|access| self.source_write(access));
         let mut all: Vec<u32> = indices.iter().copied().chain(read).collect();
         all.sort_unstable();
         all.dedup();

@@ -312,12 +312,8 @@ impl<'r> GuaranteeCheck<'r> {
             self.pairs += u64::from(checked);
             let is_cas = self.registers.accesses[read as usize].event == access.event;
             if checked || of_session && is_cas {
-                self.add_order(
-                    read,
-                    index,
-                    Dependency::ReadThenWrote(read, index),
-                    constraints,
-                );
+                let why = Dependency::ReadThenWrote(read, index);
+                self.add_order(read, index, why, constraints);
             }
         }
         if access.answered {
@@ -345,12 +341,8 @@ impl<'r> GuaranteeCheck<'r> {
                 self.add_order(own, index, Dependency::ThenRead(own, index), constraints);
             }
             if self.order != Order::Any && wrote != NONE {
-                self.add_order(
-                    wrote,
-                    index,
-                    Dependency::ThenRead(wrote, index),
-                    constraints,
-                );
+                let why = Dependency::ThenRead(wrote, index);
+                self.add_order(wrote, index, why, constraints);
             }
         } else if read != NONE {
             self.pairs += u64::from(with_guarantee && self.guarantee == Guarantee::MonotonicReads);
@@ -370,11 +362,9 @@ impl<'r> GuaranteeCheck<'r> {
     ) {
         let version = |index: u32| self.registers.accesses[index as usize].version;
         let (from, to) = (version(first), version(second));
-        if from == to {
-            // Reading a version before writing it is a self-loop, and must be kept.
-            if !matches!(why, Dependency::ReadThenWrote(..)) {
-                return;
-            }
+        // Reading a version before writing it is a self-loop, and must be kept.
+        if from == to && !matches!(why, Dependency::ReadThenWrote(..)) {
+            return;
         }
         let (from, to) = (self.node[from as usize], self.node[to as usize]);
         constraints.add(from, to, why);

@@ -161,9 +161,8 @@ mod tests {
             .filter(|checker| checker.declaration().unwrap().functions != Functions::Any)
         {
             let example = checker.example();
-            let broken = example
-                .history
-                .replacen(example.change.0, example.change.1, 1);
+            let (from, to) = example.change;
+            let broken = example.history.replacen(from, to, 1);
             for text in [example.history, &broken] {
                 let with =
                     |result| script::history("", &format!("{text}\n0-1 Z mystery - 1 -> {result}"));

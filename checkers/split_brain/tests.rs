@@ -156,13 +156,8 @@ fn history_with_polls(script: &str, polls: &[Polls<'_>]) -> History {
 }
 
 fn verdict(script: &str, polls: &[Polls<'_>]) -> &'static str {
-    match crate::run(
-        &SPLIT_BRAIN,
-        &history_with_polls(script, polls),
-        &Budget::unlimited(),
-    )
-    .verdict
-    {
+    let history = history_with_polls(script, polls);
+    match crate::run(&SPLIT_BRAIN, &history, &Budget::unlimited()).verdict {
         Verdict::Valid => "valid",
         Verdict::Invalid => "invalid",
         Verdict::Unknown(Reason::Coverage(_)) => "inconclusive",

@@ -104,14 +104,9 @@ fn each_guarantee_is_violated_independently() {
         assert_eq!(good.verdict, Verdict::Valid, "{guarantee}: {good:?}");
         let bad = check(&format!("{commits}\n{}", valid.replacen(from, to, 1)));
         assert_eq!(bad.verdict, Verdict::Invalid, "{guarantee}");
-        let counterexample = bad.counterexample.clone().expect("a violation");
-        assert!(
-            counterexample
-                .summary
-                .contains(&format!("which violates {guarantee}: \"")),
-            "{}",
-            counterexample.summary
-        );
+        let summary = violation_summary(&bad);
+        let expected = format!("which violates {guarantee}: \"");
+        assert!(summary.contains(&expected), "{summary}");
         for broken in &GUARANTEES {
             let counted = bad.counted(broken.counted) > Some(0);
             assert_eq!(counted, broken.counted == count, "{guarantee}: {bad:?}");

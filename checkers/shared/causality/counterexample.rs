@@ -158,10 +158,7 @@ impl Explainer<'_> {
             scanned[session as usize] = scanned[session as usize].max(upto);
             for &read in &sessions.access_indices(session)[since as usize..upto as usize] {
                 let access = self.registers.accesses[read as usize];
-                let write = self
-                    .registers
-                    .write_of(access.version)
-                    .filter(|_| !access.is_write);
+                let write = self.registers.source_write(&access);
                 if let Some(write) = write.filter(|&write| sessions.session(write) != session) {
                     reached.push(PathStep {
                         write,
@@ -179,12 +176,7 @@ impl Explainer<'_> {
         let mut story = Story::default();
         for &index in indices {
             let access = self.registers.accesses[index as usize];
-            let op = self.history.event(access.event as usize).op();
-            let event = op
-                .completion
-                .filter(|_| access.answered)
-                .unwrap_or(op.invoke);
-            story.add(event, self.describe(index));
+            story.add(access.last_event(self.history), self.describe(index));
         }
         story.add_faults_within(self.history);
         let result = Checked::invalid(story.finish(summary));

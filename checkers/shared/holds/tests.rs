@@ -22,32 +22,22 @@ fn certain_holds(script: &str) -> Vec<(u64, u64, Option<End>)> {
 
 #[test]
 fn a_lease_is_certain_until_one_ttl_after_its_last_renewal() {
-    assert_eq!(
-        certain_holds(
-            r#"
-            param drift_ms 500
-            0-100 A acquire L {"ttl_ms":4000} -> {"token":1}
-            2000-2200 A renew L {"ttl_ms":4000} -> null
-            4000-4200 A renew L {"ttl_ms":4000} -> null
-            6000-7000 A renew L {"ttl_ms":4000} -> info timeout
-            "#
-        ),
-        [(100, 7500, None)]
-    );
+    let text = r#"
+        param drift_ms 500
+        0-100 A acquire L {"ttl_ms":4000} -> {"token":1}
+        2000-2200 A renew L {"ttl_ms":4000} -> null
+        4000-4200 A renew L {"ttl_ms":4000} -> null
+        6000-7000 A renew L {"ttl_ms":4000} -> info timeout"#;
+    assert_eq!(certain_holds(text), [(100, 7500, None)]);
 }
 
 #[test]
 fn refused_acquires_create_no_holds() {
-    assert_eq!(
-        certain_holds(
-            r#"
-            0-1 A acquire L {"ttl_ms":4000} -> false
-            0-1 B acquire L {"ttl_ms":4000} -> fail held
-            0-1 C acquire L {"ttl_ms":4000} -> info timeout
-            "#
-        ),
-        []
-    );
+    let text = r#"
+        0-1 A acquire L {"ttl_ms":4000} -> false
+        0-1 B acquire L {"ttl_ms":4000} -> fail held
+        0-1 C acquire L {"ttl_ms":4000} -> info timeout"#;
+    assert_eq!(certain_holds(text), []);
 }
 
 /// Many locks have no fencing tokens, so `ok` alone is a grant.

@@ -76,12 +76,7 @@ impl Explainer<'_> {
             }
             (false, _) => format!("{who} reads {value} from {key}"),
         };
-        story.add(
-            op.completion
-                .filter(|_| access.answered)
-                .unwrap_or(op.invoke),
-            note,
-        );
+        story.add(access.last_event(self.history), note);
     }
 
     fn add_rows(&self, why: Dependency, story: &mut Story) {
