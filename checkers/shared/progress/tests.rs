@@ -17,7 +17,7 @@ fn stalls_with_requests(faults: &str, request: impl Fn(u64, bool) -> String) -> 
     stalls_with_leader(|_| Some("n1"), faults, request)
 }
 
-/// Like `stalls_of`, with the leader that the servers report at each time in milliseconds.
+/// Like `stalls_with_requests`; `leader` gives the reported leader at each time in ms.
 fn stalls_with_leader(
     leader: fn(u64) -> Option<&'static str>,
     faults: &str,
