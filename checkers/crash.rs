@@ -67,8 +67,11 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter(|event| event.f() == "start")
         .map(|event| (event.node().unwrap_or("?"), text_field(event, "service")))
         .collect();
-    let exits = observed().filter(|event| event.f() == "exit").count();
-    let (causes, unexplained) = (causes(history), unexplained(history));
+    let causes = causes(history);
+    let unexplained = causes
+        .iter()
+        .filter(|(_, cause)| matches!(cause, Cause::Unexplained));
+    let unexplained: Vec<_> = unexplained.map(|(exit, _)| *exit).collect();
     let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
         .iter()
         .filter(|&&exit| can_be_violation(exit))
@@ -95,8 +98,8 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .into_iter()
         .fold(result, Checked::blind_spot)
         .count("watched", watched.len() as u64)
-        .count("exits", exits as u64)
-        .count("by_faults", (exits - unexplained.len()) as u64)
+        .count("exits", causes.len() as u64)
+        .count("by_faults", (causes.len() - unexplained.len()) as u64)
         .count("by_host", by_host.len() as u64)
         .count("crashes", crashes.len() as u64)
 }

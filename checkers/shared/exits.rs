@@ -86,12 +86,43 @@ fn lists_exit(fault: &Fault<'_>, how: &str) -> bool {
     exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))
 }
 
+/// The faults that may stop the services of one node, indexed by time.
+struct NodeFaults<'a, 'h> {
+    faults: Vec<&'a Fault<'h>>,
+    /// For each fault, the earliest begin of it and all later ones.
+    first_begins: Vec<u64>,
+    /// For each fault, the latest end of it and all earlier ones, among those that ended.
+    last_ends: Vec<Option<u64>>,
+}
+
+impl<'a, 'h> NodeFaults<'a, 'h> {
+    fn of(all: &'a [Fault<'h>], node: &str) -> Self {
+        let may_stop = |fault: &&Fault<'h>| {
+            fault.was_attempted()
+                && (fault.may_kill(node) || fault.degrades() && fault.involves(node))
+        };
+        let faults: Vec<_> = all.iter().filter(may_stop).collect();
+        let mut first_begins: Vec<_> = faults.iter().map(|fault| fault.begin_time()).collect();
+        let mut last_ends: Vec<_> = faults.iter().map(|f| f.end.map(EventRef::time)).collect();
+        for index in 1..faults.len() {
+            let mirrored = faults.len() - 1 - index;
+            first_begins[mirrored] = first_begins[mirrored].min(first_begins[mirrored + 1]);
+            last_ends[index] = last_ends[index].max(last_ends[index - 1]);
+        }
+        NodeFaults {
+            faults,
+            first_begins,
+            last_ends,
+        }
+    }
+}
+
 /// Every exit with the fault that explains it. A fault explains at most one exit of each service
 /// that it targets.
 fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let faults = faults(history);
     let stalls = host_problems::stalls(history);
-    let mut ends: FxHashMap<&str, Vec<&Fault<'_>>> = FxHashMap::default();
+    let mut by_node: FxHashMap<&str, NodeFaults<'_, '_>> = FxHashMap::default();
     let mut explained: FxHashSet<(&str, &str, usize)> = FxHashSet::default();
     let exits = history
         .events()
@@ -99,34 +130,31 @@ fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     exits
         .map(|event| {
             let (node, service) = (event.node().unwrap_or("?"), text_field(event, "service"));
-            let of_node = ends.entry(node).or_insert_with(|| {
-                let of_node = faults
-                    .iter()
-                    .filter(|fault| fault.was_attempted())
-                    .filter(|fault| {
-                        fault.may_kill(node) || fault.degrades() && fault.involves(node)
-                    });
-                of_node.collect()
-            });
+            let of_node = by_node.entry(node).or_insert_with(|| NodeFaults::of(&faults, node));
             let time = event.time();
             let is_recent = |end: u64| {
                 time <= end || time - end - covered(&stalls, end, time) <= RECORDING_DELAY_MAX
             };
             let how = text_field(event, "how");
             let is_crash = is_crash_signal(how) && history.header.rules() >= 2;
-            let mut causes = of_node.iter().filter(|fault| {
+            let explains = |fault: &Fault<'_>| {
                 fault.begin_time() <= time
                     && is_recent(fault.end_time())
                     && fault.targets_service(service)
                     && fault.permits_exit(how)
                     // The `end` follows the last disk error by more than the recording delay.
                     && (!is_crash || lists_exit(fault, how) || lists_exit(fault, CRASH) && time <= fault.end_time())
-            });
+            };
+            let begun = &of_node.faults[..of_node.first_begins.partition_point(|&at| at <= time)];
             // A fault without an end lasts until the next one on the same service.
-            let last = causes.next_back();
-            let mut causes: Vec<_> = causes
-                .filter(|fault| fault.end.is_some())
-                .chain(last)
+            let Some(last) = begun.iter().rposition(|fault| explains(fault)) else {
+                return (event, Cause::Unexplained);
+            };
+            let recent = of_node.last_ends[..last].partition_point(|end| !end.is_some_and(is_recent));
+            let mut causes: Vec<_> = begun[recent..last]
+                .iter()
+                .filter(|fault| fault.end.is_some() && explains(fault))
+                .chain([&begun[last]])
                 .collect();
             // A longer fault may still have to explain a later exit.
             causes.sort_by_key(|fault| fault.end_time());
