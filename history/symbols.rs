@@ -131,6 +131,13 @@ impl Symbols {
         self.index = index;
     }
 
+    /// Whether `text` has this id. Most other strings are rejected by their length alone.
+    #[inline(always)]
+    pub(crate) fn is_id_of(&self, id: u32, text: &str) -> bool {
+        let range = self.names.place(id);
+        range.len() == text.len() && self.names.text.as_bytes()[range] == *text.as_bytes()
+    }
+
     /// The string with this id.
     #[inline]
     pub fn name(&self, id: u32) -> &str {

@@ -360,6 +360,7 @@ impl<'a> ValueRef<'a> {
     }
 
     /// The value as a string.
+    #[inline]
     pub fn as_str(self) -> Option<&'a str> {
         (self.packed.tag() == STRING)
             .then(|| self.values.strings.name(self.packed.payload() as u32))
@@ -381,6 +382,7 @@ impl<'a> ValueRef<'a> {
     }
 
     /// The entries of a map, in the order of their keys.
+    #[inline]
     pub fn as_map(self) -> Option<impl Iterator<Item = (&'a str, ValueRef<'a>)> + use<'a>> {
         let values = self.values;
         let name = |key: Packed| values.strings.name(key.payload() as u32);
@@ -391,9 +393,12 @@ impl<'a> ValueRef<'a> {
     }
 
     /// The entry of a map with this key.
+    #[inline]
     pub fn get(self, key: &str) -> Option<ValueRef<'a>> {
-        self.as_map()?
-            .find_map(|(name, value)| (name == key).then_some(value))
+        let values = self.values;
+        let entries = (self.packed.tag() == MAP).then(|| &values.arena[self.packed.range()])?;
+        let has_key = |entry: &&[Packed]| values.strings.is_id_of(entry[0].payload() as u32, key);
+        Some(values.view(entries.chunks_exact(2).find(has_key)?[1]))
     }
 
     /// The value as a transaction.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::ident::{Ident, integer_at};
+use crate::ident::{Ident, integer};
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::Fault;
 use crate::shared::fields::bool_field;
@@ -47,15 +47,26 @@ pub struct View<'h> {
 
 impl<'h> View<'h> {
     pub(crate) fn of(event: EventRef<'h>) -> View<'h> {
-        let value = event.value();
-        let leader = value.get("leader").filter(|leader| !leader.is_null());
-        View {
+        let mut view = View {
             event,
-            asked: request_time(event),
-            leader: leader.filter(|_| event.error().is_none()).map(Ident::of),
-            term: integer_at(value, "term"),
-            applied_term: integer_at(value, "applied_term"),
+            asked: event.time(),
+            leader: None,
+            term: None,
+            applied_term: None,
+        };
+        // One pass over the fields, because checkers decode every observation several times.
+        for (name, value) in event.value().as_map().into_iter().flatten() {
+            match name {
+                "asked_ns" => view.asked = view.asked.min(value.as_u64().unwrap_or(u64::MAX)),
+                "leader" if !value.is_null() && event.error().is_none() => {
+                    view.leader = Some(Ident::of(value))
+                }
+                "term" => view.term = integer(value),
+                "applied_term" => view.applied_term = integer(value),
+                _ => {}
+            }
         }
+        view
     }
 
     /// The polled node; empty if the history does not name it.

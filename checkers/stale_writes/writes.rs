@@ -134,15 +134,33 @@ struct Resource<'h> {
     accepted: TokenMaxima<'h>,
     /// Like `accepted`, but only for operations that replace the value that reads return.
     visible: TokenMaxima<'h>,
-    /// The write that a read with this value and token returns; `None` if several match. A read
-    /// may omit either part.
-    sources: FxHashMap<(Option<Ident>, Option<i128>), Option<usize>>,
+    /// The source of each value and token that some read returns. A read may omit either part.
+    sources: FxHashMap<(Option<Ident>, Option<i128>), Source>,
+}
+
+/// The writes so far that a read may have returned.
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    None,
+    One(usize),
+    Several,
 }
 
 impl<'h> Writes<'h> {
     pub(super) fn of(history: &'h History) -> Writes<'h> {
         let meanings = history.meanings();
         let mut writes = Writes::default();
+        let reads = history
+            .ops()
+            .filter(|op| meanings[op.invoke.f_id() as usize] == Meaning::Read);
+        for (op, response) in reads.filter_map(|op| Some((op, op.output()?))) {
+            let resource = writes.resources.entry(op.key_id().unwrap_or(NONE));
+            let shapes = [value_and_token(response), (None, token(response))];
+            resource
+                .or_default()
+                .sources
+                .extend(shapes.map(|shape| (shape, Source::None)));
+        }
         let mut open: FxHashMap<usize, usize> = FxHashMap::default();
         for event in history.events() {
             let meaning = meanings[event.f_id() as usize];
@@ -171,10 +189,11 @@ impl<'h> Writes<'h> {
             let values = op.input().get("v").into_iter();
             let by_value = values.flat_map(|v| [token, None].map(|t| (Some(Ident::of(v)), t)));
             for shape in by_value.chain([(None, token)]) {
-                sources
-                    .entry(shape)
-                    .and_modify(|source| *source = None)
-                    .or_insert(Some(self.all.len()));
+                match sources.get_mut(&shape) {
+                    Some(source @ Source::None) => *source = Source::One(self.all.len()),
+                    Some(source) => *source = Source::Several,
+                    None => {}
+                }
             }
         }
         self.all.push(Write {
@@ -213,11 +232,10 @@ impl<'h> Writes<'h> {
     fn record_read(&mut self, op: Op<'h>, event: EventRef<'h>) {
         let (key, response) = (op.key_id().unwrap_or(NONE), event.value());
         let resource = self.resources.entry(key).or_default();
-        let source = resource
-            .sources
-            .get(&value_and_token(response))
-            .copied()
-            .flatten();
+        let source = match resource.sources.get(&value_and_token(response)) {
+            Some(&Source::One(at)) => Some(at),
+            _ => None,
+        };
         if let Some(at) = source {
             self.record_acceptance(at, event);
             let last = &mut self.all[at].last_read;
@@ -246,11 +264,13 @@ impl<'h> Writes<'h> {
                 .proof
                 .is_some_and(|proof| proof.index() > newest.invoke.index()),
         };
+        let by_token = resource.sources.get(&(None, Some(token)));
+        let was_written = write.is_some() || by_token.is_some_and(|&source| source != Source::None);
         let lags = read.seq.is_some() && read.seq < newest.seq;
         if let Some(write) = write.filter(landed_later) {
             self.stale
                 .extend(StaleWrite::from_newer_writes(newer, write, event));
-        } else if !lags && resource.sources.contains_key(&(None, Some(token))) {
+        } else if !lags && was_written {
             let newer = newest.token;
             self.old_reads.push(SuspectWrite { op, token, newer });
         }

@@ -38,6 +38,7 @@ pub fn integer(value: ValueRef<'_>) -> Option<i128> {
 }
 
 /// The entry `name` of a map as an integer.
+#[inline]
 pub fn integer_at(value: ValueRef<'_>, name: &str) -> Option<i128> {
     value.get(name).and_then(integer)
 }
