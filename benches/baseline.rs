@@ -12,7 +12,7 @@ pub enum Call {
     Read(usize),
     Write(usize),
     Cas(usize, usize),
-    /// A cas without a response: it took effect if the comparison matched.
+    /// An indeterminate compare-and-set, which takes effect if the comparison matches.
     CrashedCas(usize, usize),
 }
 

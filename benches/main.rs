@@ -33,7 +33,7 @@ fn main() -> ExitCode {
     table.end()
 }
 
-/// The verdict's name, given whether the history is linearizable.
+/// The display name of a linearizability verdict.
 fn verdict_name(linearizable: Option<bool>) -> &'static str {
     match linearizable {
         Some(true) => "valid",

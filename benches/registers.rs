@@ -93,7 +93,7 @@ const ROWS: &[(&str, Load)] = &[
     ),
 ];
 
-/// The benchmark that is also measured on two cores.
+/// The name of the benchmark that is also measured on two cores.
 const ON_TWO_CORES: &str = "register, 1,000 keys, 5 values";
 
 /// Runs the register benchmarks.

@@ -27,7 +27,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
         ..Options::default()
     };
     let ours = history::read_bytes_with(text.as_bytes(), &options);
-    let Some(expected) = plain(expected, 0) else {
+    let Some(expected) = edn_to_json(expected, 0) else {
         return;
     };
     // Skip syntax that a Clojure reader accepts but an EDN reader need not.
@@ -55,12 +55,15 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
 
 /// Converts an EDN value to schism's JSON form; `None` if the two parsers intentionally differ on
 /// it.
-fn plain(edn: &Edn<'_>, depth: usize) -> Option<Value> {
+fn edn_to_json(edn: &Edn<'_>, depth: usize) -> Option<Value> {
     if depth > 100 {
         return None;
     }
     let list = |items: &[Edn<'_>]| -> Option<Value> {
-        items.iter().map(|item| plain(item, depth + 1)).collect()
+        items
+            .iter()
+            .map(|item| edn_to_json(item, depth + 1))
+            .collect()
     };
     Some(match edn {
         Edn::Nil => Value::Null,
@@ -76,7 +79,10 @@ fn plain(edn: &Edn<'_>, depth: usize) -> Option<Value> {
                     Edn::Str(name) | Edn::Key(name) => name.to_string(),
                     _ => return None,
                 };
-                if object.insert(name, plain(value, depth + 1)?).is_some() {
+                if object
+                    .insert(name, edn_to_json(value, depth + 1)?)
+                    .is_some()
+                {
                     return None;
                 }
             }
