@@ -9,7 +9,7 @@ use cluster::{Backend, Engine, GuestImage};
 use systems::System;
 
 pub use self::needs::node_needs;
-pub use self::probe::{client_line, client_uses_host, probe_system};
+pub use self::probe::{client_uses_host_programs, probe_system, wrap_client_command};
 use crate::suite::Cell;
 
 /// Namespaces on this host.

@@ -45,7 +45,9 @@ pub fn print_registration_script(shell: clap_complete::Shell) -> Exit {
     }
 }
 
-fn candidates<'a>(rows: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<CompletionCandidate> {
+fn to_candidates<'a>(
+    rows: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> Vec<CompletionCandidate> {
     let candidate = |(name, about): (&str, &str)| {
         CompletionCandidate::new(name).help((!about.is_empty()).then(|| about.to_owned().into()))
     };
@@ -54,7 +56,7 @@ fn candidates<'a>(rows: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<Com
 
 /// All checkers.
 pub fn checkers() -> Vec<CompletionCandidate> {
-    candidates(
+    to_candidates(
         checkers::CHECKERS
             .iter()
             .map(|item| (item.name(), item.promise())),
@@ -63,7 +65,7 @@ pub fn checkers() -> Vec<CompletionCandidate> {
 
 /// All workloads.
 pub fn workloads() -> Vec<CompletionCandidate> {
-    candidates(
+    to_candidates(
         workloads::WORKLOADS
             .iter()
             .map(|item| (item.name(), item.about())),
@@ -72,7 +74,7 @@ pub fn workloads() -> Vec<CompletionCandidate> {
 
 /// All faults.
 pub fn faults() -> Vec<CompletionCandidate> {
-    candidates(
+    to_candidates(
         nemeses::FAULTS
             .iter()
             .map(|item| (item.name(), item.about())),
@@ -81,7 +83,7 @@ pub fn faults() -> Vec<CompletionCandidate> {
 
 /// The systems that come with schism.
 pub fn systems() -> Vec<CompletionCandidate> {
-    candidates(systems::SYSTEMS.iter().map(|item| (item.name(), "")))
+    to_candidates(systems::SYSTEMS.iter().map(|item| (item.name(), "")))
 }
 
 /// Built-in systems and files, for `init --from`.
@@ -95,12 +97,12 @@ pub fn init_sources(current: &OsStr) -> Vec<CompletionCandidate> {
 
 /// All backends.
 pub fn backends() -> Vec<CompletionCandidate> {
-    candidates(backend::BACKENDS.iter().map(|&name| (name, "")))
+    to_candidates(backend::BACKENDS.iter().map(|&name| (name, "")))
 }
 
 /// All pages of the documentation.
 pub fn topics() -> Vec<CompletionCandidate> {
-    candidates(docs::PAGES.iter().map(|page| (page.topic, page.about)))
+    to_candidates(docs::PAGES.iter().map(|page| (page.topic, page.about)))
 }
 
 /// Files, and the names of the suites that come with schism.
@@ -110,7 +112,7 @@ pub fn suites(current: &OsStr) -> Vec<CompletionCandidate> {
     let names = names.filter(|(name, _)| name.starts_with(&*prefix));
     let is_spec = |path: &Path| path.extension() == Some(OsStr::new("toml"));
     let mut all = PathCompleter::file().filter(is_spec).complete(current);
-    all.extend(candidates(names));
+    all.extend(to_candidates(names));
     all
 }
 
@@ -124,7 +126,7 @@ pub fn list_item_names() -> Vec<CompletionCandidate> {
         Some("faults") => faults(),
         Some("workloads") => workloads(),
         Some("systems") => systems(),
-        Some("suites") => candidates(SUITES.iter().map(|(name, _)| (*name, ""))),
+        Some("suites") => to_candidates(SUITES.iter().map(|(name, _)| (*name, ""))),
         _ => Vec::new(),
     }
 }
@@ -137,7 +139,7 @@ pub fn cells() -> Vec<CompletionCandidate> {
         is_suite.then(|| suite::load(&path).ok())?
     });
     let cells = suites.next().map(|suite| suite.cells).unwrap_or_default();
-    candidates(
+    to_candidates(
         cells
             .iter()
             .map(|cell| (cell.id.as_str(), cell.system.name())),

@@ -24,7 +24,7 @@ fn read_trimmed(path: &str) -> Option<String> {
 }
 
 /// The rest of a file's first line that begins with `prefix`.
-fn read_field(path: &str, prefix: &str) -> Option<String> {
+fn read_line_after_prefix(path: &str, prefix: &str) -> Option<String> {
     let text = read_trimmed(path)?;
     let rest = text.lines().find_map(|line| line.strip_prefix(prefix))?;
     Some(rest.to_owned())
@@ -36,7 +36,7 @@ fn load_averages() -> Option<String> {
 }
 
 fn os_name() -> Option<String> {
-    let name = read_field("/etc/os-release", "PRETTY_NAME=")?;
+    let name = read_line_after_prefix("/etc/os-release", "PRETTY_NAME=")?;
     Some(name.trim_matches('"').to_owned())
 }
 
@@ -53,13 +53,13 @@ fn describe_cpus() -> Option<String> {
 }
 
 fn total_memory() -> Option<String> {
-    let total = read_field("/proc/meminfo", "MemTotal:")?;
+    let total = read_line_after_prefix("/proc/meminfo", "MemTotal:")?;
     let kib: u64 = total.split_whitespace().next()?.parse().ok()?;
     Some(format!("{:.1} GiB", kib as f64 / 1_048_576.0))
 }
 
 fn current_user() -> Option<String> {
-    let ids = read_field("/proc/self/status", "Uid:")?;
+    let ids = read_line_after_prefix("/proc/self/status", "Uid:")?;
     Some(match ids.split_whitespace().nth(1)? {
         "0" => "root".to_owned(),
         uid => format!("uid {uid}"),

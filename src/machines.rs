@@ -72,7 +72,7 @@ pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, Str
 
 /// The nodes that get their own network namespace: those that share a host, if the cell has network
 /// faults or role nodes, whose ports could collide.
-pub fn isolated_nodes(cell: &Cell) -> Vec<String> {
+pub fn nodes_needing_namespaces(cell: &Cell) -> Vec<String> {
     let assigned = hosts_of(cell);
     let roster = cell.roster_with_spares();
     let has_link_faults = cell.possible_faults().any(|(fault, params)| {
@@ -115,7 +115,7 @@ mod tests {
         toml::from_str::<MachinesFile>(text).unwrap().machine
     }
 
-    fn roster(clients: usize) -> Roster {
+    fn roster_with_clients(clients: usize) -> Roster {
         let names = |letter: &str, count| (1..=count).map(|at| format!("{letter}{at}")).collect();
         Roster {
             servers: names("n", 2),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     fn assigned_hosts(text: &str, clients: usize) -> Result<Vec<String>, String> {
-        let assigned = assign(&parse_machines(text), &roster(clients))?;
+        let assigned = assign(&parse_machines(text), &roster_with_clients(clients))?;
         Ok(assigned.into_iter().map(|machine| machine.host).collect())
     }
 
@@ -140,7 +140,7 @@ mod tests {
                 .unwrap_err()
                 .contains("2 servers")
         );
-        let machines = assign(&parse_machines(three), &roster(1)).unwrap();
+        let machines = assign(&parse_machines(three), &roster_with_clients(1)).unwrap();
         let names = ["n1", "n2", "c1", "vault"];
         assert_eq!(
             find_shared_host(&machines, &names),

@@ -86,7 +86,7 @@ fn main() -> ExitCode {
         Command::Docs(args) => commands::docs::docs(&args),
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
-        Command::EnvFile { name, files } => commands::init::env_file(&name, &files),
+        Command::EnvFile { name, files } => commands::init::print_env_file_variable(&name, &files),
         Command::ClientTest(args) => {
             with_runtime_fallible(commands::client_test::client_test(args))
         }

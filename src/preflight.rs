@@ -110,7 +110,7 @@ fn host_capabilities(cell: &Cell, found: &[cluster::Capability]) -> Capabilities
     let lack = found
         .iter()
         .find(|one| one.name == NODE_NETWORKS && !one.works);
-    if let Some(lack) = lack.filter(|_| !machines::isolated_nodes(cell).is_empty()) {
+    if let Some(lack) = lack.filter(|_| !machines::nodes_needing_namespaces(cell).is_empty()) {
         let reason = format!("nodes that share a host need VXLAN: {}", lack.found);
         for lost in machines::LINK_CAPABILITIES {
             can = can.without(lost, &reason, lack.remedy.clone());
@@ -271,7 +271,7 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
 mod tests {
     use super::*;
 
-    fn probed_host(capability: &str, works: bool) -> Capabilities {
+    fn capabilities_from_one_probe(capability: &str, works: bool) -> Capabilities {
         fault_capabilities(&[cluster::Capability {
             name: capability.to_owned(),
             works,
@@ -284,7 +284,10 @@ mod tests {
 
     #[test]
     fn ssh_hosts_reject_only_faults_that_need_the_emulated_network() {
-        let (host, emulated) = (probed_host(SLOW_LINKS, true), fault_capabilities(&[]));
+        let (host, emulated) = (
+            capabilities_from_one_probe(SLOW_LINKS, true),
+            fault_capabilities(&[]),
+        );
         for (name, port, refusals) in [
             ("cut", "80", 0),
             ("lossy", "80", 0),
@@ -307,7 +310,7 @@ mod tests {
     fn host_that_cannot_skew_clocks_refuses_only_clock_faults() {
         let refused = |works, name| {
             let fault = nemeses::find(name).unwrap();
-            let host = probed_host(WALL_CLOCKS, works);
+            let host = capabilities_from_one_probe(WALL_CLOCKS, works);
             let refused = nemeses::refuse(fault, &default_params(fault), &host);
             refused.iter().map(ToString::to_string).collect::<Vec<_>>()
         };

@@ -113,7 +113,7 @@ fn smaller_plans(cell: &Cell, violation_ns: u64) -> Vec<(String, Cell)> {
             .filter(|fewer| (1..number).contains(fewer));
         all.extend(fewer.filter_map(|fewer| {
             let what = format!("{name} = {fewer}");
-            Some((what, with_clients(cell, name, fewer)?))
+            Some((what, with_client_count(cell, name, fewer)?))
         }));
     }
     all
@@ -161,7 +161,7 @@ fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
 }
 
 /// The plan with fewer clients, if the workload and the targets of its faults allow it.
-fn with_clients(cell: &Cell, name: &str, number: u64) -> Option<Cell> {
+fn with_client_count(cell: &Cell, name: &str, number: u64) -> Option<Cell> {
     let workload_params = cell.workload_params_with(name, number.into()).ok()?;
     cell.workload.validate(&workload_params).ok()?;
     let fewer = Cell {

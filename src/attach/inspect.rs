@@ -34,14 +34,14 @@ pub(super) async fn check_cluster(suite: &Suite, attach: &AttachedCluster) -> Re
     let Some(cell) = suite.cells.iter().max_by_key(|cell| hosts_of(cell).len()) else {
         return Ok(());
     };
-    let cell = &cell.instance();
+    let cell = &cell.with_fresh_definitions();
     let inspected = async {
         cell.system.ask_secrets().await.map_err(harness_error)?;
         let dir = tempfile::tempdir().map_err(harness_error)?;
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))
             .map_err(harness_error)?;
         let spec = ClusterSpec {
-            nodes: Layout::new(cell).names(),
+            nodes: Layout::new(cell).node_names(),
             seed: 0,
             dir: dir.path().join("nodes"),
             exe: None,
@@ -53,7 +53,7 @@ pub(super) async fn check_cluster(suite: &Suite, attach: &AttachedCluster) -> Re
             .map_err(harness_error)?;
         deploy::bind_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
-            check_client(cell, attach, &cluster, &system_dir).await?;
+            check_key_prefix_support(cell, attach, &cluster, &system_dir).await?;
             check_services(suite, cell, attach, &cluster).await
         };
         let checked = checked.await;
@@ -68,7 +68,7 @@ pub(super) async fn check_cluster(suite: &Suite, attach: &AttachedCluster) -> Re
 
 /// Checks that the client supports key prefixes. It gets no real server addresses, because it might
 /// write during its handshake.
-async fn check_client(
+async fn check_key_prefix_support(
     cell: &Cell,
     attach: &AttachedCluster,
     cluster: &Cluster,
@@ -122,7 +122,7 @@ async fn check_services(
         let location = format!("{}, on {}", node.name(), host.name());
         let mut owned = BTreeSet::new();
         for service in services {
-            let checked = check_service(node, service, stops).await;
+            let checked = inspect_service(node, service, stops).await;
             let inspection = checked.map_err(|(exit, why)| (exit, format!("{location}: {why}")))?;
             let location = format!("{location}: {}", service.control().name);
             output::eprintln(format_args!(
@@ -140,10 +140,10 @@ async fn check_services(
             owned.extend(ports);
             inspected.push((location, node, inspection));
         }
-        check_port(node, cell.system.port_of(node.name()), &owned, &location).await?;
+        check_port_ownership(node, cell.system.port_of(node.name()), &owned, &location).await?;
     }
     if effects.iter().any(|effect| !effect.hits_programs()) {
-        check_network(&inspected).map_err(|why| (Exit::Usage, why))?;
+        check_network_faults_reach_services(&inspected).map_err(|why| (Exit::Usage, why))?;
     }
     Ok(())
 }
@@ -185,7 +185,7 @@ fn published_addresses(output: &str) -> BTreeSet<SocketAddr> {
 
 /// Checks that the tested port accepts connections, and belongs to the services that faults would
 /// hit.
-async fn check_port(
+async fn check_port_ownership(
     node: &Node,
     port: u16,
     owned: &BTreeSet<u16>,
@@ -224,7 +224,7 @@ async fn check_port(
     ))
 }
 
-async fn check_service(
+async fn inspect_service(
     node: &Node,
     service: &Service,
     stops: bool,
@@ -252,7 +252,9 @@ async fn check_service(
 
 /// Network faults are verified between the hosts' test addresses. Traffic that takes another path
 /// would be unaffected, and the run would pass without having been tested.
-fn check_network(inspected: &[(String, &Node, Inspection)]) -> Result<(), String> {
+fn check_network_faults_reach_services(
+    inspected: &[(String, &Node, Inspection)],
+) -> Result<(), String> {
     for (location, _, inspection) in inspected {
         if !inspection.uses_host_network {
             return Err(format!(

@@ -56,7 +56,7 @@ pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<St
         )]);
     }
     let mut refusals = Vec::from_iter(fault_rejections(cell, file)?);
-    if !needs_no_start_hooks(cell) {
+    if !is_restartable_without_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
     if cell.nodes != hosts {
@@ -86,7 +86,7 @@ pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<St
 
 /// Whether the attach file's commands suffice to restart the system: it has no roles, event
 /// sources, `after-start` hooks or expected exits.
-fn needs_no_start_hooks(cell: &Cell) -> bool {
+fn is_restartable_without_hooks(cell: &Cell) -> bool {
     let (system, servers) = (&cell.system, cell.roster().servers);
     let mut services = servers.iter().flat_map(|node| system.services_on(node));
     system.roles().is_empty()

@@ -37,7 +37,7 @@ pub fn quote(text: &str) -> String {
 }
 
 /// A script that fails if a user's script has a syntax error or begins with a missing program.
-fn script_validator(key: &str, script: &str) -> String {
+fn script_validation_command(key: &str, script: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
     let program = script
         .split_whitespace()
@@ -94,7 +94,8 @@ impl RawService {
             ),
             (None, None, (Some(start), Some(stop), Some(pid))) if log.is_some() => Service {
                 check_stop: Some(
-                    script_validator("start", &start) + &script_validator("stop", &stop),
+                    script_validation_command("start", &start)
+                        + &script_validation_command("stop", &stop),
                 ),
                 published_ports: None,
                 control: ServiceControl {
@@ -209,7 +210,10 @@ mod tests {
 
     /// The error of a service's `check_stop`, where `systemctl show` reports this property.
     #[expect(clippy::disallowed_methods, reason = "runs the script under test")]
-    fn check_stop_error(table: &str, (property, value): (&str, &str)) -> Option<String> {
+    fn run_stop_check_with_property(
+        table: &str,
+        (property, value): (&str, &str),
+    ) -> Option<String> {
         let service = toml::from_str::<RawService>(table)
             .unwrap()
             .resolve("db")
@@ -227,7 +231,7 @@ mod tests {
     fn a_unit_that_could_not_be_started_again_is_refused() {
         let unit = "unit = 'db'";
         assert_eq!(
-            check_stop_error(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
+            run_stop_check_with_property(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
             None
         );
         for (property, reason) in [
@@ -240,7 +244,9 @@ mod tests {
             ),
         ] {
             assert!(
-                check_stop_error(unit, property).unwrap().contains(reason),
+                run_stop_check_with_property(unit, property)
+                    .unwrap()
+                    .contains(reason),
                 "{reason}"
             );
         }
@@ -251,11 +257,15 @@ mod tests {
         let table =
             |start: &str| format!("start = '{start}'\nstop = 'exit 9'\npid = 'x'\nlog = '/l'");
         for start in ["false", "A=1 db", "if x; then y; fi"] {
-            assert_eq!(check_stop_error(&table(start), ("-", "")), None, "{start}");
+            assert_eq!(
+                run_stop_check_with_property(&table(start), ("-", "")),
+                None,
+                "{start}"
+            );
         }
         for start in ["no-such-program start", "/etc/passwd", "if x; then y"] {
             assert!(
-                check_stop_error(&table(start), ("-", "")).is_some(),
+                run_stop_check_with_property(&table(start), ("-", "")).is_some(),
                 "{start}"
             );
         }

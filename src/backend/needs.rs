@@ -25,11 +25,11 @@ pub(super) fn privileges_of(system: &System) -> Privileges {
 pub fn node_needs(cell: &Cell) -> NodeNeeds {
     let mut needs = NodeNeeds::default();
     needs.actions = cell
-        .actions()
+        .needed_actions()
         .into_iter()
         .map(|(_, action)| action)
         .collect();
-    needs.isolated = crate::machines::isolated_nodes(cell);
+    needs.isolated = crate::machines::nodes_needing_namespaces(cell);
     let Backend::Containers(engine) = &cell.backend else {
         return needs;
     };

@@ -14,13 +14,13 @@ use systems::secrets::Secrets;
 use systems::transport::TransportError;
 
 /// The pairs of image name and system digest for which the client does not start in the image.
-fn host_client_cache() -> MutexGuard<'static, BTreeSet<(String, String)>> {
+fn clients_needing_host_programs() -> MutexGuard<'static, BTreeSet<(String, String)>> {
     static RESULTS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
     RESULTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether [`probe_system`] found that a system's client needs the host's programs in this cluster.
-pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
+pub fn client_uses_host_programs(system: &System, cluster: &Cluster) -> bool {
     cluster
         .image()
         .is_some_and(|image| needs_host_programs(system, &image.name))
@@ -28,12 +28,12 @@ pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
 
 /// Whether a system's client does not start in this image, and so needs the host's programs.
 pub(super) fn needs_host_programs(system: &System, image: &str) -> bool {
-    host_client_cache().contains(&(image.to_owned(), system.folder().digest()))
+    clients_needing_host_programs().contains(&(image.to_owned(), system.folder().digest()))
 }
 
 /// Wraps a client command to run with the host's programs, if the cluster's image lacks them.
-pub fn client_line(system: &System, cluster: &Cluster, line: String) -> String {
-    match client_uses_host(system, cluster) {
+pub fn wrap_client_command(system: &System, cluster: &Cluster, line: String) -> String {
+    match client_uses_host_programs(system, cluster) {
         true => with_host_programs(&line),
         false => line,
     }
@@ -123,7 +123,7 @@ pub async fn probe_system(
         }
         client => client?,
     };
-    host_client_cache().insert((engine.image.clone(), system.folder().digest()));
+    clients_needing_host_programs().insert((engine.image.clone(), system.folder().digest()));
     Ok(SystemInfo { version, client })
 }
 

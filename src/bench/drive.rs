@@ -47,7 +47,7 @@ pub async fn measure(seconds: u64) -> Result<(), BenchError> {
         "history file, bytes/op",
     ]);
     for clients in [1, 5] {
-        let measured = measure_clients(clients, seconds).await?;
+        let measured = measure_with_echo_clients(clients, seconds).await?;
         table.push_record([
             clients.to_string(),
             measured.ops.to_string(),
@@ -65,7 +65,10 @@ pub async fn measure(seconds: u64) -> Result<(), BenchError> {
     Ok(())
 }
 
-async fn measure_clients(clients: usize, seconds: u64) -> Result<Measurement, BenchError> {
+async fn measure_with_echo_clients(
+    clients: usize,
+    seconds: u64,
+) -> Result<Measurement, BenchError> {
     let dir = tempfile::tempdir()?;
     let names: Vec<String> = (1..=clients).map(|number| format!("c{number}")).collect();
     let spec = ClusterSpec {

@@ -21,7 +21,7 @@ pub(super) struct Output {
     clippy::disallowed_methods,
     reason = "a checker runs on the controller, without a cluster"
 )]
-fn shell(script: &str) -> Command {
+fn shell_command(script: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command
         .args(["-c", script])
@@ -33,12 +33,12 @@ fn shell(script: &str) -> Command {
 /// Runs a script to completion. Dropping the future kills its process group.
 pub(super) async fn run(script: &str, dir: &Path, input: File) -> io::Result<Output> {
     // The leader of a new group kills it when its input closes, even if schism was killed.
-    let leader = shell("read -r _; kill -KILL 0")
+    let leader = shell_command("read -r _; kill -KILL 0")
         .process_group(0)
         .stdin(Stdio::piped())
         .spawn()?;
     let group = leader.id().ok_or(io::ErrorKind::NotFound)?.cast_signed();
-    let mut child = shell(script)
+    let mut child = shell_command(script)
         .process_group(group)
         .current_dir(dir)
         .stdin(input)

@@ -27,20 +27,20 @@ struct SuiteBuilder {
 /// Builds the suite for `schism run --system`.
 pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new(&cell_id(system, args));
-    draft.add_cluster("--system", system, args.nodes, &args.system_param)?;
+    draft.add_cluster_settings("--system", system, args.nodes, &args.system_param)?;
     for (key, value) in [
         ("workload", &args.workload),
         ("time-limit", &args.time_limit),
         ("expect", &args.expect),
     ] {
         if let Some(value) = value {
-            draft.add_key(key, value, value.as_str())?;
+            draft.add_flag_as_setting(key, value, value.as_str())?;
         }
     }
     draft.add_params("workload", &args.workload_param)?;
     draft.add_params("checker", &args.checker_param)?;
     if !args.asserts.is_empty() {
-        draft.add_key("asserts", &args.asserts.join(","), args.asserts.clone())?;
+        draft.add_flag_as_setting("asserts", &args.asserts.join(","), args.asserts.clone())?;
     }
     draft.toml += "faults = [\n";
     for text in &args.fault {
@@ -48,7 +48,7 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
         draft.add_flag("--fault", text, line)?;
     }
     draft.toml += "]\n";
-    let suite = draft.resolve()?;
+    let suite = draft.build()?;
     if args.workload.is_none() && lacks_workload(&suite) {
         let names = workloads::WORKLOADS.iter().map(|workload| workload.name());
         let span = 0..draft.flags.len() - 1;
@@ -65,11 +65,11 @@ pub(super) fn suite_for_up(
     params: &[String],
 ) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new("up");
-    draft.add_cluster("up", system, nodes, params)?;
-    match draft.resolve() {
+    draft.add_cluster_settings("up", system, nodes, params)?;
+    match draft.build() {
         Ok(suite) if lacks_workload(&suite) => {
             draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
-            draft.resolve()
+            draft.build()
         }
         resolved => resolved,
     }
@@ -108,12 +108,17 @@ impl SuiteBuilder {
     }
 
     /// Adds the line `key = value` for the flag `--key text`.
-    fn add_key(&mut self, key: &str, text: &str, value: impl Into<Value>) -> Result<(), SpecError> {
+    fn add_flag_as_setting(
+        &mut self,
+        key: &str,
+        text: &str,
+        value: impl Into<Value>,
+    ) -> Result<(), SpecError> {
         let line = format!("{key} = {}", value.into());
         self.add_flag(&format!("--{key}"), text, Ok(line))
     }
 
-    fn add_cluster(
+    fn add_cluster_settings(
         &mut self,
         flag: &str,
         system: &str,
@@ -128,7 +133,7 @@ impl SuiteBuilder {
         let line = name.map(|name| format!("system = {}", Value::from(name)));
         self.add_flag(flag, system, line)?;
         if let Some(nodes) = nodes {
-            self.add_key("nodes", &nodes.to_string(), nodes)?;
+            self.add_flag_as_setting("nodes", &nodes.to_string(), nodes)?;
         }
         self.add_params("system", params)
     }
@@ -141,7 +146,7 @@ impl SuiteBuilder {
         })
     }
 
-    fn resolve(&self) -> Result<Suite, SpecError> {
+    fn build(&self) -> Result<Suite, SpecError> {
         suite::parse(ORIGIN, &self.toml).map_err(|error| {
             if error.path != ORIGIN {
                 return error;

@@ -111,7 +111,7 @@ pub async fn check(args: CheckArgs) -> Exit {
             exits.len()
         ));
     }
-    exits.into_iter().fold(Exit::Passed, combine_exits)
+    exits.into_iter().fold(Exit::Passed, most_severe_exit)
 }
 
 /// The subdirectories that contain a history, sorted by name. Symbolic links are skipped, because
@@ -130,7 +130,7 @@ fn history_dirs_in(dir: &Path, depth: usize) -> Vec<PathBuf> {
 }
 
 /// Combines two exit codes: a violation outranks all others, and a pass requires both to pass.
-fn combine_exits(a: Exit, b: Exit) -> Exit {
+fn most_severe_exit(a: Exit, b: Exit) -> Exit {
     let order = [
         Exit::Violation,
         Exit::Usage,
@@ -143,7 +143,7 @@ fn combine_exits(a: Exit, b: Exit) -> Exit {
 }
 
 async fn check_history(args: &CheckArgs) -> Exit {
-    let job = match load_job(args) {
+    let job = match load_check_job(args) {
         Ok(job) => job,
         Err(refused) => return usage_error(refused),
     };
@@ -163,7 +163,7 @@ async fn check_history(args: &CheckArgs) -> Exit {
     let permission = args.custom.permission();
     properties.extend(custom::run(&history, &job.stored, &asserts, permission).await);
     if let Some(command) = &args.command {
-        properties.extend(run_command(command, &history, job.limits).await);
+        properties.extend(run_command_as_checker(command, &history, job.limits).await);
     }
     let judged = match &job.run {
         Some(run) => check::rejudge(&history, properties.clone(), run),
@@ -211,7 +211,7 @@ fn uses_default_checkers(args: &CheckArgs) -> bool {
 }
 
 /// Runs `--command` as the checker `custom`.
-async fn run_command(command: &str, history: &History, limits: Limits) -> Vec<Property> {
+async fn run_command_as_checker(command: &str, history: &History, limits: Limits) -> Vec<Property> {
     let checker = CustomChecker {
         command: command.to_owned(),
         timeout: params::exact_ns(limits.time.as_nanos() as u64),
@@ -279,7 +279,7 @@ fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
 }
 
 /// Reads the history, and applies the command-line parameters to its header.
-fn load_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
+fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
     let path = || args.path.clone();
     let options = Options {
         format: args.format.clone(),

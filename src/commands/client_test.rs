@@ -51,7 +51,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
     let mut interrupt = interrupt::listen();
     let tested = async {
         if let Some(command) = &command {
-            return command.test(&cell).await;
+            return command.run_checks(&cell).await;
         }
         backend::check_images_exist(std::slice::from_ref(&cell)).await?;
         // Probing reports a missing program more clearly than a node that fails to start.
@@ -214,7 +214,7 @@ impl TestCluster<'_> {
         let layout = Layout::new(cell);
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
         let spec = ClusterSpec {
-            nodes: layout.names(),
+            nodes: layout.node_names(),
             seed: 1,
             dir: dir.path().join("nodes"),
             exe: None,
@@ -265,7 +265,7 @@ impl TestCluster<'_> {
             let mut session = CheckSession {
                 workload: workload.name(),
                 client,
-                server: self.pick_server().await,
+                server: self.pick_leader_or_first_server().await,
                 results: Results::new(workload.name()),
                 checks: &mut checks,
             };
@@ -286,20 +286,24 @@ impl TestCluster<'_> {
             }
             // Faults would only add consequences of the same bug.
             if !session.has_failed() {
-                self.check_partition(&mut session, &declared).await?;
+                self.check_update_during_partition(&mut session, &declared)
+                    .await?;
                 self.check_server_kill(&mut session, &declared).await?;
             }
             self.check_clean_exit(session).await;
         }
         if checks.is_empty() && wanted.is_empty() {
-            self.check_resource(&mut checks).await?;
+            self.check_resource_operations(&mut checks).await?;
         }
         Ok(checks)
     }
 
     /// Tests the operations that holders send to a protected resource, if the client supports
     /// `put`.
-    async fn check_resource(&self, checks: &mut Vec<CheckResult>) -> Result<(), StageError> {
+    async fn check_resource_operations(
+        &self,
+        checks: &mut Vec<CheckResult>,
+    ) -> Result<(), StageError> {
         let client = self.connect(RESOURCE).await?;
         if !client.supports("put") {
             return Ok(());
@@ -323,7 +327,7 @@ impl TestCluster<'_> {
 
     /// The server to address: the leader, because others may decline requests, or else the first.
     /// `None` if there is only one.
-    async fn pick_server(&self) -> Option<String> {
+    async fn pick_leader_or_first_server(&self) -> Option<String> {
         self.layout.servers.get(1)?;
         let elected = async {
             while !deploy::has_leader(&self.observers).await {
@@ -355,7 +359,7 @@ impl TestCluster<'_> {
     }
 
     /// Partitions the client from the servers during an update.
-    async fn check_partition(
+    async fn check_update_during_partition(
         &self,
         session: &mut CheckSession<'_>,
         checks: &ClientChecks,
@@ -429,7 +433,7 @@ impl TestCluster<'_> {
             within: format!("{:?}", 2 * RECONNECT_WITHIN),
             why: "the server did not recover after it was killed".to_owned(),
         })?;
-        session.server = self.pick_server().await;
+        session.server = self.pick_leader_or_first_server().await;
         session.expect_no_success("when the server is killed", &response);
         session
             .check_recovery(checks, "after a restart", 98, &response)

@@ -69,7 +69,7 @@ pub async fn image(args: ImageArgs) -> CommandResult {
         None => default_image_name(&system) + &suffix(':'),
     };
     let release = release
-        .or_else(host_release)
+        .or_else(host_debian_codename)
         .unwrap_or_else(|| "stable".to_owned());
     let packages = match system.packages() {
         [] => String::new(),
@@ -136,7 +136,7 @@ async fn build_vm_image(
 
 /// The `mmdebstrap` command for these packages, without its release and output arguments.
 async fn mmdebstrap_command(packages: &[String]) -> Command {
-    let mut make = host_command(MMDEBSTRAP);
+    let mut make = kill_on_drop_command(MMDEBSTRAP);
     make.args(["--variant=minbase", "--quiet"]);
     for option in apt_options().await {
         make.arg(format!("--aptopt={option}"));
@@ -163,7 +163,7 @@ async fn build_container_image(
     packages: &[String],
     engine: &str,
 ) -> Result<(), ImageError> {
-    let mut version = host_command(engine);
+    let mut version = kill_on_drop_command(engine);
     run_to_success(version.arg("version").stdout(Stdio::null()), "").await?;
     let failed = |error| ImageError::Write(std::env::temp_dir().display().to_string(), error);
     let dir = tempfile::tempdir().map_err(failed)?;
@@ -176,7 +176,7 @@ async fn build_container_image(
         .stdout(archive.try_clone().map_err(failed)?);
     run_to_success(&mut make, MMDEBSTRAP_HINT).await?;
     archive.rewind().map_err(failed)?;
-    let mut import = host_command(engine);
+    let mut import = kill_on_drop_command(engine);
     import
         .args(["import", "-", image])
         .stdin(archive)
@@ -188,7 +188,7 @@ async fn build_container_image(
     clippy::disallowed_methods,
     reason = "it makes an image, and runs on no node"
 )]
-fn host_command(program: &str) -> Command {
+fn kill_on_drop_command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.kill_on_drop(true);
     command
@@ -196,7 +196,7 @@ fn host_command(program: &str) -> Command {
 
 /// This host's APT `Acquire` options, such as proxies and relaxed checks.
 async fn apt_options() -> Vec<String> {
-    let mut dump = host_command("apt-config");
+    let mut dump = kill_on_drop_command("apt-config");
     let dumped = dump.args(["dump", "Acquire"]).output().await;
     let bytes = dumped.map(|dumped| dumped.stdout).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
@@ -205,7 +205,7 @@ async fn apt_options() -> Vec<String> {
 }
 
 /// The codename of this host's release, if it runs Debian.
-fn host_release() -> Option<String> {
+fn host_debian_codename() -> Option<String> {
     let about = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let value = |name: &str| {
         let mut lines = about.lines();
@@ -226,7 +226,7 @@ fn write_apt_sources(release: &str, dir: &Path) -> std::io::Result<Option<PathBu
     let found = known.into_iter().find_map(|(parent, name)| {
         Some((name, fs::read_to_string(Path::new(parent).join(name)).ok()?))
     });
-    let (Some(own), Some((name, text))) = (host_release(), found) else {
+    let (Some(own), Some((name, text))) = (host_debian_codename(), found) else {
         return Ok(None);
     };
     // Sources that say `stable` would give the host's release, and unstable has no update suites.

@@ -25,8 +25,8 @@ pub fn init(args: &InitArgs) -> Exit {
 }
 
 /// Prints a variable of an environment file, for the `[secrets]` and `[environment]` of a conversion.
-pub fn env_file(name: &str, files: &[PathBuf]) -> Exit {
-    match compose::value_in_files(name, files) {
+pub fn print_env_file_variable(name: &str, files: &[PathBuf]) -> Exit {
+    match compose::value_in_env_files(name, files) {
         Ok(value) => {
             output::print_unescaped(&value);
             Exit::Passed
@@ -51,7 +51,7 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
                 "--client and --service do not apply to a copy of a built-in system",
             ));
         }
-        return validate_and_write(&dir_for(source), built_in_files(&system), "");
+        return validate_and_write_files(&dir_for(source), built_in_files(&system), "");
     }
     if !source.contains(['.', '/']) && !Path::new(source).exists() {
         let known = systems::SYSTEMS.iter().map(|system| system.name());
@@ -62,14 +62,14 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     }
     let converted =
         compose::convert(Path::new(source), &args.service, language).map_err(super::spec_error)?;
-    validate_and_write(
+    validate_and_write_files(
         &dir_for(converted.product.unwrap_or("system")),
         converted.files,
         &converted.summary,
     )
 }
 
-fn file_error((path, error): (PathBuf, std::io::Error)) -> Exit {
+fn report_file_error((path, error): (PathBuf, std::io::Error)) -> Exit {
     usage_error(format_args!("{}: {error}", path.display()))
 }
 
@@ -88,7 +88,7 @@ fn find_language(name: &str) -> Result<&'static Language, Exit> {
 }
 
 fn write_scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
-    for file in init::write(dir, language).map_err(file_error)? {
+    for file in init::write(dir, language).map_err(report_file_error)? {
         output::line(file.display());
     }
     let dir = dir.display();
@@ -118,7 +118,7 @@ fn built_in_files(system: &System) -> Files {
 }
 
 /// Names the suite after the directory, and writes the files if they are valid.
-fn validate_and_write(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
+fn validate_and_write_files(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
     let absolute = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let name = absolute.file_name().unwrap_or_default().to_string_lossy();
     if let Some((_, suite)) = files.iter_mut().find(|(file, _)| file == SUITE)
@@ -126,9 +126,10 @@ fn validate_and_write(dir: &Path, mut files: Files, summary: &str) -> Result<(),
     {
         *suite = suite.replacen(line, &format!("name = {}", toml::Value::from(&*name)), 1);
     }
-    let staging = tempfile::tempdir().map_err(|error| file_error((std::env::temp_dir(), error)))?;
+    let staging =
+        tempfile::tempdir().map_err(|error| report_file_error((std::env::temp_dir(), error)))?;
     let staged = staging.path().join(&*name);
-    init::write_files(&staged, &files).map_err(file_error)?;
+    init::write_files(&staged, &files).map_err(report_file_error)?;
     suite::load(&staged.join(SUITE)).map_err(|error| {
         usage_error(format_args!(
             "cannot create {}: {}",
@@ -136,7 +137,7 @@ fn validate_and_write(dir: &Path, mut files: Files, summary: &str) -> Result<(),
             error.message
         ))
     })?;
-    for file in init::write_files(dir, &files).map_err(file_error)? {
+    for file in init::write_files(dir, &files).map_err(report_file_error)? {
         output::line(file.display());
     }
     output::eprintln(format_args!(

@@ -24,7 +24,7 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
         return Err(super::prepare::print_spec_errors(review.errors));
     }
     if args.json {
-        let cells: Vec<serde_json::Value> = suite.cells.iter().map(as_json).collect();
+        let cells: Vec<serde_json::Value> = suite.cells.iter().map(cell_to_json).collect();
         output::line(json!({ "suite": suite.name, "jobs": suite.jobs, "cells": cells }));
         return Ok(Exit::Passed);
     }
@@ -46,7 +46,7 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
     Ok(Exit::Passed)
 }
 
-fn as_json(cell: &Cell) -> serde_json::Value {
+fn cell_to_json(cell: &Cell) -> serde_json::Value {
     json!({
         "id": cell.id,
         "workload": cell.workload.name(),

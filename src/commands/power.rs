@@ -4,7 +4,7 @@ mod search;
 
 use report::result::Exit;
 
-use super::prepare::{Selection, load, run_suite};
+use super::prepare::{Selection, load_runnable_suite, run_suite};
 use super::{CommandResult, harness_error, parse_duration_flag};
 use crate::batch::Options;
 use crate::cli::PowerArgs;
@@ -20,7 +20,7 @@ pub async fn power(args: PowerArgs) -> CommandResult {
         cells: &args.cell,
         ..Selection::default()
     };
-    let suite = load(&args.spec, &wanted, &interrupt).await?;
+    let suite = load_runnable_suite(&args.spec, &wanted, &interrupt).await?;
     let mutant = with_seeded_bugs(&suite);
     if mutant.cells.is_empty() {
         output::error(

@@ -51,7 +51,7 @@ impl Selection<'_> {
 }
 
 /// Reads a suite and keeps the selected cells. If this host cannot run them, prints the reasons.
-pub(super) async fn load(
+pub(super) async fn load_runnable_suite(
     spec: &Path,
     selection: &Selection<'_>,
     interrupt: &watch::Receiver<Option<Exit>>,
@@ -60,7 +60,7 @@ pub(super) async fn load(
     if selection.backend.is_none() {
         refuse_unused_image(spec, &suite)?;
     }
-    select_runnable(suite, selection, interrupt).await
+    select_runnable_cells(suite, selection, interrupt).await
 }
 
 /// Assigns the cells to their backend, whose images must exist.
@@ -78,7 +78,7 @@ pub(super) async fn assign_and_check_backends(
 }
 
 /// Keeps the selected cells of a resolved suite. If this host cannot run them, prints the reasons.
-pub(super) async fn select_runnable(
+pub(super) async fn select_runnable_cells(
     mut suite: Suite,
     selection: &Selection<'_>,
     interrupt: &watch::Receiver<Option<Exit>>,

@@ -103,7 +103,9 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     for (dir, run) in &found {
         let name = &run.system.name;
         if !report.facts.contains_key(name) {
-            report.facts.insert(name.clone(), read_claims(dir, name)?);
+            report
+                .facts
+                .insert(name.clone(), read_claims_file(dir, name)?);
         }
         let mut kept = recheck_for_report(dir, run, args.custom.permission()).await?;
         kept.voided = report.about.voided.get(&run.id).cloned();
@@ -190,7 +192,7 @@ async fn recheck_for_report(
 
 /// Reads the `claims.toml` of a system. For a custom system, uses the newer of the original file
 /// and the run's copy, so that findings added after the run are included.
-fn read_claims(run: &Path, system: &str) -> Result<Facts, PublishError> {
+fn read_claims_file(run: &Path, system: &str) -> Result<Facts, PublishError> {
     let source = std::fs::read_to_string(run.join(SYSTEM_SOURCE))
         .ok()
         .map(PathBuf::from);

@@ -22,7 +22,7 @@ pub(super) enum RecheckError {
     Unreadable(String),
 }
 
-fn unreadable_error(error: impl ToString) -> RecheckError {
+fn unreadable_run_error(error: impl ToString) -> RecheckError {
     RecheckError::Unreadable(error.to_string())
 }
 
@@ -67,17 +67,17 @@ pub(super) async fn recheck(
     let digest = run.digests.get(HISTORY).map_or("unknown", String::as_str);
     let path =
         published::history_of(dir).ok_or_else(|| RecheckError::Missing(digest.to_owned()))?;
-    let text = history::read_unpacked(&path).map_err(unreadable_error)?;
+    let text = history::read_unpacked(&path).map_err(unreadable_run_error)?;
     if results::digest_of(&text) != digest {
         return Err(RecheckError::Changed);
     }
     let history = Arc::new(
         history::read_bytes(&text)
-            .map_err(unreadable_error)?
+            .map_err(unreadable_run_error)?
             .history,
     );
     let selected = check::select_built_in(&history.header.checkers, &history.header)
-        .map_err(unreadable_error)?;
+        .map_err(unreadable_run_error)?;
     let asserts = history.header.asserts.clone().unwrap_or_default();
     let mut properties = check::run(&history, &selected, Limits::default(), &asserts).await;
     let mut unconfirmed = Vec::new();

@@ -6,8 +6,8 @@ use chrono::Utc;
 use report::result::Exit;
 use tokio::sync::watch;
 
-use super::prepare::{HINT, Selection, load, run_suite, select_runnable};
-use super::shrink::shrink_within;
+use super::prepare::{HINT, Selection, load_runnable_suite, run_suite, select_runnable_cells};
+use super::shrink::shrink_with_time_limit;
 use super::{CommandResult, parse_duration_flag};
 use crate::batch::{self, Options};
 use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
@@ -79,11 +79,11 @@ async fn load_selected_suite(
         ..Selection::from_backend_args(&args.backend)
     };
     if let Some(spec) = &args.spec {
-        return load(spec, &wanted, interrupt).await;
+        return load_runnable_suite(spec, &wanted, interrupt).await;
     }
     let system = args.adhoc.system.as_deref().unwrap_or_default();
     let suite = super::adhoc::suite_for_run(system, &args.adhoc).map_err(super::spec_error)?;
-    select_runnable(suite, &wanted, interrupt).await
+    select_runnable_cells(suite, &wanted, interrupt).await
 }
 
 /// Minimizes the plans of new violations, within the second half of `follow-up` and before the
@@ -122,6 +122,6 @@ async fn shrink_new_violations(
             jobs: options.jobs,
             machines: machines.clone(),
         };
-        shrink_within(args, within, interrupt).await;
+        shrink_with_time_limit(args, within, interrupt).await;
     }
 }

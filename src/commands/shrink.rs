@@ -8,7 +8,7 @@ use report::night::Night;
 use report::result::Exit;
 use report::results::short_id;
 
-use super::prepare::{Selection, load, run_suite};
+use super::prepare::{Selection, load_runnable_suite, run_suite};
 use super::usage_error;
 use crate::batch::{self, Options};
 use crate::cli::ShrinkArgs;
@@ -29,13 +29,17 @@ const SMALLEST: &str = "smallest.toml";
 /// Minimizes the plan of a run while it still reproduces the same violation.
 pub async fn shrink(args: ShrinkArgs) -> Exit {
     match params::parse_duration(&args.within) {
-        Ok(within) => shrink_within(args, within, &interrupt::listen()).await,
+        Ok(within) => shrink_with_time_limit(args, within, &interrupt::listen()).await,
         Err(error) => usage_error(format_args!("--within: {error}")),
     }
 }
 
 /// Minimizes the plan of a run within `within` nanoseconds, and stores the result with the run.
-pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Interrupt) -> Exit {
+pub(super) async fn shrink_with_time_limit(
+    args: ShrinkArgs,
+    within: u64,
+    interrupt: &Interrupt,
+) -> Exit {
     let Some((fingerprint, property)) = read_violation(&args.run) else {
         return Exit::Nothing;
     };
@@ -44,7 +48,7 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         machines: args.machines.as_deref(),
         ..Selection::default()
     };
-    let mut suite = match load(&plan, &wanted, interrupt).await {
+    let mut suite = match load_runnable_suite(&plan, &wanted, interrupt).await {
         Ok(suite) => suite,
         Err(exit) => return exit,
     };
@@ -175,7 +179,7 @@ impl TrialRunner {
                 break TrialOutcome::Stopped;
             }
             runs += 1;
-            if let Some(after) = self.run_once(cell, left).await {
+            if let Some(after) = self.run_trial(cell, left).await {
                 break TrialOutcome::Reproduced(after);
             }
         };
@@ -193,7 +197,7 @@ impl TrialRunner {
     }
 
     /// Runs a plan once, and returns the time of the violation in nanoseconds if it occurred.
-    async fn run_once(&self, cell: &Cell, left: u64) -> Option<u64> {
+    async fn run_trial(&self, cell: &Cell, left: u64) -> Option<u64> {
         let options = Options {
             deadline: Some(left),
             ..Options::without_follow_up(self.dir.clone())
@@ -203,7 +207,7 @@ impl TrialRunner {
         let events = Events::default();
         let ended = batch::run(&suite, &options, self.interrupt.clone(), &events);
         let ended = ended.await.map_err(output::error).ok();
-        let violation_ns = ended.and_then(|ended| self.find_violation(&ended));
+        let violation_ns = ended.and_then(|ended| self.reproduced_violation_ns(&ended));
         let violation_ns = violation_ns.map(|after| after.unwrap_or(cell.time_limit));
         // Trial runs take as much disk space as any other.
         let _ = std::fs::remove_dir_all(&self.dir);
@@ -211,7 +215,7 @@ impl TrialRunner {
     }
 
     /// `Some` if the violation was reproduced, with its time in nanoseconds if that is known.
-    fn find_violation(&self, ended: &SuiteOutcome) -> Option<Option<u64>> {
+    fn reproduced_violation_ns(&self, ended: &SuiteOutcome) -> Option<Option<u64>> {
         let run = ended.night.runs.first()?;
         let mut violated = run.result.violated();
         let is_shown = violated.any(|fingerprint| policy::covers(&self.fingerprint, fingerprint));

@@ -22,21 +22,28 @@ impl ServiceGroup {
         }
     }
 
-    fn refers_to(&self, other: &ServiceGroup, by: impl Fn(&Service, &Service) -> bool) -> bool {
+    fn has_service_related_to(
+        &self,
+        other: &ServiceGroup,
+        by: impl Fn(&Service, &Service) -> bool,
+    ) -> bool {
         let is_used = |theirs| self.services.iter().any(|service| by(service, theirs));
         !std::ptr::eq(self, other) && other.services.iter().any(is_used)
     }
 
     /// Whether a service of this group refers to a service of `other`.
-    pub(super) fn uses(&self, other: &ServiceGroup) -> bool {
-        self.refers_to(other, |service, theirs| {
-            theirs.aliases.iter().any(|alias| service.uses(alias))
+    pub(super) fn refers_to_group(&self, other: &ServiceGroup) -> bool {
+        self.has_service_related_to(other, |service, theirs| {
+            theirs
+                .aliases
+                .iter()
+                .any(|alias| service.refers_to_host(alias))
         })
     }
 
     /// Whether `depends_on` makes this group start after `other`.
     pub(super) fn starts_after(&self, other: &ServiceGroup) -> bool {
-        self.refers_to(other, |service, theirs| {
+        self.has_service_related_to(other, |service, theirs| {
             service.depends_on.contains(&theirs.name)
         })
     }
@@ -112,7 +119,7 @@ pub(super) fn needed_by_servers(groups: &[ServiceGroup]) -> Vec<bool> {
             needed[at] |= groups
                 .iter()
                 .zip(&needed)
-                .any(|(other, &is_needed)| is_needed && other.uses(group));
+                .any(|(other, &is_needed)| is_needed && other.refers_to_group(group));
         }
     }
     needed

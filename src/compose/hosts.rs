@@ -30,7 +30,7 @@ pub(super) fn rename_hosts(groups: &mut [ServiceGroup]) -> Hosts {
     let services = || groups.iter().flat_map(|group| &group.services);
     for service in services() {
         let qualified = service.qualified_names.iter();
-        let used = qualified.filter(|name| services().any(|other| other.uses(name)));
+        let used = qualified.filter(|name| services().any(|other| other.refers_to_host(name)));
         for alias in service.aliases.iter().chain(used) {
             hosts
                 .entry(alias.clone())

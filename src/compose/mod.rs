@@ -29,7 +29,7 @@ use render::Conversion;
 use service::Service;
 use text::read_text;
 use variables::Variables;
-pub use variables::value_in_files;
+pub use variables::value_in_env_files;
 
 /// Converts a file. `wanted` names the services that become servers, and `language` asks for a
 /// client scaffold even if there is a built-in client.
@@ -39,7 +39,7 @@ pub fn convert(
     language: Option<&Language>,
 ) -> Result<Conversion, SpecError> {
     let source = read_text(path)?;
-    convert_source(path, &source, wanted, language).map_err(|error| {
+    convert_compose_text(path, &source, wanted, language).map_err(|error| {
         let source = if error.line == 0 { "" } else { &source };
         let mut lines = source.split_inclusive('\n');
         let start: usize = lines
@@ -57,7 +57,7 @@ pub fn convert(
     })
 }
 
-fn convert_source(
+fn convert_compose_text(
     path: &Path,
     source: &str,
     wanted: &[String],
@@ -73,7 +73,7 @@ fn convert_source(
     let mut variables =
         Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, why))?;
     let mut root = yaml::parse(source, &mut |text| variables.expand(text))?;
-    resolve_static_references(&mut root, 0, &variables)?;
+    resolve_conversion_time_variables(&mut root, 0, &variables)?;
     let name = root
         .text_of("name")
         .map(str::to_owned)
@@ -87,7 +87,7 @@ fn convert_source(
     };
     let mut groups = project.select_groups(&root, wanted)?;
     if let Some(product) = groups[0].product {
-        product.adapt_services(&mut groups[0].services, &mut project.omissions);
+        product.adapt_to_built_in_client(&mut groups[0].services, &mut project.omissions);
     }
     group::assign_names(&mut groups);
     let hosts = hosts::rename_hosts(&mut groups);
@@ -104,7 +104,7 @@ fn convert_source(
 
 /// Replaces variable references with their values, except in a service's environment and command.
 /// Images, ports and the like must be known at conversion time.
-fn resolve_static_references(
+fn resolve_conversion_time_variables(
     node: &mut yaml::Node,
     depth: usize,
     variables: &Variables,
@@ -116,7 +116,9 @@ fn resolve_static_references(
                 depth == SERVICE_KEYS && ["environment", "command", "entrypoint"].contains(&key)
             };
             let mut others = entries.iter_mut().filter(|(key, _)| !is_kept(key));
-            others.try_for_each(|(_, node)| resolve_static_references(node, depth + 1, variables))
+            others.try_for_each(|(_, node)| {
+                resolve_conversion_time_variables(node, depth + 1, variables)
+            })
         }
         _ => yaml::expand_values(node, &mut |text| Ok(variables.references.resolve(text))),
     }

@@ -3,7 +3,7 @@
 use regex::Regex;
 
 use super::project::Omissions;
-use super::service::{Service, repository};
+use super::service::{Service, image_repository};
 
 /// A built-in system. Its patterns are matched case-insensitively against the settings of a
 /// service.
@@ -30,48 +30,48 @@ const POSTGRES_PORT: &str = r"(?:\s-p |^pgport=|\s-c port=|^postgresql_port_numb
 const PRODUCTS: &[Product] = &[
     Product::new("conclave", &["conclave"], 7100),
     Product::new("etcd", &["etcd"], 2379)
-        .with_port(r"listen.client.urls[=: ]+\S+?:(\d+)")
-        .with_unsupported(r"(etcd_root_password|client.urls[=: ]+https)"),
+        .with_port_pattern(r"listen.client.urls[=: ]+\S+?:(\d+)")
+        .with_unsupported_pattern(r"(etcd_root_password|client.urls[=: ]+https)"),
     Product::new("zookeeper", &["zookeeper"], 2181)
-        .with_port(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
-        .with_unsupported(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
+        .with_port_pattern(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
+        .with_unsupported_pattern(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
     Product::new("redis-cluster", &["redis-cluster", "valkey-cluster"], 6379)
-        .with_port(REDIS_PORT)
-        .with_unsupported(REDIS_UNSUPPORTED)
+        .with_port_pattern(REDIS_PORT)
+        .with_unsupported_pattern(REDIS_UNSUPPORTED)
         .with_expected_setup("a cluster that has been created"),
     Product::new("redis-sentinel", &["redis-sentinel", "valkey-sentinel"], 6379)
-        .with_unsupported(REDIS_UNSUPPORTED)
+        .with_unsupported_pattern(REDIS_UNSUPPORTED)
         .with_expected_setup("a server and a Sentinel on each node"),
     Product {
         replica: Some("(replicaof|slaveof|_master_host|_primary_host)"),
-        ..Product::new("redis", &["redis", "valkey"], 6379).with_port(REDIS_PORT).with_unsupported(REDIS_UNSUPPORTED)
+        ..Product::new("redis", &["redis", "valkey"], 6379).with_port_pattern(REDIS_PORT).with_unsupported_pattern(REDIS_UNSUPPORTED)
     },
     Product::new("consul", &["consul"], 8500)
-        .with_port(r"-http-port[= ](\d+)")
-        .with_unsupported(r"(-https-port|\bacl\b)")
+        .with_port_pattern(r"-http-port[= ](\d+)")
+        .with_unsupported_pattern(r"(-https-port|\bacl\b)")
         .with_expected_setup("only servers, which listen with `-client 0.0.0.0`"),
     Product::new("hashicorp-vault", &["vault"], 8200)
-        .with_port(r"listen.address[= ]\S*:(\d+)")
-        .with_unsupported("(tls_cert_file)")
+        .with_port_pattern(r"listen.address[= ]\S*:(\d+)")
+        .with_unsupported_pattern("(tls_cert_file)")
         .with_expected_setup("an unsealed cluster, a key-value engine and the secret `token`"),
     Product::new("kafka", &["kafka", "cp-server", "kafka-native"], 9092)
-        .with_port(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
-        .with_unsupported(r"listeners=\S*(sasl_\w+|\bssl)://")
+        .with_port_pattern(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
+        .with_unsupported_pattern(r"listeners=\S*(sasl_\w+|\bssl)://")
         .with_expected_setup("`kcat` on this host, the topic `set`, and brokers numbered from 1"),
     Product::new("mongodb", &["mongo", "mongod", "mongodb"], 27017)
-        .with_port(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
-        .with_unsupported("(root_password|--auth|--keyfile|--tlsmode)")
+        .with_port_pattern(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
+        .with_unsupported_pattern("(root_password|--auth|--keyfile|--tlsmode)")
         .with_expected_setup("an initiated replica set"),
     Product::new("nats", &["nats"], 4222)
-        .with_port(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
-        .with_unsupported("(--auth|--pass|--tls|^authorization)")
+        .with_port_pattern(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
+        .with_unsupported_pattern("(--auth|--pass|--tls|^authorization)")
         .with_expected_setup("JetStream, and server names equal to the node names"),
     Product::new("patroni", &["patroni", "spilo"], 5432)
         .with_expected_setup("the user `postgres` without a password, and its tables"),
     Product {
         replica: Some("(pg_basebackup|primary_conninfo|replication_mode=(?:slave|replica))"),
         ..Product::new("postgres", &["postgres", "postgresql"], 5432)
-            .with_port(POSTGRES_PORT)
+            .with_port_pattern(POSTGRES_PORT)
             .with_expected_setup("the user `postgres` without a password, and its tables")
     },
     Product::new("keepalived", &["keepalived"], 8000)
@@ -97,14 +97,14 @@ impl Product {
         }
     }
 
-    const fn with_port(self, pattern: &'static str) -> Product {
+    const fn with_port_pattern(self, pattern: &'static str) -> Product {
         Product {
             port: Some(pattern),
             ..self
         }
     }
 
-    const fn with_unsupported(self, pattern: &'static str) -> Product {
+    const fn with_unsupported_pattern(self, pattern: &'static str) -> Product {
         Product {
             unsupported: Some(pattern),
             ..self
@@ -121,7 +121,7 @@ impl Product {
     /// The product of an image or a program, such as `bitnami/etcd:3.5` or `/bin/redis-server`.
     pub(super) fn from_image_name(name: &str) -> Option<&'static Product> {
         const EDITIONS: &[&str] = &["server", "community", "enterprise", "stack"];
-        let name = repository(name).rsplit('/').next()?.to_lowercase();
+        let name = image_repository(name).rsplit('/').next()?.to_lowercase();
         let mut words: Vec<&str> = name.split(['-', '_']).collect();
         loop {
             let name = format!("-{}", words.join("-"));
@@ -161,7 +161,11 @@ impl Product {
 
     /// Adapts the servers to the built-in client, and lists the settings that the client does not
     /// support.
-    pub(super) fn adapt_services(&self, services: &mut [Service], omissions: &mut Omissions) {
+    pub(super) fn adapt_to_built_in_client(
+        &self,
+        services: &mut [Service],
+        omissions: &mut Omissions,
+    ) {
         let name = self.name;
         for service in &mut *services {
             service.port = Some(self.client_port(service));

@@ -77,14 +77,14 @@ pub(super) fn render(
     ));
     let is_public =
         |value: &str| system.contains(value) || files.iter().any(|(_, text)| text.contains(value));
-    let tables = reference_tables(
+    let tables = render_secrets_and_environment(
         groups,
         &scripts.references,
         references,
         is_public,
         &mut omissions,
     );
-    note_static_addresses(groups, &scripts.references, references, &mut omissions);
+    note_variables_with_static_addresses(groups, &scripts.references, references, &mut omissions);
     let summary = render_summary(groups, &omissions);
     let comment: String = summary
         .lines()
@@ -133,7 +133,7 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String
     let mut start = |group: &ServiceGroup| {
         format!(
             "start = {}\n",
-            multiline_string(&scripts.start_script(&group.services))
+            multiline_string(&scripts.group_start_script(&group.services))
         )
     };
     if let [servers] = groups {
@@ -162,7 +162,7 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String
 }
 
 /// `[secrets]` for the credentials that can be masked, and `[environment]` for the other references.
-fn reference_tables(
+fn render_secrets_and_environment(
     groups: &[ServiceGroup],
     used: &BTreeSet<String>,
     references: &References,
@@ -197,7 +197,7 @@ fn reference_tables(
 }
 
 /// Lists the references whose values name a node by its static address, which cannot be replaced.
-fn note_static_addresses(
+fn note_variables_with_static_addresses(
     groups: &[ServiceGroup],
     used: &BTreeSet<String>,
     references: &References,

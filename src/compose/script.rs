@@ -30,7 +30,7 @@ impl<'g> Scripts<'g> {
         }
     }
 
-    pub(super) fn start_script(&mut self, services: &[Service]) -> String {
+    pub(super) fn group_start_script(&mut self, services: &[Service]) -> String {
         let mut script = CONTAINER_GUARD.to_owned();
         let is_shared = |(name, value): &(&String, &String)| {
             services
@@ -42,7 +42,7 @@ impl<'g> Scripts<'g> {
             .iter()
             .all(|service| service.name == services[0].name)
         {
-            return script + &self.launch_script(&services[0]);
+            return script + &self.service_launch_script(&services[0]);
         }
         for (number, service) in (1..).zip(services) {
             script += &format!(
@@ -51,7 +51,7 @@ impl<'g> Scripts<'g> {
             );
             script +=
                 &self.export_lines(service.environment.iter().filter(|entry| !is_shared(entry)));
-            script += &self.launch_script(service);
+            script += &self.service_launch_script(service);
         }
         script
             + "{% else %}\necho 'the Compose file has no service for {{name}}: lower `nodes`' >&2; exit 1\n{% endif %}\n"
@@ -66,7 +66,7 @@ impl<'g> Scripts<'g> {
             .collect()
     }
 
-    fn launch_script(&mut self, service: &Service) -> String {
+    fn service_launch_script(&mut self, service: &Service) -> String {
         let mut script = String::new();
         let mut words: Vec<_> = service
             .argv
@@ -118,7 +118,7 @@ impl<'g> Scripts<'g> {
 
     /// Adds an entry to `[files]`, and returns its name.
     fn add_file(&mut self, target: &str, text: &str) -> String {
-        let text = self.to_template(text);
+        let text = self.text_to_template(text);
         let base = target
             .rsplit('/')
             .next()
@@ -137,7 +137,7 @@ impl<'g> Scripts<'g> {
         let mut word = String::new();
         for (index, part) in text.split(REFERENCE_MARK).enumerate() {
             let name = part.trim_start_matches(SPLIT);
-            if index % 2 == 1 && super::variables::is_shell_name(name) {
+            if index % 2 == 1 && super::variables::is_shell_variable_name(name) {
                 self.references.insert(name.to_owned());
                 // Empty quotes end the name of the variable.
                 word += &if name == part {
@@ -155,11 +155,11 @@ impl<'g> Scripts<'g> {
                 word += &format!("'{}'", part.replace('\'', r#"'"'"'"#));
             }
         }
-        self.to_template(&word)
+        self.text_to_template(&word)
     }
 
     /// A template that renders to this text, with the nodes' addresses in place of static ones.
-    fn to_template(&self, text: &str) -> String {
+    fn text_to_template(&self, text: &str) -> String {
         let mut parts = text.split('{');
         let mut escaped = parts.next().unwrap_or_default().to_owned();
         for part in parts {

@@ -6,7 +6,7 @@ use super::error::{ComposeError, FLATTEN};
 use super::group::ServiceGroup;
 use super::product::Product;
 use super::project::Project;
-use super::service::{Service, image_origin};
+use super::service::{Service, repository_or_build_context};
 use super::text::WORD;
 use super::yaml::Node;
 
@@ -62,7 +62,7 @@ impl Project<'_> {
                 let mut all = servers
                     .iter()
                     .chain(groups.iter().flat_map(|group| &group.services));
-                all.any(|service| service.uses(name))
+                all.any(|service| service.refers_to_host(name))
             };
             while let Some(at) = others.iter().position(|(name, _)| is_used(&groups, name)) {
                 let (name, node) = others.remove(at);
@@ -96,7 +96,10 @@ fn validated_services(root: &Node) -> Result<&[NamedService], ComposeError> {
     if all.is_empty() {
         return Err(root.error("expected a Compose file with a mapping `services`"));
     }
-    match all.iter().find(|(_, node)| image_origin(node).is_none()) {
+    match all
+        .iter()
+        .find(|(_, node)| repository_or_build_context(node).is_none())
+    {
         Some((name, node)) => Err(node.error(format!("service `{name}` needs `image` or `build`"))),
         None => Ok(all),
     }
@@ -118,10 +121,9 @@ fn find_named_services<'a>(
         if chosen.iter().any(|(other, _)| other == name) {
             return Err(error(format!("`{name}` is given twice")));
         }
-        if let Some((first, _)) = chosen
-            .first()
-            .filter(|(_, node)| image_origin(node) != image_origin(&entry.1))
-        {
+        if let Some((first, _)) = chosen.first().filter(|(_, node)| {
+            repository_or_build_context(node) != repository_or_build_context(&entry.1)
+        }) {
             return Err(error(format!(
                 "`{first}` and `{name}` have different images, but all servers use one"
             )));
@@ -138,7 +140,8 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
         let other = &group.services[0];
         let has_one_primary = group.product.is_some_and(Product::has_one_primary);
         other.origin == service.origin
-            && (has_one_primary || command_identity(other) == command_identity(service))
+            && (has_one_primary
+                || identifying_command_words(other) == identifying_command_words(service))
     };
     match groups.iter_mut().find(is_alike) {
         Some(group) => group.services.extend(replicas),
@@ -148,7 +151,7 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
 
 /// The words that identify what a command runs: programs, scripts, modules and subcommands, but not
 /// options, their values, addresses, files or the image's main program.
-fn command_identity(service: &Service) -> Vec<&str> {
+fn identifying_command_words(service: &Service) -> Vec<&str> {
     let words: Vec<&str> = service
         .plain_argv
         .iter()
@@ -184,7 +187,7 @@ fn command_identity(service: &Service) -> Vec<&str> {
 /// service and another is a known product.
 fn guess_server_group(groups: &[ServiceGroup]) -> Option<usize> {
     let rank = |&(_, group): &(usize, &ServiceGroup)| {
-        let is_unused = !groups.iter().any(|other| other.uses(group));
+        let is_unused = !groups.iter().any(|other| other.refers_to_group(group));
         let size = group.services.len();
         (
             size,

@@ -6,7 +6,7 @@ use super::error::{ComposeError, FLATTEN};
 use super::project::Project;
 use super::references::{REFERENCE_MARK, SPLIT, is_credential};
 use super::text::{WORD, read_text};
-use super::variables::is_shell_name;
+use super::variables::is_shell_variable_name;
 use super::yaml::{Node, Value};
 
 const MOUNT_BYTES_MAX: u64 = 256 << 10;
@@ -70,7 +70,7 @@ impl Service {
     }
 
     /// Whether the service depends on or mentions a host.
-    pub(super) fn uses(&self, host: &str) -> bool {
+    pub(super) fn refers_to_host(&self, host: &str) -> bool {
         self.depends_on.iter().any(|name| name == host)
             || WORD
                 .find_iter(&self.settings)
@@ -78,7 +78,7 @@ impl Service {
     }
 
     /// The command, variables and files as one text, without comment lines.
-    fn searchable_text(&self) -> String {
+    fn settings_as_text(&self) -> String {
         let variables = self
             .environment
             .iter()
@@ -157,8 +157,8 @@ impl Project<'_> {
         let mut service = Service {
             name: name.to_owned(),
             node: String::new(),
-            origin: image_origin(node).unwrap_or_default(),
-            depends_on: keys_or_items(node, "depends_on"),
+            origin: repository_or_build_context(node).unwrap_or_default(),
+            depends_on: map_keys_or_list_items(node, "depends_on"),
             qualified_names: self.qualified_names(&aliases, node),
             plain_argv: argv
                 .iter()
@@ -189,14 +189,14 @@ impl Project<'_> {
         service.settings = self
             .variables
             .references
-            .resolve(&service.searchable_text());
+            .resolve(&service.settings_as_text());
         self.note_plaintext_credentials(&service);
         Ok(vec![service; replica_count(node)?])
     }
 
     /// The network-qualified host names `ALIAS.NETWORK`, with and without the project's prefix.
     fn qualified_names(&self, aliases: &[String], node: &Node) -> Vec<String> {
-        let networks = keys_or_items(node, "networks")
+        let networks = map_keys_or_list_items(node, "networks")
             .into_iter()
             .chain(["default".to_owned()]);
         let networks = networks.flat_map(|network| [format!("{}_{network}", self.name), network]);
@@ -290,10 +290,10 @@ impl Project<'_> {
             }
         }
         environment.retain(|name, _| {
-            if !is_shell_name(name) {
+            if !is_shell_variable_name(name) {
                 self.omissions.add(service, format!("variable `{name}`: a shell cannot export this name; set it with ENV in the image"));
             }
-            is_shell_name(name)
+            is_shell_variable_name(name)
         });
         Ok(environment)
     }
@@ -382,7 +382,7 @@ fn parse_environment(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeEr
 }
 
 /// The keys of a mapping, or the items of a list.
-fn keys_or_items(service: &Node, key: &str) -> Vec<String> {
+fn map_keys_or_list_items(service: &Node, key: &str) -> Vec<String> {
     let keys = service.entries_of(key).iter().map(|entry| entry.0.as_str());
     let items = service
         .items_of(key)
@@ -431,7 +431,7 @@ fn replica_count(service: &Node) -> Result<usize, ComposeError> {
 }
 
 /// The image's repository, or the build context with its Dockerfile.
-pub(super) fn image_origin(service: &Node) -> Option<String> {
+pub(super) fn repository_or_build_context(service: &Node) -> Option<String> {
     let built = || {
         let build = service.get("build")?;
         let context = build
@@ -444,12 +444,12 @@ pub(super) fn image_origin(service: &Node) -> Option<String> {
     };
     let image = service.text_of("image").filter(|image| !image.is_empty());
     image
-        .map(|image| repository(image).to_owned())
+        .map(|image| image_repository(image).to_owned())
         .or_else(built)
 }
 
 /// An image's name without its tag and digest.
-pub(super) fn repository(image: &str) -> &str {
+pub(super) fn image_repository(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or(image);
     name.rsplit_once(':')
         .filter(|(_, tag)| !tag.contains('/'))

@@ -28,10 +28,10 @@ pub(super) struct Variables {
 ///
 /// # Errors
 /// If a file cannot be read, or the last one does not set the variable.
-pub fn value_in_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
+pub fn value_in_env_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
     let (mut variables, mut value) = (Variables::default(), None);
     for file in files {
-        let entries = variables.read_file(file)?;
+        let entries = variables.read_env_file(file)?;
         value = entries
             .iter()
             .rfind(|(other, _)| other == name)
@@ -43,13 +43,13 @@ pub fn value_in_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
 }
 
 /// The command that prints a variable of environment files.
-fn env_file_command<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
+fn print_variable_command<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
     let files = files.map(|file| systems::quote(&file.to_string_lossy()));
     let words: Vec<String> = std::iter::once(systems::quote(name)).chain(files).collect();
     format!(r#""$SCHISM" env-file {}"#, words.join(" "))
 }
 
-pub(super) fn is_shell_name(name: &str) -> bool {
+pub(super) fn is_shell_variable_name(name: &str) -> bool {
     !name.is_empty() && split_variable_name(name).1.is_empty()
 }
 
@@ -64,7 +64,7 @@ fn split_variable_name(text: &str) -> (&str, &str) {
 }
 
 /// Splits the text after an opening brace at its closing one.
-fn split_braced(text: &str) -> Result<(&str, &str), String> {
+fn split_at_closing_brace(text: &str) -> Result<(&str, &str), String> {
     let mut depth = 1;
     for (at, c) in text.char_indices() {
         depth = depth + usize::from(c == '{') - usize::from(c == '}');
@@ -87,7 +87,7 @@ impl Variables {
             .from_files
             .insert("COMPOSE_PROJECT_NAME".to_owned(), name.to_owned());
         if path.is_file() {
-            let entries = variables.read_file(&path)?;
+            let entries = variables.read_env_file(&path)?;
             variables.from_files.extend(entries);
             variables.project_file = Some(path);
         }
@@ -105,7 +105,7 @@ impl Variables {
         if in_file.is_some() {
             command += &format!(
                 " || {}",
-                env_file_command(name, self.project_file.as_deref().into_iter())
+                print_variable_command(name, self.project_file.as_deref().into_iter())
             );
         }
         Some(self.references.add(name, value, command))
@@ -117,11 +117,11 @@ impl Variables {
         path: &Path,
     ) -> Result<Vec<(String, String)>, String> {
         self.is_referring = false;
-        let entries = self.read_file(path);
+        let entries = self.read_env_file(path);
         self.is_referring = true;
         let project_file = self.project_file.as_deref().filter(|file| *file != path);
         let refer = |(variable, value): (String, String)| {
-            let command = env_file_command(&variable, project_file.into_iter().chain([path]));
+            let command = print_variable_command(&variable, project_file.into_iter().chain([path]));
             let placeholder = self.references.add(&variable, value, command);
             (variable, placeholder)
         };
@@ -134,7 +134,7 @@ impl Variables {
             expanded += before;
             let (value, rest) = match (rest.strip_prefix('{'), split_variable_name(rest)) {
                 (Some(rest), _) => {
-                    let (expression, rest) = split_braced(rest)?;
+                    let (expression, rest) = split_at_closing_brace(rest)?;
                     (self.evaluate(expression)?, rest)
                 }
                 (None, ("", rest)) => ("$".to_owned(), rest.strip_prefix('$').unwrap_or(rest)),
@@ -163,7 +163,7 @@ impl Variables {
             (Some(("?", why)), None) => Err(format!(
                 "set the required variable {name} in the environment or in .env: {why}"
             )),
-            (_, value) if is_shell_name(expression) => Ok(value.unwrap_or_else(|| {
+            (_, value) if is_shell_variable_name(expression) => Ok(value.unwrap_or_else(|| {
                 self.unset.insert(name.to_owned());
                 String::new()
             })),
@@ -174,7 +174,7 @@ impl Variables {
     }
 
     /// The entries of an environment file, which may refer to earlier ones.
-    fn read_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
+    fn read_env_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
         let text = read_text(path).map_err(|error| error.in_words())?;
         let (outer, mut entries) = (self.from_files.clone(), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {

@@ -16,7 +16,7 @@ pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
                 .find(|(backend, other, _)| **backend == cell.backend && other == action);
             found.map(|(.., why)| why.clone())
         };
-        let actions = cell.actions().into_iter().map(|(_, action)| action);
+        let actions = cell.needed_actions().into_iter().map(|(_, action)| action);
         let new: Vec<Action> = actions
             .filter(|action| result(&tried, action).is_none())
             .collect();
@@ -26,10 +26,14 @@ pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
                 .zip(reasons)
                 .map(|(action, why)| (&cell.backend, action, why)),
         );
-        refusals.extend(cell.actions().into_iter().filter_map(|(fault, action)| {
-            let why = result(&tried, &action)??;
-            Some(format!("{}: cannot inject `{fault}` here: {why}", cell.id))
-        }));
+        refusals.extend(
+            cell.needed_actions()
+                .into_iter()
+                .filter_map(|(fault, action)| {
+                    let why = result(&tried, &action)??;
+                    Some(format!("{}: cannot inject `{fault}` here: {why}", cell.id))
+                }),
+        );
     }
     refusals.dedup();
     refusals

@@ -69,7 +69,7 @@ impl ClientReview {
         }
         if !self.may_start || cell.backend != Backend::Local {
             let why = "it was not started; list its `functions` in system.toml";
-            return declared.or_else(|| self.warn_unknown(system, why));
+            return declared.or_else(|| self.warn_functions_unknown(system, why));
         }
         let key = (
             system.name().to_owned(),
@@ -87,13 +87,15 @@ impl ClientReview {
                 Some(hello.can)
             }
             // A suite may be planned on a host that will not run it.
-            Err(error) => declared.or_else(|| self.warn_unknown(system, &error.to_string())),
+            Err(error) => {
+                declared.or_else(|| self.warn_functions_unknown(system, &error.to_string()))
+            }
         };
         self.known.insert(key, can.clone());
         can
     }
 
-    fn warn_unknown(&mut self, system: &System, why: &str) -> Option<Vec<String>> {
+    fn warn_functions_unknown(&mut self, system: &System, why: &str) -> Option<Vec<String>> {
         let name = system.name();
         let warning = format!("cannot tell which functions the client of {name} supports: {why}");
         if !self.warnings.contains(&warning) {
@@ -248,7 +250,11 @@ mod tests {
     use super::*;
 
     /// The line and the help of each error.
-    async fn review_errors(system: &str, workload: &str, params: &str) -> Vec<(usize, String)> {
+    async fn error_lines_and_hints(
+        system: &str,
+        workload: &str,
+        params: &str,
+    ) -> Vec<(usize, String)> {
         let source = format!(
             "name = 't'\n[[cell]]\nid = 'a'\nsystem = '{system}'\nworkload = '{workload}'\n\
              workload-params = {{ {params} }}"
@@ -264,16 +270,16 @@ mod tests {
     async fn unsupported_workload_error_lists_the_supported_ones() {
         let help = "workloads that postgres supports: append, wr, bank";
         assert_eq!(
-            review_errors("postgres", "lock", "").await,
+            error_lines_and_hints("postgres", "lock", "").await,
             [(5, help.into())]
         );
-        assert_eq!(review_errors("postgres", "bank", "").await, []);
-        assert_eq!(review_errors("conclave", "job", "").await, []);
+        assert_eq!(error_lines_and_hints("postgres", "bank", "").await, []);
+        assert_eq!(error_lines_and_hints("conclave", "job", "").await, []);
     }
 
     #[tokio::test]
     async fn a_parameter_that_needs_a_missing_function_is_named() {
-        let refused = review_errors("redis", "register", "read-kind = 'both'").await;
+        let refused = error_lines_and_hints("redis", "register", "read-kind = 'both'").await;
         assert_eq!(refused[0].0, 6);
         assert!(
             refused[0]

@@ -210,7 +210,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
 }
 
 /// Waits until the health command fails, or a service exits or starts without a fault.
-pub(super) async fn wait_for_interference(
+pub(super) async fn wait_for_unplanned_disruption(
     attach: Option<Arc<AttachedCluster>>,
     cluster: &Cluster,
 ) -> StageError {
@@ -236,7 +236,7 @@ pub(super) async fn wait_for_interference(
 /// fault.
 async fn service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<cluster::Error> {
     let checks: Vec<_> = attached_servers(attach, cluster)
-        .map(|(node, _)| check_node(node))
+        .map(|(node, _)| check_attached_services(node))
         .collect();
     join_all(checks)
         .await
@@ -245,7 +245,7 @@ async fn service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<clus
         .collect()
 }
 
-async fn check_node(node: &Node) -> Result<(), cluster::Error> {
+async fn check_attached_services(node: &Node) -> Result<(), cluster::Error> {
     let checked = tokio::time::timeout(RESPONSE_WITHIN, node.check_attached()).await;
     checked.unwrap_or_else(|_| Err(cluster::Error::Closed(node.name().to_owned())))
 }

@@ -38,14 +38,14 @@ pub(super) async fn collect(
     } = recording;
     if let Some(application) = &mut application {
         let stopped = driver
-            .record_during(application.stop(&run.cell, journal.interrupted))
+            .record_events_until(application.stop(&run.cell, journal.interrupted))
             .await;
         journal.record_result("events", &stopped);
     }
     shared.system.stop_observers();
     journal.announce_stage("logs");
     let logs = driver
-        .record_during(logs::scan(
+        .record_events_until(logs::scan(
             shared.cluster,
             &run.cell,
             &run.layout,
@@ -55,9 +55,9 @@ pub(super) async fn collect(
         ))
         .await;
     journal.record_result("logs", &logs);
-    let host_health = driver.record_during(host_monitor.finish()).await;
+    let host_health = driver.record_events_until(host_monitor.finish()).await;
     for event in healed.events.deferred {
-        driver.record_external(event);
+        driver.record_external_event(event);
     }
     let (recorder, stats) = driver.finish();
     let resource = shared

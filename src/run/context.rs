@@ -40,7 +40,7 @@ pub(super) struct RunContext {
 
 impl RunContext {
     pub fn new(spec: RunSpec) -> RunContext {
-        let cell = spec.cell.instance();
+        let cell = spec.cell.with_fresh_definitions();
         RunContext {
             layout: Layout::new(&spec.cell),
             suite_cell: cell.clone(),

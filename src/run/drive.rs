@@ -181,7 +181,7 @@ impl Driver {
                 biased;
                 () = &mut stop => break,
                 Some((client, message)) = self.incoming.recv() => self.handle_client_message(client, message, Some(&mut script)),
-                Some(event) = self.external.recv() => self.record_external(event),
+                Some(event) = self.external.recv() => self.record_external_event(event),
                 Ok(()) = cancel.changed() => {},
                 () = sleep => {},
             }
@@ -189,7 +189,7 @@ impl Driver {
                 self.handle_client_message(client, message, Some(&mut script));
             }
             while let Ok(event) = self.external.try_recv() {
-                self.record_external(event);
+                self.record_external_event(event);
             }
         }
         for index in 0..self.threads.len() {
@@ -212,7 +212,7 @@ impl Driver {
             if self.open == 0 && Some(self.clock.now()) > late_until {
                 return;
             }
-            self.record_during(tokio::time::sleep(Duration::from_millis(2)))
+            self.record_events_until(tokio::time::sleep(Duration::from_millis(2)))
                 .await;
         }
     }
@@ -229,18 +229,18 @@ impl Driver {
     }
 
     /// Records events and replies until `until` completes, and returns its output.
-    pub async fn record_during<T>(&mut self, until: impl Future<Output = T>) -> T {
+    pub async fn record_events_until<T>(&mut self, until: impl Future<Output = T>) -> T {
         tokio::pin!(until);
         loop {
             tokio::select! {
                 biased;
-                Some(event) = self.external.recv() => self.record_external(event),
+                Some(event) = self.external.recv() => self.record_external_event(event),
                 Some((client, message)) = self.incoming.recv() => {
                     self.handle_client_message(client, message, None);
                 },
                 result = &mut until => {
                     while let Ok(event) = self.external.try_recv() {
-                        self.record_external(event);
+                        self.record_external_event(event);
                     }
                     self.recorder.flush_if_due();
                     return result;
@@ -264,7 +264,7 @@ impl Driver {
     /// recorder.
     pub fn finish(mut self) -> (Recorder, DriveStats) {
         while let Ok(event) = self.external.try_recv() {
-            self.record_external(event);
+            self.record_external_event(event);
         }
         for (open, why) in std::mem::take(&mut self.overdue).into_values() {
             self.record_completion(&open, Kind::Info, None, Some(why));
@@ -422,10 +422,10 @@ impl Driver {
     }
 
     /// Records an event of the nemesis or an observer.
-    pub fn record_external(&mut self, mut event: Event) {
+    pub fn record_external_event(&mut self, mut event: Event) {
         match PauseEvent::parse(&event.value) {
             Some(PauseEvent::Begin(pause)) => {
-                if let Some(is_at_barrier) = self.begin_pause(&pause) {
+                if let Some(is_at_barrier) = self.handle_pause_begin(&pause) {
                     pause::set_barrier_flag(&mut event.value, is_at_barrier);
                 }
             }
@@ -437,14 +437,14 @@ impl Driver {
 
     /// Suspends the timeouts of the paused clients, and releases their operations from barriers. If
     /// a paused client requires a barrier, returns whether its operation was waiting at one.
-    fn begin_pause(&mut self, pause: &Pause) -> Option<bool> {
+    fn handle_pause_begin(&mut self, pause: &Pause) -> Option<bool> {
         let mut met_barrier = None;
         for node in &pause.nodes {
             let Some(client) = self.clients.iter().position(|link| link.name == *node) else {
                 continue;
             };
             let why = if pause.is_verified {
-                self.set_paused(client, Some(pause.fault));
+                self.set_client_paused_by(client, Some(pause.fault));
                 Release::Paused
             } else {
                 Release::Abandoned
@@ -471,12 +471,12 @@ impl Driver {
     fn resume_clients(&mut self, is_over: impl Fn(u64) -> bool) {
         for client in 0..self.clients.len() {
             if self.paused_by[client].is_some_and(&is_over) {
-                self.set_paused(client, None);
+                self.set_client_paused_by(client, None);
             }
         }
     }
 
-    fn set_paused(&mut self, client: usize, fault: Option<u64>) {
+    fn set_client_paused_by(&mut self, client: usize, fault: Option<u64>) {
         self.paused_by[client] = fault;
         let deadline = self.op_deadline(client, self.clock.now());
         let threads = self

@@ -37,14 +37,18 @@ pub(super) struct ExitRecord {
 }
 
 impl ExitsState {
-    fn is_watched(&self, exited: &ExitRecord) -> bool {
+    fn should_record_exit(&self, exited: &ExitRecord) -> bool {
         let watched = self.recorded.as_ref();
         let here = watched.and_then(|(programs, _)| programs.get(&exited.node));
         here.is_some_and(|names| names.contains(&exited.service))
     }
 
     fn record_exit(&self, f: &str, exited: &ExitRecord) {
-        if let Some((_, sink)) = self.recorded.as_ref().filter(|_| self.is_watched(exited)) {
+        if let Some((_, sink)) = self
+            .recorded
+            .as_ref()
+            .filter(|_| self.should_record_exit(exited))
+        {
             let value = json!({ "service": exited.service, "how": exited.how });
             // The recorder is gone when the run is being torn down.
             let _ = sink.send(observer_event(f, &exited.node, value));
@@ -55,7 +59,7 @@ impl ExitsState {
 impl Exits {
     /// Marks a node as removed or not. The exits of a removed member are recorded as `stop`, unless
     /// they are crash signals.
-    pub fn set_removed(&self, node: &str, removed: bool) {
+    pub fn set_node_removed(&self, node: &str, removed: bool) {
         let Ok(mut state) = self.0.lock() else { return };
         match removed {
             true => state.removed.insert(node.to_owned()),
@@ -106,7 +110,7 @@ impl Exits {
             return Ok(());
         };
         let is_ours =
-            |exited: &&ExitRecord| !is_harness_service(exited) && !state.is_watched(exited);
+            |exited: &&ExitRecord| !is_harness_service(exited) && !state.should_record_exit(exited);
         let is_unplanned = |exited: &&ExitRecord| {
             let fault = killed.iter().position(|service| *service == exited.service);
             fault.map(|at| killed.swap_remove(at)).is_none()

@@ -64,7 +64,7 @@ impl FailFast {
         while !self.checkers.is_empty() {
             tokio::time::sleep(pause).await;
             let clock = Clock::start();
-            match self.check_once().await {
+            match self.check_partial_history().await {
                 Ok(None) => {}
                 Ok(Some(property)) => return property,
                 // The history only grows, so later checks would fail too.
@@ -75,7 +75,7 @@ impl FailFast {
         std::future::pending().await
     }
 
-    async fn check_once(&self) -> Result<Option<&'static str>, HistoryTooLargeError> {
+    async fn check_partial_history(&self) -> Result<Option<&'static str>, HistoryTooLargeError> {
         let guard = CheckGuard(Arc::new(Budget::new(u64::MAX, BYTES_MAX).on_threads(1)));
         let (path, checkers, budget) = (self.path.clone(), self.checkers.clone(), guard.0.clone());
         let (sender, mut receiver) = oneshot::channel();
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    fn cell(more: &str) -> Cell {
+    fn parse_cell(more: &str) -> Cell {
         let text = format!(
             "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"ids\"\nsystem = \"conclave\"\n{more}"
         );
@@ -150,7 +150,7 @@ mod tests {
     }
 
     fn checker_names(more: &str) -> Vec<&'static str> {
-        let fail_fast = FailFast::new(&cell(more), Path::new("x"));
+        let fail_fast = FailFast::new(&parse_cell(more), Path::new("x"));
         fail_fast
             .checkers
             .iter()

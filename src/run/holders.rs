@@ -263,7 +263,7 @@ mod tests {
 
     use super::*;
 
-    fn event(kind: Kind, key: &str, token: u64, error: Option<&str>) -> Event {
+    fn lock_event(kind: Kind, key: &str, token: u64, error: Option<&str>) -> Event {
         let mut event = Event::new(0, Process::Number(0), kind, "", json!({ "token": token }));
         event.key = Some(key.into());
         event.error = error.map(str::to_owned);
@@ -271,26 +271,36 @@ mod tests {
     }
 
     /// A tracker in which c2 holds L1 while c3 waits for it, and c1 holds L0 uncontended.
-    fn contended_tracker() -> HolderTracker {
+    fn tracker_with_contended_lock() -> HolderTracker {
         let board = HolderTracker::default();
         for (client, thread, key) in [("c1", 0, "L0"), ("c2", 1, "L1"), ("c3", 2, "L1")] {
-            let request = event(Kind::Invoke, key, 0, None);
+            let request = lock_event(Kind::Invoke, key, 0, None);
             board.observe(client, thread, Meaning::Acquire, &request);
         }
-        board.observe("c2", 1, Meaning::Acquire, &event(Kind::Ok, "L1", 5, None));
-        board.observe("c1", 0, Meaning::Acquire, &event(Kind::Ok, "L0", 6, None));
+        board.observe(
+            "c2",
+            1,
+            Meaning::Acquire,
+            &lock_event(Kind::Ok, "L1", 5, None),
+        );
+        board.observe(
+            "c1",
+            0,
+            Meaning::Acquire,
+            &lock_event(Kind::Ok, "L0", 6, None),
+        );
         board
     }
 
     #[test]
     fn holder_is_cleared_only_by_a_loss_of_its_current_token() {
-        let board = contended_tracker();
+        let board = tracker_with_contended_lock();
         for (token, error, holder) in [
             (5, "not-leader", Some("c2")),
             (4, "not-held", Some("c2")),
             (5, "not-held: expired", None),
         ] {
-            let failure = event(Kind::Fail, "L1", token, Some(error));
+            let failure = lock_event(Kind::Fail, "L1", token, Some(error));
             board.observe("c2", 1, Meaning::Renew, &failure);
             assert_eq!(board.holder().as_deref(), holder, "{token} {error}");
         }
@@ -298,19 +308,25 @@ mod tests {
 
     #[test]
     fn a_late_grant_does_not_replace_the_holder() {
-        let board = contended_tracker();
-        let mut retry = event(Kind::Invoke, "L1", 0, None);
+        let board = tracker_with_contended_lock();
+        let mut retry = lock_event(Kind::Invoke, "L1", 0, None);
         retry.process = Process::Number(5);
         board.observe("c3", 2, Meaning::Acquire, &retry);
-        assert!(!board.observe("c3", 2, Meaning::Acquire, &event(Kind::Ok, "L1", 4, None)));
+        assert!(!board.observe(
+            "c3",
+            2,
+            Meaning::Acquire,
+            &lock_event(Kind::Ok, "L1", 4, None)
+        ));
         assert_eq!(board.holder().as_deref(), Some("c2"));
     }
 
     #[tokio::test]
     async fn fault_starts_at_a_write_by_the_holder_of_a_contended_lock() {
-        let board = contended_tracker();
+        let board = tracker_with_contended_lock();
         let write = |client: &str, key, token| {
-            let claimed = board.take_waiting_fault(client, &event(Kind::Invoke, key, token, None));
+            let claimed =
+                board.take_waiting_fault(client, &lock_event(Kind::Invoke, key, token, None));
             claimed
                 .map(|(fault, _)| fault.start(client.to_owned(), Duration::ZERO))
                 .is_some()

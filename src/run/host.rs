@@ -185,7 +185,7 @@ impl MonitorTask {
             loop {
                 tokio::time::sleep(BEAT).await;
                 if let Ok(mut own) = own.lock() {
-                    own.heartbeat();
+                    own.check_stalls_and_disk();
                 }
             }
         });
@@ -359,7 +359,7 @@ struct HarnessMonitor {
 }
 
 impl HarnessMonitor {
-    fn heartbeat(&mut self) {
+    fn check_stalls_and_disk(&mut self) {
         let last_ns = self.rhythm.last_ns();
         self.rhythm.beat();
         for &gap in self.rhythm.gaps_after(last_ns) {

@@ -53,7 +53,7 @@ impl SystemFacts {
     pub fn of_cluster(run: &RunContext, cluster: &Cluster) -> SystemFacts {
         let mut facts = SystemFacts::default();
         facts.identify_image(run, cluster);
-        facts.nodes = run.layout.describe(&run.cell, cluster);
+        facts.nodes = run.layout.describe_nodes(&run.cell, cluster);
         facts
     }
 
@@ -65,7 +65,7 @@ impl SystemFacts {
         } else {
             &image.user
         };
-        let runtime = match backend::client_uses_host(&run.cell.system, cluster) {
+        let runtime = match backend::client_uses_host_programs(&run.cell.system, cluster) {
             true => "host",
             false => "image",
         };
@@ -124,7 +124,10 @@ impl SystemFacts {
 
 /// Notes the settings of the image that the start script bypasses.
 async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
-    let settings = cluster.image().map(entrypoint_settings).unwrap_or_default();
+    let settings = cluster
+        .image()
+        .map(entrypoint_only_settings)
+        .unwrap_or_default();
     let first = run.layout.server_nodes(cluster).next();
     let Some(node) = first.filter(|_| !settings.is_empty()) else {
         return;
@@ -165,7 +168,7 @@ async fn run_on_first_server(run: &RunContext, cluster: &Cluster, line: &str) ->
 }
 
 /// The settings of an image that take effect only through `entrypoint`.
-fn entrypoint_settings(image: &Image) -> Vec<String> {
+fn entrypoint_only_settings(image: &Image) -> Vec<String> {
     let commands = [("ENTRYPOINT", &image.entrypoint), ("CMD", &image.cmd)].into_iter();
     commands
         .filter(|(_, words)| !words.is_empty())

@@ -118,7 +118,7 @@ impl LiveSystem {
 
     /// The first service of a node that has no running process.
     pub async fn exited_service(&self, node: &str) -> Option<String> {
-        for service in self.services(node) {
+        for service in self.service_names(node) {
             if self.nodes[node]
                 .processes(&service)
                 .await
@@ -181,7 +181,7 @@ impl LiveSystem {
         fault.ok_or_else(|| format!("the plan has no fault {id}"))
     }
 
-    fn services(&self, node: &str) -> Vec<String> {
+    fn service_names(&self, node: &str) -> Vec<String> {
         deploy::service_names(&self.cell, node)
     }
 
@@ -189,12 +189,12 @@ impl LiveSystem {
         self.exits.supervisor()
     }
 
-    fn params(&self, node: &str) -> Params {
+    fn node_params(&self, node: &str) -> Params {
         self.state().params.get(node).cloned().unwrap_or_default()
     }
 
     /// The system's definition on a node, with these parameters and the current members.
-    fn definition_on(&self, node: &str, params: Params) -> NodeDefinition {
+    fn node_definition(&self, node: &str, params: Params) -> NodeDefinition {
         NodeDefinition {
             node: self.nodes[node].clone(),
             system: self.cell.system.clone(),
@@ -206,13 +206,13 @@ impl LiveSystem {
 
     /// Sets a server's parameters and start scripts, and writes the files that differ from those of
     /// `previous`. The others are left alone, because a server may keep state in them.
-    async fn configure(
+    async fn configure_server(
         &self,
         node: &str,
         params: Params,
         previous: &[Service],
     ) -> Result<(), String> {
-        let definition = self.definition_on(node, params.clone());
+        let definition = self.node_definition(node, params.clone());
         let services = definition.services().map_err(error_text)?;
         for file @ (path, content) in services.iter().flat_map(|service| &service.files) {
             if !previous.iter().any(|service| service.files.contains(file)) {
@@ -235,13 +235,13 @@ impl LiveSystem {
         member: Option<&Server>,
         params: &Params,
     ) -> Result<String, String> {
-        self.definition_on(node, params.merged(&self.params(node)))
-            .hook(hook, member)
+        self.node_definition(node, params.merged(&self.node_params(node)))
+            .render_hook(hook, member)
             .map_err(error_text)
     }
 
     /// The version that the system reports on a node with these parameters.
-    async fn version(&self, node: &str, params: &Params) -> Option<String> {
+    async fn query_version(&self, node: &str, params: &Params) -> Option<String> {
         let script = self
             .cell
             .system
@@ -328,7 +328,7 @@ impl Deployment for LiveSystem {
             false => ExpectedKind::FatalErrors,
         };
         self.expected_errors
-            .set_expected(&self.nodes[node], Some(fault), expected.then_some(excuse))
+            .set_expected_errors(&self.nodes[node], Some(fault), expected.then_some(excuse))
             .await
             .map_err(error_text)
     }
@@ -357,7 +357,7 @@ impl Deployment for LiveSystem {
     }
 
     async fn read_member(&self, node: &str, is_disturbed: &(dyn Fn() -> bool + Sync)) {
-        self.read_before_removal(node, is_disturbed).await;
+        self.read_data_before_removal(node, is_disturbed).await;
     }
 
     async fn remove_member(&self, node: &str) -> Result<(), String> {
@@ -370,12 +370,12 @@ impl Deployment for LiveSystem {
 
     async fn reconfigure(&self, fault: u64, node: &str) -> Result<(), String> {
         let changes = &self.planned_fault(fault)?.system_params;
-        let (before, members) = (self.params(node), self.member_names());
+        let (before, members) = (self.node_params(node), self.member_names());
         let after = before.merged(changes);
         // Starting a program that is not installed would look like a crash.
         if after != before
-            && self.version(node, &after).await.is_none()
-            && self.version(node, &before).await.is_some()
+            && self.query_version(node, &after).await.is_none()
+            && self.query_version(node, &before).await.is_some()
         {
             return Err(format!(
                 "`version` fails on {node} with the fault's `system-params`: is that version installed?"
@@ -388,10 +388,10 @@ impl Deployment for LiveSystem {
             }
         }
         let previous = self
-            .definition_on(node, before)
+            .node_definition(node, before)
             .services()
             .map_err(error_text)?;
-        self.configure(node, after, &previous).await
+        self.configure_server(node, after, &previous).await
     }
 
     async fn wait_ready(&self, node: &str) -> Result<String, String> {
@@ -420,7 +420,7 @@ impl Deployment for LiveSystem {
             }
             tokio::time::sleep(POLL).await;
         }
-        let version = self.version(node, &self.params(node)).await;
+        let version = self.query_version(node, &self.node_params(node)).await;
         Ok(version.unwrap_or_else(|| "unknown version".to_owned()))
     }
 }

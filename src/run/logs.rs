@@ -78,7 +78,7 @@ pub async fn scan(
     for (node, patterns) in servers.map(|node| (node, &of_servers)).chain(resource) {
         let files = node.find(".log").await.map_err(StageError::node(node))?;
         for file in files.into_iter().filter(|file| !ours.contains(file)) {
-            let expected = expected_errors.ranges(node.name(), &file);
+            let expected = expected_errors.byte_ranges_in_log(node.name(), &file);
             let definition = cell.definition(node.name());
             let read = tokio::time::timeout(
                 READ_WITHIN,

@@ -111,7 +111,7 @@ impl NemesisTask {
                         };
                     limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
                 }
-                let mut translator = lock(&translator);
+                let mut translator = lock_fault_events(&translator);
                 if let Some(event) = translator.convert_for_history(event) {
                     // Ignore failure: the recorder is gone only during teardown.
                     let _ = sink.send(event);
@@ -164,7 +164,7 @@ impl NemesisTask {
     pub async fn heal(self) -> NemesisReport {
         drop(self.stop);
         let joined = self.task.await.map_err(|error| error.to_string());
-        let events = std::mem::take(&mut *lock(&self.fault_events));
+        let events = std::mem::take(&mut *lock_fault_events(&self.fault_events));
         match joined {
             Ok((finished, refused)) => healing_report(finished, &refused, events),
             Err(why) => NemesisReport {
@@ -176,7 +176,7 @@ impl NemesisTask {
     }
 }
 
-fn lock(events: &Mutex<FaultEvents>) -> MutexGuard<'_, FaultEvents> {
+fn lock_fault_events(events: &Mutex<FaultEvents>) -> MutexGuard<'_, FaultEvents> {
     events.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -263,16 +263,16 @@ impl Targets for LiveTargets {
     }
 
     async fn advance_pause(&self, node: &str) -> Option<std::time::Duration> {
-        self.application.as_ref()?.advance_pause(node).await
+        self.application.as_ref()?.next_resume_duration(node).await
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {
-        let mut events = lock(&self.fault_events);
+        let mut events = lock_fault_events(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());
     }
 
     fn annotate(&self, fault: u64, field: &str, value: serde_json::Value) {
-        let mut events = lock(&self.fault_events);
+        let mut events = lock_fault_events(&self.fault_events);
         events
             .fields
             .entry(fault)

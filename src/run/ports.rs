@@ -38,7 +38,12 @@ pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Res
         );
     }
     let mut errors = Vec::new();
-    let probes = join_all(wanted.iter().map(|&(node, addr)| probe(node, addr))).await;
+    let probes = join_all(
+        wanted
+            .iter()
+            .map(|&(node, addr)| check_port_is_free(node, addr)),
+    )
+    .await;
     for (&(node, addr), probed) in wanted.iter().zip(probes) {
         let mut earlier = wanted
             .iter()
@@ -59,7 +64,7 @@ pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Res
     }
 }
 
-async fn probe(node: &Node, addr: SocketAddr) -> Result<(), String> {
+async fn check_port_is_free(node: &Node, addr: SocketAddr) -> Result<(), String> {
     let Err(error) = node.connect(addr, CONNECT_WITHIN).await else {
         return Err(format!(
             "{addr} is already in use by a server that schism did not start; stop that server, \

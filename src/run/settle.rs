@@ -46,9 +46,9 @@ pub(super) async fn settle_and_read(
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
     let recovery = await_recovery(run, shared, observers, application.as_ref(), healed);
-    let recovery = driver.record_during(recovery).await;
+    let recovery = driver.record_events_until(recovery).await;
     journal.interrupted |= run.is_cancelled();
-    driver.record_external(recovery.to_event());
+    driver.record_external_event(recovery.to_event());
     let is_ready = recovery == Recovery::Ready;
     if is_ready {
         probe_until_serving(run, driver).await;
@@ -63,14 +63,14 @@ pub(super) async fn settle_and_read(
     journal.interrupted |= driver.stats().cancelled;
     if journal.stopped_by.is_none() && !journal.interrupted {
         driver
-            .record_during(observe_rival_leaders(run, &shared.state.leaders))
+            .record_events_until(wait_while_leaders_conflict(run, &shared.state.leaders))
             .await;
     }
 }
 
 /// Keeps observing while two nodes claim to lead, until one steps down or the conflict has lasted
 /// long enough to count.
-async fn observe_rival_leaders(run: &RunContext, leaders: &LeaderTracker) {
+async fn wait_while_leaders_conflict(run: &RunContext, leaders: &LeaderTracker) {
     let limit_ns = checkers::rival_leaders_limit(run.cell.system_timing().election_timeout);
     let clock = Clock::start();
     // The margin makes up for polling intervals and short host stalls.
@@ -141,7 +141,7 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver) {
         let is_needed = tokio::task::spawn_blocking(move || {
             history::read_path(&path).is_ok_and(|read| !policy::is_serving(&read.history))
         });
-        let is_needed = driver.record_during(is_needed).await.unwrap_or(false);
+        let is_needed = driver.record_events_until(is_needed).await.unwrap_or(false);
         if !is_needed || clock.now() > run.cell.settle || run.is_cancelled() {
             return;
         }
@@ -184,10 +184,12 @@ async fn run_final_reads(
         }
         driver.flush_history();
         let is_answered = driver.stats().ok > before;
-        if is_answered && !driver.record_during(final_reads_miss_data(run)).await {
+        if is_answered && !driver.record_events_until(final_reads_miss_data(run)).await {
             break;
         }
-        driver.record_during(tokio::time::sleep(CATCH_UP)).await;
+        driver
+            .record_events_until(tokio::time::sleep(CATCH_UP))
+            .await;
     }
     journal.record_success("final-reads");
 }
@@ -197,11 +199,11 @@ async fn final_reads_miss_data(run: &RunContext) -> bool {
     let names = run.cell.checkers().into_iter();
     let names = names.filter(|name| checkers::needs(name, Situation::CaughtUp));
     let names: Vec<String> = names.map(str::to_owned).collect();
-    finds_missing_data(&run.history_path(), &names).await
+    checkers_find_missing_data(&run.history_path(), &names).await
 }
 
 /// Whether one of these checkers finds missing data in a history that is still being written.
-async fn finds_missing_data(path: &Path, checkers: &[String]) -> bool {
+async fn checkers_find_missing_data(path: &Path, checkers: &[String]) -> bool {
     let (Ok(selected), Ok(read)) = (check::select(checkers), history::read_path(path)) else {
         return false;
     };
@@ -245,10 +247,10 @@ mod tests {
         let checkers = ["lost-writes".to_owned()];
         call("add", "n1", json!(1));
         call("final-read", "n1", json!([1]));
-        assert!(!finds_missing_data(file.path(), &checkers).await);
+        assert!(!checkers_find_missing_data(file.path(), &checkers).await);
         call("final-read", "n2", json!([]));
-        assert!(finds_missing_data(file.path(), &checkers).await);
+        assert!(checkers_find_missing_data(file.path(), &checkers).await);
         call("final-read", "n2", json!([1]));
-        assert!(!finds_missing_data(file.path(), &checkers).await);
+        assert!(!checkers_find_missing_data(file.path(), &checkers).await);
     }
 }

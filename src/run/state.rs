@@ -31,7 +31,7 @@ struct LockWorkload {
 }
 
 impl LockWorkload {
-    fn is_tracked(&self, event: &Event) -> bool {
+    fn is_for_tracked_lock(&self, event: &Event) -> bool {
         let only = self.header.params.get(workloads::HOLDER_KEY);
         only.is_none() || only == event.key.as_ref()
     }
@@ -49,7 +49,7 @@ impl RunState {
 
     fn observe_client(&self, process: u64, event: &Event) {
         if let Some(locks) = &self.locks
-            && locks.is_tracked(event)
+            && locks.is_for_tracked_lock(event)
             && let Some(thread) = (process as usize).checked_rem(locks.clients.len())
         {
             let (client, meaning) = (&locks.clients[thread], locks.header.meaning(&event.f));

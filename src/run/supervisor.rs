@@ -61,7 +61,7 @@ struct State {
     tasks: JoinSet<()>,
 }
 
-fn key(node: &str, service: &str) -> ServiceKey {
+fn service_key(node: &str, service: &str) -> ServiceKey {
     (node.to_owned(), service.to_owned())
 }
 
@@ -70,7 +70,7 @@ impl Supervisor {
     pub fn configure(&self, policies: Vec<ServicePolicy>) {
         let entries = policies
             .into_iter()
-            .map(|policy| (key(policy.node.name(), &policy.name), policy));
+            .map(|policy| (service_key(policy.node.name(), &policy.name), policy));
         self.state().policies.extend(entries);
     }
 
@@ -133,7 +133,9 @@ impl Supervisor {
     pub fn restart_loop_notes(&self) -> Vec<String> {
         let mut counts: BTreeMap<ServiceKey, usize> = BTreeMap::new();
         for exit in &self.state().expected.exits {
-            *counts.entry(key(&exit.node, &exit.service)).or_default() += 1;
+            *counts
+                .entry(service_key(&exit.node, &exit.service))
+                .or_default() += 1;
         }
         let looping = counts.iter().filter(|(_, count)| **count >= LOOP_EXITS);
         looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", log_file(service))).collect()
@@ -141,8 +143,8 @@ impl Supervisor {
 
     /// Starts a service; its hook runs in the background.
     pub async fn start(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
-        let key = key(node, service);
-        self.start_locked(&key, &mut *self.latest_start(&key).await)
+        let key = service_key(node, service);
+        self.start_service_under_lock(&key, &mut *self.lock_latest_start(&key).await)
             .await
     }
 
@@ -150,7 +152,12 @@ impl Supervisor {
     pub async fn restart(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
         self.start(node, service).await?;
         let deadline = Instant::now() + HOOK_WITHIN;
-        while self.state().pending.contains_key(&key(node, service)) && Instant::now() < deadline {
+        while self
+            .state()
+            .pending
+            .contains_key(&service_key(node, service))
+            && Instant::now() < deadline
+        {
             sleep(RETRY_AFTER / 4).await;
         }
         Ok(())
@@ -158,7 +165,7 @@ impl Supervisor {
 
     /// Handles an exit. If the service's policy expects it, schedules a restart and returns true.
     pub fn restart_if_expected(&self, node: &str, service: &str, pid: i32, how: &str) -> bool {
-        let (key, mut state) = (key(node, service), self.state());
+        let (key, mut state) = (service_key(node, service), self.state());
         let policy = state.policies.get(&key);
         let Some(policy) =
             policy.filter(|policy| policy.expected_exits.iter().any(|exit| exit == how))
@@ -186,19 +193,19 @@ impl Supervisor {
     }
 
     async fn restart_after_exit(self, key: ServiceKey, node: Node, pid: i32) {
-        let Some((_, started)) = *self.latest_start(&key).await else {
+        let Some((_, started)) = *self.lock_latest_start(&key).await else {
             return;
         };
         sleep_until(started + RESTART_EVERY).await;
         while self.is_kept_down(&key) {
             sleep(RETRY_AFTER).await;
         }
-        let mut latest = self.latest_start(&key).await;
+        let mut latest = self.lock_latest_start(&key).await;
         // A fault may have restarted it.
         if latest.is_some_and(|(current, _)| current == pid) {
             // This fails if the service left no child process behind.
             let _ = node.kill(&key.1, nix::libc::SIGKILL).await;
-            if let Err(error) = self.start_locked(&key, &mut latest).await {
+            if let Err(error) = self.start_service_under_lock(&key, &mut latest).await {
                 self.state()
                     .pending
                     .insert(key, format!("cannot restart it: {error}"));
@@ -206,7 +213,7 @@ impl Supervisor {
         }
     }
 
-    async fn start_locked(
+    async fn start_service_under_lock(
         &self,
         key: &ServiceKey,
         latest: &mut LatestStart,
@@ -223,15 +230,24 @@ impl Supervisor {
             state
                 .pending
                 .insert(key.clone(), "`after-start` has not finished".to_owned());
-            state
-                .tasks
-                .spawn(self.clone().run_hook(key.clone(), policy, script, pid));
+            state.tasks.spawn(self.clone().retry_after_start_hook(
+                key.clone(),
+                policy,
+                script,
+                pid,
+            ));
         }
         Ok(())
     }
 
     /// Retries `after-start` until it succeeds or the service is started again.
-    async fn run_hook(self, key: ServiceKey, policy: ServicePolicy, script: String, pid: i32) {
+    async fn retry_after_start_hook(
+        self,
+        key: ServiceKey,
+        policy: ServicePolicy,
+        script: String,
+        pid: i32,
+    ) {
         while !self.state().is_set_up {
             sleep(RETRY_AFTER / 4).await;
         }
@@ -243,7 +259,7 @@ impl Supervisor {
             };
             let result = policy.node.run(command).await;
             if self
-                .latest_start(&key)
+                .lock_latest_start(&key)
                 .await
                 .is_none_or(|(current, _)| current != pid)
             {
@@ -264,7 +280,10 @@ impl Supervisor {
         keeps_down.is_some_and(|keeps_down| keeps_down(node, service))
     }
 
-    async fn latest_start(&self, key: &ServiceKey) -> tokio::sync::OwnedMutexGuard<LatestStart> {
+    async fn lock_latest_start(
+        &self,
+        key: &ServiceKey,
+    ) -> tokio::sync::OwnedMutexGuard<LatestStart> {
         let start = self.state().starts.entry(key.clone()).or_default().clone();
         start.lock_owned().await
     }

@@ -40,7 +40,7 @@ pub(super) async fn start(
         .map_err(failure_of("system"))?;
     let failure = failure_of::<StageError>("system");
     // Prepare for every possible fault: random faults may be drawn again for the granted lease.
-    let actions = run.suite_cell.actions().into_iter();
+    let actions = run.suite_cell.needed_actions().into_iter();
     let actions: Vec<Action> = actions.map(|(_, action)| action).collect();
     prepare_nodes(run, cluster, &actions)
         .await
@@ -66,7 +66,7 @@ pub(super) async fn start(
         Some(attach) => attached::read_version(cell, attach, cluster, facts, journal).await,
         None => facts.read_version(run, cluster, journal).await,
     }
-    if cell.is_fixed_in(&facts.version) {
+    if cell.is_bug_fixed_in(&facts.version) {
         run.cell.expect = None;
         journal.notes.push(format!(
             "no violation is expected: version {} has the fix",

@@ -37,7 +37,7 @@ impl Testbed {
         let shared = copy_systems(run).map_err(failure_of("system"))?;
         journal.announce_stage("cluster");
         let spec = ClusterSpec {
-            nodes: run.layout.names(),
+            nodes: run.layout.node_names(),
             seed: run.stream_seed("switch"),
             dir: run.dir.join("nodes"),
             exe: None,
@@ -108,7 +108,8 @@ impl Testbed {
             run.layout.delete_data(&run.dir.join("nodes"));
         }
         // A replay finds built-in systems by name, and needs no copy of them.
-        for (_, dir) in system_copies(&run.cell).filter(|(system, _)| system.is_built_in()) {
+        for (_, dir) in systems_with_copy_dirs(&run.cell).filter(|(system, _)| system.is_built_in())
+        {
             let top = dir.split_once('/').map_or(dir.as_str(), |(top, _)| top);
             let _ = std::fs::remove_dir_all(run.dir.join(top));
         }
@@ -117,7 +118,7 @@ impl Testbed {
 }
 
 /// The system and the resource, if there is one, each with the directory of its copy.
-fn system_copies(cell: &Cell) -> impl Iterator<Item = (&System, String)> {
+fn systems_with_copy_dirs(cell: &Cell) -> impl Iterator<Item = (&System, String)> {
     let resource = cell
         .has_resource()
         .then(|| (&*cell.resource, cell.resource_dir()));
@@ -133,7 +134,7 @@ fn copy_systems(run: &RunContext) -> Result<Vec<PathBuf>, StageError> {
         std::fs::write(&path, source.as_os_str().as_encoded_bytes())
             .map_err(StageError::file(&path))?;
     }
-    system_copies(&run.cell)
+    systems_with_copy_dirs(&run.cell)
         .map(|(system, dir)| deploy::copy_system(system, &run.dir.join(dir)))
         .collect()
 }

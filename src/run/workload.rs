@@ -68,7 +68,7 @@ async fn run_workload(
     let (mut nemesis, mut result, mut cancel) =
         (RecoveryPhase::default(), Ok(()), run.cancel.clone());
     let interference =
-        super::attached::wait_for_interference(run.cell.attach.clone(), shared.cluster);
+        super::attached::wait_for_unplanned_disruption(run.cell.attach.clone(), shared.cluster);
     let stop = async {
         tokio::select! {
             injected = inject_faults(run, shared, &mut nemesis, journal) => result = injected,
@@ -81,10 +81,10 @@ async fn run_workload(
     driver.run_until(generator, &mut cancel, stop).await;
     let asked = json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.time_limit) });
     let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
-    driver.record_external(asked);
-    driver.record_external(run.cell.obligations().to_event());
+    driver.record_external_event(asked);
+    driver.record_external_event(run.cell.obligations().to_event());
     if let Some(window) = nemesis.window {
-        driver.record_external(window.to_event());
+        driver.record_external_event(window.to_event());
     }
     (nemesis, result)
 }
@@ -167,10 +167,10 @@ pub(super) async fn heal(
 ) -> Healed {
     let Recording { driver, shared, .. } = recording;
     journal.announce_stage("heal");
-    let healed = driver.record_during(nemesis.finish_healing()).await;
+    let healed = driver.record_events_until(nemesis.finish_healing()).await;
     for fault in healed.outcomes.iter().filter(|fault| !fault.landed) {
         let (id, reason) = (fault.id, fault.evidence.clone());
-        driver.record_external(MissedFault { id, reason }.to_event());
+        driver.record_external_event(MissedFault { id, reason }.to_event());
     }
     driver.drain(&run.cancel).await;
     journal.interrupted |= driver.stats().cancelled;

@@ -48,7 +48,7 @@ impl Cell {
     }
 
     /// The canonical name of a built-in or custom checker.
-    fn property_name<'a>(&self, name: &'a str) -> Option<&'a str> {
+    fn canonical_checker_name<'a>(&self, name: &'a str) -> Option<&'a str> {
         let custom = self.custom_checkers.contains_key(name).then_some(name);
         custom.or_else(|| Some(checkers::find(name)?.name()))
     }
@@ -58,7 +58,7 @@ impl Cell {
     }
 
     /// Whether this version of the system has the fix for the expected violation.
-    pub fn is_fixed_in(&self, version: &str) -> bool {
+    pub fn is_bug_fixed_in(&self, version: &str) -> bool {
         self.fixed_in
             .as_ref()
             .is_some_and(|fixed| version_numbers(version) >= version_numbers(fixed))
@@ -116,7 +116,7 @@ impl Context<'_> {
             cell.asserts = names.into_iter().map(str::to_owned).collect();
             cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }
-        cell.expect = self.resolve_expect(raw.expect.as_ref(), cell)?;
+        cell.expect = self.resolve_expected_verdict(raw.expect.as_ref(), cell)?;
         if let (Some(text), Some(expect)) = (&raw.expect, &cell.expect)
             && let Some(name) = expect
                 .violations()
@@ -143,12 +143,12 @@ impl Context<'_> {
             });
             cell.fixed_in = is_used.then(|| version.get_ref().clone());
         }
-        cell.known = self.resolve_known(raw.known.as_ref(), cell)?;
+        cell.known = self.resolve_known_violations(raw.known.as_ref(), cell)?;
         drop_unused_params(raw, cell, usage);
         Ok(())
     }
 
-    fn resolve_expect(
+    fn resolve_expected_verdict(
         &self,
         raw: Option<&Spanned<String>>,
         cell: &Cell,
@@ -162,13 +162,17 @@ impl Context<'_> {
             })
     }
 
-    fn resolve_known(&self, raw: Option<&RawKnowns>, cell: &Cell) -> Result<Vec<Known>, SpecError> {
+    fn resolve_known_violations(
+        &self,
+        raw: Option<&RawKnowns>,
+        cell: &Cell,
+    ) -> Result<Vec<Known>, SpecError> {
         let entries = raw.into_iter().flat_map(|RawKnowns(entries)| entries);
         let known = |raw: &RawKnown| {
             let fingerprint = raw.fingerprint.get_ref();
             let name = fingerprint.split(':').next().unwrap_or_default();
             let span = || raw.fingerprint.span();
-            let Some(canonical) = cell.property_name(name) else {
+            let Some(canonical) = cell.canonical_checker_name(name) else {
                 let message = format!("`{fingerprint}` does not begin with a property");
                 let error = self.error_at(span(), message);
                 return Err(error.help("copy the fingerprint from the report of a run"));
@@ -223,7 +227,7 @@ impl Context<'_> {
         cell: &Cell,
     ) -> Result<Vec<String>, SpecError> {
         let canonical = |name: &String| {
-            let found = cell.property_name(name).map(str::to_owned);
+            let found = cell.canonical_checker_name(name).map(str::to_owned);
             found.ok_or_else(|| {
                 let known = checkers::CHECKERS.iter().map(|checker| checker.name());
                 let mut error = self.error_at(names.span(), format!("unknown property `{name}`"));

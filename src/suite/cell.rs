@@ -168,7 +168,7 @@ impl Cell {
 
     /// A copy of the cell with fresh instances of the system and resource definitions, for use with
     /// one cluster.
-    pub fn instance(&self) -> Cell {
+    pub fn with_fresh_definitions(&self) -> Cell {
         let is_default = Arc::ptr_eq(&self.resource, &systems::VAULT);
         Cell {
             system: self.system.instance(),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::built_in::SUITES;
 use super::load;
-use super::settings_tests::cell;
+use super::settings_tests::parse_cell;
 
 #[test]
 fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only() {
@@ -34,7 +34,7 @@ fn weak_consistency_checkers_require_a_read_at_the_isolated_leader() {
         ("stats", None),
     ] {
         let text = format!("faults = [{{ fault = 'partition' }}]\nasserts = ['{name}']");
-        let obligations = cell("register", &text).obligations();
+        let obligations = parse_cell("register", &text).obligations();
         assert_eq!(obligations.faults[0].scenario, scenario, "{name}");
     }
 }

@@ -68,7 +68,7 @@ impl Context<'_> {
         Ok(warnings)
     }
 
-    pub(super) fn found_or_suggest<'a, T>(
+    pub(super) fn ok_or_unknown_name_error<'a, T>(
         &self,
         what: &str,
         name: &Spanned<String>,
@@ -89,7 +89,7 @@ impl Context<'_> {
         text: Option<&Spanned<String>>,
         field: &Param,
     ) -> Result<u64, SpecError> {
-        let value = self.check_field(
+        let value = self.checked_value_or_default(
             text.map(|text| (text.get_ref().clone(), text.span())),
             field,
         )?;
@@ -103,12 +103,13 @@ impl Context<'_> {
         count: Option<&Spanned<u64>>,
         field: &Param,
     ) -> Result<usize, SpecError> {
-        let value = self.check_field(count.map(|count| (*count.get_ref(), count.span())), field)?;
+        let value = self
+            .checked_value_or_default(count.map(|count| (*count.get_ref(), count.span())), field)?;
         let count = value.as_u64().unwrap_or_default();
         Ok(usize::try_from(count).unwrap_or(usize::MAX))
     }
 
-    fn check_field(
+    fn checked_value_or_default(
         &self,
         given: Option<(impl Into<Value>, Range<usize>)>,
         field: &Param,
@@ -127,13 +128,13 @@ impl Context<'_> {
         given: &RawParams,
     ) -> Result<Params, SpecError> {
         let default_of = |name: &str| Some(declared.iter().find(|one| one.name == name)?.default());
-        self.resolve_entries(given, default_of, |values| {
+        self.resolve_param_entries(given, default_of, |values| {
             Params::resolve(declared, values)
         })
     }
 
     /// Resolves each entry alone, so that an error points to it, and then all of them together.
-    fn resolve_entries(
+    fn resolve_param_entries(
         &self,
         given: &RawParams,
         default_of: impl Fn(&str) -> Option<Value>,
@@ -161,7 +162,7 @@ impl Context<'_> {
     ) -> Result<Params, SpecError> {
         let defaults = || system.defaults().iter();
         let default_of = |name: &str| Some(defaults().find(|one| one.0 == name)?.1.clone());
-        let params = self.resolve_entries(given, default_of, |values| system.params(values));
+        let params = self.resolve_param_entries(given, default_of, |values| system.params(values));
         params.map_err(|error| match defaults().next() {
             None => error.help(format!("{} declares no parameters", system.name())),
             Some(_) => error,

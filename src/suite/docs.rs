@@ -19,17 +19,19 @@ enum Key {
 use Key::{Bounded, Plain, Within};
 
 impl Key {
-    fn row(&self) -> String {
+    fn markdown_row(&self) -> String {
         match self {
-            Bounded(param) => Key::bounded_row(param, &format!("`{}`", param.default())),
-            Within(param, default) => Key::bounded_row(param, default),
+            Bounded(param) => {
+                Key::markdown_row_with_bounds(param, &format!("`{}`", param.default()))
+            }
+            Within(param, default) => Key::markdown_row_with_bounds(param, default),
             Plain(name, example, default, about) => {
                 format!("| `{name} = {example}` | {default} | {about} |")
             }
         }
     }
 
-    fn bounded_row(param: &Param, default: &str) -> String {
+    fn markdown_row_with_bounds(param: &Param, default: &str) -> String {
         let (name, about, takes) = (param.name, param.about, param.expects());
         format!("| `{name}` | {default} | {about}: {takes} |")
     }
@@ -408,7 +410,7 @@ pub fn markdown() -> String {
     for (of, keys) in TABLES {
         let _ = writeln!(page, "\n## {of}\n\n| key | default | |\n|---|---|---|");
         for key in *keys {
-            let _ = writeln!(page, "{}", key.row());
+            let _ = writeln!(page, "{}", key.markdown_row());
         }
     }
     page + DERIVED + MATRIX

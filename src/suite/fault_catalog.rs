@@ -97,7 +97,7 @@ impl Cell {
     }
 
     /// The node actions that the cell's faults need, each with its fault's name.
-    pub fn actions(&self) -> Vec<(&'static str, Action)> {
+    pub fn needed_actions(&self) -> Vec<(&'static str, Action)> {
         let mut actions = Vec::new();
         for (fault, params) in self.possible_faults() {
             let action = fault.action(&params).map(|action| (fault.name(), action));

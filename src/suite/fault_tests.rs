@@ -1,6 +1,6 @@
 //! Tests of triggers, of faults that depend on the system, and of version 3 of the plan generator.
 
-use super::settings_tests::{cell, parse_error};
+use super::settings_tests::{expect_parse_error, parse_cell};
 use super::*;
 
 #[test]
@@ -54,7 +54,7 @@ fn invalid_fault_entries_are_rejected() {
         ("{ fault = 'add-member' }", "membership hooks"),
         ("{ fault = 'wipe', target = 'clients' }", "cannot target"),
     ] {
-        let error = parse_error("register", &format!("faults = [{faults}]")).message;
+        let error = expect_parse_error("register", &format!("faults = [{faults}]")).message;
         assert!(error.contains(message), "{faults}: {error}");
     }
 }
@@ -63,7 +63,7 @@ fn invalid_fault_entries_are_rejected() {
 fn a_stored_plan_keeps_triggers_and_changed_parameters() {
     let faults = "faults = [{ fault = 'upgrade', name = 'a', system-params = { election-timeout = '2s' } }, \
         { fault = 'kill', on = { log = 'x' }, delay = '1s', repeat = 3 }, { fault = 'cut', on = { start = 'a' } }]";
-    let plan = cell("register", faults)
+    let plan = parse_cell("register", faults)
         .with_drawn_plan(1)
         .unwrap()
         .to_toml(1, &[]);
@@ -81,7 +81,10 @@ fn random_plans_keep_their_rate_vary_parameters_and_damage_one_server() {
     let rest =
         "time-limit = '10m'\nrandom-faults = { faults = ['kill', 'slow', 'wipe'], rate = 20 }";
     for seed in 0..20 {
-        let faults = cell("register", rest).with_drawn_plan(seed).unwrap().faults;
+        let faults = parse_cell("register", rest)
+            .with_drawn_plan(seed)
+            .unwrap()
+            .faults;
         assert!((190..=205).contains(&faults.len()), "{}", faults.len());
         let of = |name| Vec::from_iter(faults.iter().filter(|one| one.fault.name() == name));
         let (slow, wipes) = (of("slow"), of("wipe"));
@@ -95,7 +98,10 @@ fn version_3_draws_the_same_plan_in_every_release() {
     let rest = "time-limit = '1h'\nrandom-faults = { faults = ['freeze', 'kill', 'restart', 'cut', 'slow', 'lossy', 'clock', \
         'clock-drift', 'duplicate', 'reorder', 'bandwidth', 'reset', 'power-loss', 'disk-slow', 'disk-error', 'disk-full', \
         'corrupt', 'wipe', 'rollback', 'rolling-restart'] }";
-    let faults = cell("register", rest).with_drawn_plan(7).unwrap().faults;
+    let faults = parse_cell("register", rest)
+        .with_drawn_plan(7)
+        .unwrap()
+        .faults;
     let lines = faults.iter().map(|fault| {
         // A new parameter must not change the digest.
         let defaults = crate::preflight::default_params(fault.fault);

@@ -54,7 +54,7 @@ impl Context<'_> {
                 "`fault-jitter` needs `faults`".to_owned()
             });
         }
-        cell.derive_times();
+        cell.derive_fault_times_and_limit();
         if raw.op_timeout.is_none() {
             cell.extend_op_timeout_for_resource_pause();
         }
@@ -89,7 +89,7 @@ impl Context<'_> {
             .chain(nemeses::FAULTS.iter().map(|fault| fault.name()))
             .chain(nemeses::ALIASES.iter().map(|(alias, _)| *alias))
             .collect();
-        self.found_or_suggest(
+        self.ok_or_unknown_name_error(
             "fault",
             name,
             cell.find_fault(name.get_ref()),

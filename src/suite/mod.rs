@@ -119,7 +119,8 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
     let mut raw: RawSuite = toml::from_str(source)
         .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
     let name = raw.name.get_ref().clone();
-    names::check_suite(&name).map_err(|why| context.error_at(raw.name.span(), why.to_string()))?;
+    names::check_suite_name(&name)
+        .map_err(|why| context.error_at(raw.name.span(), why.to_string()))?;
     let mut suite = Suite {
         name,
         about: std::mem::take(&mut raw.about),
@@ -176,7 +177,7 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
         suite.warnings.extend(warnings);
         suite.cells.push(cell);
     }
-    suite.warnings.extend(usage.check(&context)?);
+    suite.warnings.extend(usage.reject_unused(&context)?);
     if suite.cells.is_empty() {
         let mut error = context.error_at(0..0, "the suite has no cell");
         error.selects_nothing = true;

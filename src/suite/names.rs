@@ -45,7 +45,7 @@ pub enum NameError {
 }
 
 /// Validates a suite name.
-pub fn check_suite(name: &str) -> Result<(), NameError> {
+pub fn check_suite_name(name: &str) -> Result<(), NameError> {
     if !report::results::is_suite(name) {
         return Err(NameError::Suite);
     }
@@ -53,7 +53,7 @@ pub fn check_suite(name: &str) -> Result<(), NameError> {
 }
 
 /// Validates a cell id, and checks that it conflicts with none of `others`.
-fn check_cell<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), NameError> {
+fn check_cell_id<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), NameError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if !id.chars().all(fits) {
         return Err(NameError::Characters);
@@ -99,7 +99,7 @@ impl CellIds {
         // No directory here is inside another, so only a neighbor in order can overlap.
         let before = self.0.range(..own.clone()).next_back();
         let neighbors = before.into_iter().chain(self.0.range(own.clone()..).next());
-        check_cell(id, neighbors.map(|(_, other)| other.as_str()))?;
+        check_cell_id(id, neighbors.map(|(_, other)| other.as_str()))?;
         self.0.insert(own, id.to_owned());
         Ok(())
     }
@@ -120,7 +120,7 @@ mod tests {
     fn cell_id_must_name_its_own_directory_inside_the_results() {
         let others = ["a/b", "Slow"];
         for good in ["a/c", "a/bc", "slower", "x.y_z-1", "v3.4/lock"] {
-            assert_eq!(check_cell(good, others), Ok(()), "{good}");
+            assert_eq!(check_cell_id(good, others), Ok(()), "{good}");
         }
         for (bad, says) in [
             ("", "a directory"),
@@ -140,16 +140,16 @@ mod tests {
             ("index.html", "a file"),
             ("Summary.md/x", "a file"),
         ] {
-            let error = check_cell(bad, others).unwrap_err().to_string();
+            let error = check_cell_id(bad, others).unwrap_err().to_string();
             assert!(error.contains(says), "{bad}: {error}");
         }
     }
 
     #[test]
     fn suite_name_must_be_a_directory_name() {
-        assert_eq!(check_suite("etcd 3.4"), Ok(()));
+        assert_eq!(check_suite_name("etcd 3.4"), Ok(()));
         for bad in ["", "..", "published", "a/b", "a\nb", &"x".repeat(300)] {
-            assert!(check_suite(bad).is_err(), "{bad}");
+            assert!(check_suite_name(bad).is_err(), "{bad}");
         }
     }
 }

@@ -36,12 +36,15 @@ impl Cell {
         put("id", self.id.clone().into());
         put("workload", self.workload.name().into());
         put("workload-params", params_table(&self.workload_params));
-        put("system", system_reference(&self.system, &self.system_dir()));
+        put(
+            "system",
+            system_name_or_path(&self.system, &self.system_dir()),
+        );
         put("system-params", params_table(&self.system_params));
         if self.has_resource() {
             put(
                 "resource",
-                system_reference(&self.resource, &self.resource_dir()),
+                system_name_or_path(&self.resource, &self.resource_dir()),
             );
             put("resource-params", params_table(&self.resource_params));
         }
@@ -71,7 +74,7 @@ impl Cell {
             }
         }
         if !self.known.is_empty() {
-            let known = self.known.iter().map(known_table);
+            let known = self.known.iter().map(known_violation_table);
             put("known", Vec::from_iter(known).into());
         }
         if let Some(max) = self.max_harmed {
@@ -140,7 +143,7 @@ pub(super) fn is_stored_plan(cells: &[Cell], path: &str, source: &str) -> bool {
 
 /// The value of `system` or `resource` in a plan. A custom system's copy is stored next to the
 /// plan.
-fn system_reference(system: &System, dir: &str) -> toml::Value {
+fn system_name_or_path(system: &System, dir: &str) -> toml::Value {
     match system.is_built_in() {
         true => system.name().into(),
         false => format!("./{dir}").into(),
@@ -175,7 +178,7 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     table.into()
 }
 
-fn known_table(known: &Known) -> toml::Value {
+fn known_violation_table(known: &Known) -> toml::Value {
     let entries = [
         ("fingerprint", known.fingerprint.clone()),
         ("issue", known.issue.clone()),

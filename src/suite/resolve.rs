@@ -50,7 +50,7 @@ impl Context<'_> {
             }
             _ => {}
         }
-        self.found_or_suggest(
+        self.ok_or_unknown_name_error(
             "workload",
             name,
             workloads::find(name.get_ref()),
@@ -79,7 +79,7 @@ impl Context<'_> {
             };
         }
         let known = systems::SYSTEMS.iter().map(|system| system.name());
-        self.found_or_suggest("system", name, systems::find(text), known)
+        self.ok_or_unknown_name_error("system", name, systems::find(text), known)
     }
 
     /// Resolves the protected resource. Unless `resource-params` says otherwise, the built-in
@@ -237,6 +237,6 @@ impl Context<'_> {
         );
         let name = raw.backend.as_ref().unwrap_or(&implied);
         let found = backend::by_name(name.get_ref(), image, system);
-        self.found_or_suggest("backend", name, found, backend::BACKENDS.iter().copied())
+        self.ok_or_unknown_name_error("backend", name, found, backend::BACKENDS.iter().copied())
     }
 }

@@ -61,7 +61,7 @@ impl Cell {
         if Some(ttl_ns) > self.timing().ttl_ns {
             // A client may report what is left of the lease; rounding keeps plans reproducible.
             cell.schedule.granted_ttl_ns = Some(ttl_ns.min(3600 * SECOND).next_multiple_of(SECOND));
-            cell.derive_times();
+            cell.derive_fault_times_and_limit();
         }
         cell
     }
@@ -79,7 +79,7 @@ impl Cell {
         cell.faults.sort_by_key(|planned| planned.at_ns);
         cell.random_faults.clear();
         cell.schedule.faults.clear();
-        cell.derive_times();
+        cell.derive_fault_times_and_limit();
         cell.shorten_op_timeout();
         if std::mem::take(&mut cell.schedule.derives_handovers) {
             cell.set_workload_param("handovers", cell.lock_release_times());
@@ -116,7 +116,7 @@ impl Cell {
         fault.for_ns.unwrap_or_else(|| self.default_duration_ns()) + self.post_heal_ns()
     }
 
-    pub(super) fn derive_times(&mut self) {
+    pub(super) fn derive_fault_times_and_limit(&mut self) {
         let duration_ns = self.default_duration_ns();
         let mut previous_end_ns = 0;
         for (fault, derived) in self.faults.iter_mut().zip(&self.schedule.faults) {

@@ -9,7 +9,7 @@ fn suite_text(workload: &str, rest: &str) -> String {
     format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nworkload = '{workload}'\n{rest}")
 }
 
-pub(super) fn cell(workload: &str, rest: &str) -> Cell {
+pub(super) fn parse_cell(workload: &str, rest: &str) -> Cell {
     let suite = parse("s.toml", &suite_text(workload, rest));
     suite
         .unwrap_or_else(|error| panic!("{error}"))
@@ -17,7 +17,7 @@ pub(super) fn cell(workload: &str, rest: &str) -> Cell {
         .remove(0)
 }
 
-pub(super) fn parse_error(workload: &str, rest: &str) -> SpecError {
+pub(super) fn expect_parse_error(workload: &str, rest: &str) -> SpecError {
     parse("s.toml", &suite_text(workload, rest)).expect_err(rest)
 }
 
@@ -73,7 +73,7 @@ fn a_setting_without_effect_is_refused() {
             "duplicate cell id `a`",
         ),
     ] {
-        let error = parse_error(workload, rest).to_string();
+        let error = expect_parse_error(workload, rest).to_string();
         assert!(error.contains(message), "{rest}: {error}");
     }
 }
@@ -85,25 +85,27 @@ fn unused_default_is_an_error_but_only_a_warning_in_a_stored_plan() {
     let stored = parse("run/plan.toml", &suite_text("set", unused)).unwrap();
     assert_eq!(stored.warnings.len(), 1);
     let used = format!("{unused}[[cell]]\nid = 'b'\nsystem = 'conclave'\nworkload = 'lock'");
-    assert!(cell("set", &used).checker_params.is_empty());
+    assert!(parse_cell("set", &used).checker_params.is_empty());
 }
 
 #[test]
 fn cell_settings_configure_checkers_resource_and_backend() {
     assert_eq!(
-        cell("lock", "asserts = ['fencing']").asserts,
+        parse_cell("lock", "asserts = ['fencing']").asserts,
         ["stale-writes"]
     );
     assert!(
-        cell("ids", "asserts = ['split-brain']")
+        parse_cell("ids", "asserts = ['split-brain']")
             .checkers()
             .contains(&"split-brain")
     );
-    assert!(cell("leader", "checker-params = { max_terms = 3 }").is_asserted("election-churn"));
-    let is_fenced = |rest| cell("lock", rest).resource_params.bool("fencing");
+    assert!(
+        parse_cell("leader", "checker-params = { max_terms = 3 }").is_asserted("election-churn")
+    );
+    let is_fenced = |rest| parse_cell("lock", rest).resource_params.bool("fencing");
     assert!(!is_fenced("resource = 'vault'"));
     assert!(is_fenced("resource-params = { fencing = true }"));
-    let joined = cell(
+    let joined = parse_cell(
         "set",
         "coverage = { required = ['add'] }\n[defaults]\ncoverage = { min-ok = 7 }",
     );
@@ -111,7 +113,7 @@ fn cell_settings_configure_checkers_resource_and_backend() {
         (joined.min_ok, joined.required_coverage()),
         (7, vec!["add".to_owned()])
     );
-    let backend = cell("set", "image = 'mine:1'").backend;
+    let backend = parse_cell("set", "image = 'mine:1'").backend;
     assert!(matches!(backend, cluster::Backend::Containers(engine) if engine.image == "mine:1"));
 }
 
@@ -125,7 +127,7 @@ fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
             .map(|fault| (fault.at_ns / SECOND, fault.for_ns.unwrap() / SECOND));
         (faults.collect::<Vec<_>>(), cell.time_limit / SECOND)
     };
-    let open = cell(
+    let open = parse_cell(
         "lock",
         "faults = [{ fault = 'freeze', target = 'holder' }, { fault = 'kill', for = '1s' }]",
     );
@@ -134,7 +136,7 @@ fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
         seconds(&open, 10 * SECOND - 1),
         (vec![(2, 20), (24, 1)], 30)
     );
-    let fixed = cell(
+    let fixed = parse_cell(
         "lock",
         "time-limit = '9s'\nfaults = [{ at = '1s', fault = 'freeze', for = '40s' }]",
     );
@@ -144,7 +146,7 @@ fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
 #[test]
 fn default_thread_count_scales_with_servers_and_locks() {
     let threads = |workload, rest| {
-        let cell = cell(workload, rest);
+        let cell = parse_cell(workload, rest);
         cell.workload.placement(&cell.workload_params).threads()
     };
     assert_eq!(threads("register", "nodes = 7"), 21);
@@ -160,7 +162,7 @@ fn new_random_plans_target_leader_or_holder_only_while_no_fault_is_active() {
         let rest = format!(
             "time-limit = '80s'\nrandom-faults = {{ faults = ['cut', 'kill', 'freeze']{version} }}"
         );
-        let cell = cell("lock", &rest);
+        let cell = parse_cell("lock", &rest);
         let roster = cell.roster();
         schedule::FRESH_SEEDS.take(200).any(|seed| {
             cell.with_drawn_plan(seed)
@@ -180,7 +182,7 @@ fn new_random_plans_target_leader_or_holder_only_while_no_fault_is_active() {
 
 #[test]
 fn version_2_draws_the_same_plan_in_every_release() {
-    let cell = cell(
+    let cell = parse_cell(
         "register",
         "random-faults = { faults = ['freeze', 'lossy'], version = 2 }",
     );
@@ -207,7 +209,7 @@ fn version_2_draws_the_same_plan_in_every_release() {
 
 #[test]
 fn jitter_delays_all_faults_by_the_same_seeded_amount() {
-    let cell = cell(
+    let cell = parse_cell(
         "set",
         "fault-jitter = '1 s'\nfaults = [{ at = '1s', fault = 'cut' }, { at = '2min', fault = 'kill' }]",
     );
@@ -222,11 +224,12 @@ fn jitter_delays_all_faults_by_the_same_seeded_amount() {
 
 #[test]
 fn fixed_in_applies_from_that_version_on() {
-    let cell = cell(
+    let cell = parse_cell(
         "register",
         "expect = 'invalid:linearizable'\nfixed-in = '2.9.21'",
     );
-    let fixed = ["2.9.10", "unknown", "2.9.21", "2.15.1"].map(|version| cell.is_fixed_in(version));
+    let fixed =
+        ["2.9.10", "unknown", "2.9.21", "2.15.1"].map(|version| cell.is_bug_fixed_in(version));
     assert_eq!(fixed, [false, false, true, true]);
     let printed = "[0.009s][warning][perf] Cannot use file\nZooKeeper, version 3.8.0";
     assert_eq!(systems::look::version_in(printed).as_deref(), Some("3.8.0"));
@@ -240,7 +243,7 @@ fn duration_without_a_unit_gets_a_hint() {
         "system-params = { heartbeat = 30 }",
         "faults = [{ fault = 'cut', for = 30 }]",
     ] {
-        let help = parse_error("lock", rest).help.unwrap_or_default();
+        let help = expect_parse_error("lock", rest).help.unwrap_or_default();
         assert!(
             help.contains("needs a unit") && help.contains("30s"),
             "{rest}: {help}"

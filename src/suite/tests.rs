@@ -25,7 +25,7 @@ const FAULTS: &[(&str, &str)] = &[
 ];
 
 prop_compose! {
-    fn fault()(
+    fn arbitrary_fault_toml()(
         at_ms in 0..20_000u64,
         (fault, target) in prop::sample::select(FAULTS.to_vec()),
         lasts in prop::option::of(prop::sample::select(vec!["700ms", "2s", "end", "1500us"])),
@@ -36,12 +36,12 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn cell()(
+    fn arbitrary_cell_toml()(
         (workload, params, target) in prop::sample::select(WORKLOADS.to_vec()),
         nodes in 3..8usize,
         limit_ms in 60_000..600_000u64,
         timeout_us in 1_000..10_000_000u64,
-        faults in prop::collection::vec(fault(), 0..5),
+        faults in prop::collection::vec(arbitrary_fault_toml(), 0..5),
         random in any::<bool>(),
         switch in any::<bool>(),
         expect in prop::option::of(prop::sample::select(vec!["valid", "invalid:split-brain"])),
@@ -135,7 +135,7 @@ proptest! {
 
     #[test]
     fn cell_round_trips_through_its_plan_file(
-        source in cell(),
+        source in arbitrary_cell_toml(),
         seed in 0..=u64::MAX >> 11,
     ) {
         let mut cell = only_cell(&source);

@@ -36,7 +36,7 @@ impl SettingUsage {
 
     /// Refuses the first setting that no cell uses. A stored `plan.toml` only gets warnings:
     /// earlier releases copied unused defaults into it.
-    pub(super) fn check(self, context: &Context<'_>) -> Result<Vec<String>, SpecError> {
+    pub(super) fn reject_unused(self, context: &Context<'_>) -> Result<Vec<String>, SpecError> {
         let unused = self.unused.into_values();
         let mut unused = unused.filter(|(span, _)| !self.used.contains(&span.start));
         if Path::new(context.path).ends_with("plan.toml") {

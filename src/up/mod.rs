@@ -53,14 +53,14 @@ pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, V
 
 /// The socket's path. A socket address holds only 107 bytes, so the directory is named by its
 /// descriptor.
-fn socket_in(dir: &File) -> PathBuf {
+fn socket_path_in(dir: &File) -> PathBuf {
     format!("/proc/self/fd/{}/schism.sock", dir.as_raw_fd()).into()
 }
 
 /// Connects to the cluster of a state directory.
 pub async fn connect(dir: &Path) -> io::Result<UnixStream> {
     let dir = File::open(dir)?;
-    UnixStream::connect(socket_in(&dir)).await
+    UnixStream::connect(socket_path_in(&dir)).await
 }
 
 /// The socket of a state directory, which stays locked until this is dropped.
@@ -81,7 +81,7 @@ impl Listener {
             TryLockError::WouldBlock => io::Error::other("a cluster is already running"),
             TryLockError::Error(error) => error,
         })?;
-        let path = socket_in(&dir);
+        let path = socket_path_in(&dir);
         if path
             .symlink_metadata()
             .is_ok_and(|file| file.file_type().is_socket())
@@ -107,6 +107,6 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        let _ = fs::remove_file(socket_in(&self.dir));
+        let _ = fs::remove_file(socket_path_in(&self.dir));
     }
 }

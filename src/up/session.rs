@@ -19,13 +19,17 @@ const POLL: Duration = Duration::from_millis(50);
 
 pub async fn serve(mut stream: UnixStream, cluster: &Cluster, secrets: &Secrets) {
     // Ignore failure: the client may have disconnected.
-    let _ = match execute(&mut stream, cluster, secrets).await {
+    let _ = match execute_requested_command(&mut stream, cluster, secrets).await {
         Ok(code) => send(&mut stream, Kind::Exit, &[code]).await,
         Err(error) => send(&mut stream, Kind::Error, error.to_string().as_bytes()).await,
     };
 }
 
-async fn execute(stream: &mut UnixStream, cluster: &Cluster, secrets: &Secrets) -> io::Result<u8> {
+async fn execute_requested_command(
+    stream: &mut UnixStream,
+    cluster: &Cluster,
+    secrets: &Secrets,
+) -> io::Result<u8> {
     let (name, argv): (String, Vec<String>) = serde_json::from_slice(&receive(stream).await?.1)?;
     let node = cluster.node(&name).ok_or_else(|| {
         let names: Vec<_> = cluster.nodes().iter().map(Node::name).collect();
@@ -85,7 +89,7 @@ async fn relay_output(
     let mut poll = tokio::time::interval(POLL);
     loop {
         if let Some(code) = code.filter(|_| !is_open) {
-            while relay_errors(&mut client, node, &spec.log, &mut offset).await? {}
+            while relay_stderr(&mut client, node, &spec.log, &mut offset).await? {}
             return Ok(u8::try_from(code).unwrap_or(u8::MAX));
         }
         tokio::select! {
@@ -95,7 +99,7 @@ async fn relay_output(
             },
             Some(event) = events.next() => code = code.or(exit_code(&event.kind, &spec.name)),
             _ = poll.tick() => {
-                relay_errors(&mut client, node, &spec.log, &mut offset).await?;
+                relay_stderr(&mut client, node, &spec.log, &mut offset).await?;
             }
         }
     }
@@ -113,7 +117,7 @@ fn exit_code(event: &NodeEventKind, name: &str) -> Option<i32> {
 
 /// Relays new standard error, and returns whether there was any. An empty frame is sent too: it
 /// detects a client that disconnected while its input was blocked.
-async fn relay_errors(
+async fn relay_stderr(
     client: &mut WriteHalf<'_>,
     node: &Node,
     log: &str,

@@ -91,7 +91,7 @@ impl ClientCommand {
         }))
     }
 
-    pub(super) async fn test(&self, cell: &Cell) -> Result<Vec<CheckResult>, Box<dyn Error>> {
+    pub(super) async fn run_checks(&self, cell: &Cell) -> Result<Vec<CheckResult>, Box<dyn Error>> {
         let mut checks = Vec::new();
         for &workload in &self.workloads {
             let findings = self.check_protocol(workload).await?;
@@ -133,7 +133,7 @@ impl ClientCommand {
             ("exits with 0 at the end of input", ""),
             ("exits with an error on malformed input", "{\"x\":\n"),
         ] {
-            findings.push((what, self.check_exit(&hello, garbage).await?));
+            findings.push((what, self.check_exit_status_at_eof(&hello, garbage).await?));
         }
         let (client, offer) = match self.connect(&hello).await {
             Ok(connected) => connected,
@@ -222,7 +222,7 @@ impl ClientCommand {
 
     /// Sends the handshake and `garbage`, and closes the client's input. The client must exit with
     /// an error if and only if `garbage` is not empty.
-    async fn check_exit(
+    async fn check_exit_status_at_eof(
         &self,
         hello: &Hello,
         garbage: &str,

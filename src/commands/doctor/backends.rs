@@ -92,11 +92,11 @@ impl BackendStatus {
         nemeses::FAULTS.iter().map(|&fault| {
             let refused = nemeses::refuse(fault, &default_params(fault), &self.can);
             let lack = refused.into_iter().next().map(|refused| refused.lack);
-            (fault, lack.or_else(|| self.action_refusal(fault)))
+            (fault, lack.or_else(|| self.fault_refusal_reason(fault)))
         })
     }
 
-    fn action_refusal(&self, fault: &dyn Fault) -> Option<Lack> {
+    fn fault_refusal_reason(&self, fault: &dyn Fault) -> Option<Lack> {
         let (_, reason) = self.refused.iter().find(|one| one.0 == fault.name())?;
         Some(Lack {
             reason: reason.clone(),

@@ -94,8 +94,8 @@ impl Site {
             && !has_trailing_slash
         {
             let rendered = match self.resolve_within_root(folder) {
-                Some(dir) if name == INDEX => suite_run_page(&dir),
-                Some(dir) if name == REPORT => run_page(&dir),
+                Some(dir) if name == INDEX => render_suite_run_page(&dir),
+                Some(dir) if name == REPORT => render_run_page(&dir),
                 _ => None,
             };
             if let Some(reply) = rendered {
@@ -233,7 +233,7 @@ fn is_live(suite: &Suite) -> bool {
 }
 
 /// Renders the page of the suite run in this directory, if there is one.
-fn suite_run_page(dir: &Path) -> Option<Reply> {
+fn render_suite_run_page(dir: &Path) -> Option<Reply> {
     if !is_suite_run_dir(dir) {
         return None;
     }
@@ -246,7 +246,7 @@ fn suite_run_page(dir: &Path) -> Option<Reply> {
 }
 
 /// Renders the page of the run in this directory, if there is one.
-fn run_page(dir: &Path) -> Option<Reply> {
+fn render_run_page(dir: &Path) -> Option<Reply> {
     let text = read_file(&dir.join(RESULT)).transpose()?;
     let result =
         text.and_then(|text| RunResult::from_json(&text).map_err(|error| error.to_string()));
@@ -267,7 +267,7 @@ fn run_page(dir: &Path) -> Option<Reply> {
         ..Options::default()
     };
     let path = dir.join("history.jsonl");
-    let read = if_regular_file(&path).map(|path| history::read_path_with(path, &options));
+    let read = path_if_regular_file(&path).map(|path| history::read_path_with(path, &options));
     let history = match read {
         Some(Ok(read)) => {
             result.notes.extend(read.warnings);
@@ -291,7 +291,7 @@ fn run_page(dir: &Path) -> Option<Reply> {
 }
 
 /// The path, if it is a regular file and not a link. Reading a pipe could block forever.
-fn if_regular_file(path: &Path) -> Option<&Path> {
+fn path_if_regular_file(path: &Path) -> Option<&Path> {
     let file = fs::symlink_metadata(path).ok()?;
     file.is_file().then_some(path)
 }

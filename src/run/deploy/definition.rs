@@ -14,8 +14,9 @@ use crate::run::error::StageError;
 use crate::run::supervisor::ServicePolicy;
 use crate::suite::{Cell, VAULT};
 
-/// Tells the system and resource definitions of a [`Cell::instance`] their directories on the
-/// nodes, and the nodes of their roles. `dir` contains the run's copies of the definitions.
+/// Tells the system and resource definitions from [`Cell::with_fresh_definitions`] their
+/// directories on the nodes, and the nodes of their roles. `dir` contains the run's copies of the
+/// definitions.
 pub fn bind_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
     let seen = |copy: String| cluster.seen(&dir.join(copy).canonicalize().unwrap_or_default());
     let nodes = cell
@@ -79,7 +80,7 @@ impl NodeDefinition {
     }
 
     /// Renders a hook. `member` is the node that it adds or removes.
-    pub fn hook(&self, hook: &Hook, member: Option<&Server>) -> Result<String, SpecError> {
+    pub fn render_hook(&self, hook: &Hook, member: Option<&Server>) -> Result<String, SpecError> {
         let context = HookContext {
             server: &template_server(&self.node),
             members: &self.members,
@@ -106,7 +107,7 @@ impl NodeDefinition {
                     after_start: definition
                         .after_start
                         .as_ref()
-                        .map(|hook| self.hook(hook, None))
+                        .map(|hook| self.render_hook(hook, None))
                         .transpose()?,
                 })
             })

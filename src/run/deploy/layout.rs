@@ -39,7 +39,7 @@ impl Layout {
     }
 
     /// All nodes, servers first.
-    pub fn names(&self) -> Vec<String> {
+    pub fn node_names(&self) -> Vec<String> {
         let vault = self.vault.then(|| VAULT.to_owned());
         self.servers
             .iter()
@@ -66,7 +66,7 @@ impl Layout {
     }
 
     /// The name, role and address of each node, for the result.
-    pub fn describe(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeInfo> {
+    pub fn describe_nodes(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeInfo> {
         let role = |name: &str| match name {
             VAULT => "vault",
             name if self.clients.iter().any(|client| client == name) => "client",
@@ -118,7 +118,7 @@ impl Layout {
 
     /// Deletes the nodes' files, except for their logs.
     pub fn delete_data(&self, nodes: &Path) {
-        for name in self.names() {
+        for name in self.node_names() {
             delete_all_but_logs(&nodes.join(name));
         }
     }

@@ -75,7 +75,7 @@ pub fn client_script(
     cluster: &Cluster,
 ) -> Result<String, StageError> {
     let line = system.client_line(params, &executable_on(cluster)?)?;
-    let line = crate::backend::client_line(system, cluster, line);
+    let line = crate::backend::wrap_client_command(system, cluster, line);
     Ok(script_in_directory(
         &cluster.seen(&dir.canonicalize().unwrap_or_default()),
         &line,

@@ -185,13 +185,13 @@ impl Startup<'_> {
                     self.wait_for_port(node, port).await?;
                 }
             }
-            self.start_stage(stage, after_setup).await?;
+            self.start_services_of_stage(stage, after_setup).await?;
             previous = stage;
         }
         Ok(())
     }
 
-    async fn start_stage(
+    async fn start_services_of_stage(
         &self,
         stage: &[NodeDefinition],
         after_setup: bool,
@@ -214,7 +214,7 @@ impl Startup<'_> {
         let Some(setup) = system.setup() else {
             return Ok(());
         };
-        let script = system.printing_secrets(&definition.hook(&setup.run, None)?);
+        let script = system.printing_secrets(&definition.render_hook(&setup.run, None)?);
         let mut secrets = system.secrets().clone();
         self.set_wait_reason(format!("`setup` on {} has not finished", node.name()));
         loop {

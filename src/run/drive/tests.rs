@@ -17,7 +17,7 @@ struct FakeClient {
 }
 
 impl FakeClient {
-    async fn next_id(&mut self) -> u64 {
+    async fn next_request_id(&mut self) -> u64 {
         self.next_request().await.0
     }
 
@@ -47,7 +47,7 @@ impl FakeClient {
     }
 
     async fn reply_to_next(&mut self) {
-        let id = self.next_id().await;
+        let id = self.next_request_id().await;
         self.reply_ok(id).await;
     }
 
@@ -141,7 +141,7 @@ impl Fixture {
 }
 
 /// Drives a generator against a fake client with this behaviour.
-async fn drive_against(
+async fn drive_fake_client(
     generator: impl Generator + Clone + 'static,
     client: impl AsyncFnOnce(&mut FakeClient),
 ) -> (DriveStats, History) {
@@ -150,7 +150,7 @@ async fn drive_against(
     fixture.run(generator, client(&mut fake)).await
 }
 
-fn read_generator(count: u64) -> impl Generator + Clone + 'static {
+fn repeated_reads(count: u64) -> impl Generator + Clone + 'static {
     op("read").repeat().limit(count)
 }
 
@@ -169,7 +169,7 @@ const OK: &str = "Ok";
 
 #[tokio::test]
 async fn conforming_client_has_no_protocol_errors() {
-    let (stats, history) = drive_against(read_generator(3), async |client| {
+    let (stats, history) = drive_fake_client(repeated_reads(3), async |client| {
         for _ in 0..3 {
             client.reply_to_next().await;
         }
@@ -183,13 +183,13 @@ async fn conforming_client_has_no_protocol_errors() {
 
 #[tokio::test]
 async fn responses_may_be_split_or_batched() {
-    let (stats, history) = drive_against(read_generator(2), async |client| {
-        let id = client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(2), async |client| {
+        let id = client.next_request_id().await;
         let line = format!("{{\"x\":\"ok\",\"id\":{id},\"value\":1}}\n");
         let (first, second) = line.split_at(7);
         client.send_output(first).await;
         client.send_output(second).await;
-        let id = client.next_id().await;
+        let id = client.next_request_id().await;
         let event = r#"{"x":"event","f":"notice","value":null}"#;
         client
             .send_output(&format!(
@@ -204,8 +204,8 @@ async fn responses_may_be_split_or_batched() {
 
 #[tokio::test]
 async fn duplicate_response_is_a_protocol_error() {
-    let (stats, history) = drive_against(read_generator(2), async |client| {
-        let id = client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(2), async |client| {
+        let id = client.next_request_id().await;
         client.reply_ok(id).await;
         client.reply_ok(id).await;
         client.reply_to_next().await;
@@ -220,8 +220,8 @@ async fn duplicate_response_is_a_protocol_error() {
 
 #[tokio::test]
 async fn response_to_an_unknown_id_is_a_protocol_error() {
-    let (stats, history) = drive_against(read_generator(1), async |client| {
-        let id = client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(1), async |client| {
+        let id = client.next_request_id().await;
         client.reply_ok(4711).await;
         client.reply_ok(id).await;
     })
@@ -235,8 +235,8 @@ async fn response_to_an_unknown_id_is_a_protocol_error() {
 
 #[tokio::test]
 async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
-    let (stats, history) = drive_against(read_generator(2), async |client| {
-        client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(2), async |client| {
+        client.next_request_id().await;
         client.send_output("panicked at src/main.rs:3\n").await;
         client.reply_to_next().await;
     })
@@ -259,9 +259,9 @@ async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
 
 #[tokio::test]
 async fn a_late_reply_completes_its_operation() {
-    let (stats, history) = drive_against(read_generator(2), async |client| {
-        let late = client.next_id().await;
-        let id = client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(2), async |client| {
+        let late = client.next_request_id().await;
+        let id = client.next_request_id().await;
         client.reply_ok(late).await;
         client.reply_ok(id).await;
     })
@@ -275,20 +275,20 @@ async fn a_late_reply_completes_its_operation() {
 #[tokio::test]
 async fn an_operation_does_not_time_out_while_its_client_is_paused() {
     let (mut fixture, mut fake) = Fixture::new(1);
-    fixture.driver.record_external(pause_event(true));
+    fixture.driver.record_external_event(pause_event(true));
     let client = async {
-        let id = fake.next_id().await;
+        let id = fake.next_request_id().await;
         tokio::time::sleep(Duration::from_nanos(2 * RESPONSE_SLACK)).await;
         fake.reply_ok(id).await;
     };
-    let (stats, _) = fixture.run(read_generator(1).boxed(), client).await;
+    let (stats, _) = fixture.run(repeated_reads(1).boxed(), client).await;
     assert_eq!((stats.ok, stats.late), (1, 0));
 }
 
 #[tokio::test]
 async fn client_exit_makes_open_operations_indeterminate_and_fails_later_ones_after_a_delay() {
-    let (stats, history) = drive_against(read_generator(3), async |client| {
-        client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(3), async |client| {
+        client.next_request_id().await;
         client.close().await;
     })
     .await;
@@ -306,7 +306,7 @@ async fn cancellation_makes_open_operations_indeterminate_immediately() {
     let (mut fixture, mut fake) = Fixture::new(3_600_000_000_000);
     let (sink, mut cancel) = watch::channel(false);
     tokio::join!(fixture.driver.run(op("read").boxed(), &mut cancel), async {
-        fake.next_id().await;
+        fake.next_request_id().await;
         sink.send(true).unwrap();
     });
     let (stats, history) = fixture.finish();
@@ -316,13 +316,13 @@ async fn cancellation_makes_open_operations_indeterminate_immediately() {
 
 #[tokio::test]
 async fn a_restarted_client_gets_new_ids_and_process_numbers() {
-    let (stats, history) = drive_against(read_generator(2), async |client| {
-        let old = client.next_id().await;
+    let (stats, history) = drive_fake_client(repeated_reads(2), async |client| {
+        let old = client.next_request_id().await;
         let (out, invocations) = mpsc::unbounded_channel();
         client.invocations = invocations;
         let restarted = FromClient::Restarted(Box::new(client_link(out)));
         client.output.send((0, restarted)).await.unwrap();
-        let id = client.next_id().await;
+        let id = client.next_request_id().await;
         assert!(id > old);
         client.reply_ok(id).await;
     })
@@ -387,7 +387,7 @@ async fn operation_resumes_from_its_barrier_only_after_a_verified_pause() {
                 fake.reply_ok(id).await;
             }
         };
-        let (stats, history) = fixture.run(read_generator(1).boxed(), client).await;
+        let (stats, history) = fixture.run(repeated_reads(1).boxed(), client).await;
         assert_eq!((history.ops().count(), stats.ok), (1, 1));
     }
 }
@@ -397,10 +397,10 @@ async fn operation_that_reaches_its_barrier_after_timing_out_fails() {
     let (mut fixture, mut fake) = Fixture::new(1);
     fixture.set_barrier(u64::MAX, None);
     let client = async {
-        for id in [fake.next_id().await, fake.next_id().await] {
+        for id in [fake.next_request_id().await, fake.next_request_id().await] {
             fake.reply_ok(id).await;
         }
     };
-    let (_, history) = fixture.run(read_generator(2).boxed(), client).await;
+    let (_, history) = fixture.run(repeated_reads(2).boxed(), client).await;
     assert_eq!(completions(&history), ["Fail: client-blocked", OK]);
 }

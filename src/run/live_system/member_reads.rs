@@ -49,7 +49,7 @@ impl LiveHistory {
     }
 
     /// Reads the history, once it contains a member-read marker recorded at `since_ns` or later.
-    async fn read_history_after_marker(&self, since_ns: u64) -> Option<History> {
+    async fn await_history_with_member_read(&self, since_ns: u64) -> Option<History> {
         loop {
             sleep(FLUSH_POLL).await;
             let path = self.path.clone();
@@ -67,7 +67,7 @@ impl LiveHistory {
 
 impl LiveSystem {
     /// Lets a server catch up, and reads its data before it is removed.
-    pub(super) async fn read_before_removal(
+    pub(super) async fn read_data_before_removal(
         &self,
         node: &str,
         is_disturbed: &(dyn Fn() -> bool + Sync),
@@ -90,7 +90,7 @@ impl LiveSystem {
         if !disturbed || self.spares().iter().any(|spare| spare == node) {
             let settle = Duration::from_nanos(self.cell.settle);
             let history =
-                tokio::time::timeout(settle, recording.read_history_after_marker(since_ns));
+                tokio::time::timeout(settle, recording.await_history_with_member_read(since_ns));
             if let Ok(Some(history)) = history.await {
                 let generator = reads(params, &history);
                 drop(history);

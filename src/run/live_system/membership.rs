@@ -49,10 +49,14 @@ impl LiveSystem {
             .await?;
         }
         self.state().members.push(deploy::template_server(node));
-        self.configure(name, System::params_after_join(&self.params(name)), &[])
-            .await?;
-        self.set_removed(name, false).await?;
-        for service in self.services(name) {
+        self.configure_server(
+            name,
+            System::params_after_join(&self.node_params(name)),
+            &[],
+        )
+        .await?;
+        self.set_node_removed(name, false).await?;
+        for service in self.service_names(name) {
             self.supervisor()
                 .restart(name, &service)
                 .await
@@ -72,7 +76,7 @@ impl LiveSystem {
                 .await;
         }
         self.wait_ready(name).await?;
-        let actions = self.cell.actions().into_iter();
+        let actions = self.cell.needed_actions().into_iter();
         for action in actions.filter_map(|(_, action)| action.at_readiness()) {
             let prepared = prepare_node(node, &action, self.cell.system.data_dir()).await;
             prepared.map_err(error_text)?;
@@ -82,15 +86,15 @@ impl LiveSystem {
 
     pub(super) async fn leave_cluster(&self, name: &str) -> Result<(), String> {
         let remove = &self.membership_hooks()?.remove;
-        self.set_removed(name, true).await?;
+        self.set_node_removed(name, true).await?;
         let removed = self.change_membership("remove", remove, name, |members| {
             !members.contains(&name.to_owned())
         });
         if let Err(error) = removed.await {
-            return self.set_removed(name, false).await.and(Err(error));
+            return self.set_node_removed(name, false).await.and(Err(error));
         }
         self.state().members.retain(|member| member.name != name);
-        for service in self.services(name) {
+        for service in self.service_names(name) {
             // A spare that failed to join was never started.
             if let Err(error) = self.nodes[name].stop(&service).await
                 && error
@@ -167,10 +171,10 @@ impl LiveSystem {
 
     /// Marks a server as removed or not. A removed server may exit with a fatal error, but must not
     /// crash.
-    async fn set_removed(&self, node: &str, removed: bool) -> Result<(), String> {
-        self.exits.set_removed(node, removed);
+    async fn set_node_removed(&self, node: &str, removed: bool) -> Result<(), String> {
+        self.exits.set_node_removed(node, removed);
         self.expected_errors
-            .set_expected(
+            .set_expected_errors(
                 &self.nodes[node],
                 None,
                 removed.then_some(ExpectedKind::FatalErrors),

@@ -34,7 +34,7 @@ struct Period {
 
 impl ExpectedErrors {
     /// Starts a period in which these errors are expected in a node's logs, or ends it with `None`.
-    pub async fn set_expected(
+    pub async fn set_expected_errors(
         &self,
         node: &Node,
         cause: Option<u64>,
@@ -60,7 +60,11 @@ impl ExpectedErrors {
     }
 
     /// The byte ranges of one log in which errors were expected.
-    pub(super) fn ranges(&self, node: &str, file: &str) -> Vec<(Range<u64>, ExpectedKind)> {
+    pub(super) fn byte_ranges_in_log(
+        &self,
+        node: &str,
+        file: &str,
+    ) -> Vec<(Range<u64>, ExpectedKind)> {
         let length = |lengths: &LogLengths| lengths.get(file).copied().unwrap_or(0);
         let periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let here = periods.iter().filter(|period| period.node == node);

@@ -64,7 +64,7 @@ impl HolderTiming {
         self.renewals >= self.renewals_per_write()
     }
 
-    fn longest_gap_ns(&self) -> Option<i64> {
+    fn longest_renewal_gap_ns(&self) -> Option<i64> {
         self.gaps_ns.into_iter().flatten().max()
     }
 
@@ -75,7 +75,7 @@ impl HolderTiming {
         let elapsed_ns = now_ns - self.renewed_ns?;
         let early_ns = shortest_ns - shortest_ns / 20 - 20 * MS - elapsed_ns;
         // A holder that is late with its renewal needs more processor time than short steps give it.
-        let late_ns = elapsed_ns - self.longest_gap_ns()? - 200 * MS;
+        let late_ns = elapsed_ns - self.longest_renewal_gap_ns()? - 200 * MS;
         Some(Duration::from_nanos(
             early_ns.max(late_ns / 10).max(0).unsigned_abs(),
         ))
@@ -131,7 +131,7 @@ impl PauseTimer {
 
 impl ObservedLog {
     /// Waits until the holder is about to renew its lease, and prepares
-    /// [`ObservedLog::advance_pause`]. After a pause that fell between a renewal and a write, the
+    /// [`ObservedLog::next_resume_duration`]. After a pause that fell between a renewal and a write, the
     /// next pause is not timed, so that it tests a late renewal.
     pub async fn wait_until_renewal_due(&self) {
         self.state().aim.search = None;
@@ -150,7 +150,8 @@ impl ObservedLog {
         sleep(step.min(Duration::from_nanos(SEARCH_NS.1.unsigned_abs()))).await;
         let holder = self.holder();
         let aim = &mut self.state().aim;
-        let cycle_ns = aim.timing.longest_gap_ns().unwrap_or(0) * aim.timing.renewals_per_write();
+        let cycle_ns =
+            aim.timing.longest_renewal_gap_ns().unwrap_or(0) * aim.timing.renewals_per_write();
         let until_ns = self.now_ns() + (ATTEMPTS * cycle_ns).clamp(SEARCH_NS.0, SEARCH_NS.1);
         // A holder that reports its own events cannot show that such a step has let a write through.
         aim.depths_ns = match self.sources {
@@ -161,7 +162,7 @@ impl ObservedLog {
     }
 
     /// How long to resume a paused node before pausing it again; `None` if it stays paused.
-    pub async fn advance_pause(&self, node: &str) -> Option<Duration> {
+    pub async fn next_resume_duration(&self, node: &str) -> Option<Duration> {
         let (_, until_ns) = self
             .state()
             .aim

@@ -144,7 +144,7 @@ pub(super) fn parse(
         let error = error.to_string().replace("at line 1 ", "at ");
         format!("{error}; if the line is not an event, match it with `ignore` in `[events]`")
     })?;
-    line.check_spelling()?;
+    line.reject_misspelled_fields()?;
     line.key = line.key.take().map(normalize_key);
     line.error.take_if(|error| error.is_empty());
     if line.f == Function::Run {
@@ -213,7 +213,7 @@ pub(super) fn parse(
 impl Line {
     /// Rejects an unknown field that looks like a misspelling of a missing one, because its value
     /// would be ignored.
-    fn check_spelling(&self) -> Result<(), String> {
+    fn reject_misspelled_fields(&self) -> Result<(), String> {
         let fields = [
             ("by", self.by.is_some()),
             ("type", self.r#type.is_some()),

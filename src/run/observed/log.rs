@@ -152,7 +152,7 @@ impl ObservedLog {
         tokio::time::sleep_until(at.into()).await;
     }
 
-    pub(super) fn add(&self, op: Operation) -> Result<(), String> {
+    pub(super) fn add_operation(&self, op: Operation) -> Result<(), String> {
         let mut state = self.state();
         state.validate(&op)?;
         if op.kind == Kind::Ok {

@@ -165,7 +165,7 @@ fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<E
             event.error = op.error.clone().filter(|_| kind != Kind::Invoke);
             (ns, event)
         };
-        let (input, output) = event_values(op, zero_ns);
+        let (input, output) = invoke_and_completion_values(op, zero_ns);
         match op.f {
             Function::Lost => events.push(event(op.begin_ns, Kind::Info, input)),
             _ => events.extend([
@@ -190,7 +190,7 @@ fn held_until_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
 }
 
 /// The values of an operation's invocation and completion.
-fn event_values(op: &Operation, zero_ns: i64) -> (Value, Value) {
+fn invoke_and_completion_values(op: &Operation, zero_ns: i64) -> (Value, Value) {
     // A lease that began before the history must still end when it really did.
     let elapsed_ms = (zero_ns - op.begin_ns)
         .max(0)

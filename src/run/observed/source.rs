@@ -43,7 +43,7 @@ impl Source {
         let script = events
             .run
             .as_ref()
-            .map(|hook| definition.hook(hook, None))
+            .map(|hook| definition.render_hook(hook, None))
             .transpose()?;
         let origin = SourceContext {
             node: node.name().to_owned(),
@@ -86,7 +86,7 @@ impl Source {
             .take()
             .map(|path| FollowedFile::new(log, node, path, stop.clone()));
         let result = match (self.command.take(), file) {
-            (Some(command), file) => self.read_command(&command, file, &stop).await,
+            (Some(command), file) => self.read_command_output(&command, file, &stop).await,
             (None, Some(file)) => self.read_file(file).await,
             (None, None) => Ok(()),
         };
@@ -105,7 +105,7 @@ impl Source {
         Ok(())
     }
 
-    async fn read_command(
+    async fn read_command_output(
         &mut self,
         command: &ServiceSpec,
         file: Option<FollowedFile>,
@@ -196,7 +196,7 @@ impl Parser {
                 }
                 let parsed = line::parse(text, &self.origin, self.log.now_ns());
                 parsed
-                    .and_then(|op| op.map_or(Ok(()), |op| self.log.add(op)))
+                    .and_then(|op| op.map_or(Ok(()), |op| self.log.add_operation(op)))
                     .map_err(|error| {
                         let text = self
                             .secrets

@@ -58,8 +58,10 @@ impl RecoveryPhase {
         tokio::time::sleep(FLUSH_WITHIN).await;
         loop {
             let (path, now_ns) = (path.to_owned(), clock.now());
-            let checked =
-                tokio::task::spawn_blocking(move || check_progress(&path, healed_ns, now_ns)).await;
+            let checked = tokio::task::spawn_blocking(move || {
+                evaluate_progress_window(&path, healed_ns, now_ns)
+            })
+            .await;
             let (window, is_decided) = match checked {
                 Ok(Some(checked)) => checked,
                 _ => (Window::new(now_ns, within_ns), false),
@@ -97,7 +99,7 @@ impl RecoveryPhase {
 
 /// The progress window up to now, and whether its verdict is final. `None` if the history file does
 /// not show the healing yet.
-fn check_progress(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
+fn evaluate_progress_window(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
     let history = history::read_path(path).ok()?.history;
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
     let window = Window::new(until_ns, Window::of(&history)?.within_ns);
