@@ -24,7 +24,7 @@ const FIRST_BLOCK: usize = 18;
 /// The possible lengths of a block header: in Jepsen's implementation, and in its specification.
 const HEADER_LENS: [usize; 2] = [28, 14];
 
-pub(crate) fn byte_error(at: usize, message: impl Into<String>) -> Error {
+pub(crate) fn error_at_offset(at: usize, message: impl Into<String>) -> Error {
     Error::Binary {
         at: at as u64,
         message: message.into(),
@@ -64,14 +64,14 @@ impl<'t> Blocks<'t> {
     pub(crate) fn of(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
         let version = read_big_endian(text, 6, 4)?;
         if version > 1 {
-            return Err(byte_error(
+            return Err(error_at_offset(
                 6,
                 format!("expected format version 0 or 1, found {version}"),
             ));
         }
         let index = read_offset(text, 10)?;
         if index == 0 {
-            return Err(byte_error(
+            return Err(error_at_offset(
                 10,
                 "the file has no block index: the run was killed before it started",
             ));
@@ -85,7 +85,7 @@ impl<'t> Blocks<'t> {
         let (header_len, index) = found.swap_remove(at);
         let index = index?;
         if index.kind != BlockKind::Index {
-            return Err(byte_error(
+            return Err(error_at_offset(
                 index.start - header_len,
                 "expected the block index",
             ));
@@ -111,7 +111,7 @@ impl<'t> Blocks<'t> {
     pub(crate) fn get(&self, number: u32) -> Result<Block, Error> {
         match self.offsets.get(&number) {
             Some(&offset) => self.block_at(offset),
-            None => Err(byte_error(
+            None => Err(error_at_offset(
                 FIRST_BLOCK,
                 format!("block {number} is not in the index"),
             )),
@@ -148,13 +148,13 @@ impl<'t> Blocks<'t> {
 }
 
 pub(crate) fn convert_decode_error(error: DecodeError) -> Error {
-    byte_error(error.at, error.message)
+    error_at_offset(error.at, error.message)
 }
 
 /// Reads a big-endian integer of `bytes` bytes at offset `at`.
 pub(crate) fn read_big_endian(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error> {
     let bytes = text.get(at..at.saturating_add(bytes));
-    let short = || byte_error(text.len(), format!("the file ends before byte {at}"));
+    let short = || error_at_offset(text.len(), format!("the file ends before byte {at}"));
     let bytes = bytes.ok_or_else(short)?.iter();
     Ok(bytes.fold(0, |all, &byte| all << 8 | u64::from(byte)))
 }
@@ -164,7 +164,7 @@ fn read_offset(text: &[u8], at: usize) -> Result<usize, Error> {
     let offset = read_big_endian(text, at, 8)?;
     match usize::try_from(offset) {
         Ok(offset) if offset <= text.len() => Ok(offset),
-        _ => Err(byte_error(
+        _ => Err(error_at_offset(
             at,
             format!(
                 "offset {offset} is beyond the end of the file ({} bytes)",
@@ -181,7 +181,7 @@ fn block_end(text: &[u8], at: usize) -> Result<usize, Error> {
         .and_then(|length| at.checked_add(length));
     match end {
         Some(end) if end <= text.len() => Ok(end),
-        _ => Err(byte_error(
+        _ => Err(error_at_offset(
             at,
             format!(
                 "truncated block: expected {length} bytes, found {}",
@@ -196,7 +196,7 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
     let end = block_end(text, at)?;
     let start = at + header_len;
     if end < start {
-        return Err(byte_error(
+        return Err(error_at_offset(
             at,
             format!("a block of {} bytes is shorter than its header", end - at),
         ));
@@ -208,7 +208,7 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
     sum.update(&text[at + 12..start]);
     let written = read_big_endian(text, at + 8, 4)?;
     if u64::from(sum.finalize()) != written {
-        return Err(byte_error(at, "block checksum mismatch"));
+        return Err(error_at_offset(at, "block checksum mismatch"));
     }
     let kind = match read_big_endian(text, at + 12, 2)? {
         1 => BlockKind::Index,
@@ -217,7 +217,7 @@ fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error
         4 => BlockKind::Values,
         5 => BlockKind::List,
         other => {
-            return Err(byte_error(
+            return Err(error_at_offset(
                 at + 12,
                 format!("unknown block type {other}; expected 1 to 5"),
             ));

@@ -128,7 +128,7 @@ impl HistoryBuilder {
         let partner = self
             .pair_with_invocation(this, &row)
             .map_err(inconsistent)?;
-        let value = self.prepare_value(&row, partner);
+        let value = self.value_to_store(&row, partner);
         let history = &mut self.history;
         history.times.push(row.time);
         history.kinds.push(row.kind);
@@ -295,7 +295,7 @@ impl HistoryBuilder {
 
     /// Returns the value to store for an event. An invoked transaction is buffered, and gets a
     /// placeholder until it completes.
-    fn prepare_value(&mut self, row: &Row, partner: u32) -> Packed {
+    fn value_to_store(&mut self, row: &Row, partner: u32) -> Packed {
         let Some(value) = row.value else {
             return match partner {
                 NONE => Packed::NULL,
@@ -318,7 +318,7 @@ impl HistoryBuilder {
         };
         let invocation = value
             .is_txn()
-            .then(|| self.invocation_sharing_completion(slot, value, row.kind));
+            .then(|| self.reuse_completion_as_invocation(slot, value, row.kind));
         match invocation.flatten() {
             Some(invocation) => {
                 self.free_slots.push(slot);
@@ -341,7 +341,7 @@ impl HistoryBuilder {
 
     /// The buffered invocation in `slot` as a reference to the completion's micro-operations;
     /// `None` unless the completion is identical, or is `ok` and only adds read results.
-    fn invocation_sharing_completion(
+    fn reuse_completion_as_invocation(
         &self,
         slot: usize,
         completion: Packed,

@@ -46,7 +46,7 @@ impl IntColumn {
 
     #[inline]
     pub(crate) fn push(&mut self, value: u64) {
-        self.widen_for(value);
+        self.widen_if_needed(value);
         match self {
             IntColumn::One(rows) => rows.push(value as u8),
             IntColumn::Two(rows) => rows.push(value as u16),
@@ -57,7 +57,7 @@ impl IntColumn {
 
     #[inline]
     pub(crate) fn set(&mut self, row: usize, value: u64) {
-        self.widen_for(value);
+        self.widen_if_needed(value);
         match self {
             IntColumn::One(rows) => rows[row] = value as u8,
             IntColumn::Two(rows) => rows[row] = value as u16,
@@ -67,7 +67,7 @@ impl IntColumn {
     }
 
     #[inline]
-    fn widen_for(&mut self, value: u64) {
+    fn widen_if_needed(&mut self, value: u64) {
         let most = match self {
             IntColumn::One(_) => u64::from(u8::MAX),
             IntColumn::Two(_) => u64::from(u16::MAX),
@@ -75,12 +75,12 @@ impl IntColumn {
             IntColumn::Eight(_) => u64::MAX,
         };
         if value > most {
-            self.widen(value);
+            self.widen_to_fit(value);
         }
     }
 
     #[cold]
-    fn widen(&mut self, value: u64) {
+    fn widen_to_fit(&mut self, value: u64) {
         let rows = 0..self.len();
         *self = if value <= u64::from(u16::MAX) {
             IntColumn::Two(rows.map(|row| self.get(row) as u16).collect())

@@ -49,7 +49,7 @@ impl Location {
                     std::io::ErrorKind::NotFound,
                     format!(
                         "no history in this directory; expected {}",
-                        expected_files()
+                        describe_expected_files()
                     ),
                 ),
             }),
@@ -63,7 +63,7 @@ pub fn has_history(directory: &Path) -> bool {
 }
 
 /// Lists the accepted file names for an error message.
-fn expected_files() -> String {
+fn describe_expected_files() -> String {
     format!("{}, optionally compressed", FILES.join(" or "))
 }
 
@@ -103,7 +103,7 @@ impl ResultsFile {
     /// Recognizes a results file by its name and first bytes.
     pub(crate) fn of(file: &Path, begin: &[u8]) -> Option<ResultsFile> {
         let name = file.file_name()?.to_str()?;
-        let valid = parse_valid_field(begin);
+        let valid = parse_jepsen_verdict(begin);
         if name == "result.json" {
             let description = "a schism results file".to_owned();
             return Some(ResultsFile { description });
@@ -129,7 +129,7 @@ impl ResultsFile {
         let Some(history) = history_file_in(directory.unwrap_or(Path::new("."))) else {
             return Err(Error::Unrecognised(format!(
                 "this is {description}, not a history; expected a history in the same directory: {}",
-                expected_files()
+                describe_expected_files()
             )));
         };
         let name = history.file_name().unwrap_or_default().display();
@@ -139,7 +139,7 @@ impl ResultsFile {
 }
 
 /// The text of the top-level `:valid?` entry of an EDN map.
-fn parse_valid_field(text: &[u8]) -> Option<String> {
+fn parse_jepsen_verdict(text: &[u8]) -> Option<String> {
     let mut cursor = Cursor::new(text, Dialect::Edn);
     if cursor.peek("a map").ok()? != b'{' {
         return None;

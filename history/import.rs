@@ -192,7 +192,7 @@ impl Importer {
         }
         let time = self.next_timestamp(draft.time);
         if open.is_some() || kind == Kind::Invoke {
-            self.update_pair_evidence(kind, function, value);
+            self.detect_key_value_pairs(kind, function, value);
         }
         let row = Row {
             time,
@@ -208,7 +208,7 @@ impl Importer {
     }
 
     /// Like [`Importer::push`], but reports a failure as a syntax error at byte `offset`.
-    pub(crate) fn push_parsed(&mut self, draft: &RawEvent, offset: usize) -> Parsed<()> {
+    pub(crate) fn push_or_syntax_error(&mut self, draft: &RawEvent, offset: usize) -> Parsed<()> {
         let index = self.len();
         self.push(draft).map_err(|message| {
             SyntaxError::Invalid(Box::new((offset, format!("operation {index}: {message}"))))
@@ -263,7 +263,7 @@ impl Importer {
         matches!(label, Some(ProcessLabel::Name(name)) if self.names.name(name) == Process::NEMESIS)
     }
 
-    fn slot_of(&self, label: ProcessLabel) -> Option<ProcessSlot> {
+    fn process_slot(&self, label: ProcessLabel) -> Option<ProcessSlot> {
         match label {
             ProcessLabel::Number(number) if number < TABLE_MAX => {
                 self.numbered.get(number as usize).copied().flatten()
@@ -275,21 +275,21 @@ impl Importer {
 
     /// Retires a process, so that its next invocation gets a new process id.
     fn retire_process(&mut self, label: ProcessLabel) {
-        if let Some(slot) = self.slot_of(label) {
+        if let Some(slot) = self.process_slot(label) {
             let is_retired = true;
-            self.store_slot(label, ProcessSlot { is_retired, ..slot });
+            self.store_process_slot(label, ProcessSlot { is_retired, ..slot });
         }
     }
 
     /// Returns the process id and event kind to record. A process gets a new id after an `info`,
     /// and nemesis events become `info`.
     fn resolve_process(&mut self, label: ProcessLabel, kind: Kind) -> (u32, Kind) {
-        let slot = match self.slot_of(label) {
+        let slot = match self.process_slot(label) {
             Some(slot) if !(slot.is_retired && kind == Kind::Invoke) => slot,
             other => {
                 let restarts = other.map_or(0, |slot| slot.restarts + 1);
-                let slot = self.new_slot(label, restarts);
-                self.store_slot(label, slot);
+                let slot = self.new_process_slot(label, restarts);
+                self.store_process_slot(label, slot);
                 slot
             }
         };
@@ -302,7 +302,7 @@ impl Importer {
         (slot.process, kind)
     }
 
-    fn store_slot(&mut self, label: ProcessLabel, slot: ProcessSlot) {
+    fn store_process_slot(&mut self, label: ProcessLabel, slot: ProcessSlot) {
         match label {
             ProcessLabel::Number(number) if number < TABLE_MAX => {
                 let number = number as usize;
@@ -320,7 +320,7 @@ impl Importer {
         }
     }
 
-    fn new_slot(&mut self, label: ProcessLabel, restarts: u32) -> ProcessSlot {
+    fn new_process_slot(&mut self, label: ProcessLabel, restarts: u32) -> ProcessSlot {
         let process = match label {
             ProcessLabel::Number(number) => Process::Number(number),
             ProcessLabel::Name(name) => Process::Name(self.names.name(name).to_owned()),
@@ -341,7 +341,7 @@ impl Importer {
     fn new_anonymous_process(&mut self, draft: &RawEvent) -> u32 {
         let name = Process::Name(format!("op{}", self.len()));
         let process = self.builder.intern_process(&name);
-        let call_key = self.call_key(draft);
+        let call_key = self.invocation_match_key(draft);
         self.anonymous.entry(call_key).or_default().push(process);
         process
     }
@@ -353,7 +353,7 @@ impl Importer {
         draft: &RawEvent,
         kind: Kind,
     ) -> Result<Option<u32>, String> {
-        let call_key = self.call_key(draft);
+        let call_key = self.invocation_match_key(draft);
         let open = self.anonymous.entry(call_key).or_default();
         match (open.pop(), open.is_empty()) {
             (Some(process), true) => Ok(Some(process)),
@@ -368,7 +368,7 @@ impl Importer {
 
     /// The key that matches a completion to its invocation: a transaction without its read results,
     /// or otherwise the function.
-    fn call_key(&mut self, draft: &RawEvent) -> CallKey {
+    fn invocation_match_key(&mut self, draft: &RawEvent) -> CallKey {
         let Some(txn) = draft.value.filter(|value| value.is_txn()) else {
             return CallKey::Of(draft.function);
         };
@@ -415,7 +415,7 @@ impl Importer {
         time
     }
 
-    fn update_pair_evidence(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
+    fn detect_key_value_pairs(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
         let Some(value) = value.filter(|_| self.shape.pairs) else {
             return;
         };

@@ -96,7 +96,7 @@ struct FieldRule {
 }
 
 impl FieldRule {
-    fn error(&self, message: String) -> MappingError {
+    fn to_error(&self, message: String) -> MappingError {
         let rule = format!("{}{}={}", self.function, self.path, self.role);
         MappingError { rule, message }
     }

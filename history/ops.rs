@@ -31,7 +31,7 @@ pub(crate) fn read_history(
         let mut cursor = Cursor::new(source.buffered(), dialect);
         let mut taken = 0;
         let stopped = loop {
-            match reader.parse_next(&mut cursor, &mut end) {
+            match reader.parse_op_or_bracket(&mut cursor, &mut end) {
                 Ok(()) => taken = cursor.offset(),
                 Err(error) => break error,
             }
@@ -90,7 +90,7 @@ struct OpReader {
 
 impl OpReader {
     /// Parses the next operation, or a bracket of the enclosing list.
-    fn parse_next(&mut self, cursor: &mut Cursor<'_>, end: &mut Option<u8>) -> Parsed<()> {
+    fn parse_op_or_bracket(&mut self, cursor: &mut Cursor<'_>, end: &mut Option<u8>) -> Parsed<()> {
         let byte = cursor.peek(EXPECTED_OP)?;
         match byte {
             b'{' => self.parse_op(cursor)?,
@@ -160,7 +160,7 @@ impl OpReader {
             }
         }
         cursor.advance();
-        self.importer.push_parsed(&draft, start)
+        self.importer.push_or_syntax_error(&draft, start)
     }
 
     fn parse_function(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {
@@ -315,7 +315,7 @@ fn parse_word(
     reader: &mut ValueReader,
 ) -> Parsed<Word> {
     if let Some(small) = cursor.parse_small_integer() {
-        return Ok(Word::small(small));
+        return Ok(Word::from_small_integer(small));
     }
     let packed = reader.read(cursor, values)?;
     Ok(values.word_of_packed(packed))
@@ -324,10 +324,10 @@ fn parse_word(
 /// Whether `text` starts with operation maps in this dialect.
 pub(crate) fn starts_with_operations(text: &[u8], dialect: Dialect) -> bool {
     let mut cursor = Cursor::new(text, dialect);
-    parse_op_prefix(&mut cursor, dialect).unwrap_or(false)
+    try_detect_operations(&mut cursor, dialect).unwrap_or(false)
 }
 
-fn parse_op_prefix(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
+fn try_detect_operations(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
     let mut byte = cursor.peek(EXPECTED_OP)?;
     if byte == b'[' || byte == b'(' && dialect == Dialect::Edn {
         cursor.advance();

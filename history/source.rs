@@ -162,7 +162,7 @@ impl<'r> Source<'r> {
     }
 
     /// The one-based line number of the position `ahead` bytes after the current one.
-    pub(crate) fn line_at(&self, ahead: usize) -> usize {
+    pub(crate) fn line_number_ahead(&self, ahead: usize) -> usize {
         self.position_ahead(ahead).0 + 1
     }
 
@@ -220,7 +220,7 @@ impl<'r> Source<'r> {
     pub(crate) fn check_memory(&self, bytes: u64) -> Result<(), Error> {
         match bytes > self.bytes_max {
             true => Err(Error::TooLarge {
-                line: self.line_at(0),
+                line: self.line_number_ahead(0),
                 bytes_max: self.bytes_max,
             }),
             false => Ok(()),

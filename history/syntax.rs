@@ -426,7 +426,7 @@ impl<'t> Cursor<'t> {
                 b':' if self.dialect == Dialect::Json => {}
                 b';' if self.dialect == Dialect::Edn => self.skip_comment(),
                 b'#' if self.dialect == Dialect::Edn => {
-                    remaining += self.skip_hash_prefix(top)?;
+                    remaining += self.skip_dispatch_prefix(top)?;
                     continue;
                 }
                 b'^' if self.dialect == Dialect::Edn => remaining += usize::from(top),
@@ -450,7 +450,7 @@ impl<'t> Cursor<'t> {
 
     /// Skips the prefix of an EDN `#` form. Returns the number of extra values to skip: 1 for a
     /// top-level `#_`.
-    fn skip_hash_prefix(&mut self, top: bool) -> Parsed<usize> {
+    fn skip_dispatch_prefix(&mut self, top: bool) -> Parsed<usize> {
         match self.text.get(self.at + 1) {
             None => Err(SyntaxError::Incomplete("a value")),
             Some(b'_') => {

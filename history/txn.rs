@@ -26,7 +26,7 @@ const TABLED: u32 = 1 << 31;
 
 impl Word {
     /// Encodes an integer below 2^31 inline.
-    pub(crate) fn small(integer: u32) -> Word {
+    pub(crate) fn from_small_integer(integer: u32) -> Word {
         debug_assert!(integer < TABLED);
         Word(integer)
     }

@@ -75,7 +75,7 @@ impl Packed {
             (len as u64) < INVOCATION,
             "a transaction of more than 8 million micro-operations"
         );
-        Packed::with_range(start, len, TXN)
+        Packed::from_range_and_tag(start, len, TXN)
     }
 
     /// The same transaction as an invocation, without read results.
@@ -86,7 +86,7 @@ impl Packed {
 
     /// A placeholder for a transaction that is buffered in `slot`.
     pub(crate) fn placeholder(slot: usize) -> Packed {
-        Packed::with_range(slot, (INVOCATION - 1) as usize, TXN)
+        Packed::from_range_and_tag(slot, (INVOCATION - 1) as usize, TXN)
     }
 
     /// The buffer slot, if this is a placeholder for a transaction.
@@ -99,7 +99,7 @@ impl Packed {
         Packed(bits)
     }
 
-    fn with_range(start: usize, len: usize, tag: u64) -> Packed {
+    fn from_range_and_tag(start: usize, len: usize, tag: u64) -> Packed {
         assert!(
             len < 1 << LENGTH_BITS,
             "a value of more than 16 million parts"
@@ -282,7 +282,7 @@ impl Values {
     fn pack_slice(&mut self, items: &[Packed], tag: u64) -> Packed {
         let start = self.arena.len();
         self.arena.extend_from_slice(items);
-        Packed::with_range(start, items.len(), tag)
+        Packed::from_range_and_tag(start, items.len(), tag)
     }
 
     /// A readable view of a packed value.

@@ -32,7 +32,7 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
         Ok(parts) => parts,
         Err(unknown) => return Checked::unknown(unknown),
     };
-    let decided = decide::decide_parts(&model, &parts, budget);
+    let decided = decide::check_parts(&model, &parts, budget);
     let counts = CheckCounts::of::<M>(history, &parts, &decided, budget.threads());
     let result = match decided.failure_or_limit {
         None => valid(),
@@ -47,8 +47,11 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
             );
             Checked::unknown(Reason::exhausted(limit, text))
         }
-        Some((at, failure)) => explain_most_severe(history, &model, &parts, budget)
-            .unwrap_or_else(|| explain::explain(history, &model, &parts[at], &failure, budget)),
+        Some((at, failure)) => {
+            explain_most_severe(history, &model, &parts, budget).unwrap_or_else(|| {
+                explain::explain_failure(history, &model, &parts[at], &failure, budget)
+            })
+        }
     };
     counts.add_to_result(history, result)
 }
@@ -72,7 +75,9 @@ pub(crate) fn explain_most_severe<M: Model>(
     });
     let (_, part, indices) = gravity::gravest(shown, |&(gravity, ..)| gravity)?;
     let shown = Decision::Shown(indices);
-    Some(explain::explain(history, model, part, &shown, budget))
+    Some(explain::explain_failure(
+        history, model, part, &shown, budget,
+    ))
 }
 
 /// Whether a history is linearizable under a model, using the order of its events and building no
@@ -80,7 +85,7 @@ pub(crate) fn explain_most_severe<M: Model>(
 pub fn is_linearizable<M: Model>(history: &History, budget: &Budget) -> Option<bool> {
     let model = M::of_header(&history.header).ok()?.knowing(history);
     let parts = parts::parse_and_split(&model, history, budget).ok()?;
-    match decide::decide_parts(&model, &parts, budget).failure_or_limit {
+    match decide::check_parts(&model, &parts, budget).failure_or_limit {
         None => Some(true),
         Some((_, Decision::Exhausted { .. })) => None,
         Some(_) => Some(false),

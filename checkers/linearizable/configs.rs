@@ -53,7 +53,7 @@ pub(crate) fn is_empty_mask<const W: usize>(mask: &Mask<W>) -> bool {
 }
 
 /// The slots of a mask, in order.
-pub(crate) fn slots<const W: usize>(mask: Mask<W>) -> impl Iterator<Item = usize> {
+pub(crate) fn slots_in_mask<const W: usize>(mask: Mask<W>) -> impl Iterator<Item = usize> {
     mask.into_iter().enumerate().flat_map(|(word, mut bits)| {
         std::iter::from_fn(move || {
             (bits != 0).then(|| {
@@ -290,7 +290,7 @@ impl<U: UsedCounts, const W: usize> ConfigSet<U, W> {
     }
 
     /// Approximate memory use in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn heap_bytes(&self) -> u64 {
         let each = size_of::<Config<U, W>>() + size_of::<u32>();
         let keys = self.first.capacity() * (size_of::<(State, Mask<W>)>() + 5);
         (self.configs.capacity() * each + keys + self.heap_bytes) as u64

@@ -152,7 +152,7 @@ struct OwnerState {
 }
 
 /// Decides linearizability of a lock whose maximum reentrant hold count is `depth_max`.
-pub(crate) fn decide(ops: &[Timed<OwnedOp>], depth_max: u64) -> LockVerdict {
+pub(crate) fn check_lock(ops: &[Timed<OwnedOp>], depth_max: u64) -> LockVerdict {
     let mut sweep = LockScan {
         ops,
         depth_max,
@@ -218,9 +218,11 @@ impl LockScan<'_> {
         let needs_acquire = timed.op.kind == Kind::Release;
         if (1..=owner.releases.len()).contains(&owner.held.len())
             && !(needs_acquire && owner.acquires.is_empty())
-            && self
-                .holders
-                .is_interrupted(timed.op.owner, self.holds[owner.hold].from, timed.call)
+            && self.holders.had_other_holder(
+                timed.op.owner,
+                self.holds[owner.hold].from,
+                timed.call,
+            )
         {
             owner.end_by_indeterminate_releases(&mut self.holds, self.ops);
         }
@@ -232,7 +234,8 @@ impl LockScan<'_> {
                         .map_err(Some)?;
                 }
                 if self.has_indeterminate {
-                    self.holders.add(timed.op.owner, timed.ret, timed.ret);
+                    self.holders
+                        .record_hold(timed.op.owner, timed.ret, timed.ret);
                 }
                 if owner.held.is_empty() {
                     owner.hold = self.holds.len();
@@ -253,7 +256,8 @@ impl LockScan<'_> {
                         last: owner.last,
                     }));
                 };
-                self.holders.add(timed.op.owner, timed.call, timed.ret);
+                self.holders
+                    .record_hold(timed.op.owner, timed.call, timed.ret);
                 self.holds.push(Hold {
                     acquire: to_u32(acquire),
                     release: to_u32(index),
@@ -359,13 +363,13 @@ struct RecentHolders {
 
 impl RecentHolders {
     /// Records that `owner` held the lock at some time between `since` and `until`.
-    fn add(&mut self, owner: u32, since: u32, until: u32) {
+    fn record_hold(&mut self, owner: u32, since: u32, until: u32) {
         self.pending.push(Reverse((until, since, owner)));
     }
 
     /// Whether another owner held the lock between `from` and `now`. `now` must not decrease
     /// between calls.
-    fn is_interrupted(&mut self, owner: u32, from: u32, now: u32) -> bool {
+    fn had_other_holder(&mut self, owner: u32, from: u32, now: u32) -> bool {
         while let Some(&Reverse((until, since, by))) = self.pending.peek()
             && until < now
         {

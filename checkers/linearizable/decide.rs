@@ -40,19 +40,19 @@ pub(crate) struct DecisionSummary {
 
 /// Checks the subhistories, fast paths first, and stops at the first that is not linearizable or
 /// exhausts the budget.
-pub(crate) fn decide_parts<M: Model>(
+pub(crate) fn check_parts<M: Model>(
     model: &M,
     parts: &[Part<M::Op>],
     budget: &Budget,
 ) -> DecisionSummary {
     let lengths: Vec<usize> = parts.iter().map(|part| part.ops.len()).collect();
-    let shortcut = |index: usize| shortcut(model, &parts[index]);
-    let search = |index: usize, budget: &Budget| search(model, &parts[index], budget);
-    decide_parts_erased(&lengths, &shortcut, &search, budget)
+    let shortcut = |index: usize| check_by_fast_path(model, &parts[index]);
+    let search = |index: usize, budget: &Budget| check_by_search(model, &parts[index], budget);
+    check_parts_erased(&lengths, &shortcut, &search, budget)
 }
 
-/// The non-generic body of [`decide_parts`], compiled once for all models.
-fn decide_parts_erased(
+/// The non-generic body of [`check_parts`], compiled once for all models.
+fn check_parts_erased(
     lengths: &[usize],
     shortcut: &(dyn Fn(usize) -> Option<Decision> + Sync),
     search: &(dyn Fn(usize, &Budget) -> Decision + Sync),
@@ -80,7 +80,7 @@ fn decide_parts_erased(
     if decided.failure_or_limit.is_some() {
         return decided;
     }
-    ranks::sort_by(&mut hard, &|index| lengths[index]);
+    ranks::sort_indices_by_key(&mut hard, &|index| lengths[index]);
     let threads = budget.threads().min(hard.len().max(1));
     let mut left = &hard[..];
     for (threads, budget) in [(threads, &budget.divided(threads)), (1, budget)] {
@@ -116,7 +116,7 @@ impl Decision {
 }
 
 /// Checks a subhistory with the model's fast path, if one applies.
-fn shortcut<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decision> {
+fn check_by_fast_path<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decision> {
     match model.shortcut(&part.ops) {
         Shortcut::Linearizable => Some(Decision::Linearizable),
         Shortcut::NotLinearizable(core) => Some(Decision::NotLinearizable(core)),
@@ -126,11 +126,11 @@ fn shortcut<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decision> {
     }
 }
 
-fn search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
+fn check_by_search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
     if let Err(limit) = budget.spend(part.ops.len() as u64) {
         return Decision::Exhausted { limit, decided: 0 };
     }
-    match search::decide(model, &part.ops, &model.initial(), budget) {
+    match search::search_linearization(model, &part.ops, &model.initial(), budget) {
         SearchOutcome::Linearizable => Decision::Linearizable,
         SearchOutcome::At(index) => Decision::At(index),
         SearchOutcome::Exhausted { limit, decided } => Decision::Exhausted { limit, decided },
@@ -138,6 +138,6 @@ fn search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision 
 }
 
 /// Checks one subhistory by the model's fast path, or else by search.
-pub(crate) fn decide<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
-    shortcut(model, part).unwrap_or_else(|| search(model, part, budget))
+pub(crate) fn check_part<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
+    check_by_fast_path(model, part).unwrap_or_else(|| check_by_search(model, part, budget))
 }

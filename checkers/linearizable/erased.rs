@@ -6,7 +6,7 @@ use rustc_hash::FxHashSet;
 use verdict::Budget;
 use verdict::numbers::Numbers;
 
-use crate::decide::{Decision, decide};
+use crate::decide::{Decision, check_part};
 use crate::frontier::SearchOutcome;
 use crate::model::{Answer, CounterexampleOp, Model, NEVER, RecordedOp, Timed};
 use crate::parts::{OpConverter, Part};
@@ -83,7 +83,7 @@ impl<M: Model> FailingPart for ModelPart<'_, M> {
             .required_state()?;
         let leads_there = |&at: &usize| {
             let effect = self.model.effect(&self.part.ops[at].op);
-            !effect.is_passive() && effect.state_after().as_ref() == Some(&state)
+            !effect.preserves_state() && effect.state_after().as_ref() == Some(&state)
         };
         Some((0..self.part.ops.len()).filter(leads_there).collect())
     }
@@ -142,7 +142,7 @@ struct ModelPrefix<'p, M: Model> {
 
 impl<M: Model> ModelPrefix<'_, M> {
     /// The operations at `indices`, made indeterminate unless they are in `kept`.
-    fn ops_with_responses_kept(
+    fn ops_with_other_responses_dropped(
         &self,
         indices: impl Iterator<Item = usize>,
         kept: &FxHashSet<usize>,
@@ -168,7 +168,7 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
     }
 
     fn is_read_only(&self, at: usize) -> bool {
-        self.model.effect(&self.ops[at].op).is_passive()
+        self.model.effect(&self.ops[at].op).preserves_state()
     }
 
     fn leaves_known_state(&self, at: usize) -> bool {
@@ -178,10 +178,10 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
     fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool {
         let part = Part {
             key: self.key,
-            ops: self.ops_with_responses_kept(0..self.ops.len(), kept),
+            ops: self.ops_with_other_responses_dropped(0..self.ops.len(), kept),
         };
         !matches!(
-            decide(self.model, &part, limits),
+            check_part(self.model, &part, limits),
             Decision::Linearizable | Decision::Exhausted { .. }
         )
     }
@@ -196,8 +196,8 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
         let Some(state) = self.model.effect(&self.ops[checkpoint].op).state_after() else {
             return false;
         };
-        let ops = self.ops_with_responses_kept(later.iter().copied(), kept);
-        let found = search::decide(self.model, &ops, &state, limits);
+        let ops = self.ops_with_other_responses_dropped(later.iter().copied(), kept);
+        let found = search::search_linearization(self.model, &ops, &state, limits);
         matches!(found, SearchOutcome::At(_))
     }
 }

@@ -111,7 +111,7 @@ impl Request {
     }
 
     /// Whether the request created a revision; `None` if the response does not show that.
-    pub(crate) fn created_revision(&self, answer: &Answer) -> Option<bool> {
+    pub(crate) fn did_create_revision(&self, answer: &Answer) -> Option<bool> {
         match self {
             Request::Txn {
                 then, otherwise, ..
@@ -211,7 +211,7 @@ impl Store {
                 end,
                 limit,
                 keys_only,
-            } => self.get(from, end.as_ref(), *limit, *keys_only),
+            } => self.read_range(from, end.as_ref(), *limit, *keys_only),
             TxnOp::Put { key, value, lease } => {
                 let version = self.keys.get(key).map_or(0, |held| held.version) + 1;
                 let held = KeyState {
@@ -237,7 +237,7 @@ impl Store {
         }
     }
 
-    fn get(
+    fn read_range(
         &self,
         from: &Arc<str>,
         end: Option<&Arc<str>>,
@@ -300,14 +300,14 @@ struct RevisionedOp {
 }
 
 /// Checks linearizability by replaying the operations in revision order.
-pub(crate) fn decide(ops: &[Timed<EtcdOp>]) -> Shortcut {
+pub(crate) fn check_by_replay(ops: &[Timed<EtcdOp>]) -> Shortcut {
     let mut known: Vec<RevisionedOp> = (0u32..)
         .zip(ops)
         .filter_map(|(index, timed)| {
             let answer = timed.op.answer.as_ref()?;
             Some(RevisionedOp {
                 revision: answer.revision,
-                is_read: timed.op.request.created_revision(answer) != Some(true),
+                is_read: timed.op.request.did_create_revision(answer) != Some(true),
                 index,
             })
         })
@@ -338,9 +338,9 @@ pub(crate) fn decide(ops: &[Timed<EtcdOp>]) -> Shortcut {
     let replay = Replay {
         ops,
         known: &known,
-        deadlines: stages.deadlines(),
+        deadlines: stages.completion_deadlines(),
     };
-    replay.replay(&slots)
+    replay.check_responses(&slots)
 }
 
 /// Replays operations in revision order.
@@ -352,7 +352,7 @@ struct Replay<'o> {
 
 impl Replay<'_> {
     /// Compares every response with the store, in revision order.
-    fn replay(&self, slots: &[&[RevisionedOp]]) -> Shortcut {
+    fn check_responses(&self, slots: &[&[RevisionedOp]]) -> Shortcut {
         let mut assignments = vec![GapAssignment {
             store: Store::new(),
             used: Vec::new(),

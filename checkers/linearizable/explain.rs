@@ -13,7 +13,7 @@ use crate::model::{CounterexampleOp, Model, NEVER, Timed};
 use crate::parts::{self, Part};
 
 /// Builds the counterexample for a subhistory that is not linearizable.
-pub(crate) fn explain<M: Model>(
+pub(crate) fn explain_failure<M: Model>(
     history: &History,
     model: &M,
     part: &Part<M::Op>,
@@ -25,11 +25,11 @@ pub(crate) fn explain<M: Model>(
         model,
         part,
     };
-    explain_erased(history, &part, failure, budget)
+    explain_failure_erased(history, &part, failure, budget)
 }
 
-/// The non-generic body of [`explain`], compiled once for all models.
-fn explain_erased(
+/// The non-generic body of [`explain_failure`], compiled once for all models.
+fn explain_failure_erased(
     history: &History,
     part: &dyn FailingPart,
     failure: &Decision,
@@ -49,7 +49,7 @@ fn explain_erased(
             let smallest = |known: Vec<usize>| {
                 let returns = known.iter().map(|&index| part.timed(index).ret);
                 let end = returns.max().unwrap_or(NEVER);
-                Minimizer::new(&*part.prefix(end), end).minimize(known, budget)
+                Minimizer::new(&*part.prefix(end), end).minimal_failing_ops(known, budget)
             };
             let mut indices = match failure {
                 Decision::Shown(indices) => indices.clone(),
@@ -108,7 +108,7 @@ fn add_source_writes(part: &dyn FailingPart, indices: &mut Vec<usize>) {
 }
 
 /// Finds a write recorded as failed whose value the operation at `index` returned.
-fn find_failed_write_of_result<'h>(
+fn find_observed_failed_write<'h>(
     history: &'h History,
     part: &dyn FailingPart,
     index: usize,
@@ -138,7 +138,7 @@ fn counterexample_op(
     index: usize,
 ) -> CounterexampleOp<()> {
     let timed = part.timed(index);
-    let denied = find_failed_write_of_result(history, part, index);
+    let denied = find_observed_failed_write(history, part, index);
     let op = history_op(history, timed);
     CounterexampleOp {
         denied: denied.map(|failed| failed.invoke.index()),
@@ -169,7 +169,7 @@ fn describe_op(op: Op<'_>) -> String {
         text += &format!(" of {}", words::value(op.input()));
     }
     let output = op.output().filter(|&output| match output.is_null() {
-        true => !returns_nothing(op.f()),
+        true => !function_has_no_result(op.f()),
         false => output != op.input(),
     });
     if let Some(output) = output {
@@ -179,7 +179,7 @@ fn describe_op(op: Op<'_>) -> String {
 }
 
 /// Whether the function has no result, so that a null result is not worth showing.
-fn returns_nothing(f: &str) -> bool {
+fn function_has_no_result(f: &str) -> bool {
     matches!(
         f,
         "acquire"

@@ -54,7 +54,11 @@ impl<'k> Minimizer<'k> {
 
     /// Indices of a minimal set of operations whose responses are not linearizable. `candidates` is
     /// the first set to try.
-    pub(crate) fn minimize(&self, candidates: Vec<usize>, budget: &Budget) -> Vec<usize> {
+    pub(crate) fn minimal_failing_ops(
+        &self,
+        candidates: Vec<usize>,
+        budget: &Budget,
+    ) -> Vec<usize> {
         let all = Budget::new(STEPS_MAX_ALL, Budget::DEFAULT_BYTES);
         if self.ops.len() > LONG_HISTORY_OPS
             && let Some(found) = self.minimize_from_checkpoints(budget, &all)
@@ -91,7 +95,7 @@ impl<'k> Minimizer<'k> {
         let is_read = |&at: &usize| self.known.is_read_only(at);
         let (reads, writes): (Vec<usize>, Vec<usize>) = window.into_iter().partition(is_read);
         let mut smallest = ddmin([reads, writes].concat(), TESTS_MAX, fails);
-        ranks::sort_by(&mut smallest, &|at| self.ops[at].ret as usize);
+        ranks::sort_indices_by_key(&mut smallest, &|at| self.ops[at].ret as usize);
         smallest
     }
 

@@ -25,7 +25,7 @@ use verdict::{Budget, Exhausted};
 
 use super::configs::{
     Config, ConfigSet, Mask, Uncounted, UsedCounts, difference, empty_mask, has_slot, insert_slot,
-    intersection, is_empty_mask, remove_slot, slots, union,
+    intersection, is_empty_mask, remove_slot, slots_in_mask, union,
 };
 use super::machine::{Effect, Machine, NEVER, START, State, Timed};
 use super::needs::{IndeterminateClass, SearchTables};
@@ -55,7 +55,11 @@ pub(crate) enum SearchOutcome {
 /// uncounted search allows unlimited operations of each class, so its failures are real. The greedy
 /// search keeps one of the configurations that differ only in their counts, so its linearizations
 /// are real.
-pub(crate) fn decide(machine: &mut Machine<'_>, ops: &[Timed], budget: &Budget) -> SearchOutcome {
+pub(crate) fn search_linearization(
+    machine: &mut Machine<'_>,
+    ops: &[Timed],
+    budget: &Budget,
+) -> SearchOutcome {
     let needs = SearchTables::of(machine, ops);
     match needs.max_concurrency {
         0..=64 => search_with_mask_width::<1>(machine, ops, &needs, budget),
@@ -80,13 +84,13 @@ fn search_with_mask_width<const W: usize>(
     let few = needs.called_max < usize::from(u16::MAX);
     match needs.classes.len() {
         0 => Search::<Uncounted, W>::new(machine, ops, needs, budget, SearchMode::All).run(),
-        1..=8 if few => search_with_counts::<[u16; 8], W>(machine, ops, needs, budget),
-        9..=32 if few => search_with_counts::<[u16; 32], W>(machine, ops, needs, budget),
-        _ => search_with_counts::<Box<[u32]>, W>(machine, ops, needs, budget),
+        1..=8 if few => search_with_approximations::<[u16; 8], W>(machine, ops, needs, budget),
+        9..=32 if few => search_with_approximations::<[u16; 32], W>(machine, ops, needs, budget),
+        _ => search_with_approximations::<Box<[u32]>, W>(machine, ops, needs, budget),
     }
 }
 
-fn search_with_counts<U: UsedCounts, const W: usize>(
+fn search_with_approximations<U: UsedCounts, const W: usize>(
     machine: &mut Machine<'_>,
     ops: &[Timed],
     needs: &SearchTables,
@@ -235,7 +239,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
         });
         self.slots[at] = slot;
         self.sooner[at] = empty_mask();
-        for other in slots(self.pending.active) {
+        for other in slots_in_mask(self.pending.active) {
             let Slot { class, ret, .. } = self.slots[other];
             if class == slot.class && ret < slot.ret {
                 insert_slot(&mut self.sooner[at], other);
@@ -303,7 +307,8 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
                 if matches!(self.effort, SearchMode::Steps(most) if self.steps > most) {
                     return Err(Exhausted::Steps);
                 }
-                let bytes = self.reached.bytes() + self.seen.bytes() + self.machine.bytes();
+                let bytes =
+                    self.reached.heap_bytes() + self.seen.heap_bytes() + self.machine.heap_bytes();
                 self.budget.hold(bytes)?;
             }
             self.expand_config(&config, at, value_needed);
@@ -334,7 +339,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
 
     fn free_slot(&mut self, at: usize, effect: Effect) {
         self.pending.on_completion(at, effect);
-        for other in slots(self.pending.active) {
+        for other in slots_in_mask(self.pending.active) {
             remove_slot(&mut self.sooner[other], at);
         }
         self.free.push(at);
@@ -365,7 +370,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
         );
         let vague =
             self.vague_called || !is_empty_mask(&difference(self.pending.vague, &config.settled));
-        for slot in slots(untaken) {
+        for slot in slots_in_mask(untaken) {
             if slot != at && !is_empty_mask(&intersection(untaken, &self.sooner[slot])) {
                 continue;
             }
@@ -435,7 +440,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
         if let Some(harmless) = self.pending.harmless.get(&next.state) {
             next.settled = union(next.settled, harmless);
         }
-        for slot in slots(difference(self.pending.passive, &next.settled)) {
+        for slot in slots_in_mask(difference(self.pending.passive, &next.settled)) {
             if self
                 .machine
                 .step(next.state, self.slots[slot].class)

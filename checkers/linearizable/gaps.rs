@@ -112,13 +112,14 @@ impl IndeterminateOps {
             calls.sum::<usize>()
         };
         let few = |gap: &&Gap| {
-            !gap.has_spare_revision() || called(self.classes_ending_chain(gap), gap.deadline) == 0
+            !gap.has_spare_revision()
+                || called(self.classes_that_can_end_gap(gap), gap.deadline) == 0
         };
         gaps.iter().find(few)
     }
 
     /// The classes of operations that can be the last one to fill this gap.
-    fn classes_ending_chain(&self, gap: &Gap) -> &[u32] {
+    fn classes_that_can_end_gap(&self, gap: &Gap) -> &[u32] {
         match gap.until {
             VersionedOp::Read(value, _) | VersionedOp::Cas(Expected::Value(value), ..) => {
                 self.writers.get(&value).map_or(&[], Vec::as_slice)
@@ -243,7 +244,7 @@ impl GapSearch<'_> {
         };
         let classes = self
             .indeterminate
-            .classes_ending_chain(gap)
+            .classes_that_can_end_gap(gap)
             .iter()
             .filter(fills);
         classes.map(|&class| vec![class]).collect()

@@ -32,7 +32,7 @@ pub enum Effect<S = u32> {
 
 impl<S> Effect<S> {
     /// Whether the operation leaves the state unchanged.
-    pub(crate) fn is_passive(&self) -> bool {
+    pub(crate) fn preserves_state(&self) -> bool {
         matches!(self, Effect::Observes(_) | Effect::Passive)
     }
 
@@ -133,7 +133,7 @@ impl<'o> Machine<'o> {
     }
 
     /// The memory used by the interned states and memoized transitions, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn heap_bytes(&self) -> u64 {
         let step = size_of::<((State, Class), Option<State>)>() + 1;
         self.object.bytes() + (self.steps.capacity() * step) as u64
     }

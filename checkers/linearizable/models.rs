@@ -47,10 +47,10 @@ use verdict::{Budget, Checked, Counterexample};
 
 use crate::check::check;
 use crate::model::Model;
-use crate::violations::violations;
+use crate::violations::find_violations;
 
 /// Reads a non-negative integer parameter from the header.
-fn count_param(header: &Header, name: &str, default: u64) -> Result<u64, String> {
+fn parse_u64_param(header: &Header, name: &str, default: u64) -> Result<u64, String> {
     match header.params.get(name) {
         None => Ok(default),
         Some(value) => value
@@ -86,7 +86,7 @@ impl Entry {
             method: M::METHOD,
             params: M::PARAMS,
             check: check::<M>,
-            violations: violations::<M>,
+            violations: find_violations::<M>,
         }
     }
 }

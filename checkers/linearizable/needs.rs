@@ -47,7 +47,7 @@ impl SearchTables {
         for (index, op) in ops.iter().enumerate() {
             let effect = machine.effect(op.class);
             if op.ret == NEVER {
-                if effect.is_passive() {
+                if effect.preserves_state() {
                     continue;
                 }
                 let count = called.entry(op.class).or_insert(0);

@@ -217,7 +217,7 @@ impl<'o, O> Stages<'o, O> {
     }
 
     /// For each stage, the earliest completion in that stage or a later one.
-    pub(crate) fn deadlines(&self) -> Vec<u32> {
+    pub(crate) fn completion_deadlines(&self) -> Vec<u32> {
         let mut deadlines = vec![NEVER; self.first.len()];
         let mut deadline = NEVER;
         for stage in (0..self.first.len()).rev() {
@@ -230,7 +230,7 @@ impl<'o, O> Stages<'o, O> {
     }
 
     /// For each stage, the last operation invoked in any earlier stage.
-    pub(crate) fn last_invocations_before(&self) -> Vec<Option<StagedOp>> {
+    pub(crate) fn last_invoked_before_each_stage(&self) -> Vec<Option<StagedOp>> {
         let mut latest: Option<StagedOp> = None;
         let befores = (0u32..).zip(&self.last).map(|(stage, &last)| {
             let before = latest;

@@ -81,7 +81,7 @@ pub(crate) fn parse_and_split<M: Model>(
         return Err(no_operations_reason::<M>(history));
     }
     let mut order: Vec<usize> = (0..parts.len()).collect();
-    ranks::sort_by(&mut order, &|at| {
+    ranks::sort_indices_by_key(&mut order, &|at| {
         parts[at]
             .as_ref()
             .map_or(0, |part| part.ops[0].call as usize)

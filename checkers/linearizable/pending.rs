@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use super::configs::{
-    Mask, difference, empty_mask, insert_slot, is_empty_mask, remove_slot, slots,
+    Mask, difference, empty_mask, insert_slot, is_empty_mask, remove_slot, slots_in_mask,
 };
 use super::machine::{Class, Effect, Machine, State};
 use super::needs::IndeterminateClass;
@@ -68,7 +68,7 @@ impl<const W: usize> RelevantOps<W> {
             if classes_left == 0 && is_empty_mask(&others) {
                 return;
             }
-            for slot in slots(others) {
+            for slot in slots_in_mask(others) {
                 if !machine.commutes(class, of_slots[slot].class) {
                     insert_slot(&mut self.slots, slot);
                     self.open.push(of_slots[slot].class);
@@ -100,7 +100,7 @@ impl<const W: usize> Pending<W> {
 
     pub(crate) fn on_invocation(&mut self, slot: usize, effect: Effect) {
         insert_slot(&mut self.all, slot);
-        if effect.is_passive() {
+        if effect.preserves_state() {
             if effect.has_unknown_precondition() {
                 insert_slot(&mut self.passive, slot);
             }

@@ -35,12 +35,12 @@ pub(crate) struct PermitOp {
 
 /// The index of the first operation, in completion order, that cannot be linearized with `most`
 /// permits, all initially free. `units` are sorted by invocation.
-pub(crate) fn first_impossible_op(units: &[PermitOp], most: u64) -> Option<usize> {
+pub(crate) fn first_unlinearizable_op(units: &[PermitOp], most: u64) -> Option<usize> {
     linearize_greedily(units, most, |_, _| {})
 }
 
-/// Like [`first_impossible_op`], and calls `on_completion` with the minimum number of acquires and releases
-/// that have taken effect by each completion.
+/// Like [`first_unlinearizable_op`], and calls `on_completion` with the minimum number of acquires
+/// and releases that have taken effect by each completion.
 fn linearize_greedily(
     units: &[PermitOp],
     most: u64,
@@ -48,7 +48,7 @@ fn linearize_greedily(
 ) -> Option<usize> {
     let completed = (0u32..).zip(units).filter(|(_, unit)| unit.ret != NEVER);
     let mut returns: Vec<(u32, u32)> = completed.map(|(index, unit)| (unit.ret, index)).collect();
-    ranks::sort(&mut returns);
+    ranks::sort_pairs_by_rank(&mut returns);
     let mut happened = vec![false; units.len()];
     let mut open = [BinaryHeap::new(), BinaryHeap::new()];
     let mut calls = (0u32..).zip(units).peekable();

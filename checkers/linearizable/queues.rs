@@ -135,7 +135,7 @@ impl QueueHistory {
     }
 
     /// Decides whether the added operations are linearizable.
-    pub(crate) fn decide(mut self) -> QueueVerdict {
+    pub(crate) fn check_linearizability(mut self) -> QueueVerdict {
         if self.repeated {
             return QueueVerdict::Undecided;
         }
@@ -151,13 +151,13 @@ impl QueueHistory {
         match self.find_violation() {
             None => QueueVerdict::Linearizable,
             Some(violation) if self.indeterminate.is_empty() => QueueVerdict::None(violation),
-            Some(_) => self.decide_with_indeterminate_dequeues(),
+            Some(_) => self.check_with_indeterminate_dequeues(),
         }
     }
 
     /// Assumes that indeterminate dequeues removed the values that must have left the queue, and
     /// checks again.
-    fn decide_with_indeterminate_dequeues(&mut self) -> QueueVerdict {
+    fn check_with_indeterminate_dequeues(&mut self) -> QueueVerdict {
         let mut due = self.removal_deadlines();
         due.sort_unstable();
         let mut given = 0;
@@ -213,7 +213,7 @@ impl QueueHistory {
         let ret = |&value: &u32| (self.spans[value as usize].enqueue_completion(), value);
         let mut returns: Vec<(u32, u32)> = self.values.iter().map(ret).collect();
         returns.retain(|&(ret, _)| ret != NEVER);
-        ranks::sort(&mut returns);
+        ranks::sort_pairs_by_rank(&mut returns);
         returns
     }
 

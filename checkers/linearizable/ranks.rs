@@ -11,7 +11,7 @@ pub(crate) fn to_u32(index: usize) -> u32 {
 }
 
 /// Sorts pairs by their first elements, which must be distinct. No second element may be [`NEVER`].
-pub(crate) fn sort(pairs: &mut [(u32, u32)]) {
+pub(crate) fn sort_pairs_by_rank(pairs: &mut [(u32, u32)]) {
     let ranks = pairs.iter().map(|&(rank, _)| rank);
     let Some((least, most)) = ranks.clone().min().zip(ranks.max()) else {
         return;
@@ -32,7 +32,7 @@ pub(crate) fn sort(pairs: &mut [(u32, u32)]) {
 }
 
 /// Sorts indices by a key, breaking ties by index. It is not generic, so it is compiled once.
-pub(crate) fn sort_by(indices: &mut [usize], number: &dyn Fn(usize) -> usize) {
+pub(crate) fn sort_indices_by_key(indices: &mut [usize], number: &dyn Fn(usize) -> usize) {
     let mut pairs: Vec<(usize, usize)> = indices
         .iter()
         .map(|&index| (number(index), index))
@@ -47,12 +47,12 @@ pub(crate) fn sort_by(indices: &mut [usize], number: &dyn Fn(usize) -> usize) {
 pub(crate) fn completion_order<O>(ops: &[Timed<O>]) -> Vec<(u32, u32)> {
     let completed = (0u32..).zip(ops).filter(|(_, timed)| timed.ret != NEVER);
     let mut returns: Vec<(u32, u32)> = completed.map(|(index, timed)| (timed.ret, index)).collect();
-    sort(&mut returns);
+    sort_pairs_by_rank(&mut returns);
     returns
 }
 
 /// Sorts small numbers and removes duplicates.
-pub(crate) fn sort_distinct(numbers: &mut Vec<u32>) {
+pub(crate) fn sort_and_dedup(numbers: &mut Vec<u32>) {
     let Some(&most) = numbers.iter().max() else {
         return;
     };
@@ -90,7 +90,7 @@ mod tests {
                 ranks.into_iter().zip(0..).map(|(rank, item)| (rank * scale, item)).collect();
             let mut expected = pairs.clone();
             expected.sort_unstable();
-            sort(&mut pairs);
+            sort_pairs_by_rank(&mut pairs);
             prop_assert_eq!(pairs, expected);
         }
 
@@ -102,7 +102,7 @@ mod tests {
             numbers.iter_mut().for_each(|number| *number *= scale);
             let expected: Vec<u32> =
                 std::collections::BTreeSet::from_iter(numbers.clone()).into_iter().collect();
-            sort_distinct(&mut numbers);
+            sort_and_dedup(&mut numbers);
             prop_assert_eq!(numbers, expected);
         }
     }

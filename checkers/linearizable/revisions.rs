@@ -33,7 +33,7 @@ const UNSEEN: Version = Version {
 };
 
 /// Checks linearizability by revision order.
-pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
+pub(crate) fn check_by_revision_order(ops: &[Timed<VersionedOp>]) -> Shortcut {
     let slots = RevisionSlots::of(ops);
     let mut versions = vec![UNSEEN; slots.count()];
     let mut stages = Stages::new(ops, 2 * slots.count());
@@ -123,7 +123,7 @@ fn find_gaps(
         before_seen = Some(seen);
     }
     if !gaps.is_empty() {
-        let deadlines = stages.deadlines();
+        let deadlines = stages.completion_deadlines();
         for (stage, gap) in &mut gaps {
             gap.deadline = deadlines[*stage as usize];
         }

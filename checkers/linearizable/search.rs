@@ -11,7 +11,7 @@ use super::{machine, needs};
 use crate::model::{Model, Timed};
 
 /// Searches for a linearization of `ops`, sorted by invocation, from the state `start`.
-pub(crate) fn decide<M: Model>(
+pub(crate) fn search_linearization<M: Model>(
     model: &M,
     ops: &[Timed<M::Op>],
     start: &M::State,
@@ -43,7 +43,7 @@ pub(crate) fn decide<M: Model>(
         states_heap_bytes: 0,
     };
     let mut machine = Machine::new(&mut numbered, effects);
-    frontier::decide(&mut machine, &timed, budget)
+    frontier::search_linearization(&mut machine, &timed, budget)
 }
 
 /// The maximum number of concurrent completed operations.

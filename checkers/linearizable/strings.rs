@@ -55,7 +55,7 @@ const EQUAL_MAX: usize = 100;
 
 /// Checks one key. Inconclusive if it has a cas, a delete, or two puts of one value. `strings`
 /// resolves the interned strings in `ops`.
-pub(super) fn decide(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
+pub(super) fn check_string_key(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
     // Resolve all strings in a batch: they are scattered in memory, and cache misses would dominate
     // the run time.
     let indices: Vec<Range<usize>> = ops
@@ -67,7 +67,7 @@ pub(super) fn decide(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
         .map(|index| Text::new(strings.at(index)))
         .collect();
     match WriteIndex::of(ops, &texts) {
-        Some(written) => Blocks::new(ops, &texts, written).decide(),
+        Some(written) => Blocks::new(ops, &texts, written).check_linearizability(),
         None => Shortcut::None,
     }
 }
@@ -247,7 +247,7 @@ impl<'o> Blocks<'o> {
         }
     }
 
-    fn decide(mut self) -> Shortcut {
+    fn check_linearizability(mut self) -> Shortcut {
         for index in 0..self.ops.len() {
             let read = match self.ops[index].op {
                 KvOp::Get(Some(Datum::Other(value))) => self.add_non_string_read(index, value),

@@ -54,8 +54,8 @@ pub(super) fn find_violation(grants: &[Grant]) -> Option<TokenViolation> {
         return Some(violation);
     }
     let mut unseen = token_bounds(grants, &by_token);
-    tighten_bounds(grants, &mut unseen);
-    assign_tokens(&by_token, &unseen)
+    tighten_token_bounds(grants, &mut unseen);
+    assign_unobserved_tokens(&by_token, &unseen)
 }
 
 /// Finds two grants whose known tokens do not increase.
@@ -134,7 +134,7 @@ fn token_bounds(grants: &[Grant], by_token: &[(i64, usize)]) -> Vec<TokenBounds>
 }
 
 /// Tightens the bounds of unobserved tokens, using the order among their grants.
-fn tighten_bounds(grants: &[Grant], unseen: &mut [TokenBounds]) {
+fn tighten_token_bounds(grants: &[Grant], unseen: &mut [TokenBounds]) {
     // These holds are instantaneous, so a hold's predecessors come earlier in `unseen`.
     let mut by_from: Vec<usize> = (0..unseen.len()).collect();
     by_from.sort_unstable_by_key(|&at| grants[unseen[at].index].from);
@@ -174,7 +174,10 @@ fn tighten_bounds(grants: &[Grant], unseen: &mut [TokenBounds]) {
 }
 
 /// Assigns a free token to each grant with an unobserved one, or reports that none is left.
-fn assign_tokens(by_token: &[(i64, usize)], unseen: &[TokenBounds]) -> Option<TokenViolation> {
+fn assign_unobserved_tokens(
+    by_token: &[(i64, usize)],
+    unseen: &[TokenBounds],
+) -> Option<TokenViolation> {
     let mut by_least: Vec<usize> = (0..unseen.len()).collect();
     by_least.sort_unstable_by_key(|&at| unseen[at].least);
     let mut next = by_least.iter().peekable();

@@ -15,7 +15,7 @@ use crate::parts::{self, Part};
 /// Finds one counterexample for each kind of violation. Each key is checked without reads, and then
 /// with the reads of each function, so that stale reads cannot hide a broken `cas` or another kind
 /// of read. Omitting reads never creates a violation.
-pub(crate) fn violations<M: Model>(history: &History, budget: &Budget) -> Vec<Counterexample> {
+pub(crate) fn find_violations<M: Model>(history: &History, budget: &Budget) -> Vec<Counterexample> {
     let late = match Ties::of(&history.header) {
         Ties::Ordered => None,
         Ties::Concurrent { error_ns } => Some(history.answered_late_by_clocks(error_ns)),
@@ -64,11 +64,11 @@ fn find_counterexample<M: Model>(
     part: &Part<M::Op>,
     budget: &Budget,
 ) -> Option<Counterexample> {
-    match decide::decide(model, part, budget) {
+    match decide::check_part(model, part, budget) {
         Decision::Linearizable | Decision::Exhausted { .. } => None,
         failure => {
             explain_most_severe(history, model, std::slice::from_ref(part), budget)
-                .unwrap_or_else(|| explain::explain(history, model, part, &failure, budget))
+                .unwrap_or_else(|| explain::explain_failure(history, model, part, &failure, budget))
                 .counterexample
         }
     }

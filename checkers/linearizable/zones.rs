@@ -68,7 +68,7 @@ impl Action {
 
 /// Checks a register. Inconclusive unless all written values differ from each other and from the
 /// initial value.
-pub(super) fn decide(ops: &[Timed<Action>]) -> Shortcut {
+pub(super) fn check_register(ops: &[Timed<Action>]) -> Shortcut {
     let Some(mut clusters) = Clusters::of(ops) else {
         return Shortcut::None;
     };
@@ -80,7 +80,7 @@ pub(super) fn decide(ops: &[Timed<Action>]) -> Shortcut {
         .or_else(|| clusters.find_conflict_between_chains());
     match conflict {
         Some(indices) => Shortcut::Answers(indices),
-        None if clusters.all_failed_cas_can_mismatch() => Shortcut::Linearizable,
+        None if clusters.are_cas_failures_justified() => Shortcut::Linearizable,
         None => Shortcut::None,
     }
 }
@@ -213,7 +213,7 @@ impl<'o> Clusters<'o> {
 
     /// The index of a completed operation that proves that the operation at `index` took effect;
     /// possibly `index` itself.
-    fn witness(&self, index: u32) -> u32 {
+    fn op_proving_effect(&self, index: u32) -> u32 {
         let Timed { op, ret, .. } = self.ops[index as usize];
         match op {
             Action::Write(value) | Action::Cas(_, value) if ret == NEVER => self
@@ -257,7 +257,7 @@ impl<'o> Clusters<'o> {
                 at = before;
             }
         }
-        forked.map(|both| self.witnesses(both))
+        forked.map(|both| self.ops_proving_effects(both))
     }
 
     /// Finds the earliest observation of a value whose write had not been invoked, and returns the
@@ -272,7 +272,7 @@ impl<'o> Clusters<'o> {
         });
         let shown = unwritten.map(|cluster| cluster.witness);
         let first = shown.min_by_key(|&index| self.completion_of(index));
-        first.map(|index| self.witnesses([index]))
+        first.map(|index| self.ops_proving_effects([index]))
     }
 
     /// The clusters in the cas chain that starts at `root`.
@@ -299,7 +299,7 @@ impl<'o> Clusters<'o> {
             for (stage, cluster) in self.cas_chain(root).enumerate() {
                 if stage > 0 && cluster.first_return.at < last_call.at {
                     let ends = [cluster.first_return.index, last_call.index];
-                    return Some(self.witnesses(ends));
+                    return Some(self.ops_proving_effects(ends));
                 }
                 last_call = last_call.max(cluster.last_call);
                 linked += usize::from(stage > 0);
@@ -318,7 +318,7 @@ impl<'o> Clusters<'o> {
             }
         }
         let all = self.all.iter().zip(in_circle).filter(|&(_, is)| is);
-        Some(self.witnesses(all.map(|(cluster, _)| cluster.witness)))
+        Some(self.ops_proving_effects(all.map(|(cluster, _)| cluster.witness)))
     }
 
     /// Finds two cas chains whose zones conflict, and returns the operations that prove it.
@@ -333,7 +333,7 @@ impl<'o> Clusters<'o> {
             {
                 let bounds = [self.chain_bounds(around.root), self.chain_bounds(zone.root)];
                 let bounds = bounds.as_flattened().iter().map(|bound| bound.index);
-                return Some(self.witnesses(bounds));
+                return Some(self.ops_proving_effects(bounds));
             }
             if zone.forward {
                 open = Some(zone);
@@ -374,9 +374,9 @@ impl<'o> Clusters<'o> {
     /// The completed operations that prove that the operations at `indices` took effect. For a
     /// clearer counterexample, the result also has the writes of their values that had completed by
     /// then.
-    fn witnesses(&self, indices: impl IntoIterator<Item = u32>) -> Vec<usize> {
+    fn ops_proving_effects(&self, indices: impl IntoIterator<Item = u32>) -> Vec<usize> {
         let indices = indices.into_iter().filter(|&index| index != ABSENT);
-        let mut witnesses: Vec<u32> = indices.map(|index| self.witness(index)).collect();
+        let mut witnesses: Vec<u32> = indices.map(|index| self.op_proving_effect(index)).collect();
         let last = witnesses
             .iter()
             .map(|&index| self.completion_of(index))
@@ -398,7 +398,7 @@ impl<'o> Clusters<'o> {
 
     /// Whether, in every linearization, each failed cas overlaps a time at which the register did
     /// not hold its expected value.
-    fn all_failed_cas_can_mismatch(&self) -> bool {
+    fn are_cas_failures_justified(&self) -> bool {
         let others = self.ops.iter().filter_map(|timed| match timed.op {
             Action::NotValue(INITIAL) => Some((&self.all[FIRST as usize], timed)),
             Action::NotValue(value) => {

@@ -208,7 +208,7 @@ impl Simulator {
 
     fn end_transaction(&mut self, client: usize, mut open: OpenTransaction) {
         let fails = match self.load.database {
-            Database::SnapshotIsolation => !self.try_commit_snapshot(&mut open),
+            Database::SnapshotIsolation => !self.try_commit_snapshot_txn(&mut open),
             Database::ReadUncommitted => {
                 self.execute_micro_ops(&mut open, |_| true);
                 self.random_below(20) == 0
@@ -238,7 +238,7 @@ impl Simulator {
 
     /// Runs a transaction against its snapshot and its own writes, and commits it unless a key that
     /// it writes has changed.
-    fn try_commit_snapshot(&mut self, open: &mut OpenTransaction) -> bool {
+    fn try_commit_snapshot_txn(&mut self, open: &mut OpenTransaction) -> bool {
         let mut seen: Vec<(u64, List)> = open.snapshot.clone();
         for (at, &(key, append)) in open.micro_ops.iter().enumerate() {
             let list = seen.iter_mut().find(|(other, _)| *other == key);

@@ -59,12 +59,12 @@ pub(crate) struct Anomaly {
 
 impl From<AnomalyKind> for Anomaly {
     fn from(kind: AnomalyKind) -> Anomaly {
-        kind.under(OrderKind::Data)
+        kind.with_order(OrderKind::Data)
     }
 }
 
 impl AnomalyKind {
-    pub(crate) const fn under(self, needs: OrderKind) -> Anomaly {
+    pub(crate) const fn with_order(self, needs: OrderKind) -> Anomaly {
         Anomaly { needs, kind: self }
     }
 
@@ -153,17 +153,19 @@ mod tests {
     #[test]
     fn specific_anomalies_imply_general_ones() {
         let single = Anomaly::from(AnomalyKind::GSingle);
-        assert!(single.implies(AnomalyKind::G2.under(OrderKind::Realtime)));
+        assert!(single.implies(AnomalyKind::G2.with_order(OrderKind::Realtime)));
         assert!(single.implies(AnomalyKind::GNonadjacent.into()));
         assert!(
             !AnomalyKind::GSingle
-                .under(OrderKind::Process)
+                .with_order(OrderKind::Process)
                 .implies(single)
         );
         assert!(!Anomaly::from(AnomalyKind::G2Item).implies(single));
         assert!(Anomaly::from(AnomalyKind::DirtyUpdate).implies(AnomalyKind::G1a.into()));
         assert_eq!(
-            AnomalyKind::G2Item.under(OrderKind::Realtime).to_string(),
+            AnomalyKind::G2Item
+                .with_order(OrderKind::Realtime)
+                .to_string(),
             "G2-item-realtime"
         );
     }

@@ -17,7 +17,7 @@ use history::History;
 
 use crate::dsg::Dsg;
 use crate::input::Transactions;
-use crate::report::{Criterion, Report, SESSION_ORDER, metrics, with_counts};
+use crate::report::{Criterion, Report, SESSION_ORDER, common_metrics, with_common_counts};
 use crate::{cycles, input, levels};
 use verdict::params::Param;
 use verdict::{
@@ -78,7 +78,7 @@ impl Checker for Append {
     }
 
     fn counts(&self) -> &'static [Metric] {
-        const { &metrics("lists that were appended to or read") }
+        const { &common_metrics("lists that were appended to or read") }
     }
 
     fn evidence(&self) -> &'static [Evidence] {
@@ -141,8 +141,8 @@ fn check_level(
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let mut lists = Lists::of(txns)?;
-    let findings = reads::scan_reads(txns, &lists);
-    lists.resolve_indeterminate(txns, &findings.committed_info);
+    let findings = reads::find_read_anomalies(txns, &lists);
+    lists.resolve_indeterminate_txns(txns, &findings.committed_info);
     lists.updates.clone_from(&findings.updates);
     budget.spend(findings.reads)?;
     let dsg = Dsg {
@@ -151,7 +151,7 @@ fn check_level(
     };
     let held = txns.heap_bytes() + lists.heap_bytes() + dsg.graph.heap_bytes();
     budget.hold(held + 16 * txns.len() as u64)?;
-    let cycles = cycles::find_all(&dsg, budget);
+    let cycles = cycles::find_all_cycles(&dsg, budget);
     let explainer = Explainer {
         txns,
         lists: &lists,
@@ -161,7 +161,7 @@ fn check_level(
         report.add(
             kind.into(),
             cases.count,
-            explainer.explain_instance(kind, &cases.first),
+            explainer.explain_anomaly(kind, &cases.first),
         );
     }
     let mut check = LevelCheck {
@@ -178,7 +178,7 @@ fn check_level(
     let checked = check.report.into_checked(check.criterion);
     let edges = dsg.graph.edge_count() as u64;
     Ok((
-        with_counts(checked, txns, findings.reads, edges),
+        with_common_counts(checked, txns, findings.reads, edges),
         violations,
     ))
 }

@@ -28,7 +28,7 @@ pub(crate) struct CycleAnomaly {
 #[derive(Debug, Default)]
 pub(crate) struct Cycles {
     pub(crate) found: Vec<CycleAnomaly>,
-    /// One cycle per component; filled only by [`find_by_class`].
+    /// One cycle per component; filled only by [`find_cycles_by_class`].
     pub(crate) each: Vec<Cycle>,
     /// Anomalies for which the search was abandoned.
     pub(crate) undecided: Vec<Anomaly>,
@@ -64,7 +64,7 @@ pub(crate) fn order_edge_kinds(needs: OrderKind) -> Deps {
     }
 }
 
-pub(crate) fn find_all(dsg: &Dsg, budget: &Budget) -> Cycles {
+pub(crate) fn find_all_cycles(dsg: &Dsg, budget: &Budget) -> Cycles {
     let mut cycles = Cycles::default();
     cycles.exhausted = search_all_classes(dsg, budget, &mut cycles).err();
     cycles.found.sort_unstable_by_key(|found| found.anomaly);
@@ -73,7 +73,7 @@ pub(crate) fn find_all(dsg: &Dsg, budget: &Budget) -> Cycles {
 
 /// Searches each set of edge kinds in `sought` for its cycle classes, and stops after the first set
 /// with a cycle. Cycles are reported as `anomaly`. `only_reads` identifies read-only transactions.
-pub(crate) fn find_by_class(
+pub(crate) fn find_cycles_by_class(
     dsg: &Dsg,
     sought: &[(Deps, &[CycleClass])],
     anomaly: Anomaly,
@@ -94,7 +94,7 @@ pub(crate) fn find_by_class(
             if !cycles.found.is_empty() {
                 break;
             }
-            for members in subgraph.graph.components(deps).cyclic_members() {
+            for members in subgraph.graph.strong_components(deps).cyclic_members() {
                 let mut component =
                     extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 let txns = component.txns.iter();
@@ -126,7 +126,7 @@ fn cyclic_subgraph(dsg: &Dsg, budget: &Budget) -> Result<Option<Subgraph>, Exhau
     budget.hold(dsg.graph.heap_bytes() + 4 * subgraph.graph.heap_bytes())?;
     budget.spend(subgraph.graph.len() as u64)?;
     // Most remaining vertices are merely reachable from a cycle.
-    let cyclic = subgraph.graph.components(ALL).cyclic_members();
+    let cyclic = subgraph.graph.strong_components(ALL).cyclic_members();
     let vertex = |member: &u32| subgraph.members.get(*member as usize).copied();
     let mut members: Vec<u32> = cyclic.iter().flatten().filter_map(vertex).collect();
     members.sort_unstable();
@@ -149,11 +149,11 @@ fn search_all_classes(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result
             let deps = Deps::of(deps).union(order_edge_kinds(needs));
             budget.spend(subgraph.graph.len() as u64)?;
             let mut limits = Limits::new(budget);
-            for members in subgraph.graph.components(deps).cyclic_members() {
+            for members in subgraph.graph.strong_components(deps).cyclic_members() {
                 let component = extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 for &class in &sought {
                     let result = component.shortest_cycle(class, needs, &mut limits)?;
-                    cycles.add(class.anomaly_kind().under(needs), result);
+                    cycles.add(class.anomaly_kind().with_order(needs), result);
                 }
             }
         }

@@ -46,7 +46,7 @@ impl Dsg {
         }
         let mut removed = 0;
         while let Some(vertex) = kahn.ready.pop() {
-            kahn.remove(vertex);
+            kahn.remove_vertex(vertex);
             removed += 1;
             if removed % SPEND_EVERY == 0 {
                 budget.spend(SPEND_EVERY as u64)?;
@@ -116,7 +116,7 @@ impl Dsg {
                     edges.add(to_id(txn), to_id(members.len() + index), Dep::Realtime);
                 }
             }
-            add_suffix_edges(edges, &suffixes, members.len(), txn_count);
+            add_realtime_suffix_edges(edges, &suffixes, members.len(), txn_count);
         });
         Subgraph {
             members,
@@ -127,7 +127,12 @@ impl Dsg {
 
 /// Chains the vertices that represent suffixes of the transaction list, and links each to the
 /// transactions before the next suffix.
-fn add_suffix_edges(edges: &mut Edges, suffixes: &[usize], first: usize, txn_count: usize) {
+fn add_realtime_suffix_edges(
+    edges: &mut Edges,
+    suffixes: &[usize],
+    first: usize,
+    txn_count: usize,
+) {
     for (index, &begin) in suffixes.iter().enumerate() {
         let from = to_id(first + index);
         let end = suffixes.get(index + 1).copied().unwrap_or(txn_count);
@@ -199,7 +204,7 @@ impl<'d> Kahn<'d> {
         }
     }
 
-    fn remove(&mut self, vertex: u32) {
+    fn remove_vertex(&mut self, vertex: u32) {
         self.in_degree[vertex as usize] = NONE;
         for edge in self.dsg.graph.outgoing(vertex) {
             let target = edge.target() as usize;
@@ -264,7 +269,7 @@ mod tests {
             prop_assert_eq!(left.is_empty(), !expected.contains(&true));
             let subgraph = graph.subgraph(left);
             let mut found = [false; 9];
-            for members in subgraph.graph.components(ALL).cyclic_members() {
+            for members in subgraph.graph.strong_components(ALL).cyclic_members() {
                 for member in members {
                     if let Some(&vertex) = subgraph.members.get(member as usize) {
                         found[vertex as usize] = true;

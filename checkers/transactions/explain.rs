@@ -73,7 +73,7 @@ impl<'h> Transactions<'h> {
 
 /// Builds the counterexample for `case`. `action` and `other` describe what its two transactions
 /// did.
-pub(crate) fn instance_counterexample(
+pub(crate) fn anomaly_counterexample(
     txns: &Transactions<'_>,
     kind: AnomalyKind,
     case: &Instance,

@@ -190,7 +190,7 @@ impl Graph {
     }
 
     /// The strongly connected components under the edge kinds `deps` (Tarjan 1972, iterative).
-    pub(crate) fn components(&self, deps: Deps) -> Components {
+    pub(crate) fn strong_components(&self, deps: Deps) -> Components {
         Tarjan::new(self, deps).run()
     }
 }
@@ -359,7 +359,7 @@ mod tests {
             edges in prop::collection::vec((0u32..9, 0u32..9, 0usize..4), 0..24),
         ) {
             let built = build_graph(9, &edges);
-            let found = built.components(ALL);
+            let found = built.strong_components(ALL);
             let reach = transitive_closure(&edges, 9);
             for (a, row) in reach.iter().enumerate() {
                 for (b, &there) in row.iter().enumerate() {
@@ -395,7 +395,7 @@ mod tests {
                 graph.add(vertex, (vertex + 1) % count, Dep::Ww);
             }
         });
-        let found = built.components(ALL);
+        let found = built.strong_components(ALL);
         assert_eq!(found.count, 1);
         assert_eq!(found.cyclic_members()[0].len(), count as usize);
     }

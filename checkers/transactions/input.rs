@@ -133,12 +133,12 @@ impl<'h> Transactions<'h> {
     /// The list that a micro-operation read; empty if its value is not a list.
     pub(crate) fn list_read(&self, mop: Mop) -> &'h [Word] {
         match mop.value() {
-            MopValue::List { start, len } => self.list(start, len),
+            MopValue::List { start, len } => self.list_elements(start, len),
             _ => &[],
         }
     }
 
-    pub(crate) fn list(&self, start: u32, len: u32) -> &'h [Word] {
+    pub(crate) fn list_elements(&self, start: u32, len: u32) -> &'h [Word] {
         &self.history.elements()[start as usize..(start + len) as usize]
     }
 
@@ -279,7 +279,7 @@ mod tests {
         let MopValue::List { start, len } = read.value() else {
             panic!("a list")
         };
-        assert_eq!(all.list(start, len).len(), 2);
+        assert_eq!(all.list_elements(start, len).len(), 2);
         assert_eq!(all.complete[1], NEVER);
         assert_eq!(all.realtime_successors(Ties::Ordered), [3, 4, 4, 4]);
         let close = Ties::Concurrent {

@@ -23,7 +23,7 @@ pub(crate) struct Level {
 pub(crate) const DEFAULT: &str = "strict-serializable";
 
 const fn data_anomaly(kind: AnomalyKind) -> Anomaly {
-    kind.under(OrderKind::Data)
+    kind.with_order(OrderKind::Data)
 }
 
 /// The three parts of Adya's G1.
@@ -49,13 +49,13 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "strong-session-read-uncommitted",
         aliases: &["strong-session-PL-1"],
         implies: &["read-uncommitted"],
-        forbids: &[AnomalyKind::G0.under(OrderKind::Process)],
+        forbids: &[AnomalyKind::G0.with_order(OrderKind::Process)],
     },
     Level {
         name: "strong-read-uncommitted",
         aliases: &["strong-PL-1"],
         implies: &["strong-session-read-uncommitted"],
-        forbids: &[AnomalyKind::G0.under(OrderKind::Realtime)],
+        forbids: &[AnomalyKind::G0.with_order(OrderKind::Realtime)],
     },
     Level {
         name: "read-committed",
@@ -67,13 +67,13 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "strong-session-read-committed",
         aliases: &["strong-session-PL-2"],
         implies: &["read-committed", "strong-session-read-uncommitted"],
-        forbids: &[AnomalyKind::G1c.under(OrderKind::Process)],
+        forbids: &[AnomalyKind::G1c.with_order(OrderKind::Process)],
     },
     Level {
         name: "strong-read-committed",
         aliases: &["strong-PL-2"],
         implies: &["strong-session-read-committed", "strong-read-uncommitted"],
-        forbids: &[AnomalyKind::G1c.under(OrderKind::Realtime)],
+        forbids: &[AnomalyKind::G1c.with_order(OrderKind::Realtime)],
     },
     Level {
         name: "monotonic-view",
@@ -176,8 +176,8 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &[],
         implies: &["snapshot-isolation", "strong-session-read-committed"],
         forbids: &[
-            AnomalyKind::CausalityViolation.under(OrderKind::Process),
-            AnomalyKind::GNonadjacent.under(OrderKind::Process),
+            AnomalyKind::CausalityViolation.with_order(OrderKind::Process),
+            AnomalyKind::GNonadjacent.with_order(OrderKind::Process),
         ],
     },
     Level {
@@ -185,8 +185,8 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &[],
         implies: &["strong-session-snapshot-isolation", "strong-read-committed"],
         forbids: &[
-            AnomalyKind::CausalityViolation.under(OrderKind::Realtime),
-            AnomalyKind::GNonadjacent.under(OrderKind::Realtime),
+            AnomalyKind::CausalityViolation.with_order(OrderKind::Realtime),
+            AnomalyKind::GNonadjacent.with_order(OrderKind::Realtime),
         ],
     },
     Level {
@@ -207,8 +207,8 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &[],
         implies: &["serializable", "strong-session-snapshot-isolation"],
         forbids: &[
-            AnomalyKind::G2.under(OrderKind::Process),
-            AnomalyKind::NoSerialOrder.under(OrderKind::Process),
+            AnomalyKind::G2.with_order(OrderKind::Process),
+            AnomalyKind::NoSerialOrder.with_order(OrderKind::Process),
         ],
     },
     Level {
@@ -216,8 +216,8 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &["PL-SS", "strong-serializable"],
         implies: &["strong-session-serializable", "strong-snapshot-isolation"],
         forbids: &[
-            AnomalyKind::G2.under(OrderKind::Realtime),
-            AnomalyKind::NoSerialOrder.under(OrderKind::Realtime),
+            AnomalyKind::G2.with_order(OrderKind::Realtime),
+            AnomalyKind::NoSerialOrder.with_order(OrderKind::Realtime),
         ],
     },
 ];
@@ -258,7 +258,7 @@ pub(crate) const LEVEL: Param = Param {
             levels and `strict-serializable` also add real-time order",
 };
 
-pub(crate) fn by_name(name: &str) -> Option<&'static Level> {
+pub(crate) fn level_by_name(name: &str) -> Option<&'static Level> {
     LEVELS
         .iter()
         .find(|level| level.name == name || level.aliases.contains(&name))
@@ -278,7 +278,7 @@ impl Level {
 
     fn implied_levels(&self) -> impl Iterator<Item = &'static Level> {
         let names = self.implies.iter();
-        names.map(|name| by_name(name).expect("a level implies levels"))
+        names.map(|name| level_by_name(name).expect("a level implies levels"))
     }
 }
 
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn strict_serializability_is_the_strongest() {
-        let strict = by_name(DEFAULT).unwrap();
+        let strict = level_by_name(DEFAULT).unwrap();
         assert_eq!(NAMES[0], DEFAULT);
         for level in LEVELS {
             assert!(strict.implies(level), "{}", level.name);
@@ -353,11 +353,11 @@ mod tests {
             "cursor-stability ROLA",
         );
         check(
-            AnomalyKind::G2Item.under(OrderKind::Process),
+            AnomalyKind::G2Item.with_order(OrderKind::Process),
             "strong-session-serializable",
         );
         check(
-            AnomalyKind::GSingle.under(OrderKind::Realtime),
+            AnomalyKind::GSingle.with_order(OrderKind::Realtime),
             "strong-snapshot-isolation",
         );
         check(data_anomaly(AnomalyKind::Internal), "read-atomic");
@@ -365,9 +365,9 @@ mod tests {
 
     #[test]
     fn snapshot_isolation_allows_write_skew() {
-        let snapshot = by_name("PL-SI").unwrap();
+        let snapshot = level_by_name("PL-SI").unwrap();
         assert!(!snapshot.forbids(AnomalyKind::G2Item.into()));
         assert!(snapshot.forbids(AnomalyKind::GNonadjacent.into()));
-        assert!(!snapshot.forbids(AnomalyKind::GSingle.under(OrderKind::Process)));
+        assert!(!snapshot.forbids(AnomalyKind::GSingle.with_order(OrderKind::Process)));
     }
 }

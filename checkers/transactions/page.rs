@@ -144,7 +144,7 @@ pub fn add(page: &mut String) {
     );
     for level in LEVELS {
         let aliases = level.aliases.iter().map(|alias| format!(", `{alias}`"));
-        let counts = |needs| match level.forbids(AnomalyKind::G0.under(needs)) {
+        let counts = |needs| match level.forbids(AnomalyKind::G0.with_order(needs)) {
             true => "yes",
             false => "no",
         };
@@ -153,10 +153,10 @@ pub fn add(page: &mut String) {
             "| `{}`{} | {} | {} | {} | {} |",
             level.name,
             aliases.collect::<String>(),
-            code_list(level.implies.iter().copied()),
+            join_as_inline_code(level.implies.iter().copied()),
             counts(OrderKind::Process),
             counts(OrderKind::Realtime),
-            code_list(level.forbids.iter()),
+            join_as_inline_code(level.forbids.iter()),
         );
     }
     page.push_str(
@@ -169,12 +169,12 @@ pub fn add(page: &mut String) {
         let _ = writeln!(
             page,
             "| `{name}` | {what} | {} | {source} |",
-            code_list(implied)
+            join_as_inline_code(implied)
         );
     }
 }
 
-fn code_list(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
+fn join_as_inline_code(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
     let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
     names.join(", ")
 }

@@ -149,7 +149,7 @@ impl Registers {
             found.read_starts.push(to_id(found.reads.len()));
             found
                 .writes
-                .extend(self.writes(txn).iter().map(|&written| key(written)));
+                .extend(self.written_keys(txn).iter().map(|&written| key(written)));
             found.write_starts.push(to_id(found.writes.len()));
         }
         found
@@ -171,13 +171,16 @@ impl Registers {
     }
 
     /// The ids of the versions that a transaction wrote.
-    pub(crate) fn versions(&self, txn: u32) -> std::ops::Range<u32> {
+    pub(crate) fn written_version_ids(&self, txn: u32) -> std::ops::Range<u32> {
         self.write_starts[txn as usize]..self.write_starts[txn as usize + 1]
     }
 
     /// The key and version id of each write of a transaction.
     pub(crate) fn written_versions(&self, txn: u32) -> impl Iterator<Item = (u32, u32)> {
-        self.writes(txn).iter().copied().zip(self.versions(txn))
+        self.written_keys(txn)
+            .iter()
+            .copied()
+            .zip(self.written_version_ids(txn))
     }
 
     pub(crate) fn version_count(&self) -> usize {
@@ -185,15 +188,15 @@ impl Registers {
     }
 
     /// The keys that a transaction wrote, sorted.
-    pub(crate) fn writes(&self, txn: u32) -> &[u32] {
-        let versions = self.versions(txn);
+    pub(crate) fn written_keys(&self, txn: u32) -> &[u32] {
+        let versions = self.written_version_ids(txn);
         &self.writes[versions.start as usize..versions.end as usize]
     }
 
     /// The version of a key that a transaction wrote.
-    pub(crate) fn version(&self, txn: u32, key: u32) -> Option<u32> {
-        let index = self.writes(txn).binary_search(&key).ok()?;
-        Some(self.versions(txn).start + to_id(index))
+    pub(crate) fn written_version(&self, txn: u32, key: u32) -> Option<u32> {
+        let index = self.written_keys(txn).binary_search(&key).ok()?;
+        Some(self.written_version_ids(txn).start + to_id(index))
     }
 
     pub(crate) fn key_count(&self) -> usize {
@@ -270,7 +273,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
         }
     }
 
-    fn report(&mut self, kind: AnomalyKind, case: Instance) {
+    fn record_anomaly(&mut self, kind: AnomalyKind, case: Instance) {
         case.record(kind, &mut self.found.cases);
     }
 
@@ -357,7 +360,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
             let is_uninformative =
                 was_read && encode_value(*before) == Some(NIL) && self.nil_is_unknown;
             if encode_value(*before) != Some(value) && !is_uninformative {
-                self.report(AnomalyKind::Internal, case(None));
+                self.record_anomaly(AnomalyKind::Internal, case(None));
             } else if !was_read {
                 return;
             }
@@ -378,7 +381,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
         let is_initial = self.initial == Some(value);
         match writer {
             None if is_initial => self.found.reads.push(read_of(INIT)),
-            None => self.report(AnomalyKind::GarbageRead, case(None)),
+            None => self.record_anomaly(AnomalyKind::GarbageRead, case(None)),
             Some(writer) if is_initial && !writer.is_failed() => {
                 let found = ambiguous((INIT, writer.txn()));
                 self.found.ambiguous.get_or_insert(found);
@@ -389,7 +392,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
                 self.found.ambiguous.get_or_insert(ambiguous(writers));
             }
             Some(writer) if writer.is_failed() => {
-                self.report(AnomalyKind::G1a, case(Some(writer.txn())))
+                self.record_anomaly(AnomalyKind::G1a, case(Some(writer.txn())))
             }
             Some(writer) if writer.txn() == txn => {
                 let writes_it = |other: &Mop| {
@@ -398,13 +401,13 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
                         && other.value() == mop.value()
                 };
                 if !mops[..at].iter().any(writes_it) {
-                    self.report(AnomalyKind::FutureRead, case(None));
+                    self.record_anomaly(AnomalyKind::FutureRead, case(None));
                 }
             }
             Some(writer) => {
                 let other = writer.txn();
                 if writer.is_intermediate() {
-                    self.report(AnomalyKind::G1b, case(Some(other)));
+                    self.record_anomaly(AnomalyKind::G1b, case(Some(other)));
                 }
                 self.found.committed[other as usize] = true;
                 self.found.reads.push(read_of(other));

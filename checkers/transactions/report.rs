@@ -66,15 +66,15 @@ impl Criterion {
     pub(crate) fn of(header: &Header) -> Criterion {
         let name = LEVEL.word(header);
         Criterion {
-            level: levels::by_name(name).expect("the parameter takes levels"),
+            level: levels::level_by_name(name).expect("the parameter takes levels"),
             sessions: SESSION_ORDER.word(header) == "always",
         }
     }
 
     /// Drops the `-process` suffix of an anomaly if session order always applies.
-    fn normalize(self, anomaly: Anomaly) -> Anomaly {
+    fn normalize_anomaly(self, anomaly: Anomaly) -> Anomaly {
         match anomaly.needs {
-            OrderKind::Process if self.sessions => anomaly.kind.under(OrderKind::Data),
+            OrderKind::Process if self.sessions => anomaly.kind.with_order(OrderKind::Data),
             _ => anomaly,
         }
     }
@@ -82,7 +82,7 @@ impl Criterion {
     /// The strongest ordering constraint (data, session or real-time) that the level enforces.
     pub(crate) fn strongest_order(self) -> OrderKind {
         let orders = OrderKind::ALL.into_iter().rev();
-        let mut counts = orders.filter(|&needs| self.forbids(AnomalyKind::G0.under(needs)));
+        let mut counts = orders.filter(|&needs| self.forbids(AnomalyKind::G0.with_order(needs)));
         counts.next().unwrap_or(OrderKind::Data)
     }
 
@@ -91,7 +91,7 @@ impl Criterion {
     }
 
     pub(crate) fn forbids(self, anomaly: Anomaly) -> bool {
-        self.level.forbids(self.normalize(anomaly))
+        self.level.forbids(self.normalize_anomaly(anomaly))
     }
 }
 
@@ -168,7 +168,11 @@ impl Report {
                 result = result.note(entry.example.summary.clone());
             }
         }
-        let normalized = Vec::from_iter(self.entries.keys().map(|&found| spec.normalize(found)));
+        let normalized = Vec::from_iter(
+            self.entries
+                .keys()
+                .map(|&found| spec.normalize_anomaly(found)),
+        );
         let out = levels::weakest_violated_levels(&normalized);
         if !out.is_empty() {
             let names: Vec<&str> = out.iter().map(|level| level.name).collect();
@@ -193,7 +197,7 @@ impl Report {
 }
 
 /// The metrics that both checkers report; `keys` describes the metric of that name.
-pub(crate) const fn metrics(keys: &'static str) -> [Metric; 8] {
+pub(crate) const fn common_metrics(keys: &'static str) -> [Metric; 8] {
     [
         Metric::number("transactions", "committed transactions"),
         Metric::number("failed", "aborted transactions"),
@@ -214,7 +218,7 @@ pub(crate) const fn metrics(keys: &'static str) -> [Metric; 8] {
 }
 
 /// Adds the counts that both checkers report.
-pub(crate) fn with_counts(
+pub(crate) fn with_common_counts(
     checked: Checked,
     txns: &Transactions<'_>,
     reads: u64,

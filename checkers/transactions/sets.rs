@@ -22,7 +22,7 @@ pub(crate) fn need_set_vertices(readers: usize, writers: usize) -> bool {
     readers * writers > PAIRS_MAX.max(4 * (readers + writers))
 }
 
-pub(crate) fn vertex_count(writers: usize) -> usize {
+pub(crate) fn set_vertex_count(writers: usize) -> usize {
     2 * writers
 }
 

@@ -82,7 +82,7 @@ impl CycleClass {
 
     /// The number of states ("modes") of the automaton that recognizes cycles of this class. The
     /// initial state is 0.
-    fn mode_count(self) -> u32 {
+    fn automaton_state_count(self) -> u32 {
         match self {
             CycleClass::G2Item => 2,
             CycleClass::GNonadjacent => 4,
@@ -92,7 +92,7 @@ impl CycleClass {
 
     /// The automaton state after an edge of kind `dep`; `None` if the class does not allow that
     /// edge.
-    fn next_mode(self, mode: u32, dep: Dep) -> Option<u32> {
+    fn next_automaton_state(self, mode: u32, dep: Dep) -> Option<u32> {
         let anti = dep == Dep::Rw;
         match self {
             CycleClass::GSingle | CycleClass::GMonotonic => (!anti).then_some(0),
@@ -106,8 +106,8 @@ impl CycleClass {
     }
 
     /// Whether `mode` is the accepting state of the automaton that recognizes cycles of this class.
-    fn is_accepting_mode(self, mode: u32) -> bool {
-        mode + 1 == self.mode_count()
+    fn is_accepting_state(self, mode: u32) -> bool {
+        mode + 1 == self.automaton_state_count()
     }
 
     /// Whether these two dependencies and a real-time edge form a cycle of this class.
@@ -146,7 +146,7 @@ impl<'b> Limits<'b> {
         }
     }
 
-    fn charge_visits(&mut self, edges: usize) -> Result<(), Exhausted> {
+    fn charge_edge_visits(&mut self, edges: usize) -> Result<(), Exhausted> {
         self.visits += edges as u64;
         self.uncharged += edges as u64;
         if self.uncharged >= SPEND_EVERY {
@@ -187,7 +187,7 @@ impl Component<'_> {
                 is_shortest: true,
             });
         }
-        let starts = self.start_edges(class);
+        let starts = self.cycle_start_edges(class);
         if starts.is_empty() {
             return Ok(SearchOutcome::None);
         }
@@ -204,7 +204,7 @@ impl Component<'_> {
         })
     }
 
-    fn start_edges(&self, class: CycleClass) -> Vec<(u32, Edge)> {
+    fn cycle_start_edges(&self, class: CycleClass) -> Vec<(u32, Edge)> {
         let starts = self
             .edges()
             .filter(|(_, edge)| edge.dep() == class.required_dep());
@@ -250,7 +250,7 @@ impl Component<'_> {
             }
         });
         let all = [Dep::Ww, Dep::Wr, Dep::Rw, Dep::Session, Dep::Realtime];
-        product.components(Deps::of(&all)).of
+        product.strong_components(Deps::of(&all)).of
     }
 
     /// Finds a cycle of two or three transactions with one real-time edge. Nearly all real-time
@@ -269,15 +269,15 @@ impl Component<'_> {
             .edges()
             .filter(|(_, edge)| edge.dep() == class.required_dep())
         {
-            limits.charge_visits(1)?;
-            if class.is_accepting_mode(0) && before(edge.target(), a) {
+            limits.charge_edge_visits(1)?;
+            if class.is_accepting_state(0) && before(edge.target(), a) {
                 let steps = vec![(a, edge.dep()), (edge.target(), Dep::Realtime)];
                 return Ok(Some(self.to_txn_cycle(steps)));
             }
         }
         for (a, first) in self.edges().filter(|(_, edge)| is_data(edge)) {
             let next = self.graph.outgoing(first.target());
-            limits.charge_visits(next.len())?;
+            limits.charge_edge_visits(next.len())?;
             if limits.is_exceeded() {
                 return Ok(None);
             }
@@ -321,11 +321,11 @@ struct CycleSearch<'c> {
 
 impl<'c> CycleSearch<'c> {
     fn new(component: &'c Component<'c>, class: CycleClass) -> CycleSearch<'c> {
-        let states = component.graph.len() * class.mode_count() as usize;
+        let states = component.graph.len() * class.automaton_state_count() as usize;
         let ranks = match class {
             CycleClass::GSingle | CycleClass::GMonotonic => {
                 let others = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Session, Dep::Realtime]);
-                component.graph.components(others).of
+                component.graph.strong_components(others).of
             }
             _ => Vec::new(),
         };
@@ -409,7 +409,7 @@ impl<'c> CycleSearch<'c> {
         self.frontier.clear();
         self.next.clear();
         let second = first.target();
-        let root = second * self.class.mode_count();
+        let root = second * self.class.automaton_state_count();
         self.enqueue(root, Edge::new(root, Dep::Pass));
         // A cycle may revisit a set vertex, but not its second transaction.
         let is_set = self.component.txns[second as usize] == NONE;
@@ -455,7 +455,7 @@ impl<'c> CycleSearch<'c> {
         (begin, second): (u32, u32),
         limits: &mut Limits<'_>,
     ) -> Result<Option<Edge>, Exhausted> {
-        let modes = self.class.mode_count();
+        let modes = self.class.automaton_state_count();
         let mut at = 0;
         while let Some(&state) = self.frontier.get(at) {
             at += 1;
@@ -464,11 +464,11 @@ impl<'c> CycleSearch<'c> {
                 continue;
             }
             let edges = self.component.graph.outgoing(vertex);
-            limits.charge_visits(edges.len())?;
+            limits.charge_edge_visits(edges.len())?;
             for edge in edges {
                 let target = edge.target();
                 if target == begin {
-                    if self.class.is_accepting_mode(mode) {
+                    if self.class.is_accepting_state(mode) {
                         return Ok(Some(Edge::new(state, Dep::Pass)));
                     }
                 } else if target != second && self.may_close_cycle(target, begin) {
@@ -490,7 +490,7 @@ impl<'c> CycleSearch<'c> {
         (begin, second): (u32, u32),
         limits: &mut Limits<'_>,
     ) -> Result<Option<Edge>, Exhausted> {
-        let modes = self.class.mode_count();
+        let modes = self.class.automaton_state_count();
         let component = self.component;
         for at in 0..self.frontier.len() {
             let state = self.frontier[at];
@@ -499,14 +499,14 @@ impl<'c> CycleSearch<'c> {
                 continue;
             }
             let edges = component.graph.outgoing(vertex);
-            limits.charge_visits(edges.len())?;
+            limits.charge_edge_visits(edges.len())?;
             for edge in edges {
-                let Some(mode) = self.class.next_mode(mode, edge.dep()) else {
+                let Some(mode) = self.class.next_automaton_state(mode, edge.dep()) else {
                     continue;
                 };
                 let target = edge.target();
                 if target == begin {
-                    if self.class.is_accepting_mode(mode) {
+                    if self.class.is_accepting_state(mode) {
                         return Ok(Some(Edge::new(state, edge.dep())));
                     }
                 } else if target != second && self.may_close_cycle(target, begin) {
@@ -521,7 +521,7 @@ impl<'c> CycleSearch<'c> {
     /// Reconstructs the cycle that was found. Returns `None` if it repeats a vertex: it then
     /// contains a shorter cycle of a worse class, which is found separately.
     fn reconstruct_cycle(&self, begin: u32, first: Edge, back: Edge) -> Option<Vec<(u32, Dep)>> {
-        let modes = self.class.mode_count();
+        let modes = self.class.automaton_state_count();
         let root = first.target() * modes;
         let mut steps = Vec::new();
         let mut edge = back;

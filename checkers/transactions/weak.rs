@@ -55,7 +55,7 @@ pub(crate) enum Outcome {
 
 /// Reports a violation of the level, other than G1c, with the weakest ordering constraint (data,
 /// session or real-time) that shows it. Fails if the budget is exhausted.
-pub(crate) fn report_violation(
+pub(crate) fn report_visibility_violation(
     txns: &Transactions<'_>,
     query: VisibilityQuery<'_>,
     budget: &Budget,
@@ -82,7 +82,7 @@ pub(crate) fn report_violation(
         order: query.order,
     };
     let example = explainer.explain_violation(query.sees, needs, &steps);
-    report.add(query.sees.anomaly_kind().under(needs), 1, example);
+    report.add(query.sees.anomaly_kind().with_order(needs), 1, example);
     Ok(())
 }
 
@@ -122,7 +122,7 @@ fn check_without_session_order(
     match ready::topological_positions(query.registers, false, budget)? {
         None => Ok(Outcome::Cyclic),
         Some(positions) => {
-            let found = causal::derive_without_session_order(query.registers, budget)?;
+            let found = causal::derive_sessionless_constraints(query.registers, budget)?;
             check_constraints(query, &positions, found, budget)
         }
     }
@@ -225,7 +225,7 @@ fn find_constraint_cycle(
     };
     let dsg = Dsg { graph, after };
     budget.hold(registers.heap_bytes() + dsg.graph.heap_bytes() + 12 * found.len() as u64)?;
-    let cycles = cycles::find_all(&dsg, budget);
+    let cycles = cycles::find_all_cycles(&dsg, budget);
     let shortest = cycles.found.iter();
     let shortest = shortest.min_by_key(|found| (found.cycle.steps.len(), found.anomaly));
     let Some(shortest) = shortest else {

@@ -22,7 +22,7 @@ use crate::graph::{Dep, Edges, Graph};
 use crate::id::to_id;
 use crate::input::{NEVER, Ties, Transactions};
 use crate::registers::{INIT, Malformed, Registers};
-use crate::report::{Criterion, Report, SESSION_ORDER, metrics, with_counts};
+use crate::report::{Criterion, Report, SESSION_ORDER, common_metrics, with_common_counts};
 use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
@@ -95,7 +95,7 @@ impl Checker for Wr {
     }
 
     fn counts(&self) -> &'static [Metric] {
-        const { &metrics("registers that were written or read") }
+        const { &common_metrics("registers that were written or read") }
     }
 
     fn evidence(&self) -> &'static [Evidence] {
@@ -219,7 +219,7 @@ fn check_level(
         match method {
             Method::Cycles => {}
             Method::Visibility(sees) => check.check_visibility(sees)?,
-            Method::Order(points) => undecided = check.check_order(points),
+            Method::Order(points) => undecided = check.search_for_valid_order(points),
         }
     }
     let undecided = undecided.or(check.ambiguity_reason());
@@ -229,7 +229,7 @@ fn check_level(
         checked.verdict = Verdict::Unknown(reason);
     }
     Ok((
-        with_counts(checked, txns, registers.read_count, dependencies),
+        with_common_counts(checked, txns, registers.read_count, dependencies),
         violations,
     ))
 }
@@ -262,14 +262,14 @@ impl LevelCheck<'_, '_> {
         self.budget
             .hold(held + dsg.graph.heap_bytes() + 16 * self.txns.len() as u64)?;
         self.budget.spend(dsg.graph.edge_count() as u64)?;
-        let cycles = cycles::find_all(&dsg, self.budget);
+        let cycles = cycles::find_all_cycles(&dsg, self.budget);
         let explainer = Explainer {
             txns: self.txns,
             registers: self.registers,
             versions: versions.as_ref(),
         };
         for (&kind, cases) in &self.registers.cases {
-            let example = explainer.explain_instance(kind, &cases.first);
+            let example = explainer.explain_anomaly(kind, &cases.first);
             self.report.add(kind.into(), cases.count, example);
         }
         if let Some(versions) = &versions {
@@ -291,7 +291,7 @@ impl LevelCheck<'_, '_> {
         // Skip the check if the level allows this anomaly under the orders that apply.
         if !self
             .criterion
-            .forbids(sees.anomaly_kind().under(self.needs))
+            .forbids(sees.anomaly_kind().with_order(self.needs))
         {
             return Ok(());
         }
@@ -303,12 +303,12 @@ impl LevelCheck<'_, '_> {
             after: self.after,
             order: None,
         };
-        weak::report_violation(self.txns, query, self.budget, &mut self.report)
+        weak::report_visibility_violation(self.txns, query, self.budget, &mut self.report)
     }
 
     /// Searches for a transaction order that explains all reads. Returns the reason for `unknown`
     /// if that does not decide the level.
-    fn check_order(&mut self, points: TxnModel) -> Option<Reason> {
+    fn search_for_valid_order(&mut self, points: TxnModel) -> Option<Reason> {
         let query = OrderQuery {
             registers: self.registers,
             points,
@@ -332,12 +332,12 @@ impl LevelCheck<'_, '_> {
         }
         let kind = points.anomaly_kind();
         if let OrderOutcome::None(txns) = &found
-            && self.criterion.forbids(kind.under(self.needs))
+            && self.criterion.forbids(kind.with_order(self.needs))
         {
-            let (subset, needs) = witness::minimal_subset(query, txns, self.budget);
+            let (subset, needs) = witness::minimal_unorderable_subset(query, txns, self.budget);
             let query = subset.restrict_query(OrderQuery { needs, ..query });
             let example = explain::explain_unorderable_txns(self.txns, &subset, query);
-            self.report.add(kind.under(needs), 1, example);
+            self.report.add(kind.with_order(needs), 1, example);
             return None;
         }
         Some(self.undecided_reason(&found, points, limit))

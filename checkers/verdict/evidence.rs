@@ -42,13 +42,13 @@ impl Evidence {
 /// corrupt history.
 pub fn weigh(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
     match checked.verdict {
-        Verdict::Valid => downgrade_unsupported_pass(checker, history, checked),
+        Verdict::Valid => downgrade_pass_without_evidence(checker, history, checked),
         Verdict::Invalid => downgrade_violation_if_damaged(checker, history, checked),
         Verdict::Unknown(_) => checked,
     }
 }
 
-fn downgrade_unsupported_pass(
+fn downgrade_pass_without_evidence(
     checker: &dyn Checker,
     history: &History,
     checked: Checked,

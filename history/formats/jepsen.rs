@@ -6,7 +6,9 @@
 
 use rustc_hash::FxHashSet;
 
-use crate::blocks::{BlockKind, Blocks, MAGIC, byte_error, convert_decode_error, read_big_endian};
+use crate::blocks::{
+    BlockKind, Blocks, MAGIC, convert_decode_error, error_at_offset, read_big_endian,
+};
 use crate::damage::Damage;
 use crate::error::Error;
 use crate::event::Kind;
@@ -52,7 +54,7 @@ impl Reader for Jepsen {
         let end = text.len();
         importer
             .finish(options.independent)
-            .map_err(|message| byte_error(end, message))
+            .map_err(|message| error_at_offset(end, message))
     }
 }
 
@@ -127,13 +129,13 @@ impl<'t> OpReader<'t, '_, '_> {
                     let part = read_big_endian(text, at + 8, 4)? as u32;
                     let of_part = blocks.get(part)?;
                     if !matches!(of_part.kind, BlockKind::Value | BlockKind::Values) {
-                        return Err(byte_error(
+                        return Err(error_at_offset(
                             at + 8,
                             format!("block {part} contains no operations"),
                         ));
                     }
                     if !known.insert(of_part.start) {
-                        return Err(byte_error(
+                        return Err(error_at_offset(
                             at + 8,
                             format!("block {part} is referenced twice"),
                         ));
@@ -143,7 +145,7 @@ impl<'t> OpReader<'t, '_, '_> {
                 }
                 Ok(count.saturating_sub((self.importer.len() - before) as u64))
             }
-            BlockKind::Index | BlockKind::PartOfMap => Err(byte_error(
+            BlockKind::Index | BlockKind::PartOfMap => Err(error_at_offset(
                 block.start,
                 format!("block {number} contains no operations"),
             )),
@@ -159,7 +161,7 @@ impl<'t> OpReader<'t, '_, '_> {
                 .map_err(convert_decode_error)?;
             return match value.is_null() {
                 true => Ok(()),
-                false => Err(byte_error(start, "expected a list of operations")),
+                false => Err(error_at_offset(start, "expected a list of operations")),
             };
         };
         let mut done = 0;
@@ -240,9 +242,9 @@ impl<'t> OpReader<'t, '_, '_> {
         parsed.error = rest.get("error").map(|error| error.packed());
         parsed.is_final = rest.get("final?").and_then(ValueRef::as_bool) == Some(true);
         let entries = rest.as_map().into_iter().flatten();
-        parsed
-            .fields
-            .extend(entries.filter_map(|(name, value)| retained_field(self.source, name, value)));
+        parsed.fields.extend(
+            entries.filter_map(|(name, value)| extra_field_if_retained(self.source, name, value)),
+        );
         Ok(parsed)
     }
 
@@ -269,8 +271,9 @@ impl<'t> OpReader<'t, '_, '_> {
                     parsed.is_final = value == Some(true);
                 }
                 Some(name) => {
-                    let field = value
-                        .and_then(|value| retained_field(self.source, name, values.view(value)));
+                    let field = value.and_then(|value| {
+                        extra_field_if_retained(self.source, name, values.view(value))
+                    });
                     parsed.fields.extend(field);
                 }
                 None => {}
@@ -335,7 +338,7 @@ struct OpFields {
 }
 
 /// The index and value of an extra field; `None` if the field is not retained.
-fn retained_field(
+fn extra_field_if_retained(
     source: &Source<'_>,
     name: &str,
     value: ValueRef<'_>,

@@ -61,7 +61,7 @@ impl Reader for Log {
                 let whole = [&text[start..], b"\n"].concat();
                 let mut cursor = Cursor::new(&whole, Dialect::Edn);
                 let read = parse_raw_event(&mut cursor, &mut importer, &mut values);
-                match read.and_then(|draft| importer.push_parsed(&draft, 0)) {
+                match read.and_then(|draft| importer.push_or_syntax_error(&draft, 0)) {
                     Ok(()) => {}
                     Err(SyntaxError::Invalid(invalid)) => {
                         return Err(source.syntax_error(start + invalid.0, invalid.1));

@@ -109,7 +109,7 @@ fn read_lines_fast(
     let mut taken = 0;
     let mut result = Ok(());
     while let Some(scanned) = lines.read(&source.buffered()[taken..], builder) {
-        result = check_index(Some(scanned.index), *index)
+        result = check_event_index(Some(scanned.index), *index)
             .and_then(|()| builder.append(scanned.row).map_err(Error::into_message));
         if result.is_err() {
             break;
@@ -138,14 +138,14 @@ fn read_line_with_serde(
             if (error.is_eof() || !line.ended)
                 && input_ends_after(source, line.len_with_newline())? =>
         {
-            let number = source.line_at(0);
+            let number = source.line_number_ahead(0);
             let torn = format!("line {number} is torn and was dropped ({} bytes)", line.len);
             source.record_damage(Damage::Cut(torn));
             return Ok(false);
         }
-        Err(error) => return Err(Error::from_json(source.line_at(0), &error)),
+        Err(error) => return Err(Error::from_json(source.line_number_ahead(0), &error)),
     };
-    check_index(parsed.i, index)
+    check_event_index(parsed.i, index)
         .and_then(|()| {
             builder
                 .push(&into_event(parsed))
@@ -155,7 +155,7 @@ fn read_line_with_serde(
     Ok(true)
 }
 
-fn check_index(given: Option<u64>, index: u64) -> Result<(), String> {
+fn check_event_index(given: Option<u64>, index: u64) -> Result<(), String> {
     match given {
         Some(i) if i != index => Err(format!("expected event {index}, found event {i}")),
         _ => Ok(()),
@@ -165,7 +165,7 @@ fn check_index(given: Option<u64>, index: u64) -> Result<(), String> {
 /// The error for a well-formed event that contradicts earlier ones.
 fn inconsistent_event_error(source: &Source<'_>, message: String) -> Error {
     Error::Malformed {
-        line: source.line_at(0),
+        line: source.line_number_ahead(0),
         column: 0,
         message,
     }
@@ -225,7 +225,7 @@ mod tests {
     const HEADER: &str = r#"{"schism":1,"kind":"history","workload":"lock"}"#;
 
     /// The line, column and message of the error in a file with a valid header and this body.
-    fn syntax_error(body: &str) -> (usize, usize, String) {
+    fn expect_malformed_error(body: &str) -> (usize, usize, String) {
         match read_bytes(format!("{HEADER}\n{body}").as_bytes()) {
             Err(Error::Malformed {
                 line,
@@ -316,7 +316,7 @@ mod tests {
         };
         assert!(read(100 << 20).is_ok());
         assert!(matches!(read(1 << 20), Err(Error::TooLarge { .. })));
-        let (line, _, message) = syntax_error(&" ".repeat(40 << 20));
+        let (line, _, message) = expect_malformed_error(&" ".repeat(40 << 20));
         assert_eq!(line, 2);
         assert!(message.contains("exceeds 16 MiB"), "{message}");
     }
@@ -345,7 +345,7 @@ mod tests {
             r#"{"i":1,"t":1,"p":1,"type":"okay","f":"read","value":1}"#,
             r#"{"i":2,"t":2,"p":1,"type":"invoke","f":"read","value":null}"#,
         );
-        let (line, column, message) = syntax_error(&text);
+        let (line, column, message) = expect_malformed_error(&text);
         assert_eq!(line, 3);
         assert!(column > 0);
         assert!(message.contains("okay"), "{message}");
@@ -353,13 +353,13 @@ mod tests {
 
     #[test]
     fn complete_but_invalid_last_line_is_rejected() {
-        assert_eq!(syntax_error("{\"i\":0,\"t\":0,\"pp\":1}\n").0, 2);
+        assert_eq!(expect_malformed_error("{\"i\":0,\"t\":0,\"pp\":1}\n").0, 2);
     }
 
     #[test]
     fn gap_in_event_indices_is_rejected() {
         let event = r#"{"i":1,"t":0,"p":1,"type":"invoke","f":"read","value":null}"#;
-        assert_eq!(syntax_error(&format!("{event}\n")).0, 2);
+        assert_eq!(expect_malformed_error(&format!("{event}\n")).0, 2);
     }
 
     #[test]

@@ -90,13 +90,13 @@ impl Mapping {
                 .filter(|op| self.rule_applies_to(rule, *op))
                 .peekable();
             if ops.peek().is_none() && !rule.function.is_empty() {
-                return Err(rule.error(format!(
+                return Err(rule.to_error(format!(
                     "{}; a rule for all functions starts with a dot",
                     absent(&rule.function)
                 )));
             }
             if !ops.any(|op| field_values(op, rule).iter().any(Option::is_some)) {
-                return Err(rule.error(format!(
+                return Err(rule.to_error(format!(
                     "no operation has the field `{}`; `.NAME` is a field of the operation, \
                      `.value.NAME` or `.value.INDEX` a part of its value",
                     rule.path
@@ -148,7 +148,7 @@ impl Mapping {
                 && op.outcome() != Outcome::Fail
                 && self.mapped_function(op.f()) != Some(IGNORE)
             {
-                return Err(rule.error(format!(
+                return Err(rule.to_error(format!(
                     "`{0}` of event {invoke} has no key; name its field with `{0}.PATH=key`",
                     op.f()
                 )));
@@ -244,7 +244,7 @@ impl MappedColumns {
             }
             ("final", Some(flag)) => {
                 let invalid =
-                    || rule.error(format!("event {invoke} has {flag}; expected true or false"));
+                    || rule.to_error(format!("event {invoke} has {flag}; expected true or false"));
                 if flag.as_bool().ok_or_else(invalid)? {
                     history.fields.finals.push(invoke);
                 }
@@ -257,7 +257,7 @@ impl MappedColumns {
                 for (event, value) in events.zip([argument, found[1].as_ref().filter(|_| is_ok)]) {
                     let Some(value) = value else { continue };
                     let (name, value) = value_entry_for_role(role, value).ok_or_else(|| {
-                        rule.error(format!(
+                        rule.to_error(format!(
                             "the operation of event {invoke} has {value}; expected an integer"
                         ))
                     })?;

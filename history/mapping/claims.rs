@@ -9,7 +9,7 @@ pub(super) fn rewrite_as_cas(history: &mut History, claims: &[usize]) {
     if claims.is_empty() {
         return;
     }
-    let unexplained = unexplained_reads(history, claims);
+    let unexplained = reads_of_unwritten_values(history, claims);
     for &invoke in claims {
         let op = history.event(invoke).op();
         // A `put-if-absent` without a recorded value may have written an otherwise unexplained one.
@@ -58,7 +58,7 @@ fn proposed_value(op: Op<'_>) -> Option<Value> {
 }
 
 /// By key, the completion index and result of each read whose value no known write explains.
-fn unexplained_reads(
+fn reads_of_unwritten_values(
     history: &History,
     claims: &[usize],
 ) -> FxHashMap<Option<u32>, Vec<(usize, Value)>> {

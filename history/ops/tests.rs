@@ -137,7 +137,7 @@ fn an_operation_without_a_process_has_a_session_of_its_own() {
         json!([["append", 1, 1], ["r", 2, null]])
     );
     let twins = "{:type :invoke :f :read} {:type :invoke :f :read} {:type :ok :f :read :value 1}";
-    assert!(error_message(twins).contains("operation 2: a completion without a process"));
+    assert!(expect_read_error(twins).contains("operation 2: a completion without a process"));
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn jepsen_independent_pairs_are_split_into_key_and_value() {
     assert!(read_history(&other).event(1).key().is_none());
 }
 
-fn error_message(text: &str) -> String {
+fn expect_read_error(text: &str) -> String {
     read_bytes(text.as_bytes()).expect_err(text).to_string()
 }
 
@@ -203,11 +203,11 @@ fn syntax_errors_state_position_and_expected_token() {
         ),
         (r#"[{"type":"invoke" "f":"x" "process" 0}]"#, "expected `:`"),
     ] {
-        let error = error_message(text);
+        let error = expect_read_error(text);
         assert!(error.contains(expected), "{text}: {error}");
     }
     let deep = format!("{{:type :invoke :f :x :value {}", "[".repeat(100_000));
-    assert!(error_message(&deep).contains("nested less than 128 deep"));
+    assert!(expect_read_error(&deep).contains("nested less than 128 deep"));
     let skipped = format!(
         "{{:other {}{} :type :invoke :f :x}}",
         "[".repeat(100_000),

@@ -34,7 +34,7 @@ impl ValueReader {
             b'(' if is_edn => self.parse_list(cursor, values, depth, b')'),
             b':' if is_edn => Ok(values.pack_str(&cursor.parse_name("a keyword")?)),
             b'\\' if is_edn => Ok(values.pack_str(&cursor.parse_character()?)),
-            b'#' if is_edn => self.parse_hash_form(cursor, values, depth),
+            b'#' if is_edn => self.parse_dispatch_form(cursor, values, depth),
             b'^' if is_edn => {
                 cursor.advance();
                 cursor.skip_value()?;
@@ -102,7 +102,7 @@ impl ValueReader {
     }
 
     /// Parses a value that starts with `#`: a set, a tagged value, or a symbolic number (`##NaN`).
-    fn parse_hash_form(
+    fn parse_dispatch_form(
         &mut self,
         cursor: &mut Cursor<'_>,
         values: &mut Values,
@@ -159,8 +159,8 @@ fn parse_number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> 
     }
     let integer = &atom[..sign + whole];
     match &digits[whole..] {
-        "" => Ok(pack_digits(integer, values)),
-        "N" if is_edn => Ok(pack_digits(integer, values)),
+        "" => Ok(pack_decimal_integer(integer, values)),
+        "N" if is_edn => Ok(pack_decimal_integer(integer, values)),
         rest if is_edn && rest.starts_with('/') => {
             pack_ratio(integer, &rest[1..], values).ok_or_else(invalid)
         }
@@ -197,7 +197,7 @@ fn is_float_suffix(rest: &str, is_edn: bool) -> bool {
 }
 
 /// Packs a decimal integer of any size.
-fn pack_digits(integer: &str, values: &mut Values) -> Packed {
+fn pack_decimal_integer(integer: &str, values: &mut Values) -> Packed {
     match integer.parse::<i128>() {
         Ok(integer) => values.pack_integer(integer),
         Err(_) => {

@@ -97,7 +97,7 @@ impl Model for Counter {
         });
         let by = added.next().unwrap_or(1);
         if added.all(|other| other == by) {
-            return first_impossible_op(ops, self.initial, by)
+            return first_unlinearizable_op(ops, self.initial, by)
                 .map_or(Shortcut::Linearizable, Shortcut::At);
         }
         first_out_of_bounds_read(ops, self.initial).map_or(Shortcut::None, Shortcut::At)
@@ -133,7 +133,7 @@ pub enum CounterOp {
 /// The first operation, in completion order, that cannot be linearized when all increments equal
 /// `by`. Increments take effect as late as possible, and a pending read matches as soon as the
 /// counter has its value.
-fn first_impossible_op(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize> {
+fn first_unlinearizable_op(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize> {
     let seen = |value: i64| {
         let difference = i128::from(value) - i128::from(initial);
         (difference % i128::from(by) == 0).then_some(difference / i128::from(by))

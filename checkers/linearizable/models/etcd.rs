@@ -45,7 +45,7 @@ impl Model for Etcd {
         let completed = history.ops().filter_map(|op| {
             let request = parse_request(op.f(), op.input(), &mut numbers).ok()??;
             let answer = parse_response(op.f(), op.output()?, &mut numbers)?;
-            let made = request.created_revision(&answer) == Some(true);
+            let made = request.did_create_revision(&answer) == Some(true);
             Some((answer.revision, answer.revision - i64::from(made)))
         });
         let first = completed.min();
@@ -109,7 +109,7 @@ impl Model for Etcd {
     }
 
     fn shortcut(&self, ops: &[Timed<EtcdOp>]) -> Shortcut {
-        etcd::decide(ops)
+        etcd::check_by_replay(ops)
     }
 }
 

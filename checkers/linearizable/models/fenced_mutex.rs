@@ -45,7 +45,7 @@ impl Model for FencedMutex {
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<OwnedOp>, String> {
-        OwnedOp::read(recorded, numbers, self.owners, Tokens::Read)
+        OwnedOp::parse(recorded, numbers, self.owners, Tokens::Read)
     }
 
     fn initial(&self) -> Self::State {
@@ -66,7 +66,7 @@ impl Model for FencedMutex {
     }
 
     fn shortcut(&self, ops: &[Timed<OwnedOp>]) -> Shortcut {
-        owner_aware_mutex::shortcut(ops, 1)
+        owner_aware_mutex::check_lock_fast_path(ops, 1)
     }
 }
 

@@ -34,7 +34,7 @@ impl Model for FifoQueue {
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<QueueOp>, String> {
-        QueueOp::read(recorded, numbers)
+        QueueOp::parse(recorded, numbers)
     }
 
     fn initial(&self) -> Vec<u32> {
@@ -62,7 +62,7 @@ impl Model for FifoQueue {
     }
 
     fn shortcut(&self, ops: &[Timed<QueueOp>]) -> Shortcut {
-        shortcut(ops, QueueHistory::new(true))
+        check_queue_fast_path(ops, QueueHistory::new(true))
     }
 }
 
@@ -80,7 +80,7 @@ pub enum QueueOp {
 }
 
 impl QueueOp {
-    pub(super) fn read(
+    pub(super) fn parse(
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<QueueOp>, String> {
@@ -100,7 +100,7 @@ impl QueueOp {
 
 /// Checks a queue history for invented, duplicated and reordered values, and for false empty
 /// results.
-pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: QueueHistory) -> Shortcut {
+pub(super) fn check_queue_fast_path(ops: &[Timed<QueueOp>], mut queue: QueueHistory) -> Shortcut {
     for (index, timed) in (0u32..).zip(ops) {
         let span = Span {
             call: timed.call,
@@ -114,7 +114,7 @@ pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: QueueHistory) -> Short
             QueueOp::MaybeDequeue => queue.add_indeterminate_dequeue(span),
         }
     }
-    match queue.decide() {
+    match queue.check_linearizability() {
         QueueVerdict::Linearizable => Shortcut::Linearizable,
         QueueVerdict::Undecided => Shortcut::None,
         QueueVerdict::None(pattern) => Shortcut::NotLinearizable(explain_violation(pattern)),

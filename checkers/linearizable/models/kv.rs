@@ -128,13 +128,16 @@ impl Model for Kv {
     }
 
     fn shortcut(&self, ops: &[Timed<KvOp>]) -> Shortcut {
-        let known = match self.to_register_actions(ops).map(|ops| zones::decide(&ops)) {
+        let known = match self
+            .to_register_actions(ops)
+            .map(|ops| zones::check_register(&ops))
+        {
             // If values repeat, the string algorithm cannot decide either.
             Some(known @ (Shortcut::Linearizable | Shortcut::None)) => return known,
             Some(known) => known,
             None => Shortcut::None,
         };
-        match strings::decide(ops, &self.strings) {
+        match strings::check_string_key(ops, &self.strings) {
             Shortcut::None => known,
             decided => decided,
         }

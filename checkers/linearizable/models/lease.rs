@@ -91,7 +91,7 @@ impl Model for Lease {
     }
 
     fn effect(&self, op: &Action) -> Effect<Val> {
-        super::register::effect(*op)
+        super::register::action_effect(*op)
     }
 
     fn why(&self, shown: &[CounterexampleOp<Action>], _: &[Timed<Action>]) -> Option<String> {

@@ -29,7 +29,7 @@ impl Model for Mutex {
     }
 
     fn read(&self, recorded: &RecordedOp<'_>, _: &mut Numbers) -> Result<Option<LockOp>, String> {
-        LockOp::read(recorded)
+        LockOp::parse(recorded)
     }
 
     fn initial(&self) -> bool {
@@ -44,11 +44,11 @@ impl Model for Mutex {
     }
 
     fn shortcut(&self, ops: &[Timed<LockOp>]) -> Shortcut {
-        shortcut(ops, 1, |op| *op)
+        check_permits_fast_path(ops, 1, |op| *op)
     }
 
     fn why(&self, ops: &[CounterexampleOp<LockOp>], _: &[Timed<LockOp>]) -> Option<String> {
-        explain_last_op(ops, "the lock", |op| *op)
+        explain_impossible_lock_op(ops, "the lock", |op| *op)
     }
 }
 
@@ -62,7 +62,7 @@ pub enum LockOp {
 }
 
 impl LockOp {
-    pub(super) fn read(recorded: &RecordedOp<'_>) -> Result<Option<LockOp>, String> {
+    pub(super) fn parse(recorded: &RecordedOp<'_>) -> Result<Option<LockOp>, String> {
         let op = match recorded.f {
             "acquire" => LockOp::Acquire,
             "release" => LockOp::Release,
@@ -79,7 +79,7 @@ pub(super) fn is_refused_acquire(recorded: &RecordedOp<'_>) -> bool {
 
 /// Explains a counterexample whose last operation acquires `resource` while the others hold it, or
 /// releases it while it is free.
-pub(super) fn explain_last_op<O>(
+pub(super) fn explain_impossible_lock_op<O>(
     ops: &[CounterexampleOp<O>],
     resource: &str,
     kind: impl Fn(&O) -> LockOp,
@@ -107,7 +107,11 @@ pub(super) fn explain_last_op<O>(
 }
 
 /// Checks operations that acquire or release one permit each.
-pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> LockOp) -> Shortcut {
+pub(super) fn check_permits_fast_path<O>(
+    ops: &[Timed<O>],
+    permits: u64,
+    kind: impl Fn(&O) -> LockOp,
+) -> Shortcut {
     let unit = |timed: &Timed<O>| PermitOp {
         kind: match kind(&timed.op) {
             LockOp::Acquire => Kind::Take,
@@ -117,7 +121,7 @@ pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> L
         ret: timed.ret,
     };
     let units: Vec<PermitOp> = ops.iter().map(unit).collect();
-    let Some(failing) = permits::first_impossible_op(&units, permits) else {
+    let Some(failing) = permits::first_unlinearizable_op(&units, permits) else {
         return Shortcut::Linearizable;
     };
     permits::find_overfull_interval(&units, permits, failing)

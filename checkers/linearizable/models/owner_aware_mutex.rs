@@ -47,7 +47,7 @@ impl Model for OwnerAwareMutex {
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<OwnedOp>, String> {
-        OwnedOp::read(recorded, numbers, self.owners, Tokens::Ignored)
+        OwnedOp::parse(recorded, numbers, self.owners, Tokens::Ignored)
     }
 
     fn initial(&self) -> Option<u32> {
@@ -62,7 +62,7 @@ impl Model for OwnerAwareMutex {
     }
 
     fn shortcut(&self, ops: &[Timed<OwnedOp>]) -> Shortcut {
-        shortcut(ops, 1)
+        check_lock_fast_path(ops, 1)
     }
 }
 
@@ -99,7 +99,7 @@ pub(super) enum Tokens {
 }
 
 impl OwnedOp {
-    pub(super) fn read(
+    pub(super) fn parse(
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
         owners: Owners,
@@ -129,8 +129,8 @@ impl OwnedOp {
 }
 
 /// Checks a lock by comparing the intervals in which each owner definitely held it.
-pub(super) fn shortcut(ops: &[Timed<OwnedOp>], depth_max: u64) -> Shortcut {
-    match cores::decide(ops, depth_max) {
+pub(super) fn check_lock_fast_path(ops: &[Timed<OwnedOp>], depth_max: u64) -> Shortcut {
+    match cores::check_lock(ops, depth_max) {
         cores::LockVerdict::Linearizable => Shortcut::Linearizable,
         cores::LockVerdict::Undecided => Shortcut::None,
         cores::LockVerdict::None(violation) => {

@@ -35,7 +35,7 @@ impl Model for ReentrantMutex {
     type Op = OwnedOp;
 
     fn of_header(header: &Header) -> Result<ReentrantMutex, String> {
-        super::count_param(header, "depth_max", u64::MAX).map(|depth_max| ReentrantMutex {
+        super::parse_u64_param(header, "depth_max", u64::MAX).map(|depth_max| ReentrantMutex {
             depth_max,
             owners: Owners::Threads,
         })
@@ -53,7 +53,7 @@ impl Model for ReentrantMutex {
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<OwnedOp>, String> {
-        OwnedOp::read(recorded, numbers, self.owners, Tokens::Ignored)
+        OwnedOp::parse(recorded, numbers, self.owners, Tokens::Ignored)
     }
 
     fn initial(&self) -> Self::State {
@@ -74,6 +74,6 @@ impl Model for ReentrantMutex {
     }
 
     fn shortcut(&self, ops: &[Timed<OwnedOp>]) -> Shortcut {
-        owner_aware_mutex::shortcut(ops, self.depth_max)
+        owner_aware_mutex::check_lock_fast_path(ops, self.depth_max)
     }
 }

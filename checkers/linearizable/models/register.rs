@@ -102,11 +102,11 @@ impl Model for Register {
     }
 
     fn effect(&self, op: &Action) -> Effect<Val> {
-        effect(*op)
+        action_effect(*op)
     }
 
     fn shortcut(&self, ops: &[Timed<Action>]) -> Shortcut {
-        zones::decide(ops)
+        zones::check_register(ops)
     }
 
     fn gravest(
@@ -159,7 +159,7 @@ impl Register {
     }
 }
 
-pub(super) fn effect(op: Action) -> Effect<Val> {
+pub(super) fn action_effect(op: Action) -> Effect<Val> {
     match op {
         Action::Read(value) => Effect::Observes(value),
         Action::Write(value) => Effect::Overwrites(value),

@@ -33,7 +33,7 @@ impl Model for Semaphore {
     type Op = (LockOp, u64);
 
     fn of_header(header: &Header) -> Result<Semaphore, String> {
-        super::count_param(header, "permits", 1).map(|permits| Semaphore { permits })
+        super::parse_u64_param(header, "permits", 1).map(|permits| Semaphore { permits })
     }
 
     fn read(
@@ -54,7 +54,7 @@ impl Model for Semaphore {
                     .value=ignore",
             )?,
         };
-        Ok(LockOp::read(recorded)?.map(|op| (op, count)))
+        Ok(LockOp::parse(recorded)?.map(|op| (op, count)))
     }
 
     fn initial(&self) -> u64 {
@@ -74,7 +74,7 @@ impl Model for Semaphore {
         if ops.iter().any(|timed| timed.op.1 != 1) {
             return Shortcut::None;
         }
-        mutex::shortcut(ops, self.permits, |op| op.0)
+        mutex::check_permits_fast_path(ops, self.permits, |op| op.0)
     }
 
     fn why(
@@ -82,6 +82,6 @@ impl Model for Semaphore {
         ops: &[CounterexampleOp<(LockOp, u64)>],
         _: &[Timed<(LockOp, u64)>],
     ) -> Option<String> {
-        mutex::explain_last_op(ops, "the permits", |op| op.0)
+        mutex::explain_impossible_lock_op(ops, "the permits", |op| op.0)
     }
 }

@@ -50,7 +50,7 @@ impl Model for Set {
             ("read" | "final-read", Some(answer)) => {
                 let items = answer.as_list().ok_or("its result is not a list")?;
                 let mut items: Vec<u32> = items.map(|item| numbers.of(item)).collect();
-                ranks::sort_distinct(&mut items);
+                ranks::sort_and_dedup(&mut items);
                 Some(SetOp::Read(items.into()))
             }
             ("contains" | "read" | "final-read", None) => None,
@@ -217,7 +217,7 @@ fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
     }
     let conflict = stages
         .find_conflict()
-        .or_else(|| find_early_repeated_add(&stages, &again));
+        .or_else(|| find_repeated_add_missed_by_read(&stages, &again));
     let Some(conflict) = conflict else {
         return Shortcut::Linearizable;
     };
@@ -250,11 +250,14 @@ fn sorted_difference<'l>(all: &'l [u32], before: &'l [u32]) -> impl Iterator<Ite
 
 /// Finds a repeated add of a value that completed before the invocation of a read that lacks the
 /// value.
-fn find_early_repeated_add(stages: &Stages<'_, SetOp>, again: &[(u32, usize)]) -> Option<Conflict> {
+fn find_repeated_add_missed_by_read(
+    stages: &Stages<'_, SetOp>,
+    again: &[(u32, usize)],
+) -> Option<Conflict> {
     if again.is_empty() {
         return None;
     }
-    let before = stages.last_invocations_before();
+    let before = stages.last_invoked_before_each_stage();
     again.iter().find_map(|&(stage, index)| {
         let add = stages.staged_op(stage, index);
         let last = before[stage as usize]?;

@@ -51,7 +51,7 @@ impl Model for UnorderedQueue {
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<QueueOp>, String> {
-        QueueOp::read(recorded, numbers)
+        QueueOp::parse(recorded, numbers)
     }
 
     fn initial(&self) -> Self::State {
@@ -94,9 +94,9 @@ impl Model for UnorderedQueue {
 
     fn shortcut(&self, ops: &[Timed<QueueOp>]) -> Shortcut {
         if ops.iter().any(|timed| timed.op == QueueOp::FindEmpty) {
-            return fifo_queue::shortcut(ops, QueueHistory::new(false));
+            return fifo_queue::check_queue_fast_path(ops, QueueHistory::new(false));
         }
-        match fifo_queue::shortcut(ops, QueueHistory::new(false)) {
+        match fifo_queue::check_queue_fast_path(ops, QueueHistory::new(false)) {
             Shortcut::None => check_delivery_counts(ops),
             decided => decided,
         }
@@ -140,7 +140,7 @@ fn check_delivery_counts(ops: &[Timed<QueueOp>]) -> Shortcut {
         });
     }
     let failing = by_value.values().filter_map(|(indices, units)| {
-        let failing = permits::first_impossible_op(units, u64::MAX)?;
+        let failing = permits::first_unlinearizable_op(units, u64::MAX)?;
         Some((indices, units, failing))
     });
     let first = failing.min_by_key(|(_, units, failing)| units[*failing].ret);

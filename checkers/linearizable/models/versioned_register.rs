@@ -109,7 +109,7 @@ impl Model for VersionedRegister {
     }
 
     fn shortcut(&self, ops: &[Timed<VersionedOp>]) -> Shortcut {
-        revisions::decide(ops)
+        revisions::check_by_revision_order(ops)
     }
 }
 

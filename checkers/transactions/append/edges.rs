@@ -103,13 +103,13 @@ pub(super) fn for_each_prefix_read(
 
 /// Adds a ww edge between the writers of consecutive elements.
 pub(super) fn add_ww_edges(lists: &Lists, edges: &mut Edges) {
-    for_each_ww(lists, |_, before, writer| {
+    for_each_ww_edge(lists, |_, before, writer| {
         edges.add(before, writer, Dep::Ww)
     });
 }
 
 /// Calls `each` with the key and both writers of consecutive elements, if the writers differ.
-pub(super) fn for_each_ww(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
+pub(super) fn for_each_ww_edge(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
     let mut each = |key, before, writer| {
         if before != writer {
             each(key, before, writer);
@@ -198,7 +198,7 @@ impl UnobservedEdges {
             let set = is_large.then(|| to_id(first + rw_edges.sets));
             rw_edges.first_set.insert(key, set);
             if is_large {
-                rw_edges.sets += sets::vertex_count(after);
+                rw_edges.sets += sets::set_vertex_count(after);
             }
         }
         rw_edges

@@ -5,7 +5,7 @@ use verdict::Counterexample;
 
 use super::lists::Lists;
 use crate::anomalies::AnomalyKind;
-use crate::explain::{TxnNames, instance_counterexample};
+use crate::explain::{TxnNames, anomaly_counterexample};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::report::Instance;
@@ -17,7 +17,7 @@ pub(crate) struct Explainer<'a, 'h> {
 }
 
 impl<'h> Explainer<'_, 'h> {
-    pub(crate) fn explain_instance(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
+    pub(crate) fn explain_anomaly(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
         let txns = self.txns;
         let mut names = TxnNames::default();
         let (txn, other) = (
@@ -28,7 +28,8 @@ impl<'h> Explainer<'_, 'h> {
         let key = txns.key_text(case.key);
         let element = case.element.map(|word| txns.value_text(word));
         let element = element.as_deref().unwrap_or("nothing");
-        let is_same_version = kind == AnomalyKind::LostUpdate && self.other_read_same_version(case);
+        let is_same_version =
+            kind == AnomalyKind::LostUpdate && self.did_other_txn_read_same_version(case);
         let action = match kind {
             AnomalyKind::DuplicateElements => {
                 format!("read {element} in {key} more than once, though it was appended once")
@@ -76,10 +77,10 @@ impl<'h> Explainer<'_, 'h> {
             AnomalyKind::LostUpdate => format!("appended to {key} after {element}"),
             _ => String::new(),
         };
-        instance_counterexample(txns, kind, case, &action, &other_action)
+        anomaly_counterexample(txns, kind, case, &action, &other_action)
     }
 
-    fn other_read_same_version(self, case: &Instance) -> bool {
+    fn did_other_txn_read_same_version(self, case: &Instance) -> bool {
         let mut lists = case.other.into_iter().flat_map(|txn| self.lists_read(txn));
         lists.any(|(key, list)| key == case.key && list.last().copied() == case.element)
     }
@@ -137,7 +138,7 @@ impl<'h> Explainer<'_, 'h> {
 
     fn longest_read(self, key: u32) -> &'h [Word] {
         let (start, len) = self.lists.longest_read(key);
-        self.txns.list(start, len)
+        self.txns.list_elements(start, len)
     }
 
     /// Finds an element that `to` appended directly after an element of `from`. Returns the key and

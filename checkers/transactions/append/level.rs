@@ -79,7 +79,7 @@ impl LevelCheck<'_, '_> {
     /// Checks the level-specific requirements. Every violation of them implies a cycle with an
     /// anti-dependency, so they are skipped if there is no such cycle.
     pub(super) fn check_requirements(&mut self) -> Result<(), Exhausted> {
-        let cycle = AnomalyKind::G2.under(self.criterion.strongest_order());
+        let cycle = AnomalyKind::G2.with_order(self.criterion.strongest_order());
         if !self
             .report
             .is_found_or_undecided(|anomaly| anomaly.implies(cycle))
@@ -111,7 +111,7 @@ impl LevelCheck<'_, '_> {
         let order = Some(weak::VersionOrder {
             positions: &view.positions,
             keeps_sessions: !self.report.is_found_or_undecided(|anomaly| {
-                anomaly.implies(AnomalyKind::G1c.under(OrderKind::Process))
+                anomaly.implies(AnomalyKind::G1c.with_order(OrderKind::Process))
             }),
         });
         let after = vec![to_id(self.txns.len()); self.txns.len()];
@@ -125,7 +125,7 @@ impl LevelCheck<'_, '_> {
         };
         let held = self.txns.heap_bytes() + self.lists.heap_bytes();
         self.budget.hold(held + view.heap_bytes())?;
-        weak::report_violation(self.txns, query, self.budget, &mut self.report)
+        weak::report_visibility_violation(self.txns, query, self.budget, &mut self.report)
     }
 
     /// Finds lost updates among unobserved appends. A transaction that read a whole list and
@@ -137,8 +137,9 @@ impl LevelCheck<'_, '_> {
         };
         for needs in self.applicable_orders() {
             let sought = [(cycles::edge_kinds(needs), &[CycleClass::LostUpdate][..])];
-            let anomaly = AnomalyKind::LostUpdate.under(needs);
-            let found = cycles::find_by_class(&dsg, &sought, anomaly, |_| false, self.budget);
+            let anomaly = AnomalyKind::LostUpdate.with_order(needs);
+            let found =
+                cycles::find_cycles_by_class(&dsg, &sought, anomaly, |_| false, self.budget);
             self.report_cycles(&found);
             if self.report.is_conclusive(self.criterion) {
                 break;
@@ -161,10 +162,11 @@ impl LevelCheck<'_, '_> {
         // These classes use prefixes of the commit order, so they need no total version order.
         if !matches!(class, CycleClass::GMsr | CycleClass::PrefixViolation) {
             let strongest = self.criterion.strongest_order();
-            let mut cycles = self.cycles_in_every_order(class, strongest);
+            let mut cycles = self.cycles_in_every_append_order(class, strongest);
             if !cycles.found.is_empty() {
                 let weaker = self.applicable_orders().filter(|&needs| needs < strongest);
-                let mut weaker = weaker.map(|needs| self.cycles_in_every_order(class, needs));
+                let mut weaker =
+                    weaker.map(|needs| self.cycles_in_every_append_order(class, needs));
                 let weakest = weaker.find(|cycles| !cycles.found.is_empty());
                 cycles = weakest.unwrap_or(cycles);
             }
@@ -174,7 +176,7 @@ impl LevelCheck<'_, '_> {
     }
 
     /// Returns cycles of `class` if every order of the unobserved appends has such a cycle.
-    fn cycles_in_every_order(&self, class: CycleClass, needs: OrderKind) -> Cycles {
+    fn cycles_in_every_append_order(&self, class: CycleClass, needs: OrderKind) -> Cycles {
         let find = |lists: &Lists| {
             let dsg = Dsg {
                 graph: edges::dependency_graph(self.txns, lists, &[]),
@@ -193,7 +195,7 @@ impl LevelCheck<'_, '_> {
         lists: &Lists,
         (class, needs): (CycleClass, OrderKind),
     ) -> Cycles {
-        let anomaly = class.anomaly_kind().under(needs);
+        let anomaly = class.anomaly_kind().with_order(needs);
         let circular = Deps::of(&[Dep::Ww, Dep::Wr]).union(cycles::order_edge_kinds(needs));
         let mut sought = Vec::new();
         if lists.has_order {
@@ -212,7 +214,7 @@ impl LevelCheck<'_, '_> {
             let mut mops = self.txns.mops(txn).iter();
             class == CycleClass::GUpdate && !mops.any(|mop| mop.kind() == MopKind::Append)
         };
-        let found = cycles::find_by_class(dsg, &sought, anomaly, only_reads, self.budget);
+        let found = cycles::find_cycles_by_class(dsg, &sought, anomaly, only_reads, self.budget);
         let has_points = matches!(
             class,
             CycleClass::GMonotonic | CycleClass::GMsr | CycleClass::PrefixViolation

@@ -106,7 +106,8 @@ pub(crate) enum Malformed {
 pub(crate) type Append = (Word, u32);
 
 impl Lists {
-    /// Infers the version order of every list. Call [`Lists::resolve_indeterminate`] afterwards.
+    /// Infers the version order of every list. Call [`Lists::resolve_indeterminate_txns`]
+    /// afterwards.
     ///
     /// # Errors
     /// If a micro-operation is not valid on a list, or an element is appended twice.
@@ -137,7 +138,7 @@ impl Lists {
         let mut begin = 0;
         for key in (0..).take(lists.longest.len()) {
             let end = ends[key as usize] as usize;
-            lists.match_writers(txns, key, &appends[begin..end], &mut index)?;
+            lists.find_element_writers(txns, key, &appends[begin..end], &mut index)?;
             begin = end;
         }
         Ok(lists)
@@ -146,7 +147,7 @@ impl Lists {
     /// Marks an indeterminate transaction as committed if a longest read contains one of its
     /// elements, or if it is in `others`. Drops the appends of all other indeterminate
     /// transactions.
-    pub(crate) fn resolve_indeterminate(&mut self, txns: &Transactions<'_>, others: &[u32]) {
+    pub(crate) fn resolve_indeterminate_txns(&mut self, txns: &Transactions<'_>, others: &[u32]) {
         self.committed_info.extend_from_slice(others);
         self.committed_info.sort_unstable();
         self.committed_info.dedup();
@@ -158,7 +159,7 @@ impl Lists {
     }
 
     /// Finds the writer of each element in the longest read of `key`.
-    fn match_writers(
+    fn find_element_writers(
         &mut self,
         txns: &Transactions<'_>,
         key: u32,
@@ -172,7 +173,7 @@ impl Lists {
                 second: txns.invoke[second as usize],
             })?;
         let (start, len) = self.longest[key as usize];
-        for (at, &word) in (0..).zip(txns.list(start, len)) {
+        for (at, &word) in (0..).zip(txns.list_elements(start, len)) {
             let writer = match index.mark_observed(appends, word, at) {
                 Lookup::Found(position) => {
                     let txn = appends[position].1;
@@ -272,7 +273,7 @@ impl Lists {
 
     /// A copy that orders each key's unobserved appends: read-modify-writes first, then by
     /// completion.
-    pub(crate) fn with_candidate_order(&self, txns: &Transactions<'_>) -> Lists {
+    pub(crate) fn with_unobserved_appends_ordered(&self, txns: &Transactions<'_>) -> Lists {
         let mut lists = self.clone();
         lists.has_order = true;
         lists.unobserved.sort_by_key(|&(key, txn)| {

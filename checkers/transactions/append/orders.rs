@@ -34,7 +34,7 @@ pub(super) fn find_unavoidable_cycles(
 ) -> Cycles {
     let mut search = OrderSearch {
         txns,
-        lists: lists.with_candidate_order(txns),
+        lists: lists.with_unobserved_appends_ordered(txns),
         find,
         reversed: Vec::new(),
         tried: 0,

@@ -38,7 +38,7 @@ pub(crate) struct ReadFindings {
     pub(crate) reads: u64,
 }
 
-pub(crate) fn scan_reads(txns: &Transactions<'_>, lists: &Lists) -> ReadFindings {
+pub(crate) fn find_read_anomalies(txns: &Transactions<'_>, lists: &Lists) -> ReadFindings {
     let mut scan = ReadChecker {
         txns,
         lists,
@@ -83,13 +83,13 @@ struct ReadChecker<'a, 'h> {
 const SHORT: usize = 16;
 
 impl<'h> ReadChecker<'_, 'h> {
-    fn report(&mut self, kind: AnomalyKind, case: Instance) {
+    fn record_anomaly(&mut self, kind: AnomalyKind, case: Instance) {
         case.record(kind, &mut self.findings.cases);
     }
 
     fn longest_read(&self, key: u32) -> &'h [Word] {
         let (start, len) = self.lists.longest_read(key);
-        self.txns.list(start, len)
+        self.txns.list_elements(start, len)
     }
 
     /// Finds duplicate elements, garbage, reordered appends and dirty updates in the longest reads.
@@ -101,11 +101,11 @@ impl<'h> ReadChecker<'_, 'h> {
             let element = self.longest_read(key)[at as usize];
             let txn = self.reader_of_longest_list(key);
             let case = Instance::new(txn, None, key, Some(element));
-            self.report(AnomalyKind::DuplicateElements, case);
+            self.record_anomaly(AnomalyKind::DuplicateElements, case);
         }
         for &(key, (element, txn)) in &self.lists.reordered {
             let case = Instance::new(txn, None, key, Some(element));
-            self.report(AnomalyKind::IncompatibleOrder, case);
+            self.record_anomaly(AnomalyKind::IncompatibleOrder, case);
         }
         for key in (0..).take(self.lists.len()) {
             let mut aborted: Option<(u32, Writer)> = None;
@@ -118,7 +118,7 @@ impl<'h> ReadChecker<'_, 'h> {
                 {
                     let element = self.longest_read(key)[position as usize];
                     let case = Instance::new(txn, dirty.txn(), key, Some(element));
-                    self.report(AnomalyKind::DirtyUpdate, case);
+                    self.record_anomaly(AnomalyKind::DirtyUpdate, case);
                     aborted = None;
                 }
             }
@@ -205,7 +205,7 @@ impl<'h> ReadChecker<'_, 'h> {
         let list = self.txns.list_read(mops[at]);
         let case = |other, element| Instance::new(txn, other, key, element);
         if self.is_internally_inconsistent(mops, at, list) {
-            self.report(AnomalyKind::Internal, case(None, list.last().copied()));
+            self.record_anomaly(AnomalyKind::Internal, case(None, list.last().copied()));
         }
         if !self.longest_read(key).starts_with(list) {
             self.findings.incompatible.push(IncompatibleRead {
@@ -229,13 +229,13 @@ impl<'h> ReadChecker<'_, 'h> {
         {
             let writer = self.lists.writers(key)[position as usize].txn();
             let element = Some(list[position as usize]);
-            self.report(AnomalyKind::G1a, case(writer, element));
+            self.record_anomaly(AnomalyKind::G1a, case(writer, element));
         }
         if !self.garbage.is_empty()
             && let Some(&position) = self.garbage.get(&key).filter(|&&position| position < len)
         {
             let element = Some(list[position as usize]);
-            self.report(AnomalyKind::GarbageRead, case(None, element));
+            self.record_anomaly(AnomalyKind::GarbageRead, case(None, element));
         }
         if let Some(&last) = list.last() {
             let writer = self.lists.writers(key)[list.len() - 1];
@@ -263,10 +263,10 @@ impl<'h> ReadChecker<'_, 'h> {
             let before = self.previous_mop_on_key(mops, at);
             if !before.is_some_and(|(_, mop)| appends_it(mop)) && mops[at..].iter().any(appends_it)
             {
-                self.report(AnomalyKind::FutureRead, case);
+                self.record_anomaly(AnomalyKind::FutureRead, case);
             }
         } else if writer.is_intermediate() && !writer.is_failed() {
-            self.report(AnomalyKind::G1b, case);
+            self.record_anomaly(AnomalyKind::G1b, case);
         }
     }
 
@@ -305,7 +305,7 @@ impl<'h> ReadChecker<'_, 'h> {
                 .checked_sub(1)
                 .map(|at| self.longest_read(key)[at as usize]);
             let case = Instance::new(txn, Some(other), key, element);
-            self.report(AnomalyKind::LostUpdate, case);
+            self.record_anomaly(AnomalyKind::LostUpdate, case);
         }
     }
 
@@ -324,18 +324,18 @@ impl<'h> ReadChecker<'_, 'h> {
             let longest = self.reader_of_longest_list(read.key);
             let differ = self.longest_read(read.key).iter().zip(list);
             let differing = differ.into_iter().find(|(a, b)| a != b).map(|(_, b)| *b);
-            self.report(
+            self.record_anomaly(
                 AnomalyKind::IncompatibleOrder,
                 case(Some(longest), differing),
             );
             let mut sorted = list.to_vec();
             sorted.sort_unstable();
             if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-                self.report(AnomalyKind::DuplicateElements, case(None, Some(twice[0])));
+                self.record_anomaly(AnomalyKind::DuplicateElements, case(None, Some(twice[0])));
             }
             let writer = |word: &Word| writers.get(&(read.key, *word)).copied();
             if let Some(element) = list.iter().find(|word| writer(word).is_none()) {
-                self.report(AnomalyKind::GarbageRead, case(None, Some(*element)));
+                self.record_anomaly(AnomalyKind::GarbageRead, case(None, Some(*element)));
             }
             let outcome = |txn: u32| self.txns.outcome[txn as usize];
             let seen = list.iter().filter_map(writer).map(|(txn, _)| txn);
@@ -346,7 +346,7 @@ impl<'h> ReadChecker<'_, 'h> {
                 (self.txns.outcome[txn as usize] == Outcome::Fail).then_some((txn, *word))
             };
             if let Some((txn, word)) = list.iter().find_map(aborted) {
-                self.report(AnomalyKind::G1a, case(Some(txn), Some(word)));
+                self.record_anomaly(AnomalyKind::G1a, case(Some(txn), Some(word)));
             }
             let last = list.last().and_then(|word| Some((writer(word)?, *word)));
             let Some(((txn, is_intermediate), word)) = last else {
@@ -356,7 +356,7 @@ impl<'h> ReadChecker<'_, 'h> {
                 read.last = Some(txn);
                 let is_repeated = list[..list.len() - 1].contains(&word);
                 if is_intermediate && txn != read.txn && !is_repeated {
-                    self.report(AnomalyKind::G1b, case(Some(txn), Some(word)));
+                    self.record_anomaly(AnomalyKind::G1b, case(Some(txn), Some(word)));
                 }
             }
         }

@@ -44,7 +44,7 @@ impl RegisterView {
         });
         let mut positions = vec![LAST; registers.version_count()];
         let mut put = |txn, key, position| {
-            if let Some(version) = registers.version(txn, key) {
+            if let Some(version) = registers.written_version(txn, key) {
                 positions[version as usize] = position;
             }
         };

@@ -35,9 +35,9 @@ pub(super) fn find_cycles(
     let dsg = points.build_dsg(needs);
     let (sought, anomaly) = (
         [(cycles::ALL, &[class][..])],
-        class.anomaly_kind().under(needs),
+        class.anomaly_kind().with_order(needs),
     );
-    let mut found = cycles::find_by_class(&dsg, &sought, anomaly, |_| false, budget);
+    let mut found = cycles::find_cycles_by_class(&dsg, &sought, anomaly, |_| false, budget);
     let all = found.found.iter_mut().map(|found| &mut found.cycle);
     for cycle in all.chain(&mut found.each) {
         points.merge_points_into_txns(cycle);
@@ -68,7 +68,7 @@ impl<'a, 'h> PointGraph<'a, 'h> {
         };
         if class == CycleClass::GMonotonic {
             let add = |key, before, writer| points.overwritten.push((writer, key, before));
-            edges::for_each_ww(lists, add);
+            edges::for_each_ww_edge(lists, add);
             points.overwritten.sort_unstable();
         }
         for txn in (0..).take(txns.len()) {

@@ -25,7 +25,7 @@ pub(super) fn derive_constraints(
     };
     let mut steps = 0;
     for txn in (0..).take(registers.len()) {
-        steps += scan.scan_transaction(txn, query.sees);
+        steps += scan.add_txn_constraints(txn, query.sees);
         if txn % SPEND_EVERY == 0 {
             budget.spend(steps + u64::from(SPEND_EVERY))?;
             budget.hold(registers.heap_bytes() + 12 * scan.found.capacity() as u64)?;
@@ -51,7 +51,7 @@ struct ConstraintFinder<'r> {
 impl ConstraintFinder<'_> {
     /// Derives commit-order constraints from one transaction's reads. Returns the budget steps
     /// used.
-    fn scan_transaction(&mut self, txn: u32, sees: Visibility) -> u64 {
+    fn add_txn_constraints(&mut self, txn: u32, sees: Visibility) -> u64 {
         let reads = self.registers.reads(txn);
         if reads.len() < 2 {
             return 1;
@@ -93,7 +93,7 @@ impl ConstraintFinder<'_> {
     /// read's writer. Returns the budget steps used.
     fn add_writer_constraints(&mut self, reads: &[Read], other: u32, since: u32) -> u64 {
         let registers = self.registers;
-        let writes = registers.writes(other);
+        let writes = registers.written_keys(other);
         if writes.len() <= self.by_key.len() {
             for &key in writes {
                 let position = self.by_key.partition_point(|&read| read < (key, since));
@@ -140,7 +140,7 @@ impl ConstraintFinder<'_> {
                     self.add_constraint(writer, read.writer);
                 }
             }
-            for &key in registers.writes(txn) {
+            for &key in registers.written_keys(txn) {
                 last[key as usize] = (session, txn);
             }
         }

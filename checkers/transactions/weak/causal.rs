@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Sessions and reads form chains of at most k sessions. Without session order there are no such
-//! chains, so [`derive_without_session_order`] searches backwards from each reader. That is
+//! chains, so [`derive_sessionless_constraints`] searches backwards from each reader. That is
 //! superlinear, but needed only if the history is not causal with session order.
 
 use verdict::{Budget, Exhausted};
@@ -55,7 +55,7 @@ pub(super) fn derive_constraints(
             sweep.save_realtime_clock(txn);
         }
         while let Some(txn) = ready.pop_ready() {
-            sweep.process_txn(txn);
+            sweep.compute_clock_and_constraints(txn);
         }
     }
     Ok(Some(sweep.found))
@@ -100,7 +100,7 @@ impl<'a> ClockSweep<'a> {
 
     fn join_completed_txn_clock(&mut self, txn: u32) {
         join_clocks(&mut self.ended, self.clocks.clock_of(txn));
-        self.clocks.release(txn);
+        self.clocks.release_reference(txn);
     }
 
     /// Saves the vector clock of the real-time predecessors of a transaction that still waits for a
@@ -111,7 +111,7 @@ impl<'a> ClockSweep<'a> {
         }
     }
 
-    fn process_txn(&mut self, txn: u32) {
+    fn compute_clock_and_constraints(&mut self, txn: u32) {
         let registers = self.query.registers;
         if self.clocks.has_clock(txn) {
             self.clock.copy_from_slice(self.clocks.clock_of(txn));
@@ -133,10 +133,10 @@ impl<'a> ClockSweep<'a> {
             self.add_read_constraints(txn, read.key, read.writer);
         }
         if previous != NEVER {
-            self.clocks.release(previous);
+            self.clocks.release_reference(previous);
         }
         for writer in others() {
-            self.clocks.release(writer);
+            self.clocks.release_reference(writer);
         }
         let (session, position) = self.sessions.position(self.query.session, txn);
         self.clock[session] = position + 1;
@@ -265,7 +265,11 @@ impl Writes {
     fn of(registers: &Registers, sessions: &Sessions) -> Writes {
         let keys = registers.key_count();
         let mut ends = vec![0u32; keys + 1];
-        for &key in sessions.txns.iter().flat_map(|&txn| registers.writes(txn)) {
+        for &key in sessions
+            .txns
+            .iter()
+            .flat_map(|&txn| registers.written_keys(txn))
+        {
             ends[key as usize + 1] += 1;
         }
         for key in 0..keys {
@@ -276,7 +280,7 @@ impl Writes {
         for (session, range) in (0..).zip(sessions.starts.windows(2)) {
             let txns = &sessions.txns[range[0] as usize..range[1] as usize];
             for (position, &txn) in (0..).zip(txns) {
-                for &key in registers.writes(txn) {
+                for &key in registers.written_keys(txn) {
                     written[ends[key as usize] as usize] = (session, position);
                     ends[key as usize] += 1;
                 }
@@ -367,7 +371,7 @@ impl Clocks {
         self.numbers[start..start + self.width].copy_from_slice(clock);
     }
 
-    fn release(&mut self, txn: u32) {
+    fn release_reference(&mut self, txn: u32) {
         self.uses[txn as usize] -= 1;
         self.drop_if_unused(txn);
     }
@@ -384,7 +388,7 @@ impl Clocks {
 const STEPS_MAX: u64 = 1 << 30;
 
 /// Derives the constraints without session order, by searching backwards from each reader.
-pub(super) fn derive_without_session_order(
+pub(super) fn derive_sessionless_constraints(
     registers: &Registers,
     budget: &Budget,
 ) -> Result<Vec<Constraint>, Exhausted> {
@@ -402,8 +406,9 @@ pub(super) fn derive_without_session_order(
                 }
                 seen[other as usize] = reader;
                 open.push(other);
-                steps += registers.writes(other).len() as u64;
-                let writes_it = |key: u32| registers.writes(other).binary_search(&key).is_ok();
+                steps += registers.written_keys(other).len() as u64;
+                let writes_it =
+                    |key: u32| registers.written_keys(other).binary_search(&key).is_ok();
                 for missed in registers.reads(reader) {
                     if missed.writer != other && writes_it(missed.key) {
                         found.push(Constraint {

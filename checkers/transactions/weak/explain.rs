@@ -28,7 +28,7 @@ impl Explainer<'_, '_> {
         needs: OrderKind,
         steps: &[Step],
     ) -> Counterexample {
-        let anomaly = sees.anomaly_kind().under(needs);
+        let anomaly = sees.anomaly_kind().with_order(needs);
         let mut names = TxnNames::default();
         let mut story = Story::default();
         if let [step] = steps {
@@ -51,7 +51,7 @@ impl Explainer<'_, '_> {
                 }
                 StepReason::Dep(dep) => (step.txn, self.explain_edge(dep, &a, &b, step.txn, next)),
                 StepReason::Earlier(key) => {
-                    (step.txn, self.explain_ww(key, &a, &b, step.txn, next))
+                    (step.txn, self.explain_ww_edge(key, &a, &b, step.txn, next))
                 }
             };
             if at + 1 < ROWS_MAX || at + 1 == steps.len() {
@@ -85,7 +85,7 @@ impl Explainer<'_, '_> {
         }
     }
 
-    fn explain_ww(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
+    fn explain_ww_edge(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
         let (first, second) = (
             describe_write(self.txns, from, key),
             describe_write(self.txns, to, key),
@@ -103,7 +103,7 @@ impl Explainer<'_, '_> {
         second: u32,
         reader: u32,
     ) -> String {
-        let writes = self.registers.writes(first);
+        let writes = self.registers.written_keys(first);
         let mut reads = self.registers.reads(reader).iter();
         let is_stale = |read: &&Read| match self.order {
             Some(order) => order.wrote_later_version(self.registers, first, **read),

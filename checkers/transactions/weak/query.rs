@@ -50,12 +50,12 @@ pub(crate) struct VersionOrder<'a> {
 impl VersionOrder<'_> {
     /// Whether `txn` wrote a later version of the key than the one that `read` returned.
     pub(crate) fn wrote_later_version(self, registers: &Registers, txn: u32, read: Read) -> bool {
-        let Some(version) = registers.version(txn, read.key) else {
+        let Some(version) = registers.written_version(txn, read.key) else {
             return false;
         };
         let position = |version: u32| self.positions[version as usize];
         let writer = Some(read.writer).filter(|&writer| writer != INIT);
-        let other = writer.and_then(|writer| registers.version(writer, read.key));
+        let other = writer.and_then(|writer| registers.written_version(writer, read.key));
         other.is_none_or(|other| position(version) > position(other))
     }
 }

@@ -11,7 +11,7 @@ use super::proof::{self, Proof, Step, StepReason};
 use super::versions::{Assumptions, Versions};
 use super::witness::Subset;
 use crate::anomalies::{Anomaly, AnomalyKind, OrderKind};
-use crate::explain::{TxnNames, describe_write, instance_counterexample};
+use crate::explain::{TxnNames, anomaly_counterexample, describe_write};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{Ambiguous, INIT, Registers};
@@ -25,7 +25,7 @@ pub(super) struct Explainer<'a, 'h> {
 }
 
 impl Explainer<'_, '_> {
-    pub(super) fn explain_instance(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
+    pub(super) fn explain_anomaly(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
         let mut names = TxnNames::default();
         let (txn, other) = (
             names.name_of(case.txn),
@@ -53,7 +53,7 @@ impl Explainer<'_, '_> {
             }
             _ => String::new(),
         };
-        instance_counterexample(self.txns, kind, case, &action, &other_action)
+        anomaly_counterexample(self.txns, kind, case, &action, &other_action)
     }
 
     /// Finds lost updates and, if a version order was declared, cyclic versions. Returns each
@@ -178,7 +178,7 @@ impl Explainer<'_, '_> {
         let Some(versions) = self.versions else {
             return false;
         };
-        let second = self.registers.version(second, key);
+        let second = self.registers.written_version(second, key);
         versions.version_of(key, first).is_some_and(|first| {
             let mut later = versions.order.outgoing(first).iter();
             later.any(|edge| Some(edge.target()) == second)
@@ -186,7 +186,7 @@ impl Explainer<'_, '_> {
     }
 
     fn find_ww_evidence(self, from: u32, to: u32) -> Option<u32> {
-        let mut keys = self.registers.writes(from).iter().copied();
+        let mut keys = self.registers.written_keys(from).iter().copied();
         keys.find(|&key| self.version_precedes(key, from, to))
     }
 
@@ -204,7 +204,7 @@ pub(super) fn explain_unorderable_txns(
     subset: &Subset,
     query: OrderQuery<'_>,
 ) -> Counterexample {
-    let anomaly = query.points.anomaly_kind().under(query.needs);
+    let anomaly = query.points.anomaly_kind().with_order(query.needs);
     if let Some(proof) = proof::find_proof(query) {
         let explainer = ProofExplainer {
             txns,
@@ -272,7 +272,10 @@ impl ProofExplainer<'_, '_> {
         cycle.push(cycle[0].clone());
         story.finish(format!(
             "{}: each would have to be before the next: {}",
-            self.query.points.anomaly_kind().under(self.query.needs),
+            self.query
+                .points
+                .anomaly_kind()
+                .with_order(self.query.needs),
             cycle.join(" < ")
         ))
     }

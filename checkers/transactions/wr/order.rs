@@ -70,7 +70,7 @@ pub(super) fn find_order(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome
     };
     match held.and_then(|()| budget.spend(txns.len() as u64)) {
         Ok(()) => search.run(budget),
-        Err(limit) => search.abandoned_outcome(Some(limit)),
+        Err(limit) => search.gave_up_outcome(Some(limit)),
     }
 }
 
@@ -133,14 +133,14 @@ impl OrderSearch<'_> {
                 let spent = budget.spend(self.schedule.visits - charged);
                 charged = self.schedule.visits;
                 if spent.is_err() || charged > VISITS_MAX {
-                    return self.abandoned_outcome(spent.err());
+                    return self.gave_up_outcome(spent.err());
                 }
             }
         }
         OrderOutcome::Order(self.schedule.order)
     }
 
-    fn abandoned_outcome(&self, limit: Option<Exhausted>) -> OrderOutcome {
+    fn gave_up_outcome(&self, limit: Option<Exhausted>) -> OrderOutcome {
         OrderOutcome::GaveUp {
             ordered: self.committed_max,
             limit,
@@ -191,7 +191,7 @@ impl OrderSearch<'_> {
             return None;
         }
         let begin = self.query.read_point(txn);
-        let others = registers.writes(txn).iter();
+        let others = registers.written_keys(txn).iter();
         let mut others = others.map(|&key| self.current[key as usize]);
         let overlaps = |&other: &u32| {
             other != INIT && self.schedule.position(other) > self.schedule.position(begin)
@@ -204,7 +204,7 @@ impl OrderSearch<'_> {
     fn next_writer(&self, read: Read) -> u32 {
         let mut next_writer = self.current[read.key as usize];
         loop {
-            let version = self.query.registers.version(next_writer, read.key);
+            let version = self.query.registers.written_version(next_writer, read.key);
             let before = self.overwritten[version.expect("the transaction wrote the key") as usize];
             if before == read.writer {
                 return next_writer;

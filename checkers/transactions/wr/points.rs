@@ -44,7 +44,7 @@ impl OrderQuery<'_> {
     /// Whether a transaction has separate read and commit points. Read-only and write-only
     /// transactions never do.
     fn has_separate_read_point(self, txn: u32) -> bool {
-        let (reads, writes) = (self.registers.reads(txn), self.registers.writes(txn));
+        let (reads, writes) = (self.registers.reads(txn), self.registers.written_keys(txn));
         self.points != TxnModel::One && !reads.is_empty() && !writes.is_empty()
     }
 
@@ -70,7 +70,7 @@ impl OrderQuery<'_> {
     pub(super) fn read_write_orderings(self, reader: u32, read: Read, other: u32) -> Alternatives {
         let is_disjoint = self.points == TxnModel::Disjoint;
         // Writers of the same key must not overlap.
-        let one = match is_disjoint && self.registers.version(reader, read.key).is_some() {
+        let one = match is_disjoint && self.registers.written_version(reader, read.key).is_some() {
             true => (reader, self.read_point(other)),
             false => (self.read_point(reader), other),
         };

@@ -56,7 +56,7 @@ pub(super) fn find_proof(query: OrderQuery<'_>) -> Option<Proof> {
     if query.registers.len() > TXNS_MAX {
         return None;
     }
-    let (mut steps, choices) = (initial_steps(query), all_ordering_choices(query));
+    let (mut steps, choices) = (proof_premises(query), all_ordering_choices(query));
     let mut known = 0;
     loop {
         let cycle = |index: usize| {
@@ -72,7 +72,7 @@ pub(super) fn find_proof(query: OrderQuery<'_>) -> Option<Proof> {
         known = steps.len();
         let new = choices
             .iter()
-            .flat_map(|&choice| forced_steps(&steps, choice));
+            .flat_map(|&choice| forced_ordering_steps(&steps, choice));
         for step in new.collect::<Vec<Step>>() {
             if steps.iter().all(|other| other.pair != step.pair) {
                 steps.push(step);
@@ -85,7 +85,7 @@ pub(super) fn find_proof(query: OrderQuery<'_>) -> Option<Proof> {
 }
 
 /// The proof steps for each of two alternative orderings whose counterpart would create a cycle.
-fn forced_steps(
+fn forced_ordering_steps(
     steps: &[Step],
     (alternatives, why): (Alternatives, StepReason),
 ) -> impl Iterator<Item = Step> {
@@ -103,7 +103,7 @@ fn forced_steps(
 }
 
 /// The premises of a proof: read dependencies, and session and real-time order if they apply.
-fn initial_steps(query: OrderQuery<'_>) -> Vec<Step> {
+fn proof_premises(query: OrderQuery<'_>) -> Vec<Step> {
     let registers = query.registers;
     let mut steps: Vec<Step> = Vec::new();
     let mut add = |from, to, why| {
@@ -139,7 +139,7 @@ fn all_ordering_choices(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)
     let registers = query.registers;
     let writers = |key: u32| {
         let txns = (0..).take(registers.len());
-        txns.filter(move |&txn| registers.version(txn, key).is_some())
+        txns.filter(move |&txn| registers.written_version(txn, key).is_some())
     };
     let mut alternatives = Vec::new();
     for txn in (0..).take(registers.len()) {
@@ -154,7 +154,7 @@ fn all_ordering_choices(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)
             }
         }
         if query.points == TxnModel::Disjoint {
-            for &key in registers.writes(txn) {
+            for &key in registers.written_keys(txn) {
                 for other in writers(key).filter(|&other| other < txn) {
                     let why = StepReason::Written(key);
                     alternatives.push((query.write_write_orderings(other, txn), why));

@@ -128,11 +128,16 @@ impl<'a> Schedule<'a> {
             }
             self.move_predecessors_earlier(pair);
         }
-        self.push_link(pair, premises, other);
+        self.store_precedence(pair, premises, other);
         Ok(())
     }
 
-    fn push_link(&mut self, pair: Precedence, premises: Premises, other: Option<Precedence>) {
+    fn store_precedence(
+        &mut self,
+        pair: Precedence,
+        premises: Premises,
+        other: Option<Precedence>,
+    ) {
         let latest = &mut self.latest[pair.1 as usize];
         let older = std::mem::replace(latest, to_id(self.links.len()));
         self.links.push(Link {
@@ -162,7 +167,7 @@ impl<'a> Schedule<'a> {
         }
         for link in links {
             if link.other.is_none() && link.premises.links.is_empty() {
-                self.push_link(link.pair, link.premises, None);
+                self.store_precedence(link.pair, link.premises, None);
             }
         }
     }

@@ -99,7 +99,7 @@ impl<'r> Versions<'r> {
     ) -> Versions<'r> {
         let mut writers = vec![NEVER; registers.version_count()];
         for txn in (0..).take(registers.len()) {
-            let versions = registers.versions(txn);
+            let versions = registers.written_version_ids(txn);
             writers[versions.start as usize..versions.end as usize].fill(txn);
         }
         let mut versions = Versions {
@@ -134,7 +134,7 @@ impl<'r> Versions<'r> {
     pub(super) fn version_of(&self, key: u32, writer: u32) -> Option<u32> {
         match writer {
             INIT => Some(to_id(self.writers.len()) + key),
-            _ => self.registers.version(writer, key),
+            _ => self.registers.written_version(writer, key),
         }
     }
 
@@ -189,7 +189,7 @@ impl<'r> Versions<'r> {
             let Some(first) = self.version_of(read.key, read.writer).filter(|_| is_first) else {
                 continue;
             };
-            let last = self.registers.version(txn, read.key).or_else(|| {
+            let last = self.registers.written_version(txn, read.key).or_else(|| {
                 let last = reads.iter().rfind(|other| other.key == read.key)?;
                 self.version_of(read.key, last.writer)
             });
@@ -279,7 +279,7 @@ impl<'r> Versions<'r> {
                 edges.add(from, to, Dep::Ww);
             }
         });
-        self.cycles = all.components(Deps::of(&[Dep::Ww])).cyclic_members();
+        self.cycles = all.strong_components(Deps::of(&[Dep::Ww])).cyclic_members();
         let mut is_cyclic = vec![false; self.registers.key_count()];
         for &version in self.cycles.iter().flatten() {
             is_cyclic[self.key_of(version) as usize] = true;
@@ -310,8 +310,8 @@ impl<'r> Versions<'r> {
         match self.writer(version) {
             None => version - to_id(self.writers.len()),
             Some(writer) => {
-                let position = version - self.registers.versions(writer).start;
-                self.registers.writes(writer)[position as usize]
+                let position = version - self.registers.written_version_ids(writer).start;
+                self.registers.written_keys(writer)[position as usize]
             }
         }
     }
@@ -326,7 +326,7 @@ impl<'r> Versions<'r> {
             let after = self.order.outgoing(version).len();
             if sets::need_set_vertices(before, after) {
                 first_set.push((version, to_id(self.registers.len() + count)));
-                count += sets::vertex_count(after);
+                count += sets::set_vertex_count(after);
             }
         }
         (first_set, count)

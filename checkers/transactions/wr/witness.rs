@@ -47,13 +47,13 @@ pub(super) fn is_valid_order(query: OrderQuery<'_>, order: &[u32]) -> bool {
             let is_late =
                 query.needs == OrderKind::Realtime && query.after[txn as usize] <= last_begun;
             let overlaps = |&key: &u32| current[key as usize].1 > begun_at[txn as usize];
-            let is_alone =
-                query.points != TxnModel::Disjoint || !registers.writes(txn).iter().any(overlaps);
+            let is_alone = query.points != TxnModel::Disjoint
+                || !registers.written_keys(txn).iter().any(overlaps);
             if states[txn as usize] != State::Begun || is_late || !is_alone {
                 return false;
             }
             states[txn as usize] = State::Committed;
-            for &key in registers.writes(txn) {
+            for &key in registers.written_keys(txn) {
                 current[key as usize] = (txn, at);
             }
         }
@@ -79,7 +79,7 @@ impl Subset {
         };
         let keys = txns.iter().flat_map(|&txn| {
             let read = query.registers.reads(txn).iter().map(|read| read.key);
-            read.chain(query.registers.writes(txn).iter().copied())
+            read.chain(query.registers.written_keys(txn).iter().copied())
         });
         let mut keys: Vec<u32> = keys.collect();
         keys.sort_unstable();
@@ -104,7 +104,7 @@ impl Subset {
 
 /// Shrinks `txns`, which have no valid order, to a small subset that has none either; it is minimal
 /// unless a limit is reached. Also returns the weakest ordering constraint that the conflict needs.
-pub(super) fn minimal_subset(
+pub(super) fn minimal_unorderable_subset(
     query: OrderQuery<'_>,
     txns: &[u32],
     budget: &Budget,

@@ -55,7 +55,7 @@ impl Clients {
 }
 
 /// A history of threads that hold a lock in turn, with a seeded bug near the end.
-fn history(model: &str, bug: SeededBug) -> History {
+fn lock_history(model: &str, bug: SeededBug) -> History {
     let mut clients = Clients {
         events: Vec::new(),
         process: (0..THREADS).collect(),
@@ -93,11 +93,11 @@ fn a_lock_violation_is_explained_without_search() {
     let locks = MODELS.iter().map(|model| model.name);
     let locks = locks.filter(|name| name.contains("mutex") || *name == "semaphore");
     for model in locks {
-        let good = check(&history(model, SeededBug::None));
+        let good = check(&lock_history(model, SeededBug::None));
         assert_eq!(good.verdict, Verdict::Valid, "{model}");
         assert_eq!(good.counted("keys_by_shortcut"), Some(1), "{model}");
         for bug in [SeededBug::DoubleGrant, SeededBug::DoubleRelease] {
-            let history = history(model, bug);
+            let history = lock_history(model, bug);
             let bad = check(&history);
             assert_eq!(bad.verdict, Verdict::Invalid, "{model}");
             assert_eq!(bad.counted("keys_by_shortcut"), Some(1), "{model}");

@@ -17,7 +17,7 @@ fn register_history(events: &[Event]) -> History {
     build(header("register", Value::Null), events.to_vec())
 }
 
-fn verdict(events: &[Event]) -> Verdict {
+fn register_verdict(events: &[Event]) -> Verdict {
     check_on_threads(&register_history(events), 1).verdict
 }
 
@@ -45,10 +45,10 @@ proptest! {
                 .filter(|event| event.key == Some(Value::from(key)))
                 .cloned()
                 .collect();
-            verdict(&own) == Verdict::Invalid
+            register_verdict(&own) == Verdict::Invalid
         };
         let any = ["x", "y", "z"].into_iter().any(of_key);
-        prop_assert_eq!(verdict(&all) == Verdict::Invalid, any);
+        prop_assert_eq!(register_verdict(&all) == Verdict::Invalid, any);
     }
 
     #[test]
@@ -62,7 +62,7 @@ proptest! {
     fn delaying_a_completion_keeps_a_history_valid(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
         let all = events(&steps);
         let places = may_come_later(&all);
-        if places.is_empty() || verdict(&all) != Verdict::Valid {
+        if places.is_empty() || register_verdict(&all) != Verdict::Valid {
             return Ok(());
         }
         let at = places[pick.index(places.len())];
@@ -71,7 +71,7 @@ proptest! {
         let early = wider[at + 1].time;
         wider[at + 1].time = wider[at].time;
         wider[at].time = early;
-        prop_assert_eq!(verdict(&wider), Verdict::Valid);
+        prop_assert_eq!(register_verdict(&wider), Verdict::Valid);
     }
 
     #[test]
@@ -95,7 +95,7 @@ proptest! {
                 event
             })
             .collect();
-        prop_assert_eq!(verdict(&all), verdict(&others));
+        prop_assert_eq!(register_verdict(&all), register_verdict(&others));
     }
 
     /// Removing an indeterminate write can only create a violation. Removing an indeterminate read
@@ -118,7 +118,7 @@ proptest! {
             .filter(|event| event.index() != gone.index() && Some(event.index()) != partner)
             .map(|event| event.to_event())
             .collect();
-        let (before, after) = (check_on_threads(&history, 1).verdict, verdict(&left));
+        let (before, after) = (check_on_threads(&history, 1).verdict, register_verdict(&left));
         let explains = gone.f() != "read" && gone.op().outcome() == history::Outcome::Info;
         // The removed operation may have been the only relevant one.
         if matches!(after, Verdict::Unknown(_)) {

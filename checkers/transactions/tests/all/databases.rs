@@ -127,20 +127,29 @@ fn is_invalid(history: &History, level: &str) -> bool {
 }
 
 /// Renames a key or element by adding a prefix.
-fn prefixed(value: &Value, name: &str) -> Value {
+fn prefix_numbers(value: &Value, name: &str) -> Value {
     match value {
         Value::Number(number) => json!(format!("{name}{number}")),
-        Value::Array(items) => items.iter().map(|item| prefixed(item, name)).collect(),
+        Value::Array(items) => items
+            .iter()
+            .map(|item| prefix_numbers(item, name))
+            .collect(),
         other => other.clone(),
     }
 }
 
-fn rename_event(mut event: Event) -> Event {
+fn rename_process_and_values(mut event: Event) -> Event {
     if let Process::Number(number) = event.process {
         event.process = Process::Number(number * 7 + 3);
     }
     let mops = event.value.as_array().into_iter().flatten();
-    let mops = mops.map(|mop| json!([mop[0], prefixed(&mop[1], "key "), prefixed(&mop[2], "")]));
+    let mops = mops.map(|mop| {
+        json!([
+            mop[0],
+            prefix_numbers(&mop[1], "key "),
+            prefix_numbers(&mop[2], "")
+        ])
+    });
     event.value = mops.collect();
     event
 }
@@ -151,7 +160,7 @@ proptest! {
     #[test]
     fn renaming_does_not_change_the_result(load in any_load()) {
         let simulated = simulator::history(load);
-        let other = list_append_history(events(&simulated).into_iter().map(rename_event).collect());
+        let other = list_append_history(events(&simulated).into_iter().map(rename_process_and_values).collect());
         for level in LEVELS {
             let (one, two) = (check_at_level(&simulated, level), check_at_level(&other, level));
             prop_assert_eq!(one.verdict, two.verdict);

@@ -25,7 +25,7 @@ fn any_level() -> impl Strategy<Value = &'static str> {
     prop::sample::select(&LEVELS[..])
 }
 
-fn verdict(history: &History, level: &str) -> Verdict {
+fn verdict_at_level(history: &History, level: &str) -> Verdict {
     check("append", &with_level(history, level)).verdict
 }
 
@@ -67,7 +67,7 @@ proptest! {
             event.value = map_mops(&event.value, mop);
         }
         let others = with_events(&history, others);
-        prop_assert_eq!(verdict(&history, level), verdict(&others, level));
+        prop_assert_eq!(verdict_at_level(&history, level), verdict_at_level(&others, level));
     }
 
     /// A history that is valid without an indeterminate transaction is also valid with it.
@@ -99,8 +99,8 @@ proptest! {
             at += 1;
             is_left(at - 1)
         });
-        if verdict(&with_events(&history, left), level) == Verdict::Valid {
-            prop_assert_eq!(verdict(&history, level), Verdict::Valid);
+        if verdict_at_level(&with_events(&history, left), level) == Verdict::Valid {
+            prop_assert_eq!(verdict_at_level(&history, level), Verdict::Valid);
         }
     }
 
@@ -110,7 +110,7 @@ proptest! {
         let history = build_history(&input);
         let mut all = events(&history);
         let indices = may_come_later(&all);
-        if indices.is_empty() || verdict(&history, "strict-serializable") != Verdict::Valid {
+        if indices.is_empty() || verdict_at_level(&history, "strict-serializable") != Verdict::Valid {
             return Ok(());
         }
         let at = indices[pick.index(indices.len())];
@@ -118,7 +118,7 @@ proptest! {
         let early = all[at + 1].time;
         all[at + 1].time = all[at].time;
         all[at].time = early;
-        prop_assert_eq!(verdict(&with_events(&history, all), "strict-serializable"), Verdict::Valid);
+        prop_assert_eq!(verdict_at_level(&with_events(&history, all), "strict-serializable"), Verdict::Valid);
     }
 
     /// A valid history is valid on each key. If every transaction accesses one key, the converse
@@ -141,10 +141,10 @@ proptest! {
             for event in &mut all {
                 event.value = on_key(&event.value, &json!(key));
             }
-            verdict(&with_events(&history, all), level) == Verdict::Valid
+            verdict_at_level(&with_events(&history, all), level) == Verdict::Valid
         };
         let all_valid = (0..2).all(is_valid_on);
-        if verdict(&history, level) == Verdict::Valid {
+        if verdict_at_level(&history, level) == Verdict::Valid {
             prop_assert!(all_valid);
         } else if is_single_key {
             prop_assert!(!all_valid);

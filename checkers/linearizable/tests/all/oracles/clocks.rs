@@ -93,7 +93,7 @@ proptest! {
     ) {
         let mut params = params;
         params["model"] = json!(object);
-        let mut all = simulated::events(object, &params, &scenario);
+        let mut all = simulated::simulate_scenario(object, &params, &scenario);
         for event in &mut all {
             event.time = event.time / at_once * 1_000_000;
         }

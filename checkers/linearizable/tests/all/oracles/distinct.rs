@@ -28,7 +28,7 @@ struct PendingOp {
     happened: Option<Option<Value>>,
 }
 
-fn apply_unless_applied(f: &str, state: &mut Value, open: &mut PendingOp) {
+fn apply_register_op_once(f: &str, state: &mut Value, open: &mut PendingOp) {
     open.happened.get_or_insert_with(|| match f {
         "read" => Some(state.clone()),
         "write" => Some(std::mem::replace(state, open.input.clone())),
@@ -68,7 +68,7 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
             };
             asked += 1;
             if choices[one.at].0 {
-                apply_unless_applied(&event.f, &mut state, &mut one);
+                apply_register_op_once(&event.f, &mut state, &mut one);
             }
             open[process] = Some(one);
             continue;
@@ -78,7 +78,7 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
         };
         let is_wrong = choices[one.at].1;
         match event.kind {
-            Kind::Ok => apply_unless_applied(&event.f, &mut state, &mut one),
+            Kind::Ok => apply_register_op_once(&event.f, &mut state, &mut one),
             // A failure after the operation took effect is recorded as indeterminate.
             Kind::Fail if one.happened.is_some() => event.kind = Kind::Info,
             _ => {}
@@ -163,7 +163,7 @@ proptest! {
 
     /// A register's counts do not depend on the algorithm that decides it.
     #[test]
-    fn counts_do_not_depend_on_the_algorithm(
+    fn reported_metrics_do_not_depend_on_the_algorithm(
         params in register_params(),
         mut steps in register_steps(20),
         choices in timings_and_corruptions(),

@@ -62,7 +62,7 @@ fn assert_matches_oracle(
     params: Value,
     scenario: &Scenario,
 ) -> Result<(), TestCaseError> {
-    let events = simulated::events(object, &params, scenario);
+    let events = simulated::simulate_scenario(object, &params, scenario);
     let history = build_history(object, &params, events);
     let expected = oracle_is_linearizable(object, &params, &history);
     let found = check(&history);

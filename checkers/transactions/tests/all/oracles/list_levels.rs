@@ -258,14 +258,14 @@ impl Execution<'_> {
     }
 
     /// The earliest snapshot, as a number of commits, that includes all of `txns`.
-    fn snapshot_including(&self, txns: impl IntoIterator<Item = usize>) -> usize {
+    fn earliest_snapshot_including(&self, txns: impl IntoIterator<Item = usize>) -> usize {
         let ends = txns.into_iter().map(|txn| self.position[txn] + 1);
         ends.max().unwrap_or(0)
     }
 
     fn is_monotonic_snapshot_read(&self) -> bool {
         self.order.iter().all(|&txn| {
-            let mut at = self.snapshot_including(self.predecessors(txn));
+            let mut at = self.earliest_snapshot_including(self.predecessors(txn));
             self.reads[txn].iter().all(|read| {
                 let range = self.possible_snapshots(txn, read);
                 at = at.max(*range.start());
@@ -279,7 +279,7 @@ impl Execution<'_> {
     fn has_one_snapshot_per_txn(&self, after: impl Fn(usize) -> usize) -> bool {
         self.order.iter().all(|&txn| {
             let mut least = self
-                .snapshot_including(self.predecessors(txn))
+                .earliest_snapshot_including(self.predecessors(txn))
                 .max(after(txn));
             let mut most = self.position[txn];
             for read in &self.reads[txn] {
@@ -297,7 +297,7 @@ impl Execution<'_> {
     fn is_snapshot_isolated(&self) -> bool {
         self.has_one_snapshot_per_txn(|txn| {
             let all = self.order.iter().copied();
-            self.snapshot_including(all.filter(|&other| self.overwrites(other, txn)))
+            self.earliest_snapshot_including(all.filter(|&other| self.overwrites(other, txn)))
         })
     }
 

@@ -65,7 +65,7 @@ impl Txn {
     }
 
     /// The indices of the reads that the transaction's own preceding write does not explain.
-    fn unexplained_reads(&self) -> Vec<usize> {
+    fn reads_not_of_own_write(&self) -> Vec<usize> {
         let is_ok = self.outcome == Outcome::Ok;
         let reads = (0..self.mops.len()).filter(|&at| is_ok && self.mops[at].is_read);
         let explained = |at: usize| {
@@ -83,7 +83,7 @@ type ReadsFrom = Vec<BTreeMap<usize, Option<usize>>>;
 fn all_reads_from_relations(txns: &[Txn]) -> Vec<ReadsFrom> {
     let mut all = vec![vec![BTreeMap::new(); txns.len()]];
     for (reader, txn) in txns.iter().enumerate() {
-        for at in txn.unexplained_reads() {
+        for at in txn.reads_not_of_own_write() {
             let read = txn.mops[at];
             let mut writers: Vec<Option<usize>> = Vec::new();
             if read.value == 0 {
@@ -209,7 +209,7 @@ impl Execution<'_> {
 
     /// Whether `good` accepts some commit order that respects read dependencies, and session and
     /// real-time order if enabled.
-    fn any_commit_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
+    fn exists_commit_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
         let members = self.committed_txns();
         let is_ready = |order: &[usize], next: usize| {
             let mut predecessors = members.iter().filter(|&&a| self.must_precede(a, next));
@@ -219,7 +219,7 @@ impl Execution<'_> {
                 .filter_map(|read| read.2);
             predecessors.all(|a| order.contains(a)) && writers.all(|a| order.contains(&a))
         };
-        any_permutation(&members, &mut Vec::new(), &is_ready, &good)
+        exists_permutation(&members, &mut Vec::new(), &is_ready, &good)
     }
 
     /// Whether, in this order, no read misses a later write that is visible to it.
@@ -253,12 +253,12 @@ impl Execution<'_> {
         match level {
             Level::Uncommitted => true,
             _ if !self.has_no_intermediate_or_future_reads() => false,
-            Level::Committed => self.any_commit_order(|_| true),
+            Level::Committed => self.exists_commit_order(|_| true),
             Level::AtomicView => {
-                self.any_commit_order(|order| self.respects_visibility(order, read_of))
+                self.exists_commit_order(|order| self.respects_visibility(order, read_of))
             }
             _ if !self.is_internally_consistent() => false,
-            Level::Atomic => self.any_commit_order(|order| {
+            Level::Atomic => self.exists_commit_order(|order| {
                 self.respects_visibility(order, |other, reader, _| {
                     read_of(other, reader, usize::MAX)
                         || self.sessions && self.precedes_in_session(other, reader)
@@ -266,13 +266,13 @@ impl Execution<'_> {
             }),
             Level::Causal => {
                 let causal_pairs = self.causal_pairs();
-                self.any_commit_order(|order| {
+                self.exists_commit_order(|order| {
                     self.respects_visibility(order, |other, reader, _| {
                         causal_pairs.contains(&(other, reader))
                     })
                 })
             }
-            Level::Serializable => self.any_commit_order(|order| self.is_serial(order)),
+            Level::Serializable => self.exists_commit_order(|order| self.is_serial(order)),
             Level::Prefix => self.has_snapshot_interleaving(false, &mut Vec::new()),
             Level::Snapshot => self.has_snapshot_interleaving(true, &mut Vec::new()),
         }
@@ -342,7 +342,7 @@ impl Execution<'_> {
     }
 }
 
-fn any_permutation(
+fn exists_permutation(
     members: &[usize],
     order: &mut Vec<usize>,
     may: &impl Fn(&[usize], usize) -> bool,
@@ -356,7 +356,7 @@ fn any_permutation(
             return false;
         }
         order.push(next);
-        let found = any_permutation(members, order, may, good);
+        let found = exists_permutation(members, order, may, good);
         order.pop();
         found
     })

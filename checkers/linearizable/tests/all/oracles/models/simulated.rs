@@ -46,7 +46,7 @@ struct PendingOp {
 }
 
 /// Simulates a scenario and returns its events.
-pub fn events(object: &str, params: &Value, scenario: &Scenario) -> Vec<Event> {
+pub fn simulate_scenario(object: &str, params: &Value, scenario: &Scenario) -> Vec<Event> {
     let mut state = objects::initial_state(object);
     let mut open: [Option<PendingOp>; 4] = [const { None }; 4];
     let mut lives = [0u64; 4];
