@@ -173,7 +173,9 @@ pub(crate) static AVAILABILITY: Property = Property {
 
 fn check(history: &History, _budget: &Budget) -> Checked {
     match Analysis::of(history) {
-        Some(analysis) => host::check(history, |host| check_gaps(history, &analysis, host)),
+        Some(analysis) => {
+            host::check_time_bounds(history, |host| check_gaps(history, &analysis, host))
+        }
         None => not_applicable("nothing was written"),
     }
 }
@@ -181,7 +183,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let host = host::with_all_problems_excluded(history);
     Analysis::of(history).map_or_else(Vec::new, |analysis| {
-        find_violations(history, &analysis, &analysis.measure(&host), &host)
+        find_violations(history, &analysis, &analysis.measure_gaps(&host), &host)
     })
 }
 
@@ -198,12 +200,12 @@ fn find_violations(
     let bound = history.header.param_ms(LEADERLESS_BOUND);
     let exceeded = bound.filter(|&bound| leaderless.length > bound);
     let no_leader = exceeded.map(|bound| explain_leaderless(history, leaderless, bound));
-    let stall = progress::violation(history, host);
+    let stall = progress::recovery_violation(history, host);
     outage.into_iter().chain(no_leader).chain(stall).collect()
 }
 
 fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checked {
-    let (writes, measured) = (&analysis.writes, analysis.measure(host));
+    let (writes, measured) = (&analysis.writes, analysis.measure_gaps(host));
     let gap = measured.gap;
     let bound = analysis.gaps.bound(gap);
     let result = match find_violations(history, analysis, &measured, host)

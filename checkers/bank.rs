@@ -10,7 +10,7 @@ use serde_json::Value;
 use verdict::params::{Param, Takes};
 
 use crate::ident::integer;
-use crate::shared::elements::{at, key, key_index};
+use crate::shared::elements::{entry_mut, key_index, op_key_id};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
@@ -95,7 +95,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             continue;
         };
         found.reads += 1;
-        let first = at(&mut first_reads, key_index(op.key_id()));
+        let first = entry_mut(&mut first_reads, key_index(op.key_id()));
         let (total, other) = match (rules.total, *first) {
             (Some(total), _) => (total, None),
             (None, Some((total, read))) => (total, Some(read)),
@@ -335,7 +335,7 @@ impl InvalidRead<'_> {
         let read = self.read;
         let invoke = read.partner().unwrap_or(read);
         let who = words::who(read);
-        let of = words::of_key(history, key(read).unwrap_or(NONE));
+        let of = words::of_key(history, op_key_id(read).unwrap_or(NONE));
         if let Some((other, total)) = self.other {
             let of_other = words::who(other);
             story.add(
@@ -348,7 +348,7 @@ impl InvalidRead<'_> {
         let meanwhile = (invoke.index().saturating_sub(1000)..read.index())
             .rev()
             .map(|index| history.event(index))
-            .filter(|event| event.f() == "transfer" && key(*event) == key(read));
+            .filter(|event| event.f() == "transfer" && op_key_id(*event) == op_key_id(read));
         for event in meanwhile.take(4) {
             let what = words::value(event.partner().unwrap_or(event).value());
             let what = match event.kind() {

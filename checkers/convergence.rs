@@ -125,7 +125,7 @@ fn describe_missing_reads(history: &History, nodes: &[&str]) -> Option<String> {
     let membership = Membership::of(history);
     let stays_down = |node: &str| {
         faults.iter().any(|fault| fault.may_kill(node))
-            || !membership.at(last_read).contains(&node)
+            || !membership.members_at(last_read).contains(&node)
             || is_down_on_damaged_data(history, node)
     };
     let missing: Vec<&str> = history
@@ -144,7 +144,7 @@ fn describe_missing_reads(history: &History, nodes: &[&str]) -> Option<String> {
 /// Whether a service of this node exited on damaged data and did not come back. A run does not read
 /// a node with a dead service, even if another service there still reports a status.
 fn is_down_on_damaged_data(history: &History, node: &str) -> bool {
-    let mut exits = exits::caused_by_damaged_data(history).into_iter();
+    let mut exits = exits::exits_from_damaged_data(history).into_iter();
     exits
         .rfind(|exit| exit.node() == Some(node))
         .is_some_and(|exit| {

@@ -14,7 +14,7 @@ use verdict::params::{self, Param, Takes};
 
 use self::subset_sum::has_subset_sum;
 use crate::ident::integer;
-use crate::shared::elements::{at, key, key_index};
+use crate::shared::elements::{entry_mut, key_index, op_key_id};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
@@ -131,7 +131,7 @@ struct Sums {
 }
 
 impl Sums {
-    fn add(&mut self, by: i128) {
+    fn add_delta(&mut self, by: i128) {
         self.up += by.max(0);
         self.down += by.min(0);
     }
@@ -153,7 +153,7 @@ struct CounterState {
 
 impl CounterState {
     fn record_invocation(&mut self, by: i128) {
-        self.invoked.add(by);
+        self.invoked.add_delta(by);
         if by != 0 {
             *self.requested.entry(by.unsigned_abs()).or_default() += 1;
             *self.pending.entry(by.unsigned_abs()).or_default() += 1;
@@ -161,7 +161,7 @@ impl CounterState {
     }
 
     fn record_acknowledgement(&mut self, by: i128) {
-        self.certain.add(by);
+        self.certain.add_delta(by);
         let magnitude = by.unsigned_abs();
         if let Some(count) = self.pending.get_mut(&magnitude) {
             *count -= 1;
@@ -254,23 +254,23 @@ impl<'h> Findings<'h> {
         let mut before: FxHashMap<usize, (Sums, usize)> = FxHashMap::default();
         let mut found = Findings::default();
         for event in history.events() {
-            let state = key_index(key(event));
+            let state = key_index(op_key_id(event));
             match (event.f(), event.kind()) {
                 ("add", Kind::Invoke)
                     if !(fail_is_certain && event.op().outcome() == Outcome::Fail) =>
                 {
                     let by = parse_delta(event.value()).ok_or_else(|| non_integer_reason(event))?;
-                    at(&mut states, state).record_invocation(by);
+                    entry_mut(&mut states, state).record_invocation(by);
                 }
                 ("add", Kind::Ok) => {
                     let invoked = event.partner().unwrap_or(event);
                     let by =
                         parse_delta(invoked.value()).ok_or_else(|| non_integer_reason(invoked))?;
-                    at(&mut states, state).record_acknowledgement(by);
+                    entry_mut(&mut states, state).record_acknowledgement(by);
                     found.additions += 1;
                 }
                 (f, Kind::Invoke) if f == FINAL_READ || !may_lag && READS.contains(&f) => {
-                    let state = at(&mut states, state);
+                    let state = entry_mut(&mut states, state);
                     before.insert(event.index(), (state.certain, state.acknowledged.len()));
                 }
                 (f, Kind::Ok) if READS.contains(&f) => {
@@ -283,7 +283,7 @@ impl<'h> Findings<'h> {
                         value => integer(value),
                     };
                     let value = value.ok_or_else(|| non_integer_reason(event))?;
-                    let state = at(&mut states, state);
+                    let state = entry_mut(&mut states, state);
                     let invoked = state.invoked;
                     let read = BoundedRead {
                         read: event,
@@ -337,10 +337,11 @@ impl BoundedRead<'_> {
         } = *self;
         let who = words::who(read);
         let invoked = read.partner().unwrap_or(read);
-        let of = words::of_key(history, key(read).unwrap_or(NONE));
+        let of = words::of_key(history, op_key_id(read).unwrap_or(NONE));
         story.add(invoked, format!("{who} invokes a read{of}"));
         story.add(read, format!("{who} reads {value}"));
-        let is_add = |event: &EventRef<'_>| event.f() == "add" && key(*event) == key(read);
+        let is_add =
+            |event: &EventRef<'_>| event.f() == "add" && op_key_id(*event) == op_key_id(read);
         let is_low = value < low;
         // Show the last addition that sets the violated bound, and the last failed additions.
         let adds = |until: usize| (0..until).map(|index| history.event(index)).filter(is_add);

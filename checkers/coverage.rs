@@ -171,7 +171,7 @@ impl<'h> CoverageCounts<'h> {
         let fault_spans = join(
             verified_faults
                 .iter()
-                .map(|fault| match fault.degrades() {
+                .map(|fault| match fault.degrades_processes() {
                     // A rolling restart or a membership change is over before it is verified.
                     true => (fault.begin_time(), fault.end_time()),
                     false => (fault.begin.time(), fault.end_time()),
@@ -229,7 +229,7 @@ impl<'h> CoverageCounts<'h> {
                     }
                     let answered = op.completion.map_or(0, EventRef::time);
                     let phases = &mut self.by_function[at].1;
-                    *phase_counter(phases, fault_spans, answered) += 1;
+                    *counter_for_phase_at(phases, fault_spans, answered) += 1;
                     let function = op.invoke.f_id() as usize;
                     self.changes += u64::from(matches!(
                         meanings[function],
@@ -250,8 +250,11 @@ impl<'h> CoverageCounts<'h> {
             .retain(|f, _| !index_by_function.contains_key(f));
     }
 
-    fn sum_counts(&self, of: impl Fn(PhaseCounts) -> u64) -> u64 {
-        self.by_function.iter().map(|&(_, phases)| of(phases)).sum()
+    fn sum_counts(&self, select_count: impl Fn(PhaseCounts) -> u64) -> u64 {
+        self.by_function
+            .iter()
+            .map(|&(_, phases)| select_count(phases))
+            .sum()
     }
 
     fn success_count(&self, f: &str) -> u64 {
@@ -315,7 +318,7 @@ impl<'h> CoverageCounts<'h> {
             let observed = || {
                 history
                     .events()
-                    .any(|event| is_standalone_event(event) && event.f() == name)
+                    .any(|event| is_report_or_one_off_fault(event) && event.f() == name)
             };
             if self.success_count(name) == 0 && !self.verified_faults.contains(name) && !observed()
             {
@@ -379,7 +382,7 @@ fn stayed_in_effect(fault: &Fault<'_>) -> bool {
 }
 
 /// Whether an event is an observation, an unsolicited client report, or a one-off nemesis action.
-fn is_standalone_event(event: EventRef<'_>) -> bool {
+fn is_report_or_one_off_fault(event: EventRef<'_>) -> bool {
     let value = event.value();
     let is_action = event.is_nemesis()
         && value.get("phase").is_none()
@@ -387,7 +390,11 @@ fn is_standalone_event(event: EventRef<'_>) -> bool {
     event.kind() == Kind::Info && (event.is_observer() || event.is_unasked() || is_action)
 }
 
-fn phase_counter<'a>(phases: &'a mut PhaseCounts, fault_spans: &Spans, time: u64) -> &'a mut u64 {
+fn counter_for_phase_at<'a>(
+    phases: &'a mut PhaseCounts,
+    fault_spans: &Spans,
+    time: u64,
+) -> &'a mut u64 {
     let begun = fault_spans.partition_point(|span| span.0 <= time);
     match begun.checked_sub(1).map(|at| fault_spans[at]) {
         None => &mut phases.before,

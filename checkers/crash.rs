@@ -6,7 +6,7 @@ use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::shared::exits::{Cause, causes, describe, text_field, unexplained};
+use crate::shared::exits::{Cause, classify_exits, describe, text_field, unexplained_exits};
 use crate::shared::host;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
@@ -67,7 +67,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter(|event| event.f() == "start")
         .map(|event| (event.node().unwrap_or("?"), text_field(event, "service")))
         .collect();
-    let causes = causes(history);
+    let causes = classify_exits(history);
     let unexplained = causes
         .iter()
         .filter(|(_, cause)| matches!(cause, Cause::Unexplained));
@@ -75,11 +75,11 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
         .iter()
         .filter(|&&exit| can_be_violation(exit))
-        .partition(|&&exit| host::exit_cause(history, exit).is_some());
+        .partition(|&&exit| host::problem_causing_exit(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
         Checked::invalid(explain(history, first))
     } else if let Some(&first) = by_host.first() {
-        let why = host::exit_cause(history, first).unwrap_or_default();
+        let why = host::problem_causing_exit(history, first).unwrap_or_default();
         Checked::unknown(Reason::Host(format!("{}: {why}", describe(first))))
     } else if let Some((exit, _)) = causes
         .iter()
@@ -106,9 +106,11 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let mut services = FxHashSet::default();
-    unexplained(history)
+    unexplained_exits(history)
         .into_iter()
-        .filter(|&exit| can_be_violation(exit) && host::exit_cause(history, exit).is_none())
+        .filter(|&exit| {
+            can_be_violation(exit) && host::problem_causing_exit(history, exit).is_none()
+        })
         .filter(|&exit| services.insert((text_field(exit, "service"), text_field(exit, "how"))))
         .map(|exit| explain(history, exit))
         .collect()
@@ -153,7 +155,7 @@ fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)
 
 /// One sentence for each exit of a client program that no fault explains.
 pub fn client_crashes(history: &History) -> Vec<String> {
-    let exits = unexplained(history).into_iter();
+    let exits = unexplained_exits(history).into_iter();
     exits
         .filter(|&exit| is_client_exit(exit))
         .map(describe)

@@ -63,7 +63,7 @@ pub(crate) static ELECTION_CHURN: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check(history, |host| check_rates(history, host))
+    host::check_time_bounds(history, |host| check_rates(history, host))
 }
 
 fn check_rates(history: &History, host: &Host) -> Checked {
@@ -103,7 +103,7 @@ fn check_rates(history: &History, host: &Host) -> Checked {
     };
     result
         .count("observations", observations)
-        .count("terms", total_weight(&rises))
+        .count("terms", total_term_increase(&rises))
         .count("terms_per_minute_max", terms.sum)
         .count("leader_changes", leaders.len() as u64)
         .count("leader_changes_per_minute_max", changed.sum)
@@ -121,7 +121,7 @@ fn busiest_group_elections<'h>(
         .unwrap_or_default()
 }
 
-fn total_weight(steps: &[Election<'_>]) -> u64 {
+fn total_term_increase(steps: &[Election<'_>]) -> u64 {
     steps
         .iter()
         .fold(0, |sum, &(_, weight, _)| sum.saturating_add(weight))

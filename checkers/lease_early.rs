@@ -113,7 +113,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         faults.gravity((since, early.event.time()), by)
     });
     let result = match worst {
-        None => holds.valid_if_checkable(drift, clocks),
+        None => holds.verdict_without_violation(drift, clocks),
         Some(early) => explain(history, &holds, early),
     };
     let result = match OutageResults::of(history, &holds) {
@@ -214,30 +214,30 @@ impl<'h> LiveLeases<'h> {
 /// order of the two grants: a response may arrive long after the grant.
 fn proves_early_expiry(
     lease: Lease<'_>,
-    of: &Hold<'_>,
-    to: &Hold<'_>,
+    old_hold: &Hold<'_>,
+    new_hold: &Hold<'_>,
     (drift, clocks): (Drift, ClockError),
 ) -> bool {
     let may_have_ended = |hold: &Hold<'_>, before: EventRef<'_>| {
         let ends = [hold.given_up, hold.refused].into_iter().flatten();
         ends.into_iter().any(|end| clocks.may_precede(end, before))
-            || may_be_shortened(hold, before, (drift, clocks))
+            || may_expire_by_pending_renewal(hold, before, (drift, clocks))
     };
-    if may_have_ended(of, to.granted) {
+    if may_have_ended(old_hold, new_hold.granted) {
         return false;
     }
-    if !clocks.may_precede(to.acquire.invoke, lease.since) {
+    if !clocks.may_precede(new_hold.acquire.invoke, lease.since) {
         return true;
     }
-    let until = to.deadline_after(None, drift).unwrap_or(u64::MAX);
+    let until = new_hold.deadline_after(None, drift).unwrap_or(u64::MAX);
     lease.since.meaning() != Meaning::Renew
-        && !to.is_superseded
-        && clocks.earliest(until) > lease.since.time()
-        && !may_have_ended(to, lease.since)
+        && !new_hold.is_superseded
+        && clocks.earliest_local_time(until) > lease.since.time()
+        && !may_have_ended(new_hold, lease.since)
 }
 
 /// Whether a pending renewal may have shortened the lease so that it expired before this event.
-fn may_be_shortened(
+fn may_expire_by_pending_renewal(
     hold: &Hold<'_>,
     before: EventRef<'_>,
     (drift, clocks): (Drift, ClockError),
@@ -251,7 +251,7 @@ fn may_be_shortened(
     pending
         .filter(|renewal| clocks.may_precede(renewal.op.invoke, before))
         .filter_map(|renewal| hold.deadline_after(Some(renewal), drift))
-        .any(|deadline| clocks.earliest(deadline) <= before.time())
+        .any(|deadline| clocks.earliest_local_time(deadline) <= before.time())
 }
 
 fn lease_events(holds: &[Hold<'_>]) -> Vec<(usize, usize, LeaseEvent)> {
@@ -291,7 +291,7 @@ fn find_early_expiries<'h>(
                 let now = hold.granted.time();
                 let taken = live
                     .leases_of_others(hold.owner)
-                    .take_while(|lease| clocks.earliest(lease.deadline) > now)
+                    .take_while(|lease| clocks.earliest_local_time(lease.deadline) > now)
                     .find(|&lease| {
                         proves_early_expiry(lease, &holds[lease.hold], hold, (drift, clocks))
                     });
@@ -300,7 +300,7 @@ fn find_early_expiries<'h>(
                         hold: lease.hold,
                         to: Some(index),
                         event: hold.granted,
-                        deadline: clocks.earliest(lease.deadline),
+                        deadline: clocks.earliest_local_time(lease.deadline),
                     });
                 }
                 if !hold.is_superseded {

@@ -11,7 +11,7 @@ use verdict::params::{Param, Takes};
 
 use crate::actors::{self, Actors};
 use crate::gravity::{Gravity, InForce};
-use crate::shared::faults::{faults, outages};
+use crate::shared::faults::{faults, periods_without_majority};
 use crate::shared::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::Leaders;
@@ -103,7 +103,7 @@ pub(crate) static LEASE_STUCK: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    host::check(history, |host| {
+    host::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
     })
 }
@@ -222,11 +222,12 @@ impl<'h> LockSweep<'h> {
             .iter()
             .filter(|fault| !fault.is_non_disruptive())
             .map(|fault| (fault.begin_time(), fault.end_time()));
-        let mut outages = extend_outages_to_next_response(history, outages(&faults));
+        let mut outages =
+            extend_outages_to_next_response(history, periods_without_majority(&faults));
         // A degraded leader may be unable to commit an expiry.
         let degrading = faults
             .iter()
-            .filter(|fault| fault.degrades() && fault.affects_servers());
+            .filter(|fault| fault.degrades_processes() && fault.affects_servers());
         for fault in degrading {
             outages.extend(
                 groups
@@ -379,9 +380,10 @@ impl<'h> LockSweep<'h> {
         let slack = self.slack.unwrap_or(default);
         let due = lock.expires_at.max(counted).saturating_add(self.lock_delay);
         let stalled_ns = self.host.excluded_time(lock.last_time, op.start());
-        let overdue = op
-            .start()
-            .saturating_sub(self.clocks.latest(due.saturating_add(stalled_ns)));
+        let overdue = op.start().saturating_sub(
+            self.clocks
+                .latest_local_time(due.saturating_add(stalled_ns)),
+        );
         if self.slack.is_none() && overdue > (lock.ttl / 4).max(2 * SLACK_MIN) {
             lock.overdue = Some(overdue);
         }

@@ -98,7 +98,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     } else if let Some(key) = &found.rewritten {
         let why = format!("key {key} is written more than once");
         Checked::unknown(Reason::NotApplicable(why))
-    } else if found.reread_group_count() == 0 {
+    } else if found.count_groups_with_several_reads() == 0 {
         let why = "no keys were read together more than once";
         Checked::unknown(Reason::Coverage(why.to_owned()))
     } else {
@@ -107,7 +107,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     result
         .count("writes", found.writes)
         .count("reads", found.reads)
-        .count("groups", found.reread_group_count())
+        .count("groups", found.count_groups_with_several_reads())
         .count("other_reads", found.other_reads)
         .count("early_reads", found.early_reads)
         .count("late_reads", found.late_reads)
@@ -225,7 +225,7 @@ impl<'h> ForkAnalysis<'h> {
             let key = self.keys.of(micro.key);
             let value = micro.value.map(|value| self.values.of(value));
             self.writes += 1;
-            let first = elements::at(&mut self.written, key as usize);
+            let first = elements::entry_mut(&mut self.written, key as usize);
             if !first.exists {
                 *first = FirstWrite {
                     exists: true,
@@ -295,7 +295,7 @@ impl<'h> ForkAnalysis<'h> {
         }
     }
 
-    fn reread_group_count(&self) -> u64 {
+    fn count_groups_with_several_reads(&self) -> u64 {
         self.groups.iter().filter(|group| group.reads > 1).count() as u64
     }
 

@@ -77,7 +77,7 @@ pub(crate) static LOSS_NOTICE: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check(history, |host| check_by_holder_kind(history, host))
+    host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 
 fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
@@ -142,7 +142,9 @@ fn check_holds(history: &History, host: &Host, evidence: FindLastUse) -> Checked
             .latest_expiry(drift)
             .filter(|_| expires)
             .unwrap_or(u64::MAX);
-        let taken = successor.map_or(u64::MAX, |next| clocks.latest(next.granted.time()));
+        let taken = successor.map_or(u64::MAX, |next| {
+            clocks.latest_local_time(next.granted.time())
+        });
         let lost_at = expired.min(taken);
         let Some(evidence) = evidence(hold).filter(|event| event.time() > lost_at) else {
             continue;
@@ -158,7 +160,7 @@ fn check_holds(history: &History, host: &Host, evidence: FindLastUse) -> Checked
             running_ns: holds.client_faults.running_time(
                 hold.owner,
                 (lost_at, evidence.time()),
-                host.excluded(),
+                host.excluded_periods(),
             ),
         };
         lost += 1;

@@ -262,8 +262,8 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
     let removals = Removals::of(history);
     // For each element: the numbers of reads that omit it and that should contain it, and the
     // 1-based index of the last read that contains it.
-    let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.len()];
-    let mut seen: Vec<u32> = vec![0; sets.len()];
+    let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.element_count()];
+    let mut seen: Vec<u32> = vec![0; sets.element_count()];
     for (number, &(read, marker)) in (1u32..).zip(reads) {
         let key = read.key_id().unwrap_or(NONE);
         let items = read.output().and_then(ValueRef::as_list);
@@ -287,7 +287,7 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
                 Some(Outcome::Fail) => found.failed_but_present += 1,
                 Some(Outcome::Ok) => {}
             }
-            let last = elements::at(&mut seen, element);
+            let last = elements::entry_mut(&mut seen, element);
             found.duplicates += u64::from(*last == number);
             *last = number;
         }
@@ -343,7 +343,7 @@ fn writes_by_register(history: &History, reads: &[Op<'_>]) -> Vec<Writes> {
     };
     let mut registers: Vec<Writes> = Vec::new();
     for op in history.ops_of(&["write", "cas"]) {
-        elements::at(&mut registers, elements::key_index(op.key_id())).any = true;
+        elements::entry_mut(&mut registers, elements::key_index(op.key_id())).any = true;
     }
     let is_written = |key| {
         let writes = registers.get(elements::key_index(key));

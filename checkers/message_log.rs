@@ -381,7 +381,7 @@ mod tests {
     }
 
     /// The brute-force oracle: compares all pairs of reported messages.
-    fn violates_property(history: &History) -> bool {
+    fn has_log_anomaly(history: &History) -> bool {
         let ops: Vec<Op<'_>> = history.ops().collect();
         let placed = |op: &Op<'_>| {
             let sent = sent_messages(*op).into_iter();
@@ -471,6 +471,6 @@ mod tests {
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {
-        oracle::assert_agrees_on(&MESSAGE_LOG, &[MORE], violates_property);
+        oracle::assert_agrees_on(&MESSAGE_LOG, &[MORE], has_log_anomaly);
     }
 }

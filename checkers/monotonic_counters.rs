@@ -203,7 +203,7 @@ impl<'h> Observations<'h> {
         }
     }
 
-    fn value(&self, op: u32, counter: u32) -> Option<i128> {
+    fn counter_value(&self, op: u32, counter: u32) -> Option<i128> {
         let response = self.ops[op as usize].output()?;
         integer(response.get(self.names[counter as usize])?)
     }
@@ -226,7 +226,7 @@ impl<'h> Observations<'h> {
                 Dependency::Less(counter) => {
                     let name = self.names[counter as usize];
                     let [less, more] = [op, next].map(|op| {
-                        self.value(op, counter)
+                        self.counter_value(op, counter)
                             .map_or_else(String::new, |value| value.to_string())
                     });
                     format!("{a} saw {name} = {less} and {b} saw {name} = {more}")

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::intervals::{Interval, LatestEnding, overlap, overlapping_pairs};
+use crate::shared::intervals::{Interval, LatestEnding, measure_overlap, overlapping_pairs};
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -101,7 +101,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
     let mut found: Vec<(Gravity, Reverse<usize>, Violation<'_>)> = Vec::new();
     for group in holds.by_key() {
         let certain = hold_intervals(&holds, &group, |hold| hold.certain_end(drift), clocks);
-        let both = overlap(&clip_intervals(&certain, history.end()));
+        let both = measure_overlap(&clip_intervals(&certain, history.end()));
         overlaps += both.episodes;
         overlap_ns += both.ns;
         found.extend(overlapping_pairs(&certain).map(|(a, b)| {
@@ -127,7 +127,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
         None => check_uncertain_ends(&holds, &acts, drift, clocks)
-            .unwrap_or_else(|| holds.valid_if_checkable(drift, clocks)),
+            .unwrap_or_else(|| holds.verdict_without_violation(drift, clocks)),
         Some((.., violation)) => explain(history, &holds, (drift, clocks), &violation),
     };
     result
@@ -225,7 +225,7 @@ fn hold_intervals(
         intervals.push(interval);
     }
     for interval in &mut intervals {
-        interval.end = clocks.earliest(interval.end);
+        interval.end = clocks.earliest_local_time(interval.end);
     }
     intervals.reverse();
     intervals
@@ -252,7 +252,7 @@ impl<'a> HoldIndex<'a> {
         let furthest = certain
             .iter()
             .map(|&interval| {
-                so_far.add(interval);
+                so_far.record_interval(interval);
                 so_far
             })
             .collect();
@@ -265,7 +265,7 @@ impl<'a> HoldIndex<'a> {
         let end = act.completion?.time();
         let begun = self
             .certain
-            .partition_point(|interval| clocks.latest(interval.start) <= act.start());
+            .partition_point(|interval| clocks.latest_local_time(interval.start) <= act.start());
         self.furthest[begun.checked_sub(1)?]
             .latest_not_owned_by(actor)
             .filter(|other| other.end >= end && other.start < other.end)
@@ -335,7 +335,9 @@ fn explain(
             } else {
                 certain
             };
-            let both = clocks.earliest(end).saturating_sub(b.granted.time());
+            let both = clocks
+                .earliest_local_time(end)
+                .saturating_sub(b.granted.time());
             Checked::invalid(story.finish(format!(
                 "Two holders of the lock{} for {}: {} got it while {} still held it",
                 on(second),

@@ -72,19 +72,19 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let mut counts: Vec<(u32, u32)> = Vec::new();
     let mut found = Findings::default();
     for event in history.events() {
-        let key = elements::key(event).unwrap_or(NONE);
+        let key = elements::op_key_id(event).unwrap_or(NONE);
         if event.kind() == Kind::Invoke {
             found.tried |= FUNCTIONS.contains(&event.f());
             if event.f() == "enqueue" && guarantees.may_have_effect(event) {
                 let element = elements.intern(key, event.value());
-                elements::at(&mut counts, element).0 += 1;
+                elements::entry_mut(&mut counts, element).0 += 1;
                 found.enqueues += 1;
             }
             continue;
         }
         deliveries::for_each_delivery(event, |value| {
             let element = elements.intern(key, value);
-            let (enqueued, delivered) = elements::at(&mut counts, element);
+            let (enqueued, delivered) = elements::entry_mut(&mut counts, element);
             *delivered += 1;
             found.delivered += 1;
             let is_wrong = if *enqueued == 0 {
@@ -150,7 +150,7 @@ impl Findings {
 impl InvalidDelivery {
     fn explain(&self, history: &History, elements: &mut Elements) -> Checked {
         let mut story = Story::default();
-        deliveries::explain(&mut story, history, elements, self.element, self.event);
+        deliveries::add_element_rows(&mut story, history, elements, self.element, self.event);
         story.add_faults_within(history);
         let who = words::who(history.event(self.event));
         let value = &self.value;
@@ -161,13 +161,13 @@ impl InvalidDelivery {
                 "Duplicate delivery to {who}: {value} was delivered {} times, but was enqueued at \
                  most {}",
                 self.delivered,
-                format_times(self.enqueued)
+                format_occurrence_count(self.enqueued)
             )
         }))
     }
 }
 
-fn format_times(number: u32) -> String {
+fn format_occurrence_count(number: u32) -> String {
     match number {
         1 => "once".to_owned(),
         _ => format!("{number} times"),

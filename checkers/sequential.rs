@@ -147,7 +147,7 @@ enum Decision {
     NoOrder,
 }
 
-fn decide_order(
+fn decide_sequential_consistency(
     history: &History,
     part: &Registers,
     budget: &Budget,
@@ -158,7 +158,7 @@ fn decide_order(
     if let Some(violation) = found.violation {
         return Ok(Decision::Causality(violation));
     }
-    let is_found = search::search(
+    let is_found = search::has_legal_order(
         history,
         part,
         &sessions,
@@ -183,7 +183,7 @@ fn check_registers(
     let parts: Vec<Registers> = if by_key {
         let indices = registers.by_key();
         (0..registers.key_count())
-            .map(|key| registers.subset(indices.of(key)))
+            .map(|key| registers.subset(indices.access_indices(key)))
             .collect()
     } else {
         let all: Vec<u32> =
@@ -191,7 +191,7 @@ fn check_registers(
         vec![registers.subset(&all)]
     };
     for (at, part) in parts.iter().enumerate() {
-        match decide_order(history, part, budget, choices) {
+        match decide_sequential_consistency(history, part, budget, choices) {
             Ok(Decision::Sequential) => {}
             Ok(Decision::Causality(violation)) => {
                 return causality::explain(history, part, &Sessions::of(part), &violation);
@@ -223,7 +223,8 @@ fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
         budget.spend(0).ok()?;
         let closed = part.with_observed_writes(indices);
         let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
-        let decided = decide_order(history, &part.subset(&closed), &limits, &mut 0);
+        let decided =
+            decide_sequential_consistency(history, &part.subset(&closed), &limits, &mut 0);
         matches!(decided, Ok(Decision::NoOrder | Decision::Causality(_))).then_some(closed)
     };
     let all = |part: &Registers| {

@@ -8,7 +8,7 @@ use history::{EventRef, History, NONE, Op, Outcome};
 use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
-use crate::shared::elements::at;
+use crate::shared::elements::entry_mut;
 use crate::shared::fields::list_items;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
@@ -157,7 +157,7 @@ fn check_sets(history: &History) -> Checked {
         return not_applicable("the history removes elements; use `lost-writes`");
     }
     let mut sets = Sets::of(history);
-    if sets.len() == 0 {
+    if sets.element_count() == 0 {
         return not_applicable("nothing was added");
     }
     let reads = Reads::of(history, &mut sets);
@@ -243,7 +243,7 @@ impl<'h> Reads<'h> {
             .filter(|op| !op.is_member_read())
             .collect();
         let mut reads = Reads {
-            seen: vec![Presence::default(); sets.len()],
+            seen: vec![Presence::default(); sets.element_count()],
             of_set: FxHashMap::default(),
             duplicated: 0,
             unexpected: 0,
@@ -274,7 +274,7 @@ impl<'h> Reads<'h> {
         let answered = read.index() as u32;
         for item in list_items(op.output()) {
             let element = sets.intern(key, item);
-            let seen = at(&mut self.seen, element);
+            let seen = entry_mut(&mut self.seen, element);
             let is_duplicate = seen.stamp == stamp;
             if !is_duplicate {
                 seen.first = seen.first.min(answered);
@@ -393,7 +393,7 @@ impl<'h> Findings<'h> {
         };
         if seen.first == NONE || (seen.last as usize) < read.invoke.index() {
             self.lost += 1;
-            *at(&mut self.is_lost, element) = true;
+            *entry_mut(&mut self.is_lost, element) = true;
             keep_earliest(&mut self.first_lost, missing);
         } else {
             self.stable += 1;
@@ -428,7 +428,7 @@ impl<'h> Findings<'h> {
         let mut is_missing: Vec<bool> = Vec::new();
         for (number, ((node, _, key), read)) in (1u32..).zip(last) {
             for item in list_items(read.output()) {
-                *at(&mut present, sets.intern(key, item)) = number;
+                *entry_mut(&mut present, sets.intern(key, item)) = number;
             }
             let invoked = read.invoke.index();
             let mut due: Vec<(u32, u32)> = Vec::new();
@@ -460,7 +460,7 @@ impl<'h> Findings<'h> {
                     read,
                 };
                 keep_earliest(&mut self.first_lost, missing);
-                *at(&mut is_missing, element as usize) = true;
+                *entry_mut(&mut is_missing, element as usize) = true;
             }
         }
         let missing = is_missing.iter().enumerate().filter(|&(_, &is)| is);

@@ -23,7 +23,7 @@ use crate::ident::Ident;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::ELECTION_TIMEOUT;
 use crate::shared::holds::{Hold, Holds};
-use crate::shared::intervals::{Interval, Overlap, overlap};
+use crate::shared::intervals::{Interval, Overlap, measure_overlap};
 use crate::shared::leaders::{Claim, LeaderProofFilter, View, claims, views};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
@@ -265,21 +265,21 @@ impl<'h> Terms<'h> {
                     view.event.key_id().unwrap_or(NONE),
                     term,
                 );
-                terms.add(group, leader, view.event);
+                terms.record_leader(group, leader, view.event);
             }
         }
         if history.header.workload == "leader" {
             for hold in &holds.holds {
                 if let Some(group) = term_of(hold) {
                     let leader = Ident::Word(u64::from(hold.owner));
-                    terms.add(group, leader, hold.granted);
+                    terms.record_leader(group, leader, hold.granted);
                 }
             }
         }
         terms
     }
 
-    fn add(&mut self, term: Term, leader: Ident, event: EventRef<'h>) {
+    fn record_leader(&mut self, term: Term, leader: Ident, event: EventRef<'h>) {
         let (known, first) = self
             .first
             .entry(term)
@@ -383,7 +383,7 @@ impl<'h> Claims<'h> {
         let mut worst_group = None;
         for (&group, intervals) in &by_key {
             let before = overlap_total.longest;
-            overlap_total.add(overlap(intervals));
+            overlap_total.merge(measure_overlap(intervals));
             if overlap_total.longest != before {
                 worst_group = group;
             }
@@ -454,7 +454,7 @@ fn holder_overlap(history: &History, holds: &Holds<'_>) -> Overlap {
                 }
             })
             .collect();
-        total.add(overlap(&intervals));
+        total.merge(measure_overlap(&intervals));
     }
     total
 }

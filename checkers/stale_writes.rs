@@ -186,19 +186,20 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
             .chain(&old_reads)
             .min_by_key(|suspect| suspect.op.invoke.index())?;
         let has_seq = writes.iter().any(|write| write.seq.is_some())
-            && sequences.unusable_keys().next().is_none();
+            && sequences.keys_with_invalid_seq().next().is_none();
         Some(undecided::describe(history, first, has_seq))
     };
     let without_lock = || {
         only.is_none_or(|kind| kind == Violation::Ungranted)
-            .then(|| ungranted::check_accepted(history, &writes, &grants))?
+            .then(|| ungranted::check_accepted_writes(history, &writes, &grants))?
     };
     let found = explain_most_severe(history, &grants, &stale, &disorder).or_else(without_lock);
-    let result = if let Some(result) = found.or_else(|| ungranted::check_possibly_accepted(&writes))
+    let result = if let Some(result) =
+        found.or_else(|| ungranted::check_possibly_accepted_writes(&writes))
     {
         result
     } else if let Some(key) = key_with_ids {
-        not_applicable(&TokenKinds::describe_unchecked(history, key))
+        not_applicable(&TokenKinds::describe_unchecked_token_order(history, key))
     } else if let Some(why) =
         describe_suspect().or_else(|| undecided::describe_misnumbered_grant(history, &holds))
     {
@@ -206,7 +207,7 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
     } else {
         Checked::valid()
     };
-    let notes = sequences.unusable_keys().map(|key| {
+    let notes = sequences.keys_with_invalid_seq().map(|key| {
         let of = words::of_key(history, key);
         format!("the `seq` numbers{of} contradict real time or repeat, and were not used")
     });
@@ -217,7 +218,10 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
         .count("stale_refused", refused as u64)
         .count("grants", grants.len() as u64)
         .count("tokens_out_of_order", disorder.len() as u64)
-        .with(Count::ms("damage_window", words::ms(damage_window(&stale))))
+        .with(Count::ms(
+            "damage_window",
+            words::ms(longest_stale_write_delay(&stale)),
+        ))
 }
 
 /// The verdict for the most severe stale write, or else the most severe pair of out-of-order
@@ -242,7 +246,7 @@ fn explain_most_severe(
     Some(explain_token_order(history, first, second))
 }
 
-fn damage_window(stale: &[StaleWrite<'_>]) -> u64 {
+fn longest_stale_write_delay(stale: &[StaleWrite<'_>]) -> u64 {
     stale
         .iter()
         .map(|found| found.event.time().saturating_sub(found.since))

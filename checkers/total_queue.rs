@@ -142,7 +142,7 @@ struct Queue {
 }
 
 impl Queue {
-    fn possibly_taken_count(&self) -> u64 {
+    fn possibly_dequeued_count(&self) -> u64 {
         match self.crashed_drains {
             0 => self.crashed_dequeues.min(self.missing),
             _ => self.missing,
@@ -150,7 +150,7 @@ impl Queue {
     }
 
     fn lost_count(&self) -> u64 {
-        self.missing - self.possibly_taken_count()
+        self.missing - self.possibly_dequeued_count()
     }
 }
 
@@ -167,7 +167,7 @@ fn found_queue_empty(op: Op<'_>) -> bool {
 fn queue_states(history: &History) -> Vec<Queue> {
     let mut queues: Vec<Queue> = Vec::new();
     for op in history.ops_of(FUNCTIONS) {
-        let queue = elements::at(&mut queues, elements::key_index(op.key_id()));
+        let queue = elements::entry_mut(&mut queues, elements::key_index(op.key_id()));
         if found_queue_empty(op) {
             queue.emptied = Some(op.invoke.index());
         }
@@ -206,12 +206,12 @@ fn count_elements(
 ) -> Vec<ElementCounts> {
     let mut accounts: Vec<ElementCounts> = Vec::new();
     for event in history.events() {
-        let key = elements::key(event);
+        let key = elements::op_key_id(event);
         let queue_index = elements::key_index(key);
         if event.kind() == Kind::Invoke {
             if event.f() == "enqueue" && guarantees.may_have_effect(event) {
                 let element = elements.intern(key.unwrap_or(NONE), event.value());
-                let account = elements::at(&mut accounts, element);
+                let account = elements::entry_mut(&mut accounts, element);
                 let response = event
                     .partner()
                     .filter(|response| response.kind() == Kind::Ok);
@@ -226,7 +226,7 @@ fn count_elements(
         }
         deliveries::for_each_delivery(event, |value| {
             let element = elements.intern(key.unwrap_or(NONE), value);
-            let account = elements::at(&mut accounts, element);
+            let account = elements::entry_mut(&mut accounts, element);
             account.queue_index = queue_index;
             account.delivered += 1;
         });
@@ -267,7 +267,7 @@ fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> QueueTotals {
     }
     for queue in queues {
         sums.lost += queue.lost_count();
-        sums.unaccounted += queue.possibly_taken_count();
+        sums.unaccounted += queue.possibly_dequeued_count();
     }
     sums
 }
@@ -311,8 +311,8 @@ fn explain_excess_delivery(
 ) -> Checked {
     let mut story = Story::default();
     let mut value = String::new();
-    let last = last_delivery(history, elements, element, &mut value);
-    deliveries::explain(&mut story, history, elements, element, last);
+    let last = last_delivery_index(history, elements, element, &mut value);
+    deliveries::add_element_rows(&mut story, history, elements, element, last);
     story.add_faults_within(history);
     Checked::invalid(story.finish(match account.enqueued {
         0 => format!("Unexpected element: {value} was delivered and never enqueued"),
@@ -324,14 +324,14 @@ fn explain_excess_delivery(
 }
 
 /// The event index of an element's last delivery. Stores the formatted element in `name`.
-fn last_delivery(
+fn last_delivery_index(
     history: &History,
     elements: &mut Elements,
     element: usize,
     name: &mut String,
 ) -> usize {
     for event in history.events().rev() {
-        let key = elements::key(event).unwrap_or(NONE);
+        let key = elements::op_key_id(event).unwrap_or(NONE);
         let mut delivers_element = false;
         deliveries::for_each_delivery(event, |value| {
             if elements.intern(key, value) == element {
@@ -361,7 +361,7 @@ fn explain_loss(
     let enqueue = enqueues.find(|op| enqueues_element(op, elements));
     let value = enqueue.map_or_else(String::new, |op| words::value(op.input()));
     let empty = history.event(end).op();
-    deliveries::explain(&mut story, history, elements, element, history.len() - 1);
+    deliveries::add_element_rows(&mut story, history, elements, element, history.len() - 1);
     story.add(
         empty.completion.unwrap_or(empty.invoke),
         match empty.f() {
@@ -370,7 +370,7 @@ fn explain_loss(
         },
     );
     story.add_faults_within(history);
-    let others = match queue.possibly_taken_count() {
+    let others = match queue.possibly_dequeued_count() {
         0 => String::new(),
         taken => format!(
             " ({} elements are missing, and only {taken} of them may have been taken by crashed dequeues)",

@@ -127,7 +127,7 @@ struct GuaranteeTotals<'s> {
 }
 
 impl<'s> GuaranteeTotals<'s> {
-    fn add(&mut self, stream: &'s Stream, found: Findings) {
+    fn add_findings(&mut self, stream: &'s Stream, found: Findings) {
         self.count += found.count;
         self.is_exercised |= found.is_exercised;
         let known = self.first.take().into_iter();
@@ -154,14 +154,14 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
             return (Checked::unknown(Reason::exhausted(limit, text)), Vec::new());
         }
         let expected = Expected {
-            revisions: &known.of_stream(history, stream),
+            revisions: &known.expected_revisions(history, stream),
             writes: writes.as_ref(),
         };
-        at_end += stream.missing_tail_count(expected.revisions);
+        at_end += stream.count_revisions_after_last_item(expected.revisions);
         for (guarantee, total) in GUARANTEES.iter().zip(&mut totals) {
             let mut found = Findings::default();
             (guarantee.check)(history, stream, &expected, &mut found);
-            total.add(stream, found);
+            total.add_findings(stream, found);
         }
     }
     let totals = || GUARANTEES.iter().zip(&totals);

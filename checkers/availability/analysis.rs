@@ -8,12 +8,12 @@ use super::gaps::{Gap, GapMeter, MAJORITY_CONNECTED};
 use super::group_demand;
 use super::writes::Writes;
 use crate::shared::error_codes::has_definite_result;
-use crate::shared::faults::{Effect, Fault, faults, majority, outages};
+use crate::shared::faults::{Effect, Fault, faults, majority_flag, periods_without_majority};
 use crate::shared::groups::{GroupNames, Groups, Period};
 use crate::shared::host::Host;
 use crate::shared::leaders::Leaders;
 use crate::shared::membership::Membership;
-use crate::shared::spans::{Spans, complement, covered, join, within};
+use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::shared::topology::Topology;
 
 /// The completed writes and write gaps of one consensus group.
@@ -76,20 +76,22 @@ impl<'h> Analysis<'h> {
         let first = writes.invoked.first()?.time();
         let (faults, leaders) = (faults(history), Leaders::per_group(history));
         let timeline = Topology::timeline(&faults, &Membership::of(history));
-        let periods = Period::all(history, &timeline);
+        let periods = Period::from_timeline(history, &timeline);
         let (mut excluded, mut group_outages) = match declared_majority_periods(history) {
             Some(spans) => (complement(&spans), Spans::new()),
             None => (
                 majority_outages(&faults, &periods),
-                Period::spans(&periods, |p| p.groups.any_lacks_quorum(None, &p.topology)),
+                Period::spans_where(&periods, |p| p.groups.any_lacks_quorum(None, &p.topology)),
             ),
         };
-        excluded.extend(Period::spans(&periods, |p| {
-            p.topology.needs_damaged_members()
+        excluded.extend(Period::spans_where(&periods, |p| {
+            p.topology.quorum_needs_damaged_members()
         }));
         excluded.extend([(0, first), (writes.last, u64::MAX)]);
         group_outages = join(group_outages);
-        let guesses = join(Period::spans(&periods, |p| !p.groups.all_list_voters()));
+        let guesses = join(Period::spans_where(&periods, |p| {
+            !p.groups.are_all_voters_known()
+        }));
         let guessed = guesses
             .iter()
             .flat_map(|&(from, to)| within(&group_outages, from, to));
@@ -112,13 +114,13 @@ impl<'h> Analysis<'h> {
                 name,
                 served,
                 gaps: gaps.with_demand(group_demand::group_demand(history, name, &ops, &periods)),
-                excluded: Period::spans(&periods, |p| {
+                excluded: Period::spans_where(&periods, |p| {
                     p.groups.any_lacks_quorum(Some(name), &p.topology)
                 }),
             }
         };
         let is_sharded = history.header.rules() > 1
-            && Groups::at(history, [u64::MAX].into_iter())[0].count() > 1;
+            && Groups::snapshots_at(history, [u64::MAX].into_iter())[0].count() > 1;
         let ungrouped = is_sharded
             .then(|| ops_of(None))
             .filter(|ops| names.names.is_empty() || ops.iter().any(|op| !has_definite_result(op)));
@@ -138,7 +140,7 @@ impl<'h> Analysis<'h> {
         })
     }
 
-    pub(super) fn measure(&self, host: &Host) -> Measurements<'_, 'h> {
+    pub(super) fn measure_gaps(&self, host: &Host) -> Measurements<'_, 'h> {
         let checked_without = |more: &Spans| {
             let mut excluded = host.unchecked_periods();
             excluded.extend(self.excluded.iter().chain(more));
@@ -166,7 +168,7 @@ impl<'h> Analysis<'h> {
         let time_in = |spans: &Spans, checked: &Spans| -> u64 {
             checked
                 .iter()
-                .map(|&(from, to)| covered(spans, from, to))
+                .map(|&(from, to)| covered_ns(spans, from, to))
                 .sum()
         };
         let (served, first) = (&self.writes.served, self.writes.invoked[0].time());
@@ -174,8 +176,8 @@ impl<'h> Analysis<'h> {
             gap: self.gaps.worst_gap(&checked, served, host),
             leaderless,
             group,
-            run_ns: host.counted_time(first, self.writes.last),
-            suspended_ns: time_in(self.gaps.suspensions(), &checked),
+            run_ns: host.time_counted_toward_bound(first, self.writes.last),
+            suspended_ns: time_in(self.gaps.bound_suspensions(), &checked),
             suspended_gap: self.gaps.longest_suspended_gap(&checked, served, host),
             guessed_ns: time_in(&self.guessed_outages, &checked_without(&Spans::new())),
             ungrouped_gap: self
@@ -192,8 +194,8 @@ impl<'h> Analysis<'h> {
 fn majority_outages(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
     let (mut causes, others): (Vec<Fault<'_>>, Vec<Fault<'_>>) = faults
         .iter()
-        .partition(|fault| majority(fault.begin.value()) == Some(false));
-    let known = outages(&causes);
+        .partition(|fault| majority_flag(fault.begin.value()) == Some(false));
+    let known = periods_without_majority(&causes);
     let is_alone = |fault: &Fault<'_>| {
         within(&known, fault.begin_time(), fault.end_time())
             .next()
@@ -202,7 +204,7 @@ fn majority_outages(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
     causes.extend(
         others
             .into_iter()
-            .filter(|fault| fault.degrades() || is_alone(fault)),
+            .filter(|fault| fault.degrades_processes() || is_alone(fault)),
     );
     // The nemesis counts a majority among all servers; a known voter list takes precedence.
     let is_decided_by_voters = |fault: &Fault<'_>| {
@@ -211,12 +213,12 @@ fn majority_outages(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
         let (from, to) = (fault.begin_time(), fault.end_time());
         let is_concurrent = |other: &&Fault<'_>| other.begin_time() < to && from < other.end_time();
         let mut concurrent = faults.iter().filter(is_concurrent);
-        Period::at(periods, from).groups.all_list_voters()
+        Period::at(periods, from).groups.are_all_voters_known()
             && concurrent
                 .all(|other| other.effects().next().is_some() && other.effects().all(stops_server))
     };
     causes.retain(|fault| !is_decided_by_voters(fault));
-    outages(&causes)
+    periods_without_majority(&causes)
 }
 
 /// The periods with a connected majority that the header declares, if any.

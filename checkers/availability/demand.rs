@@ -33,7 +33,7 @@ pub(super) enum SlowTimeouts {
 
 /// The periods in which clients sent writes that should have succeeded. `servers` are the servers
 /// known to clients.
-pub(super) fn demand(
+pub(super) fn write_demand_periods(
     history: &History,
     writes: &Writes<'_>,
     servers: &[&str],
@@ -191,7 +191,7 @@ impl<'h> DemandSweep<'h> {
     }
 
     /// Whether the write could reach a server able to accept it, and did not time out prematurely.
-    fn should_succeed(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
+    fn is_expected_to_succeed(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
         let gave_up_early = attempt.outcome == AttemptOutcome::TimedOut
             && (phase.is_degraded && self.slow_timeouts == SlowTimeouts::Excused
                 || attempt.end - attempt.start < self.timeout_min);
@@ -232,7 +232,7 @@ impl<'h> DemandSweep<'h> {
             .iter()
             .any(|server| phase.topology.is_unreliable(server));
         !may_be_dropped
-            && self.should_succeed(attempt, phase)
+            && self.is_expected_to_succeed(attempt, phase)
             && (attempt.server.is_some()
                 || !may_hang && self.connected.contains(&attempt.thread)
                 || !may_hang
@@ -242,7 +242,7 @@ impl<'h> DemandSweep<'h> {
 
     fn record_pending(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
         let (mut from, to) = (attempt.start.max(phase.from), attempt.end.min(phase.to));
-        if phase.leader == Leader::Missing && self.should_succeed(attempt, phase) {
+        if phase.leader == Leader::Missing && self.is_expected_to_succeed(attempt, phase) {
             if attempt.outcome != AttemptOutcome::Served {
                 from = *self.leaderless_demand.get_or_insert(from);
             }
@@ -259,7 +259,7 @@ impl<'h> DemandSweep<'h> {
             }
             return;
         }
-        if !self.should_succeed(attempt, phase) {
+        if !self.is_expected_to_succeed(attempt, phase) {
             return;
         }
         self.failures.servers.extend(attempt.server);

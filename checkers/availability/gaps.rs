@@ -2,13 +2,13 @@
 
 use history::{EventRef, History};
 
-use super::demand::{SlowTimeouts, demand};
+use super::demand::{SlowTimeouts, write_demand_periods};
 use super::phases::phases;
 use super::writes::Writes;
 use crate::shared::faults::{ELECTION_TIMEOUT, Fault};
 use crate::shared::host::Host;
 use crate::shared::leaders::Leaders;
-use crate::shared::spans::{Spans, complement, covered, join, within};
+use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::shared::topology::Topology;
 
 pub(super) const MAJORITY_CONNECTED: &str = "majority_connected_ms";
@@ -32,7 +32,7 @@ pub(super) struct Gap {
 
 impl Gap {
     pub(super) fn new(from: u64, to: u64, host: &Host) -> Gap {
-        let length = host.counted_time(from, to);
+        let length = host.time_counted_toward_bound(from, to);
         Gap { from, to, length }
     }
 
@@ -104,7 +104,7 @@ impl GapMeter {
         terms.sort_unstable();
         let demand = |slow_timeouts| match is_declared {
             true => vec![(0, u64::MAX)],
-            false => demand(history, writes, &servers, &phases, slow_timeouts),
+            false => write_demand_periods(history, writes, &servers, &phases, slow_timeouts),
         };
         GapMeter {
             bound,
@@ -125,7 +125,7 @@ impl GapMeter {
     /// that it lost its quorum, and votes may split.
     pub(super) fn bound(&self, gap: Gap) -> Option<u64> {
         let before = |time| self.terms.partition_point(|&at| at <= time);
-        let rounds = usize::from(covered(&self.electing, gap.from, gap.to) > 0)
+        let rounds = usize::from(covered_ns(&self.electing, gap.from, gap.to) > 0)
             + (before(gap.to) - before(gap.from));
         let extra = self
             .election
@@ -147,7 +147,7 @@ impl GapMeter {
         }
     }
 
-    pub(super) fn suspensions(&self) -> &Spans {
+    pub(super) fn bound_suspensions(&self) -> &Spans {
         &self.suspensions
     }
 
@@ -180,7 +180,7 @@ impl GapMeter {
         if !self.suspensions.is_empty() {
             let demand = &self.demand_when_suspended;
             self.for_each_gap(complement(checked), demand, served, host, |gap| {
-                if covered(&self.suspensions, gap.from, gap.to) > 0 {
+                if covered_ns(&self.suspensions, gap.from, gap.to) > 0 {
                     longest = longest.max_by_length(gap);
                 }
             });
@@ -207,7 +207,9 @@ impl GapMeter {
                     idle += next.0 - to;
                     to = next.1;
                 }
-                let length = host.counted_time(from, to).saturating_sub(idle);
+                let length = host
+                    .time_counted_toward_bound(from, to)
+                    .saturating_sub(idle);
                 visit(Gap { from, to, length });
             }
         }

@@ -3,7 +3,7 @@
 
 use history::{History, ValueRef};
 
-use crate::shared::leaders::{groups, views};
+use crate::shared::leaders::{status_events_by_group, views};
 use crate::shared::topology::Topology;
 
 /// Which server can serve writes.
@@ -81,8 +81,8 @@ pub(super) fn phases<'h>(
                 topology_since: *since,
                 leader,
                 has_hanging_server: cluster.has_hanging_server(leader),
-                is_degraded: cluster.is_degraded(leader, is_meshed),
-                is_unreliable: cluster.is_unreliable(leader),
+                is_degraded: cluster.has_degraded_links(leader, is_meshed),
+                is_unreliable: cluster.may_leader_stall(leader),
             });
             from = to;
         }
@@ -96,7 +96,7 @@ fn status_changes<'h>(
     history: &'h History,
     servers: &[&str],
 ) -> Vec<(u64, usize, Option<Status<'h>>)> {
-    if groups(history).len() > 1 {
+    if status_events_by_group(history).len() > 1 {
         return Vec::new();
     }
     let mut latest = vec![None; servers.len()];
@@ -178,20 +178,21 @@ impl<'h> ClusterState<'_, 'h> {
         })
     }
 
-    fn is_unreliable(&self, leader: Leader<'_>) -> bool {
+    fn may_leader_stall(&self, leader: Leader<'_>) -> bool {
         let topology = self.topology;
-        let may_stall =
-            |node: &str| topology.is_degraded(node) || topology.needs_unreliable_members(node);
+        let may_stall = |node: &str| {
+            topology.is_degraded(node) || topology.quorum_needs_unreliable_members(node)
+        };
         let mut members = topology.members.iter();
         match leader {
             Leader::Node(node) => may_stall(node),
-            Leader::Missing => members.any(|node| topology.needs_unreliable_members(node)),
+            Leader::Missing => members.any(|node| topology.quorum_needs_unreliable_members(node)),
             Leader::Unknown => members.any(|node| may_stall(node)),
         }
     }
 
-    fn is_degraded(&self, leader: Leader<'_>, is_meshed: bool) -> bool {
-        let is_slow = |node: &str| self.topology.needs_impaired_links(node);
+    fn has_degraded_links(&self, leader: Leader<'_>, is_meshed: bool) -> bool {
+        let is_slow = |node: &str| self.topology.quorum_needs_impaired_links(node);
         let claims = |(node, status): (&str, Option<Status<'_>>)| {
             status.is_some_and(|status| status.leader == Some(node))
         };

@@ -11,7 +11,7 @@ use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
 use crate::shared::host;
-use crate::shared::host_problems::workload_stop;
+use crate::shared::host_problems::workload_stop_event;
 use crate::shared::membership::undisturbed_member_reads;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
@@ -49,7 +49,7 @@ pub(super) fn check(history: &History) -> Option<Checked> {
         accounts: accounts.filter_map(|name| name.as_str()).collect(),
         opening: header.param_u64("opening_balance")?.into(),
     };
-    Some(ledger.check(workload_stop(history)?))
+    Some(ledger.check(workload_stop_event(history)?))
 }
 
 impl<'h> Ledger<'h> {
@@ -74,7 +74,7 @@ impl<'h> Ledger<'h> {
             Some(wrong) => return wrong,
             None => {}
         }
-        if let Some(member) = self.inconsistent_member() {
+        if let Some(member) = self.find_member_with_inconsistent_read() {
             return Checked::unknown(Reason::Coverage(format!(
                 "before its removal, {member} returned balances that match no recent state: it lost transfers, or lags by more than {}",
                 params::format_ns(LAG_MAX_NS)
@@ -156,7 +156,7 @@ impl<'h> Ledger<'h> {
     }
 
     /// A removed member whose last read matches no recent state of the accounts.
-    fn inconsistent_member(&self) -> Option<&'h str> {
+    fn find_member_with_inconsistent_read(&self) -> Option<&'h str> {
         let mut members = undisturbed_member_reads(self.history).into_iter();
         let is_inconsistent = |member: &MemberRead<'h>| {
             let read = member.ops().filter(|op| op.is_ok()).last();
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
     use crate::{Verdict, script};
 
-    fn verdict(reads: &str) -> Verdict {
+    fn verdict_with_final_reads(reads: &str) -> Verdict {
         let text = format!(
             r#"param accounts ["a","b"]
             param opening_balance 10
@@ -262,17 +262,24 @@ mod tests {
     fn final_balances_follow_from_the_transfers() {
         let read = |a: u64| format!(r#"9-10 A read - null -> {{"a":{a},"b":{}}} @n1"#, 20 - a);
         for a in 0..=20 {
-            assert_eq!(verdict(&read(a)) == Verdict::Valid, a == 5 || a == 7, "{a}");
+            assert_eq!(
+                verdict_with_final_reads(&read(a)) == Verdict::Valid,
+                a == 5 || a == 7,
+                "{a}"
+            );
         }
-        assert!(matches!(verdict(""), Verdict::Unknown(_)));
+        assert!(matches!(verdict_with_final_reads(""), Verdict::Unknown(_)));
     }
 
     #[test]
     fn only_the_last_read_of_each_server_counts() {
         let reads = r#"9-10 A read - null -> {"a":10,"b":10} @n1
             11-12 A read - null -> {"a":7,"b":13} @n2"#;
-        assert_eq!(verdict(reads), Verdict::Invalid);
-        assert_eq!(verdict(&reads.replace("n2", "n1")), Verdict::Valid);
+        assert_eq!(verdict_with_final_reads(reads), Verdict::Invalid);
+        assert_eq!(
+            verdict_with_final_reads(&reads.replace("n2", "n1")),
+            Verdict::Valid
+        );
     }
 
     proptest! {

@@ -20,7 +20,7 @@ use crate::actors::Actors;
 use crate::lease_stuck::{EXPIRY_FACTOR, scale_ttl};
 use crate::shared::holds::{ClockError, Drift, Hold, Holds};
 use crate::shared::host_problems;
-use crate::shared::spans::{Spans, complement, covered, join, within};
+use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::words::{self, Story};
 use crate::{Checked, Counterexample, Reason, Verdict};
 
@@ -136,7 +136,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
             stalls: host_problems::stalls(history),
             suspensions: history
                 .events()
-                .filter_map(host_problems::suspended_at)
+                .filter_map(host_problems::suspension_start)
                 .collect(),
         }
     }
@@ -157,7 +157,9 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         let last = before.last();
         let ttl = last.map_or(hold.ttl, |renewal| renewal.ttl)?;
         let acknowledged = last.map_or(hold.acquire, |renewal| renewal.op).completion?;
-        let deadline = self.clocks.earliest(hold.deadline_after(last, self.drift)?);
+        let deadline = self
+            .clocks
+            .earliest_local_time(hold.deadline_after(last, self.drift)?);
         if deadline <= from || to <= deadline {
             return None;
         }
@@ -170,7 +172,8 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         let Some(loss) =
             loss.filter(|loss| renewed.is_none_or(|renewed| loss.index() < renewed.index()))
         else {
-            let longest = scale_ttl(ttl, self.expiry_factor).saturating_add(self.drift.of(ttl));
+            let longest =
+                scale_ttl(ttl, self.expiry_factor).saturating_add(self.drift.over_ttl(ttl));
             return (renewed.is_some() && to - acknowledged.time() > longest)
                 .then_some(LeaseOutcome::Survived);
         };
@@ -178,7 +181,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
             return None;
         }
         // A stalled harness records the end of an outage late.
-        let extension = to - from - covered(&self.stalls, from, to);
+        let extension = to - from - covered_ns(&self.stalls, from, to);
         let is_suspended = self
             .suspensions
             .iter()
@@ -200,7 +203,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         let later = all.partition_point(|other| other.granted.index() <= acknowledged.index());
         let rival = all[later..]
             .iter()
-            .take_while(|other| self.clocks.latest(other.granted.time()) < wanted_until)
+            .take_while(|other| self.clocks.latest_local_time(other.granted.time()) < wanted_until)
             .find(|other| {
                 other.key == hold.key
                     && other.owner != hold.owner

@@ -44,7 +44,7 @@ fn quorum_losses_from_faults(history: &History, membership: &Membership<'_>) -> 
         active().any(|fault| fault.majority == Some(false))
             && rules_out_quorum(
                 &active().flat_map(Fault::effects).collect(),
-                membership.at(time),
+                membership.members_at(time),
             )
     };
     let spans = times.windows(2).map(|pair| (pair[0], pair[1]));
@@ -86,7 +86,7 @@ fn quorum_evidence(history: &History, membership: &Membership<'_>) -> Spans {
             (view.node(), group),
             view.leader.clone().filter(|_| is_prompt),
         );
-        let members = membership.at(view.asked);
+        let members = membership.members_at(view.asked);
         let votes = members
             .iter()
             .filter(|&&node| latest.get(&(node, group)) == Some(&view.leader));

@@ -30,7 +30,7 @@ pub(super) fn check_order<'h>(history: &'h History, logs: &mut Logs<'h>) {
     let mut clients: Vec<Client<'h>> = Vec::new();
     let mut sent: Vec<u32> = Vec::new();
     for op in history.ops_of(FUNCTIONS) {
-        let client = elements::at(&mut clients, op.process_id() as usize);
+        let client = elements::entry_mut(&mut clients, op.process_id() as usize);
         if matches!(op.f(), "subscribe" | "assign") {
             client.read.clear();
             if op.outcome() != Outcome::Fail {
@@ -75,7 +75,7 @@ impl<'h> Client<'h> {
         if let Some((before, earlier, previous_response)) = last
             && offset < before
         {
-            logs.found.reordered.add(Anomaly::Reordered {
+            logs.found.reordered.record_anomaly(Anomaly::Reordered {
                 messages: [earlier, message],
                 offsets: [before, offset],
                 response: [previous_response, response],
@@ -100,7 +100,7 @@ impl<'h> Client<'h> {
                         let poll = response;
                         logs.found
                             .uncommitted
-                            .add(Anomaly::Uncommitted { message, poll });
+                            .record_anomaly(Anomaly::Uncommitted { message, poll });
                     }
                 }
                 match offset {
@@ -125,7 +125,7 @@ impl<'h> Client<'h> {
         };
         let (offsets, polls) = ([last.offset, offset], [last.response, response]);
         if offset <= last.offset {
-            logs.found.went_back.add(Anomaly::WentBack {
+            logs.found.went_back.record_anomaly(Anomaly::WentBack {
                 log,
                 offsets,
                 polls,
@@ -141,7 +141,7 @@ impl<'h> Client<'h> {
             && at < offset
         {
             logs.passed[log as usize].push((last.offset, offset));
-            logs.found.skipped.add(Anomaly::Skipped {
+            logs.found.skipped.record_anomaly(Anomaly::Skipped {
                 message,
                 offsets,
                 polls,

@@ -122,7 +122,7 @@ impl<'h> Explainer<'_, 'h> {
         let known = &self.logs.messages[message as usize];
         let (value, log) = (self.format_value(message), self.log_name_of(message));
         let offset = known.offset.unwrap_or(0);
-        if let Some((later, poll)) = self.logs.next_delivered(known.log, offset) {
+        if let Some((later, poll)) = self.logs.next_delivered_offset(known.log, offset) {
             let who = words::who(poll);
             self.story
                 .add(poll, format!("{who} receives offset {later} of {log}"));

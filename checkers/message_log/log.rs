@@ -40,7 +40,7 @@ pub(super) struct AnomalyCount<'h> {
 }
 
 impl<'h> AnomalyCount<'h> {
-    pub(super) fn add(&mut self, anomaly: Anomaly<'h>) {
+    pub(super) fn record_anomaly(&mut self, anomaly: Anomaly<'h>) {
         self.count += 1;
         self.first.get_or_insert(anomaly);
     }
@@ -255,7 +255,7 @@ impl<'h> Logs<'h> {
             }
             Entry::Occupied(known) if known.get().message != id => {
                 let known = known.get();
-                self.found.conflicts.add(Anomaly::Conflict {
+                self.found.conflicts.record_anomaly(Anomaly::Conflict {
                     offset,
                     messages: [known.message, id],
                     response: [known.response, response],
@@ -330,16 +330,16 @@ impl<'h> Logs<'h> {
             let message = self.messages[id];
             let id = id as u32;
             if message.poll.is_some() && message.sends == 0 {
-                self.classify_unsent(id, message);
+                self.classify_unsent_message(id, message);
             } else if message.poll.is_none() && self.guarantees.no_loss {
-                self.classify_undelivered(id, message);
+                self.classify_undelivered_message(id, message);
             }
             if self.guarantees.no_repeat
                 && message.sends > 0
                 && message.offsets > message.sends
                 && let Some(&(offset, response)) = self.second_offsets.get(&id)
             {
-                self.found.repeated.add(Anomaly::Repeated {
+                self.found.repeated.record_anomaly(Anomaly::Repeated {
                     message: id,
                     offset,
                     response,
@@ -349,16 +349,16 @@ impl<'h> Logs<'h> {
     }
 
     /// Classifies a delivered message that has no send that may have taken effect.
-    fn classify_unsent(&mut self, id: u32, message: Message<'h>) {
+    fn classify_unsent_message(&mut self, id: u32, message: Message<'h>) {
         match message.send {
             None => self.found.unexpected += 1,
             Some(send) if send.f() == "txn" && !self.guarantees.is_committed => {}
-            Some(_) => self.found.aborted.add(Anomaly::Aborted(id)),
+            Some(_) => self.found.aborted.record_anomaly(Anomaly::Aborted(id)),
         }
     }
 
     /// Classifies a message that was never delivered.
-    fn classify_undelivered(&mut self, id: u32, message: Message<'h>) {
+    fn classify_undelivered_message(&mut self, id: u32, message: Message<'h>) {
         let log = message.log as usize;
         let is_acknowledged = message.send.is_some_and(Op::is_ok);
         let reached = message
@@ -372,13 +372,17 @@ impl<'h> Logs<'h> {
         let before = passed.partition_point(|&(from, _)| from < offset);
         let was_passed = before > 0 && passed[before - 1].1 > offset;
         match was_passed || self.unanswered_polls == 0 {
-            true => self.found.lost.add(Anomaly::Lost(id)),
+            true => self.found.lost.record_anomaly(Anomaly::Lost(id)),
             false => self.found.missing += 1,
         }
     }
 
     /// The first delivered offset of a log after `offset`, with the poll that delivered it.
-    pub(super) fn next_delivered(&self, log: u32, offset: u64) -> Option<(u64, EventRef<'h>)> {
+    pub(super) fn next_delivered_offset(
+        &self,
+        log: u32,
+        offset: u64,
+    ) -> Option<(u64, EventRef<'h>)> {
         let order = &self.order[log as usize];
         let from = order.partition_point(|&(at, _)| at <= offset);
         let mut later = order[from..].iter();

@@ -10,7 +10,7 @@ use super::log::Logs;
 use super::operations::{LogOp, polled_messages, sends_and_polls};
 use crate::shared::host_problems;
 use crate::shared::membership::undisturbed_member_reads;
-use crate::shared::spans::covered;
+use crate::shared::spans::covered_ns;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
@@ -55,7 +55,7 @@ pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked
     let members = members.map(|read| (read.node, read.begin, read.ops().collect()));
     let mut results = Vec::new();
     for (node, marker, ops) in members.chain(finals) {
-        for (log, replay) in replays(marker, &ops) {
+        for (log, replay) in replays_by_log(marker, &ops) {
             results.extend(replay.check(logs, node, log));
         }
     }
@@ -64,7 +64,7 @@ pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked
         .min_by_key(|result| result.counterexample.is_none())
 }
 
-fn replays<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str, Replay<'h>> {
+fn replays_by_log<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str, Replay<'h>> {
     let mut replays = BTreeMap::new();
     for &op in ops.iter().filter(|op| op.is_ok() && op.f() == "poll") {
         let request = op.input().as_list().and_then(|mut parts| parts.next());
@@ -116,7 +116,7 @@ impl<'h> Replay<'h> {
             Some((first, poll)) => (poll, format!("begins {log} at offset {first}")),
             None => {
                 let idle_ns = self.last.start().saturating_sub(self.active_ns);
-                let stalled_ns = covered(
+                let stalled_ns = covered_ns(
                     &host_problems::stalls(history),
                     self.active_ns,
                     self.last.start(),

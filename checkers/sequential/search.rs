@@ -61,7 +61,7 @@ struct Search<'r> {
 }
 
 /// Whether a total order exists that respects session order and explains every read.
-pub(super) fn search(
+pub(super) fn has_legal_order(
     history: &History,
     part: &Registers,
     sessions: &Sessions,
@@ -202,14 +202,15 @@ impl<'r> Search<'r> {
     fn apply(&mut self, step: Move) {
         let key = step.key as usize;
         let before = self.current[key];
-        self.fingerprint ^= self.state_hash(step.session);
+        self.fingerprint ^= self.session_progress_hash(step.session);
         if let Some(version) = step.reads {
             *self.pending_readers_mut(version, step.key) -= 1;
             self.done[step.session as usize] += 1;
             self.remaining -= 1;
         }
         if let Some((index, version)) = step.writes {
-            self.fingerprint ^= state_hash(step.key, before, 1) ^ state_hash(step.key, version, 1);
+            self.fingerprint ^=
+                hash_component(step.key, before, 1) ^ hash_component(step.key, version, 1);
             self.current[key] = version;
             for at in 0..self.after[index as usize].len() {
                 let later = self.after[index as usize][at];
@@ -218,7 +219,7 @@ impl<'r> Search<'r> {
             self.done[step.session as usize] += 1;
             self.remaining -= 1;
         }
-        self.fingerprint ^= self.state_hash(step.session);
+        self.fingerprint ^= self.session_progress_hash(step.session);
         self.applied.push((step, before));
     }
 
@@ -234,10 +235,10 @@ impl<'r> Search<'r> {
             let Some((step, before)) = self.applied.pop() else {
                 return;
             };
-            self.fingerprint ^= self.state_hash(step.session);
+            self.fingerprint ^= self.session_progress_hash(step.session);
             if let Some((index, version)) = step.writes {
                 self.fingerprint ^=
-                    state_hash(step.key, before, 1) ^ state_hash(step.key, version, 1);
+                    hash_component(step.key, before, 1) ^ hash_component(step.key, version, 1);
                 self.current[step.key as usize] = before;
                 for at in 0..self.after[index as usize].len() {
                     let later = self.after[index as usize][at];
@@ -251,12 +252,12 @@ impl<'r> Search<'r> {
                 self.done[step.session as usize] -= 1;
                 self.remaining += 1;
             }
-            self.fingerprint ^= self.state_hash(step.session);
+            self.fingerprint ^= self.session_progress_hash(step.session);
         }
     }
 
-    fn state_hash(&self, session: u32) -> u128 {
-        state_hash(session, self.done[session as usize], 0)
+    fn session_progress_hash(&self, session: u32) -> u128 {
+        hash_component(session, self.done[session as usize], 0)
     }
 
     /// Applies all safe moves. Returns the sessions that can write next, earliest due write first.
@@ -312,7 +313,7 @@ impl<'r> Search<'r> {
 }
 
 /// Hashes one component of a state. A state's fingerprint is the XOR of these hashes.
-fn state_hash(id: u32, number: u32, kind: u64) -> u128 {
+fn hash_component(id: u32, number: u32, kind: u64) -> u128 {
     let mix = |seed: u64| {
         let mut bits = (u64::from(id) << 32 | u64::from(number)) ^ seed.wrapping_add(kind << 7);
         for _ in 0..2 {

@@ -57,7 +57,7 @@ pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
     let servers = ServerEvidence::of(&registers, &anomalous_reads);
     let mut named: Vec<_> = anomalous_reads
         .iter()
-        .map(|anomaly| (servers.classify(anomaly), anomaly))
+        .map(|anomaly| (servers.classify_read(anomaly), anomaly))
         .collect();
     named.sort_by_key(|(_, anomaly)| anomaly.observer.end());
     let mut seen = BTreeSet::new();
@@ -209,12 +209,12 @@ impl<'h> ServerEvidence<'h> {
             lagging: surviving.map(|anomaly| anomaly.observer.node()).collect(),
             diverged: anomalous_reads
                 .iter()
-                .filter_map(AnomalousRead::divergence)
+                .filter_map(AnomalousRead::diverging_servers)
                 .collect(),
         }
     }
 
-    fn classify(&self, anomaly: &AnomalousRead<'h>) -> &'static str {
+    fn classify_read(&self, anomaly: &AnomalousRead<'h>) -> &'static str {
         let (node, at) = (anomaly.observer.node(), anomaly.observer.start());
         let is_live = self
             .accepted
@@ -223,7 +223,7 @@ impl<'h> ServerEvidence<'h> {
             .is_some();
         let is_gone = !self.lagging.contains(&node) && (is_live || anomaly.is_final);
         // Two servers that miss each other's writes have forked, and one side will be discarded.
-        let is_fork = anomaly.divergence().is_some_and(|(own, other, at)| {
+        let is_fork = anomaly.diverging_servers().is_some_and(|(own, other, at)| {
             self.diverged
                 .range((other, own, at)..(other, own, at + LIVE_WITHIN_NS))
                 .next()
@@ -239,7 +239,7 @@ impl<'h> ServerEvidence<'h> {
 }
 
 impl<'h> AnomalousRead<'h> {
-    fn divergence(&self) -> Option<(&'h str, &'h str, u64)> {
+    fn diverging_servers(&self) -> Option<(&'h str, &'h str, u64)> {
         let (own, other) = (self.observer.node()?, self.overwriter?.node()?);
         (self.writer?.node()? == own && own != other).then_some((own, other, self.observer.start()))
     }
@@ -306,7 +306,7 @@ mod tests {
     use super::*;
     use crate::script;
 
-    fn anomalies(rest: &str) -> Vec<Counterexample> {
+    fn anomalies_after_two_writes(rest: &str) -> Vec<Counterexample> {
         let start = "1-2 A write x 1 -> 1 @n1\n3-4 B write x 2 -> 2 @n2\n";
         register_anomalies(&script::history(
             "register",
@@ -348,7 +348,7 @@ mod tests {
                 "Stale read, Unwritten value",
             ),
         ] {
-            let found = anomalies(rest);
+            let found = anomalies_after_two_writes(rest);
             let kinds: Vec<_> = found
                 .iter()
                 .filter_map(|found| found.summary.split(':').next())
@@ -359,7 +359,9 @@ mod tests {
 
     #[test]
     fn the_first_occurrence_is_shown() {
-        let found = anomalies("5-6 A read x null -> 1 @n1; 900-901 A read x null -> 1 @n1");
+        let found = anomalies_after_two_writes(
+            "5-6 A read x null -> 1 @n1; 900-901 A read x null -> 1 @n1",
+        );
         let events: Vec<_> = found[0].rows.iter().map(|row| row.event).collect();
         assert_eq!(events, [1, 3, 5]);
     }

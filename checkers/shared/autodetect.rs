@@ -25,7 +25,7 @@ const RULES: &[Rule] = &[
     Rule {
         functions: &["read", "write"],
         needed: &["write"],
-        shape: reads_all_values,
+        shape: reads_return_all_written_values,
         checkers: &["causal-reverse"],
     },
     Rule {
@@ -219,7 +219,7 @@ fn writes_scalars_but_reads_lists(history: &History) -> bool {
 
 /// Whether reads return all values written so far, as in CockroachDB's comments test: lists of
 /// distinct written values, at least one of which has two or more.
-pub(crate) fn reads_all_values(history: &History) -> bool {
+pub(crate) fn reads_return_all_written_values(history: &History) -> bool {
     if !writes_scalars_but_reads_lists(history) {
         return false;
     }

@@ -75,7 +75,7 @@ pub(crate) fn causal_order(
     level: Level,
     budget: &Budget,
 ) -> Result<CausalOrder, Exhausted> {
-    let mut found = walk::walk(registers, sessions, level, budget)?;
+    let mut found = walk::walk_in_causal_order(registers, sessions, level, budget)?;
     if found.violation.is_some() || level == Level::Causal {
         return Ok(found);
     }

@@ -39,7 +39,7 @@ impl<'h> DamagedNodes<'h> {
     }
 
     /// The periods in which this node's data was damaged.
-    pub(crate) fn periods(&self, node: &str) -> impl Iterator<Item = Damage> {
+    pub(crate) fn damage_periods(&self, node: &str) -> impl Iterator<Item = Damage> {
         let own = self.0.iter().filter(move |(fault, _)| fault.involves(node));
         own.map(move |(fault, _)| {
             let field = |name| fault.end.and_then(|end| end.value().get(name));

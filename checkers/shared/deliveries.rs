@@ -89,7 +89,7 @@ pub(crate) fn for_each_delivery<'h>(response: EventRef<'h>, mut each: impl FnMut
 }
 
 /// Adds rows for one element up to event `until`: its first enqueues and its last deliveries.
-pub(crate) fn explain(
+pub(crate) fn add_element_rows(
     story: &mut Story,
     history: &History,
     elements: &mut Elements,
@@ -99,7 +99,7 @@ pub(crate) fn explain(
     let mut enqueues: Vec<EventRef<'_>> = Vec::new();
     let mut deliveries: Vec<EventRef<'_>> = Vec::new();
     for event in history.events().take(until + 1) {
-        let key = elements::key(event).unwrap_or(NONE);
+        let key = elements::op_key_id(event).unwrap_or(NONE);
         if event.kind() == Kind::Invoke && event.f() == "enqueue" {
             if enqueues.len() < ROWS_PER_KIND_MAX && elements.intern(key, event.value()) == element
             {

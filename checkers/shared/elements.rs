@@ -53,7 +53,7 @@ impl KeyedIndices {
     fn intern(&mut self, key: u32, value: u32) -> u32 {
         let next = self.count;
         let collection = u64::from(key) + 1;
-        let first = at(&mut self.first, value as usize);
+        let first = entry_mut(&mut self.first, value as usize);
         let number = match first.0 {
             0 => {
                 *first = (collection, next);
@@ -68,7 +68,7 @@ impl KeyedIndices {
 }
 
 /// The table's entry at this index. The table grows as needed.
-pub(crate) fn at<T: Clone + Default>(table: &mut Vec<T>, number: usize) -> &mut T {
+pub(crate) fn entry_mut<T: Clone + Default>(table: &mut Vec<T>, number: usize) -> &mut T {
     if number >= table.len() {
         table.resize(number + 1, T::default());
     }
@@ -76,7 +76,7 @@ pub(crate) fn at<T: Clone + Default>(table: &mut Vec<T>, number: usize) -> &mut 
 }
 
 /// The key of an event's operation. A completion need not repeat the key of its invocation.
-pub(crate) fn key(event: EventRef<'_>) -> Option<u32> {
+pub(crate) fn op_key_id(event: EventRef<'_>) -> Option<u32> {
     match event.kind() {
         Kind::Invoke => event.key_id(),
         _ => event.partner().unwrap_or(event).key_id(),

@@ -6,7 +6,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::{Fault, faults};
 use crate::shared::host_problems;
-use crate::shared::spans::covered;
+use crate::shared::spans::covered_ns;
 use crate::words;
 
 /// How long after a fault's end the exit of its target may still be recorded, in nanoseconds.
@@ -30,25 +30,25 @@ pub(crate) enum Cause<'h> {
 }
 
 /// The exits that neither a fault nor damaged data explains.
-pub(crate) fn unexplained(history: &History) -> Vec<EventRef<'_>> {
+pub(crate) fn unexplained_exits(history: &History) -> Vec<EventRef<'_>> {
     exits_with_cause(history, |cause| matches!(cause, Cause::Unexplained))
 }
 
 /// The exits that only damaged data explains.
-pub(crate) fn caused_by_damaged_data(history: &History) -> Vec<EventRef<'_>> {
+pub(crate) fn exits_from_damaged_data(history: &History) -> Vec<EventRef<'_>> {
     exits_with_cause(history, |cause| {
         matches!(cause, Cause::Damage | Cause::PossibleDamage)
     })
 }
 
 fn exits_with_cause(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<EventRef<'_>> {
-    let wanted = causes(history)
+    let wanted = classify_exits(history)
         .into_iter()
         .filter(|(_, cause)| is_wanted(*cause));
     wanted.map(|(exit, _)| exit).collect()
 }
 
-pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
+pub(crate) fn classify_exits(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let damaged = DamagedNodes::of(history);
     let mut exits = attribute_to_faults(history);
     let mut refused: FxHashSet<(&str, u64)> = FxHashSet::default();
@@ -57,7 +57,7 @@ pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
             continue;
         };
         for damage in damaged
-            .periods(node)
+            .damage_periods(node)
             .filter(|damage| damage.from_ns <= time)
         {
             // Data is restored because of an exit, which may be recorded only afterwards.
@@ -99,7 +99,7 @@ impl<'a, 'h> NodeFaults<'a, 'h> {
     fn of(all: &'a [Fault<'h>], node: &str) -> Self {
         let may_stop = |fault: &&Fault<'h>| {
             fault.was_attempted()
-                && (fault.may_kill(node) || fault.degrades() && fault.involves(node))
+                && (fault.may_kill(node) || fault.degrades_processes() && fault.involves(node))
         };
         let faults: Vec<_> = all.iter().filter(may_stop).collect();
         let mut first_begins: Vec<_> = faults.iter().map(|fault| fault.begin_time()).collect();
@@ -133,7 +133,7 @@ fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
             let of_node = by_node.entry(node).or_insert_with(|| NodeFaults::of(&faults, node));
             let time = event.time();
             let is_recent = |end: u64| {
-                time <= end || time - end - covered(&stalls, end, time) <= RECORDING_DELAY_MAX
+                time <= end || time - end - covered_ns(&stalls, end, time) <= RECORDING_DELAY_MAX
             };
             let how = text_field(event, "how");
             let is_crash = is_crash_signal(how) && history.header.rules() >= 2;

@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 use crate::actors::Actors;
 use crate::shared::fields::bool_field;
 use crate::shared::membership::servers;
-use crate::shared::spans::{Spans, covered, join};
+use crate::shared::spans::{Spans, covered_ns, join};
 
 /// The header parameter with the system's longest election timeout.
 pub(crate) const ELECTION_TIMEOUT: &str = "election_timeout_ms";
@@ -89,7 +89,7 @@ impl<'h> Fault<'h> {
     }
 
     /// Whether the fault's targets may be slow, unresponsive or restarted while it lasts.
-    pub(crate) fn degrades(&self) -> bool {
+    pub(crate) fn degrades_processes(&self) -> bool {
         self.process_effect() == ProcessEffect::Degraded && self.was_attempted()
     }
 
@@ -115,7 +115,7 @@ impl<'h> Fault<'h> {
         match exits {
             Some(mut exits) => exits
                 .any(|exit| matches!(exit.as_str(), Some(exit) if exit == how || exit == ANY_EXIT)),
-            None => how == KILLED && !self.degrades(),
+            None => how == KILLED && !self.degrades_processes(),
         }
     }
 
@@ -177,7 +177,7 @@ impl<'h> Fault<'h> {
         self.targets_servers && self.was_attempted() && !self.is_non_disruptive()
     }
 
-    fn may_target(&self, servers: &[&str]) -> bool {
+    fn may_target_any_of(&self, servers: &[&str]) -> bool {
         let is_server = |name: &str| servers.contains(&name);
         let is_hit = |target: &str| {
             is_server(target)
@@ -211,12 +211,12 @@ fn parse_link(target: &str) -> Option<(&str, &str)> {
 /// All faults of a history, in order of their `begin` events.
 pub(crate) fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
     let interpret = |recorded: RecordedFault<'h>| {
-        let lost = recorded.end.and_then(|end| majority(end.value()));
+        let lost = recorded.end.and_then(|end| majority_flag(end.value()));
         Fault {
             recorded,
             majority: lost
                 .filter(|&kept| !kept)
-                .or(majority(recorded.begin.value())),
+                .or(majority_flag(recorded.begin.value())),
             verified: recorded.is_verified(),
             targets_servers: false,
         }
@@ -225,20 +225,20 @@ pub(crate) fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
     if !found.is_empty() {
         let servers = servers(history);
         for fault in &mut found {
-            fault.targets_servers = fault.may_target(&servers);
+            fault.targets_servers = fault.may_target_any_of(&servers);
         }
     }
     found
 }
 
 /// The `majority` flag of one nemesis event.
-pub(crate) fn majority(value: ValueRef<'_>) -> Option<bool> {
+pub(crate) fn majority_flag(value: ValueRef<'_>) -> Option<bool> {
     value.get("majority").and_then(ValueRef::as_bool)
 }
 
 /// The periods without a connected majority of servers. Unverified faults are included, because
 /// they may have taken effect and an outage can only excuse the system.
-pub(crate) fn outages(faults: &[Fault<'_>]) -> Spans {
+pub(crate) fn periods_without_majority(faults: &[Fault<'_>]) -> Spans {
     join(
         faults
             .iter()
@@ -302,11 +302,11 @@ impl ClientFaults {
     pub(crate) fn running_time(&self, actor: u32, (from, to): (u64, u64), excluded: &Spans) -> u64 {
         let frozen = self.frozen.get(&actor);
         let lost_ns = match frozen {
-            None => covered(excluded, from, to.max(from)),
-            Some(frozen) if excluded.is_empty() => covered(frozen, from, to.max(from)),
+            None => covered_ns(excluded, from, to.max(from)),
+            Some(frozen) if excluded.is_empty() => covered_ns(frozen, from, to.max(from)),
             Some(frozen) => {
                 let both = frozen.iter().chain(excluded).copied();
-                covered(&join(both.collect()), from, to.max(from))
+                covered_ns(&join(both.collect()), from, to.max(from))
             }
         };
         to.saturating_sub(from) - lost_ns
@@ -335,7 +335,10 @@ mod tests {
         );
         let found = faults(&history);
         assert_eq!(found.len(), 4);
-        assert_eq!(outages(&found), [(200_000_000, 400_000_000)]);
+        assert_eq!(
+            periods_without_majority(&found),
+            [(200_000_000, 400_000_000)]
+        );
         let client_faults = ClientFaults::of(&history, &Actors::of(&history), &found);
         assert_eq!(client_faults.ended, [(7, 0)]);
         assert_eq!(
@@ -357,7 +360,10 @@ mod tests {
             "#,
         );
         let found = faults(&history);
-        assert_eq!(outages(&found), [(50_000_000, 300_000_000)]);
+        assert_eq!(
+            periods_without_majority(&found),
+            [(50_000_000, 300_000_000)]
+        );
         let client_faults = ClientFaults::of(&history, &Actors::of(&history), &found);
         assert_eq!(
             client_faults.running_time(0, (0, 350_000_000), &Spans::new()),

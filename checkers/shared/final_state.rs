@@ -34,16 +34,16 @@ impl<'h> FinalState<'h> {
         let timeline = Topology::timeline(&faults, &Membership::of(history));
         let at = timeline[1..].partition_point(|(from, _)| *from <= now);
         let (healed_ns, mut topology) = timeline[at].clone();
-        for exit in exits::unexplained(history) {
+        for exit in exits::unexplained_exits(history) {
             if let Some(node) = exit.node().filter(|_| exit.time() <= now) {
-                topology.add(Effect::Killed(node));
+                topology.add_effect(Effect::Killed(node));
             }
         }
         let servers = crate::servers(history);
         let is_down =
             |node: &&str| !topology.is_responsive(node) || !topology.members.contains(node);
         let down: Vec<&str> = servers.iter().copied().filter(is_down).collect();
-        let groups = Groups::at(history, [now].into_iter()).remove(0);
+        let groups = Groups::snapshots_at(history, [now].into_iter()).remove(0);
         let clients = history
             .header
             .params
@@ -51,10 +51,10 @@ impl<'h> FinalState<'h> {
             .and_then(|all| all.as_object());
         let clients = clients.into_iter().flatten();
         let clients: BTreeSet<&str> = clients.filter_map(|(_, node)| node.as_str()).collect();
-        let lost: BTreeSet<&str> = topology.unresponsive().collect();
+        let lost: BTreeSet<&str> = topology.unresponsive_nodes().collect();
         let has_majority =
-            topology.has_fully_connected_majority() && !topology.needs_damaged_members();
-        let can_serve = (has_majority || groups.all_list_voters())
+            topology.has_fully_connected_majority() && !topology.quorum_needs_damaged_members();
+        let can_serve = (has_majority || groups.are_all_voters_known())
             && !groups.any_lacks_quorum(None, &topology)
             && lost
                 .iter()

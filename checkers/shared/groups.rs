@@ -70,7 +70,10 @@ pub(crate) struct Groups<'h>(BTreeMap<Option<&'h str>, Group<'h>>);
 
 impl<'h> Groups<'h> {
     /// The groups at each of these ascending times.
-    pub(crate) fn at(history: &'h History, times: impl Iterator<Item = u64>) -> Vec<Groups<'h>> {
+    pub(crate) fn snapshots_at(
+        history: &'h History,
+        times: impl Iterator<Item = u64>,
+    ) -> Vec<Groups<'h>> {
         let mut views = views(history).peekable();
         let mut groups = Groups::default();
         let snapshot = |time: u64| {
@@ -90,7 +93,7 @@ impl<'h> Groups<'h> {
             return;
         }
         let group = self.0.entry(name).or_default();
-        if view.has_left() {
+        if view.has_left_group() {
             group.replicas.remove(view.node());
             return;
         }
@@ -118,7 +121,7 @@ impl<'h> Groups<'h> {
     }
 
     /// Whether there are groups, and `status` lists the voters of each.
-    pub(crate) fn all_list_voters(&self) -> bool {
+    pub(crate) fn are_all_voters_known(&self) -> bool {
         self.count() > 0 && self.live_groups().all(|group| group.voters.is_some())
     }
 
@@ -159,7 +162,7 @@ impl<'h> Groups<'h> {
         let lacks = |group: &Group<'h>| {
             let voters = self.voter_topology_of(group, topology);
             let can_lead = |node: &&str| voters.is_up(node) && voters.reaches_quorum(node);
-            voters.needs_damaged_members() || !group.replicas.iter().any(can_lead)
+            voters.quorum_needs_damaged_members() || !group.replicas.iter().any(can_lead)
         };
         match name.and_then(|name| self.0.get(&Some(name))) {
             Some(group) => lacks(group),
@@ -179,12 +182,15 @@ pub(crate) struct Period<'h> {
 
 impl<'h> Period<'h> {
     /// The periods of a timeline of topologies. They cover all time.
-    pub(crate) fn all(history: &'h History, timeline: &[(u64, Topology<'h>)]) -> Vec<Period<'h>> {
+    pub(crate) fn from_timeline(
+        history: &'h History,
+        timeline: &[(u64, Topology<'h>)],
+    ) -> Vec<Period<'h>> {
         let starts = || timeline.iter().map(|(from, _)| *from);
         let ends = starts().skip(1).chain([u64::MAX]);
         let groups = match history.header.rules() {
             1 => vec![Groups::default(); timeline.len()],
-            _ => Groups::at(history, starts()),
+            _ => Groups::snapshots_at(history, starts()),
         };
         let periods = timeline.iter().zip(ends).zip(groups);
         let period =
@@ -204,7 +210,10 @@ impl<'h> Period<'h> {
         &periods[periods[1..].partition_point(|period| period.from <= time)]
     }
 
-    pub(crate) fn spans(periods: &[Period<'h>], is_wanted: impl Fn(&Period<'h>) -> bool) -> Spans {
+    pub(crate) fn spans_where(
+        periods: &[Period<'h>],
+        is_wanted: impl Fn(&Period<'h>) -> bool,
+    ) -> Spans {
         let wanted = periods.iter().filter(|period| is_wanted(period));
         wanted.map(|period| (period.from, period.to)).collect()
     }

@@ -133,7 +133,7 @@ impl<'h> Hold<'h> {
         };
         let leases = [lease, self.shortened].into_iter().flatten();
         leases
-            .map(|(from, ttl)| from.saturating_add(ttl.saturating_sub(drift.of(ttl))))
+            .map(|(from, ttl)| from.saturating_add(ttl.saturating_sub(drift.over_ttl(ttl))))
             .min()
     }
 
@@ -144,7 +144,7 @@ impl<'h> Hold<'h> {
         let own = self.ttl.max(ttl_of(self.acquire.input()));
         let ttl = self.renewals.last().map_or(own, |renewal| renewal.ttl)?;
         let from = self.last_attempt.max(self.granted.time());
-        Some(from.saturating_add(ttl).saturating_add(drift.of(ttl)))
+        Some(from.saturating_add(ttl).saturating_add(drift.over_ttl(ttl)))
     }
 
     /// The TTL granted to a renewal or repeated acquire. If the response has none, a request for
@@ -169,16 +169,17 @@ impl<'h> Hold<'h> {
     fn is_checkable(&self, drift: Drift, clocks: ClockError) -> bool {
         let ttl = self.renewals.last().map_or(self.ttl, |renewal| renewal.ttl);
         let deadline = self.deadline(drift).unwrap_or(u64::MAX);
-        ttl.is_none_or(|ttl| drift.of(ttl) < ttl) && clocks.earliest(deadline) > self.granted.time()
+        ttl.is_none_or(|ttl| drift.over_ttl(ttl) < ttl)
+            && clocks.earliest_local_time(deadline) > self.granted.time()
     }
 
     /// The TTL minus drift, if the acquire waited so long that a lease started at its invocation
     /// would have expired.
-    fn ttl_after_long_wait(&self, drift: Drift) -> Option<u64> {
+    fn min_ttl_if_waited_longer(&self, drift: Drift) -> Option<u64> {
         let ttl = self.ttl?;
         let waited = self.granted.time().saturating_sub(self.acquire.start());
-        let longest = ttl.saturating_add(drift.of(ttl));
-        (waited > longest).then(|| ttl.saturating_sub(drift.of(ttl)))
+        let longest = ttl.saturating_add(drift.over_ttl(ttl));
+        (waited > longest).then(|| ttl.saturating_sub(drift.over_ttl(ttl)))
     }
 
     /// When the hold ended for its holder; `u64::MAX` if it never did.
@@ -221,7 +222,7 @@ impl Drift {
     }
 
     /// The drift over a lease of this length.
-    pub(crate) fn of(self, ttl: u64) -> u64 {
+    pub(crate) fn over_ttl(self, ttl: u64) -> u64 {
         self.0.unwrap_or(ttl / 20)
     }
 }
@@ -237,7 +238,7 @@ impl ClockError {
     }
 
     /// The earliest local time that another process's timestamp may correspond to.
-    pub(crate) fn earliest(self, time: u64) -> u64 {
+    pub(crate) fn earliest_local_time(self, time: u64) -> u64 {
         if time == u64::MAX {
             return time;
         }
@@ -246,11 +247,12 @@ impl ClockError {
 
     /// Whether `one` may have happened before `other`, an event of a different process.
     pub(crate) fn may_precede(self, one: EventRef<'_>, other: EventRef<'_>) -> bool {
-        one.index() < other.index() || self.0 > 0 && one.time() <= self.latest(other.time())
+        one.index() < other.index()
+            || self.0 > 0 && one.time() <= self.latest_local_time(other.time())
     }
 
     /// The latest local time that another process's timestamp may correspond to.
-    pub(crate) fn latest(self, time: u64) -> u64 {
+    pub(crate) fn latest_local_time(self, time: u64) -> u64 {
         time.saturating_add(self.0)
     }
 }
@@ -268,7 +270,7 @@ pub(crate) struct Holds<'h> {
 
 impl<'h> Holds<'h> {
     pub(crate) fn of(history: &'h History) -> Holds<'h> {
-        let mut holds = reader::read(history);
+        let mut holds = reader::read_holds(history);
         holds.infer_lease_starts(Drift::of_header(history), ClockError::of_header(history));
         holds
     }
@@ -277,7 +279,8 @@ impl<'h> Holds<'h> {
     /// one lock at a time, so this takes at most O(n) per thread.
     fn infer_lease_starts(&mut self, drift: Drift, clocks: ClockError) {
         for group in self.by_key() {
-            let waited = |&index: &usize| self.holds[index].ttl_after_long_wait(drift).is_some();
+            let waited =
+                |&index: &usize| self.holds[index].min_ttl_if_waited_longer(drift).is_some();
             if !group.iter().any(waited) {
                 continue;
             }
@@ -285,7 +288,7 @@ impl<'h> Holds<'h> {
             let mut furthest = LatestEnding::default();
             for index in group {
                 let hold = &mut self.holds[index];
-                if let Some(ttl) = hold.ttl_after_long_wait(drift) {
+                if let Some(ttl) = hold.min_ttl_if_waited_longer(drift) {
                     (hold.begun, hold.after) = earliest_lease_start(hold, ttl, &before, clocks);
                 }
                 let certain = Interval {
@@ -295,7 +298,7 @@ impl<'h> Holds<'h> {
                     tag: index,
                 };
                 if certain.start < certain.end {
-                    furthest.add(certain);
+                    furthest.record_interval(certain);
                     before.push((certain, furthest));
                 }
             }
@@ -303,7 +306,7 @@ impl<'h> Holds<'h> {
     }
 
     /// The verdict without a violation: `valid`, or `unknown` if no lease was ever certainly valid.
-    pub(crate) fn valid_if_checkable(&self, drift: Drift, clocks: ClockError) -> Checked {
+    pub(crate) fn verdict_without_violation(&self, drift: Drift, clocks: ClockError) -> Checked {
         if self
             .holds
             .iter()
@@ -320,7 +323,7 @@ impl<'h> Holds<'h> {
         Checked::unknown(Reason::Coverage(format!(
             "no lease was certainly valid at any time: a drift of {}, clock error and response \
              times use up the TTL of {}; lower `drift` (`drift_ms` in a history) or raise `ttl`",
-            words::span(drift.of(ttl)),
+            words::span(drift.over_ttl(ttl)),
             words::span(ttl)
         )))
     }
@@ -355,7 +358,7 @@ fn earliest_lease_start(
     clocks: ClockError,
 ) -> (u64, Option<usize>) {
     let (mut begun, mut after) = (hold.acquire.start(), None);
-    let since = before.partition_point(|(other, _)| clocks.latest(other.start) < begun);
+    let since = before.partition_point(|(other, _)| clocks.latest_local_time(other.start) < begun);
     let (earlier, later) = before.split_at(since);
     let earlier = earlier
         .last()
@@ -363,10 +366,10 @@ fn earliest_lease_start(
     let later = later.iter().map(|&(other, _)| other);
     let others = later.filter(|other| other.owner != hold.owner);
     for other in earlier.into_iter().chain(others) {
-        if clocks.latest(other.start) >= begun.saturating_add(ttl) {
+        if clocks.latest_local_time(other.start) >= begun.saturating_add(ttl) {
             break;
         }
-        let end = clocks.earliest(other.end);
+        let end = clocks.earliest_local_time(other.end);
         if end > begun {
             begun = end;
             after = Some(other.tag)

@@ -21,9 +21,9 @@ use std::collections::BTreeMap;
 
 use history::{EventRef, History, MemberRead, ValueRef};
 
-use crate::shared::exits::unexplained;
-use crate::shared::host_problems::{problems, workload_end};
-use crate::shared::spans::{Spans, covered, join};
+use crate::shared::exits::unexplained_exits;
+use crate::shared::host_problems::{problems, workload_end_time};
+use crate::shared::spans::{Spans, covered_ns, join};
 use crate::{Checked, Counterexample, Reason, Verdict, words};
 
 /// A stall of this length may depose a leader, so the service needs time to recover from it.
@@ -77,22 +77,23 @@ impl Host {
         join(self.problems.iter().copied().chain(after).collect())
     }
 
-    pub(crate) fn excluded(&self) -> &Spans {
+    pub(crate) fn excluded_periods(&self) -> &Spans {
         &self.excluded
     }
 
     /// How much of `from..to` counts toward a bound, in nanoseconds.
-    pub(crate) fn counted_time(&self, from: u64, to: u64) -> u64 {
+    pub(crate) fn time_counted_toward_bound(&self, from: u64, to: u64) -> u64 {
         to.saturating_sub(from) - self.excluded_time(from, to)
     }
 
     /// The time in `from..to` after the last host problem, in nanoseconds. Unlike
-    /// [`Host::counted_time`], it includes time after the workload's time limit.
+    /// [`Host::time_counted_toward_bound`], it includes time after the workload's time limit.
     pub(crate) fn undisturbed_time(&self, from: u64, to: u64) -> u64 {
         let earlier = self.problems.iter().filter(|span| span.0 < to);
         let from = earlier.map(|span| span.1).fold(from, u64::max).min(to);
         let end = self.end.unwrap_or(u64::MAX).clamp(from, to);
-        self.counted_time(from, end) + (to - end).saturating_sub(self.cpu_wait_time(end, to))
+        self.time_counted_toward_bound(from, end)
+            + (to - end).saturating_sub(self.cpu_wait_time(end, to))
     }
 
     /// How long the slowest node ran during `from..to`, excluding host problems and recovery from
@@ -107,8 +108,8 @@ impl Host {
             let total = by_node.entry(&wait.node).or_default();
             *total = total.saturating_add(wait.waited_within(from, to));
         }
-        let lost =
-            covered(&excluded, from, to).saturating_add(by_node.into_values().max().unwrap_or(0));
+        let lost = covered_ns(&excluded, from, to)
+            .saturating_add(by_node.into_values().max().unwrap_or(0));
         to.saturating_sub(from).saturating_sub(lost)
     }
 
@@ -116,7 +117,7 @@ impl Host {
     pub(crate) fn excluded_time(&self, from: u64, to: u64) -> u64 {
         let to = to.max(from);
         let waited = self.cpu_wait_time(from, to);
-        covered(&self.excluded, from, to)
+        covered_ns(&self.excluded, from, to)
             .saturating_add(waited)
             .min(to - from)
     }
@@ -144,7 +145,7 @@ impl Host {
 /// The check first runs with all host problems excused; a violation then is real. If it passes, it
 /// runs again, excluding only the time in which nothing ran at all. A violation in the second run
 /// cannot be attributed to the system or to the host.
-pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
+pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
     let timeline = HostTimeline::of(history);
     let excused = check(&timeline.with_all_problems_excluded());
     if excused.verdict != Verdict::Valid || timeline.has_no_problems() {
@@ -181,7 +182,7 @@ pub(crate) fn disturbed_periods(history: &History) -> Spans {
 }
 
 /// The host problem that may have caused this exit, if any.
-pub(crate) fn exit_cause(history: &History, exit: EventRef<'_>) -> Option<&'static str> {
+pub(crate) fn problem_causing_exit(history: &History, exit: EventRef<'_>) -> Option<&'static str> {
     let killed = exit.value().get("how").and_then(ValueRef::as_str) == Some("signal 9");
     let problems = problems(history).filter(|problem| problem.from <= exit.time());
     problems
@@ -212,7 +213,7 @@ pub(crate) fn downgrade_if_disk_full(history: &History, checked: Checked) -> Che
 /// reads count only if the nodes ran undisturbed for [`AFTERMATH`], and for at least four fifths of
 /// the time since the workload stopped.
 pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Checked) -> Checked {
-    let end = workload_end(history).unwrap_or(0);
+    let end = workload_end_time(history).unwrap_or(0);
     let may_lag = |violation: &Counterexample| {
         let shown = violation.rows.iter().map(|row| history.event(row.event));
         let reads = shown.filter(|event| matches!(event.f(), "final-read" | "read"));
@@ -278,13 +279,13 @@ impl HostTimeline {
             }
         }
         if out_of_memory {
-            for exit in unexplained(history) {
-                if let Some(why) = exit_cause(history, exit) {
+            for exit in unexplained_exits(history) {
+                if let Some(why) = problem_causing_exit(history, exit) {
                     timeline.record_permanent_problem(exit.time(), why);
                 }
             }
         }
-        timeline.end = workload_end(history);
+        timeline.end = workload_end_time(history);
         let pauses = std::mem::take(&mut timeline.stopped);
         timeline.stopped = join(pauses.clone());
         timeline.full_stalls = full_stalls(&timeline.stopped, pauses);

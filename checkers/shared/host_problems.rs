@@ -49,18 +49,21 @@ pub(crate) fn stalls(history: &History) -> Spans {
 
 /// The start of a host suspension, if this event reports one. Other clocks keep running during it,
 /// while the run's clock does not.
-pub(crate) fn suspended_at(event: EventRef<'_>) -> Option<u64> {
+pub(crate) fn suspension_start(event: EventRef<'_>) -> Option<u64> {
     let problem = HostProblem::of(event).filter(|problem| problem.why == "suspended")?;
     Some(problem.from)
 }
 
 /// The last `asked` event, which records that the workload stopped.
-pub(crate) fn workload_stop(history: &History) -> Option<EventRef<'_>> {
+pub(crate) fn workload_stop_event(history: &History) -> Option<EventRef<'_>> {
     let mut events = history.events();
     events.rfind(|event| event.is_observer() && event.f() == "asked")
 }
 
 /// When the workload stopped sending requests, if the history records it.
-pub(crate) fn workload_end(history: &History) -> Option<u64> {
-    workload_stop(history)?.value().get("until_ns")?.as_u64()
+pub(crate) fn workload_end_time(history: &History) -> Option<u64> {
+    workload_stop_event(history)?
+        .value()
+        .get("until_ns")?
+        .as_u64()
 }

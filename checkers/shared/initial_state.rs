@@ -99,7 +99,9 @@ impl InitialState {
                 self.insert_element(invoke, &Value::Null, &invoke.value);
             }
             "cas" => _ = self.insert_element(invoke, &Value::Null, &invoke.value[1]),
-            "acquire" => _ = self.insert_element(invoke, &Value::Null, &holder_marker(invoke)),
+            "acquire" => {
+                _ = self.insert_element(invoke, &Value::Null, &lock_holder_element(invoke))
+            }
             "txn" => {
                 for part in micro_ops(&invoke.value, "append") {
                     self.insert_element(invoke, &part[1], &part[2]);
@@ -113,13 +115,15 @@ impl InitialState {
     fn record_response(&mut self, output: &Value, invoke: &Event) {
         match invoke.f.as_str() {
             "read" | "final-read" => {
-                items(output).for_each(|item| self.infer_element(invoke, "add", item))
+                array_items(output).for_each(|item| self.infer_element(invoke, "add", item))
             }
             "dequeue" if !output.is_null() => self.infer_element(invoke, "enqueue", output),
-            "drain" => items(output).for_each(|item| self.infer_element(invoke, "enqueue", item)),
+            "drain" => {
+                array_items(output).for_each(|item| self.infer_element(invoke, "enqueue", item))
+            }
             "txn" => {
                 for part in micro_ops(output, "r") {
-                    for element in items(&part[2]) {
+                    for element in array_items(&part[2]) {
                         if self.insert_element(invoke, &part[1], element) {
                             self.add_setup_op(invoke, "txn", json!([["append", part[1], element]]));
                         }
@@ -128,7 +132,9 @@ impl InitialState {
             }
             "get" => self.infer_initial_string(invoke, output),
             "cas" => self.infer_initial_string(invoke, &invoke.value[0]),
-            "release" if self.insert_element(invoke, &Value::Null, &holder_marker(invoke)) => {
+            "release"
+                if self.insert_element(invoke, &Value::Null, &lock_holder_element(invoke)) =>
+            {
                 self.add_setup_op(invoke, "acquire", invoke.value.clone());
             }
             _ => {}
@@ -182,17 +188,17 @@ impl InitialState {
     }
 }
 
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
+fn array_items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
 /// The micro-operations of a transaction with function `f`.
 fn micro_ops<'v>(txn: &'v Value, f: &'static str) -> impl Iterator<Item = &'v Value> {
-    items(txn).filter(move |part| part[0] == f)
+    array_items(txn).filter(move |part| part[0] == f)
 }
 
 /// A pseudo-element that stands for this process holding the lock.
-fn holder_marker(invoke: &Event) -> Value {
+fn lock_holder_element(invoke: &Event) -> Value {
     format!("held by {:?}", invoke.process).into()
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn unwritten_values(history: &History) -> Vec<Unwritten> {
             .filter(|_| is_ok)
             .unwrap_or(event)
             .to_event();
-        for (part, value, is_write) in accesses(&event.to_event(), &invoke) {
+        for (part, value, is_write) in register_accesses(&event.to_event(), &invoke) {
             let counts = if is_write {
                 may_take_effect
             } else {
@@ -43,7 +43,7 @@ pub(crate) fn unwritten_values(history: &History) -> Vec<Unwritten> {
 }
 
 /// The register, the value and whether it is a write, for each access of an event.
-fn accesses(event: &Event, invoke: &Event) -> Vec<(Value, Value, bool)> {
+fn register_accesses(event: &Event, invoke: &Event) -> Vec<(Value, Value, bool)> {
     let item = |value: &Value, at: usize| value.get(at).cloned().unwrap_or_default();
     match event.f.as_str() {
         "read" => vec![(Value::Null, event.value.clone(), false)],

@@ -27,18 +27,19 @@ pub fn run_beside(
     history: &History,
     budget: &Budget,
 ) -> Checked {
-    let found = lock_interpretations::check(checker, history, budget, &|history| {
-        let found = vocabulary::downgrade_if_ops_skipped(
-            checker,
-            requested,
-            history,
-            check_with_initial_state(checker, history, budget),
-        );
-        match found.verdict {
-            Verdict::Invalid => recheck_violation(checker, history, budget, found),
-            _ => found,
-        }
-    });
+    let found =
+        lock_interpretations::check_all_interpretations(checker, history, budget, &|history| {
+            let found = vocabulary::downgrade_if_ops_skipped(
+                checker,
+                requested,
+                history,
+                check_with_initial_state(checker, history, budget),
+            );
+            match found.verdict {
+                Verdict::Invalid => recheck_violation(checker, history, budget, found),
+                _ => found,
+            }
+        });
     verdict::weigh(checker, history, found)
 }
 
@@ -176,7 +177,7 @@ fn non_register_reason(checker: &dyn Checker, history: &History) -> Option<&'sta
     if history.header.workload == "versioned-register" && checker.name() != "linearizable" {
         return Some("this checker does not support [version, value] pairs; use `linearizable`");
     }
-    autodetect::reads_all_values(history).then_some(
+    autodetect::reads_return_all_written_values(history).then_some(
         "reads return lists of written values, so this is not a register history; use \
          `causal-reverse`",
     )
@@ -308,7 +309,7 @@ mod tests {
     fn sequential_edn(ops: &str) -> String {
         let op = |(process, op): (usize, &str)| {
             let (f, values) = op.split_once(' ').expect("a function");
-            let (argument, output) = split_pair(values);
+            let (argument, output) = split_input_and_output(values);
             format!(
                 "{{:type :invoke, :f {f}, :value {argument}, :process {process}}}\n\
                  {{:type :ok, :f {f}, :value {output}, :process {process}}}\n"
@@ -318,7 +319,7 @@ mod tests {
     }
 
     /// Splits two values at the space outside of brackets.
-    fn split_pair(values: &str) -> (&str, &str) {
+    fn split_input_and_output(values: &str) -> (&str, &str) {
         let mut depth = 0;
         let between = values.find(|character: char| {
             depth += match character {

@@ -24,7 +24,7 @@ pub(crate) struct Overlap {
 
 impl Overlap {
     /// Adds the overlap measured on another key.
-    pub(crate) fn add(&mut self, other: Overlap) {
+    pub(crate) fn merge(&mut self, other: Overlap) {
         self.ns += other.ns;
         self.episodes += other.episodes;
         if other.longest.1 - other.longest.0 > self.longest.1 - self.longest.0 {
@@ -34,7 +34,7 @@ impl Overlap {
 }
 
 /// Measures the overlap by one sweep over the sorted ends: O(n log n).
-pub(crate) fn overlap(intervals: &[Interval]) -> Overlap {
+pub(crate) fn measure_overlap(intervals: &[Interval]) -> Overlap {
     let mut ends: Vec<(u64, bool, u32)> = Vec::with_capacity(intervals.len() * 2);
     for interval in intervals
         .iter()
@@ -82,7 +82,7 @@ pub(crate) fn overlapping_pairs(
         .filter(|interval| interval.start < interval.end);
     lasting.filter_map(move |&interval| {
         let other = furthest.latest_not_owned_by(interval.owner);
-        furthest.add(interval);
+        furthest.record_interval(interval);
         Some((other.filter(|other| other.end > interval.start)?, interval))
     })
 }
@@ -95,7 +95,7 @@ pub(crate) struct LatestEnding {
 }
 
 impl LatestEnding {
-    pub(crate) fn add(&mut self, interval: Interval) {
+    pub(crate) fn record_interval(&mut self, interval: Interval) {
         match self.first {
             Some(first) if interval.end <= first.end => {
                 let further = self.second.is_none_or(|second| interval.end > second.end);
@@ -156,17 +156,17 @@ mod tests {
             // An episode may end and another begin at one instant, which counting cannot see.
             let episodes = busy.windows(2).filter(|pair| !pair[0] && pair[1]).count() as u64
                 + u64::from(busy[0]);
-            let found = overlap(&all);
+            let found = measure_overlap(&all);
             prop_assert_eq!(found.ns, ns);
             prop_assert!(found.episodes >= episodes);
             prop_assert_eq!(overlapping_pairs(&all).next().is_some(), ns > 0);
         }
 
         #[test]
-        fn furthest_finds_the_latest_end_among_other_owners(all in intervals(), owner in 0u32..3) {
+        fn the_latest_end_among_other_owners_is_found(all in intervals(), owner in 0u32..3) {
             let mut furthest = LatestEnding::default();
             for &interval in &all {
-                furthest.add(interval);
+                furthest.record_interval(interval);
             }
             let best = all.iter().filter(|interval| interval.owner != owner)
                 .map(|interval| interval.end).max();

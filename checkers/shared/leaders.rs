@@ -92,7 +92,7 @@ impl<'h> View<'h> {
     }
 
     /// Whether the node no longer has a replica of the group.
-    pub(crate) fn has_left(&self) -> bool {
+    pub(crate) fn has_left_group(&self) -> bool {
         bool_field(self.event, "replica") == Some(false)
     }
 
@@ -120,7 +120,7 @@ pub fn views(history: &History) -> impl Iterator<Item = View<'_>> {
 }
 
 /// The event indexes of each group's observations, in the order of [`views`].
-pub(crate) fn groups(history: &History) -> BTreeMap<Option<u32>, Vec<usize>> {
+pub(crate) fn status_events_by_group(history: &History) -> BTreeMap<Option<u32>, Vec<usize>> {
     let mut groups: BTreeMap<Option<u32>, Vec<usize>> = BTreeMap::new();
     let mut has_unnamed_group = false;
     for view in views(history) {
@@ -282,7 +282,7 @@ impl<'h> Leaders<'h> {
 
     /// The leaders of each group. There is always at least one entry.
     pub fn per_group(history: &'h History) -> Vec<Leaders<'h>> {
-        let groups = groups(history);
+        let groups = status_events_by_group(history);
         if groups.is_empty() {
             return vec![Leaders::default()];
         }
@@ -314,12 +314,12 @@ impl<'h> Leaders<'h> {
         for view in views() {
             let slot = slots[view.node()];
             departed.retain(|&other| other != slot);
-            departed.extend(view.has_left().then_some(slot));
+            departed.extend(view.has_left_group().then_some(slot));
             let absent = membership
                 .absent_at(view.asked)
                 .filter_map(|node| slots.get(node).copied())
                 .filter(|other| !departed.contains(other));
-            tracker.set_absent(absent.chain(departed.iter().copied()).collect());
+            tracker.set_absent_members(absent.chain(departed.iter().copied()).collect());
             tracker.observe(slot, view);
         }
         tracker.finish(history.end())
@@ -398,7 +398,7 @@ struct LeaderTracker<'h> {
 }
 
 impl<'h> LeaderTracker<'h> {
-    fn set_absent(&mut self, absent: Vec<usize>) {
+    fn set_absent_members(&mut self, absent: Vec<usize>) {
         for &slot in &absent {
             if let Some((named, _)) = std::mem::take(&mut self.statuses[slot]).named
                 && let Some(votes) = self.votes.get_mut(&named)

@@ -35,7 +35,7 @@ const TTL_MS_MIN: f64 = 100.0;
 const UNSTATED_TTL_MS: u64 = 1000;
 
 /// Checks a history, and compares the result with those of its other interpretations.
-pub(crate) fn check(
+pub(crate) fn check_all_interpretations(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
@@ -60,18 +60,18 @@ pub(crate) fn check(
     }
     let settle = |history: &History, found: Checked| {
         let ambiguity = match found.verdict {
-            Verdict::Invalid if is_model => ownership_ambiguity(history, check)
-                .or_else(|| call_id_ambiguity(history, check))
-                .or_else(|| refused_release_ambiguity(history, check))
+            Verdict::Invalid if is_model => describe_ownership_ambiguity(history, check)
+                .or_else(|| describe_call_id_ambiguity(history, check))
+                .or_else(|| describe_refused_release_ambiguity(history, check))
                 .or_else(|| {
                     is_inferred_model(history, "mutex")
-                        .then(|| expiry_ambiguity(history, budget))?
+                        .then(|| describe_expiry_ambiguity(history, budget))?
                 }),
             Verdict::Invalid
                 if checker.name() == MUTUAL_EXCLUSION.name()
                     && with_guessed_ttl(history).is_some() =>
             {
-                expiry_ambiguity(history, budget)
+                describe_expiry_ambiguity(history, budget)
             }
             Verdict::Valid if is_model && is_inferred_model(history, "lease") => {
                 with_guessed_ttl(history)
@@ -174,7 +174,10 @@ pub(crate) fn candidate_lock_name_paths(
 
 /// A hint, if the violation vanishes when clients own the lock instead of processes, or may reenter
 /// it.
-fn ownership_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
+fn describe_ownership_ambiguity(
+    history: &History,
+    check: &dyn Fn(&History) -> Checked,
+) -> Option<String> {
     for path in [".value.client", ".value.owner"] {
         if !history.is_mapped(path)
             && with_mapping(history, &format!("{path}=owner"))
@@ -198,7 +201,10 @@ fn ownership_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -
 
 /// A hint, if the violation vanishes when the distinct numeric arguments of a semaphore are call
 /// ids.
-fn call_id_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
+fn describe_call_id_ambiguity(
+    history: &History,
+    check: &dyn Fn(&History) -> Checked,
+) -> Option<String> {
     let mut seen = FxHashSet::default();
     let is_new = |op: Op<'_>| op.input().as_u64().is_some_and(|id| seen.insert(id));
     let may_be_ids = model_name(history) == "semaphore" && history.ops_of(&["acquire"]).all(is_new);
@@ -211,7 +217,7 @@ fn call_id_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -> 
 
 /// A hint, if the violation vanishes when a release that returned `false` means that its lease had
 /// expired.
-fn refused_release_ambiguity(
+fn describe_refused_release_ambiguity(
     history: &History,
     check: &dyn Fn(&History) -> Checked,
 ) -> Option<String> {
@@ -243,7 +249,7 @@ fn with_guessed_ttl(history: &History) -> Option<(History, String)> {
 }
 
 /// A hint, if expired leases would explain the overlapping holds.
-fn expiry_ambiguity(history: &History, budget: &Budget) -> Option<String> {
+fn describe_expiry_ambiguity(history: &History, budget: &Budget) -> Option<String> {
     if autodetect::has_leases(history) || !has_overlapping_holds(history, budget) {
         return None;
     }

@@ -7,7 +7,7 @@ use history::{History, MemberRead, ValueRef};
 
 use crate::shared::fields::param_names;
 use crate::shared::host_problems;
-use crate::shared::spans::{covered, join};
+use crate::shared::spans::{covered_ns, join};
 
 /// The header parameter that lists the system's nodes other than its servers.
 pub const ROLE_NODES: &str = "role_nodes";
@@ -28,7 +28,8 @@ pub(crate) fn undisturbed_member_reads(history: &History) -> Vec<MemberRead<'_>>
     reads.retain(|read| {
         let (begin, end) = (read.begin.time(), read.end.time());
         !read.is_disturbed
-            && covered(&host_problems::stalls(history), begin, end) <= end.saturating_sub(begin) / 5
+            && covered_ns(&host_problems::stalls(history), begin, end)
+                <= end.saturating_sub(begin) / 5
     });
     reads
 }
@@ -63,14 +64,14 @@ impl<'h> Membership<'h> {
         }
     }
 
-    pub(crate) fn at(&self, time: u64) -> &[&'h str] {
+    pub(crate) fn members_at(&self, time: u64) -> &[&'h str] {
         let changes = self.configurations[1..].partition_point(|&(from, _)| from <= time);
         &self.configurations[changes].1
     }
 
     /// The servers that have left at this time, or have not joined yet.
     pub(crate) fn absent_at(&self, time: u64) -> impl Iterator<Item = &'h str> {
-        let members = self.at(time);
+        let members = self.members_at(time);
         let candidates = if self.configurations.len() > 1 {
             &self.servers[..]
         } else {

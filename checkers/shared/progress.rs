@@ -82,7 +82,7 @@ pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
 }
 
 /// The recovery violation with the widest scope in the history's progress window.
-pub(crate) fn violation(history: &History, host: &Host) -> Option<Counterexample> {
+pub(crate) fn recovery_violation(history: &History, host: &Host) -> Option<Counterexample> {
     let stalls = find_stalls(history, Window::of(history)?, host);
     stalls.into_iter().find_map(|stall| stall.violation)
 }

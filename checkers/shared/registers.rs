@@ -123,7 +123,7 @@ struct AccessExtractor<'h> {
 }
 
 /// The kills of clients, last first, each with a thread or process whose session it ends.
-fn session_kills(history: &History, by_thread: bool) -> Vec<(usize, u32)> {
+fn session_ending_kills(history: &History, by_thread: bool) -> Vec<(usize, u32)> {
     let actors = &Actors::of(history);
     let kills = ClientFaults::of(history, actors, &faults(history))
         .ended
@@ -156,7 +156,7 @@ impl Registers {
             nil_unknown: params::NIL_READS.word(header) == "unknown",
             fails_uncertain: params::FAILS.word(header) == "uncertain",
             actors: by_thread.then(|| Actors::of(history)),
-            kills: session_kills(history, by_thread),
+            kills: session_ending_kills(history, by_thread),
             session_of: vec![NONE; history.process_count()],
             key_of: FxHashMap::default(),
             texts: FxHashMap::default(),
@@ -342,7 +342,7 @@ pub(crate) struct ByKey {
 }
 
 impl ByKey {
-    pub(crate) fn of(&self, key: usize) -> &[u32] {
+    pub(crate) fn access_indices(&self, key: usize) -> &[u32] {
         &self.indices[self.starts[key] as usize..self.starts[key + 1] as usize]
     }
 }
@@ -400,7 +400,7 @@ impl<'h> AccessExtractor<'h> {
 
     /// The session of this invocation. With sessions by thread, each indeterminate operation gets
     /// its own.
-    fn session(&mut self, invoke: EventRef<'_>, answered: bool) -> u32 {
+    fn assign_session(&mut self, invoke: EventRef<'_>, answered: bool) -> u32 {
         while let Some((_, owner)) = self.kills.pop_if(|kill| kill.0 < invoke.index()) {
             self.session_of[owner as usize] = NONE;
         }
@@ -432,7 +432,7 @@ impl<'h> AccessExtractor<'h> {
         }
         let slot = self.slot_index(key, value);
         let event = u32::try_from(op.invoke.index()).unwrap_or(NONE);
-        let session = self.session(op.invoke, answered);
+        let session = self.assign_session(op.invoke, answered);
         let mut version = slot;
         let seen = &mut self.slots[slot as usize];
         if is_write {

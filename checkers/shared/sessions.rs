@@ -190,7 +190,7 @@ impl<'r> GuaranteeCheck<'r> {
             if self.registers.ambiguous[key].is_some() {
                 self.undecided += 1;
             }
-            match self.check_key(by_key.of(key)) {
+            match self.check_key(by_key.access_indices(key)) {
                 Ok(None) => {}
                 Ok(Some(Contradiction::Guarantee(cycle))) => {
                     if result.counterexample.is_none() {
@@ -201,7 +201,7 @@ impl<'r> GuaranteeCheck<'r> {
                     self.undecided += 1;
                     let name = self.registers.format_key(
                         self.history,
-                        self.registers.accesses[by_key.of(key)[0] as usize].key,
+                        self.registers.accesses[by_key.access_indices(key)[0] as usize].key,
                     );
                     unknown_reason.get_or_insert(Reason::Coverage(format!(
                         "{name}: this check requires monotonic reads, but no write order makes \

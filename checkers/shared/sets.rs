@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use verdict::params;
 
 use crate::ident::Ident;
-use crate::shared::elements::{Elements, at, event_index};
+use crate::shared::elements::{Elements, entry_mut, event_index};
 use crate::ties::Ties;
 
 /// A summary of all adds of one element.
@@ -149,7 +149,7 @@ impl Sets {
         for op in history.ops_of(&["add"]) {
             let key = op.key_id().unwrap_or(NONE);
             let element = sets.elements.intern(key, op.input());
-            let adds = at(&mut sets.adds, element);
+            let adds = entry_mut(&mut sets.adds, element);
             if adds.invoked == NONE {
                 adds.invoked = event_index(op.invoke);
                 sets.of_set.entry(key).or_default().push(element as u32);
@@ -181,12 +181,12 @@ impl Sets {
     /// Interns an element that was read, allocating an index if it was never added.
     pub(crate) fn intern(&mut self, key: u32, value: ValueRef<'_>) -> usize {
         let element = self.elements.intern(key, value);
-        at(&mut self.adds, element);
+        entry_mut(&mut self.adds, element);
         element
     }
 
     /// The number of allocated element indices.
-    pub(crate) fn len(&self) -> usize {
+    pub(crate) fn element_count(&self) -> usize {
         self.adds.len()
     }
 }

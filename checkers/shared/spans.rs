@@ -17,7 +17,7 @@ pub(crate) fn join(mut spans: Spans) -> Spans {
 }
 
 /// How many nanoseconds of `from..to` these spans cover.
-pub(crate) fn covered(spans: &Spans, from: u64, to: u64) -> u64 {
+pub(crate) fn covered_ns(spans: &Spans, from: u64, to: u64) -> u64 {
     within(spans, from, to).map(|span| span.1 - span.0).sum()
 }
 
@@ -54,8 +54,8 @@ mod tests {
     fn spans_are_joined_and_measured() {
         let spans = join(vec![(5, 9), (0, 3), (2, 4), (9, 10)]);
         assert_eq!(spans, [(0, 4), (5, 10)]);
-        assert_eq!(covered(&spans, 3, 6), 2);
-        assert_eq!(covered(&spans, 4, 5), 0);
-        assert_eq!(covered(&spans, 0, 100), 9);
+        assert_eq!(covered_ns(&spans, 3, 6), 2);
+        assert_eq!(covered_ns(&spans, 4, 5), 0);
+        assert_eq!(covered_ns(&spans, 0, 100), 9);
     }
 }

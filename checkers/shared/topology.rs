@@ -30,12 +30,12 @@ impl<'h> Topology<'h> {
         }
         changes.sort_by_key(|&(time, heals, _)| (time, heals));
         let mut current = Topology {
-            members: membership.at(0).to_vec(),
+            members: membership.members_at(0).to_vec(),
             ..Topology::default()
         };
         let mut timeline = vec![(0, current.clone())];
         for (time, heals, fault) in changes {
-            current.members = membership.at(time).to_vec();
+            current.members = membership.members_at(time).to_vec();
             for effect in fault.into_iter().flat_map(Fault::effects) {
                 if heals && matches!(effect, Effect::Damaged(_)) {
                     continue;
@@ -57,7 +57,7 @@ impl<'h> Topology<'h> {
         }
     }
 
-    pub(crate) fn add(&mut self, effect: Effect<'h>) {
+    pub(crate) fn add_effect(&mut self, effect: Effect<'h>) {
         *self.effects.entry(effect).or_default() += 1;
     }
 
@@ -67,7 +67,7 @@ impl<'h> Topology<'h> {
     }
 
     /// The nodes that are not expected to respond, in any order.
-    pub(crate) fn unresponsive(&self) -> impl Iterator<Item = &'h str> {
+    pub(crate) fn unresponsive_nodes(&self) -> impl Iterator<Item = &'h str> {
         self.effects.keys().filter_map(|effect| match *effect {
             Effect::Paused(node)
             | Effect::Killed(node)
@@ -90,13 +90,13 @@ impl<'h> Topology<'h> {
         self.effects.contains_key(&Effect::Degraded(node))
     }
 
-    fn is_damaged(&self, node: &str) -> bool {
+    fn has_damaged_data(&self, node: &str) -> bool {
         self.effects.contains_key(&Effect::Damaged(node))
     }
 
     /// Whether the node may stop responding without a further fault event.
     pub(crate) fn is_unreliable(&self, node: &str) -> bool {
-        self.is_degraded(node) || self.is_damaged(node)
+        self.is_degraded(node) || self.has_damaged_data(node)
     }
 
     /// Whether the node is expected to respond promptly.
@@ -105,43 +105,43 @@ impl<'h> Topology<'h> {
     }
 
     /// Whether every quorum includes a member that lost data, and may never recover.
-    pub(crate) fn needs_damaged_members(&self) -> bool {
+    pub(crate) fn quorum_needs_damaged_members(&self) -> bool {
         let damaged = self
             .members
             .iter()
-            .filter(|node| self.is_damaged(node))
+            .filter(|node| self.has_damaged_data(node))
             .count();
         damaged > 0 && damaged * 2 >= self.members.len()
     }
 
     /// Whether the node reaches a majority only if unreliable members are included.
-    pub(crate) fn needs_unreliable_members(&self, node: &str) -> bool {
+    pub(crate) fn quorum_needs_unreliable_members(&self, node: &str) -> bool {
         self.has_majority(|peer| self.is_link_healthy(node, peer))
             && !self
                 .has_majority(|peer| self.is_link_healthy(node, peer) && !self.is_unreliable(peer))
     }
 
-    fn is_cut(&self, a: &str, b: &str) -> bool {
+    fn is_link_cut(&self, a: &str, b: &str) -> bool {
         self.effects.contains_key(&Effect::Cut(a.min(b), a.max(b)))
     }
 
-    fn is_impaired(&self, a: &str, b: &str) -> bool {
+    fn is_link_impaired(&self, a: &str, b: &str) -> bool {
         self.effects
             .contains_key(&Effect::Impaired(a.min(b), a.max(b)))
     }
 
     /// Whether no fault affects the link in either direction.
     pub(crate) fn is_link_healthy(&self, a: &str, b: &str) -> bool {
-        !self.is_cut(a, b) && !self.is_impaired(a, b)
+        !self.is_link_cut(a, b) && !self.is_link_impaired(a, b)
     }
 
     /// Whether the node can exchange messages with a majority, however slowly.
     pub(crate) fn reaches_quorum(&self, node: &str) -> bool {
-        self.has_majority(|peer| !self.is_cut(node, peer))
+        self.has_majority(|peer| !self.is_link_cut(node, peer))
     }
 
     /// Whether the node reaches a majority only if slow or lossy links are included.
-    pub(crate) fn needs_impaired_links(&self, node: &str) -> bool {
+    pub(crate) fn quorum_needs_impaired_links(&self, node: &str) -> bool {
         self.reaches_quorum(node) && !self.has_majority(|peer| self.is_link_healthy(node, peer))
     }
 

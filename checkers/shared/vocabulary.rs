@@ -60,7 +60,7 @@ fn understood_functions(checker: &dyn Checker, history: &History) -> Option<Vec<
 }
 
 /// The functions of the operations that may have taken effect, in order of first use.
-pub(crate) fn effective_functions(
+pub(crate) fn functions_with_possible_effect(
     history: &History,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<&str> {
@@ -94,12 +94,17 @@ fn is_function_declared(checker: &dyn Checker, history: &History, function: &str
 
 /// Whether operations of `function` cannot explain a violation among the `known` functions: they
 /// use other keys, or their checker uses none of the known functions.
-fn is_independent(history: &History, function: &str, theirs: &[&str], known: &[&str]) -> bool {
+fn is_independent_of_known_functions(
+    history: &History,
+    function: &str,
+    its_checker_functions: &[&str],
+    known: &[&str],
+) -> bool {
     let keys: FxHashSet<_> = history.ops_of(&[function]).map(|op| op.key_id()).collect();
     let shared = history.ops().filter(|op| keys.contains(&op.key_id()));
     !shared
         .map(|op| op.f())
-        .any(|f| known.contains(&f) && theirs.contains(&f))
+        .any(|f| known.contains(&f) && its_checker_functions.contains(&f))
 }
 
 /// Makes the verdict `unknown` if the checker skipped operations that no `requested` one reads.
@@ -129,10 +134,11 @@ pub(crate) fn downgrade_if_ops_skipped(
             .filter_map(|other| listed_functions(other.functions_of(&history.header)));
         lists.any(|theirs| {
             theirs.contains(&f)
-                && (found.verdict != Verdict::Invalid || is_independent(history, f, theirs, &known))
+                && (found.verdict != Verdict::Invalid
+                    || is_independent_of_known_functions(history, f, theirs, &known))
         })
     };
-    let skipped = effective_functions(history, |f| {
+    let skipped = functions_with_possible_effect(history, |f| {
         !known.contains(&f) && !is_function_declared(checker, history, f) && !is_covered(f)
     });
     if skipped.is_empty() {

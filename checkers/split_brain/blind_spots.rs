@@ -9,7 +9,7 @@ use crate::shared::faults::{Fault, faults};
 use crate::shared::host::{self, AFTERMATH};
 use crate::shared::leaders::{MALFORMED_STATUS, views};
 use crate::shared::membership::Membership;
-use crate::shared::spans::{Spans, covered, join};
+use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words;
 
 /// A node that fails status polls for this long without a cause prevents a pass. Nanoseconds.
@@ -55,7 +55,7 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
                 join(by_faults.chain(expected.iter().copied()).collect())
             };
             let (from, to) = (silence.from, silence.last.time());
-            (to - from - covered(&excuses, from, to), silence)
+            (to - from - covered_ns(&excuses, from, to), silence)
         });
         let lengths: Vec<(u64, &Silence<'_>)> = lengths.collect();
         let total = lengths.iter().map(|&(length, _)| length).fold(0, u64::saturating_add);

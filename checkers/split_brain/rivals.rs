@@ -14,7 +14,7 @@ use crate::shared::faults::{ELECTION_TIMEOUT, faults};
 use crate::shared::host::{self, AFTERMATH};
 use crate::shared::host_problems;
 use crate::shared::leaders::{Claim, View, views};
-use crate::shared::spans::{Spans, covered, join};
+use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words::{self, Story};
 
 /// How long two leaders may coexist, in ns. Redis Sentinel takes up to 20 s to demote a primary.
@@ -40,7 +40,7 @@ struct ClaimOverlap<'c, 'h> {
 }
 
 impl ClaimOverlap<'_, '_> {
-    fn format_names(&self) -> String {
+    fn format_rival_names(&self) -> String {
         let [one, other] = self.claims.map(|claim| View::of(claim.last));
         let (one_name, other_name) = (one.node(), other.node());
         format!("{one_name} and {other_name}{}", one.group_suffix())
@@ -107,7 +107,7 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
         let limit = rival_leaders_limit(Some(self.step_down));
         let (rivalry, lasted) = self.all.iter().find_map(|rivalry| {
             let (from, to) = rivalry.longest_span_outside(&self.faults);
-            let stalled = || covered(&host_problems::stalls(self.history), from, to);
+            let stalled = || covered_ns(&host_problems::stalls(self.history), from, to);
             let is_too_long = to - from > limit && to - from - stalled() > limit;
             is_too_long.then_some((rivalry, to - from))
         })?;
@@ -122,7 +122,7 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
             "Two leaders persist for {} with no fault active (bound {}): {}",
             words::span(lasted),
             words::span(limit),
-            rivalry.format_names()
+            rivalry.format_rival_names()
         )))
     }
 
@@ -141,12 +141,12 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
         let rivalry = self.all.iter().find(|rivalry| {
             rivalry.claims.iter().all(is_last)
                 && end.saturating_sub(rivalry.to) < LAST_POLLS_WITHIN
-                && covered(&self.faults, rivalry.to - 1, rivalry.to) == 0
+                && covered_ns(&self.faults, rivalry.to - 1, rivalry.to) == 0
         })?;
         Some(format!(
             "{} both still claimed to lead when the history ended, too early to tell whether they \
              would persist; run it again on an idle host, or for longer",
-            rivalry.format_names()
+            rivalry.format_rival_names()
         ))
     }
 
@@ -162,12 +162,12 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
                 .collect(),
         );
         let rivalry = self.all.iter().find(|&&ClaimOverlap { from, to, .. }| {
-            to - from > self.step_down || covered(&failovers, from, to) == 0
+            to - from > self.step_down || covered_ns(&failovers, from, to) == 0
         })?;
         Some(format!(
             "{} both claimed to lead for {} from {}, and no term shows that one was deposed; \
              report `term` in `status`, or set the checker parameter {LEADERS_BOUND}",
-            rivalry.format_names(),
+            rivalry.format_rival_names(),
             words::span(rivalry.to - rivalry.from),
             words::at(rivalry.from)
         ))

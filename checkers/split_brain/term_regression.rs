@@ -168,7 +168,7 @@ impl<'h> RegressionSearch<'h> {
             let voters = self.voters(&membership, older);
             past.iter().rev().find_map(|&(restart, node)| {
                 let newer = self.newer_term_proof(older, restart)?;
-                let mut followers = self.followers(older, restart, &voters);
+                let mut followers = self.voters_following(older, restart, &voters);
                 let is_proven = followers.contains_key(node) && followers.len() > voters.len() / 2;
                 followers.remove(older.node());
                 is_proven.then(|| TermRegression {
@@ -183,7 +183,7 @@ impl<'h> RegressionSearch<'h> {
 
     /// The members that may vote in the group of a response.
     fn voters(&self, membership: &Membership<'h>, view: &View<'h>) -> BTreeSet<&'h str> {
-        let (members, group) = (membership.at(view.asked), view.event.key_id());
+        let (members, group) = (membership.members_at(view.asked), view.event.key_id());
         let reports = self.views_before(view, view.event).chain([view]);
         let declared = reports.filter_map(|report| {
             let voters = report.event.value().get("voters")?.as_list()?;
@@ -205,7 +205,7 @@ impl<'h> RegressionSearch<'h> {
 
     /// The first response of each voter that names the same leader and term. A request from before
     /// the restart does not count, however late its response came.
-    fn followers(
+    fn voters_following(
         &self,
         older: &View<'h>,
         restart: EventRef<'h>,
@@ -259,7 +259,7 @@ fn restart_events<'h>(history: &'h History, faults: &[Fault<'h>], node: &str) ->
     let verified = || faults.iter().filter(|fault| fault.verified);
     let is_degraded = |time| {
         verified().any(|fault| {
-            fault.degrades()
+            fault.degrades_processes()
                 && fault.involves(node)
                 && (fault.begin_time()..=fault.end_time()).contains(&time)
         })

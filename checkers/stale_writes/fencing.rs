@@ -58,7 +58,7 @@ impl TokenKinds {
         let mut granted = FxHashMap::default();
         let mut locks = FxHashSet::default();
         for (lock, owner_tokens) in by_lock {
-            let resemble_ids = resemble_ids(&owner_tokens);
+            let resemble_ids = tokens_resemble_owner_ids(&owner_tokens);
             if resemble_ids {
                 locks.insert(lock);
             }
@@ -72,7 +72,7 @@ impl TokenKinds {
         }
         let far = by_resource
             .into_iter()
-            .filter(|(_, tokens)| are_far_apart(tokens));
+            .filter(|(_, tokens)| are_tokens_far_apart(tokens));
         TokenKinds {
             is_declared: declared_fencing(header) == Some(true),
             locks,
@@ -97,7 +97,7 @@ impl TokenKinds {
     }
 
     /// Explains why the order of this key's tokens was not checked.
-    pub(crate) fn describe_unchecked(history: &History, key: u32) -> String {
+    pub(crate) fn describe_unchecked_token_order(history: &History, key: u32) -> String {
         format!(
             "the tokens{} do not increase and look like owner ids; if they are fencing tokens, set \
              `{}=true`",
@@ -109,7 +109,7 @@ impl TokenKinds {
 
 /// Whether these pairs of owner and token look like ids: one fixed token per owner, or random
 /// tokens.
-fn resemble_ids(owner_tokens: &[(u32, i128)]) -> bool {
+fn tokens_resemble_owner_ids(owner_tokens: &[(u32, i128)]) -> bool {
     let pairs: FxHashSet<(u32, i128)> = owner_tokens.iter().copied().collect();
     let owners: FxHashSet<u32> = owner_tokens.iter().map(|&(owner, _)| owner).collect();
     let tokens: FxHashSet<i128> = owner_tokens.iter().map(|&(_, token)| token).collect();
@@ -121,10 +121,10 @@ fn resemble_ids(owner_tokens: &[(u32, i128)]) -> bool {
         let falls = owner_tokens.windows(2).filter(|pair| pair[1].1 < pair[0].1);
         return falls.count() * 4 >= owner_tokens.len();
     }
-    are_far_apart(&tokens.into_iter().collect::<Vec<_>>())
+    are_tokens_far_apart(&tokens.into_iter().collect::<Vec<_>>())
 }
 
-fn are_far_apart(tokens: &[i128]) -> bool {
+fn are_tokens_far_apart(tokens: &[i128]) -> bool {
     let distinct: FxHashSet<&i128> = tokens.iter().collect();
     match (tokens.iter().min(), tokens.iter().max()) {
         (Some(least), Some(most)) if distinct.len() > 1 => {
@@ -142,7 +142,7 @@ mod tests {
     fn counters_are_distinguished_from_random_ids() {
         let of = |tokens: &[i128]| {
             let owner_tokens: Vec<(u32, i128)> = (0..).zip(tokens.iter().copied()).collect();
-            resemble_ids(&owner_tokens)
+            tokens_resemble_owner_ids(&owner_tokens)
         };
         assert!(!of(&[115, 79]));
         assert!(!of(&[1, 2, 900, 3]));
@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn a_fixed_token_per_owner_is_an_id() {
-        assert!(resemble_ids(&[(1, 3), (2, 5), (1, 3)]));
-        assert!(!resemble_ids(&[(1, 3), (2, 5)]));
-        assert!(!resemble_ids(&[(1, 3), (2, 5), (1, 6)]));
-        assert!(!resemble_ids(&[(1, 3), (2, 3), (1, 3)]));
+        assert!(tokens_resemble_owner_ids(&[(1, 3), (2, 5), (1, 3)]));
+        assert!(!tokens_resemble_owner_ids(&[(1, 3), (2, 5)]));
+        assert!(!tokens_resemble_owner_ids(&[(1, 3), (2, 5), (1, 6)]));
+        assert!(!tokens_resemble_owner_ids(&[(1, 3), (2, 3), (1, 3)]));
     }
 }

@@ -88,7 +88,7 @@ impl<'a, 'h> Sequences<'a, 'h> {
     }
 
     /// The keys whose numbers repeat or contradict real time.
-    pub(super) fn unusable_keys(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn keys_with_invalid_seq(&self) -> impl Iterator<Item = u32> {
         let unusable_keys = self
             .by_key
             .iter()
@@ -218,7 +218,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
                     {
                         let key = keys.entry(write.key).or_default();
                         key.current.push(Reverse((token, index)));
-                        key.drain_superseded(&mut outdated);
+                        key.drain_superseded_writes(&mut outdated);
                     }
                 }
                 admitted = gap.candidates;
@@ -227,7 +227,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
                     && let Some(write) = outdated.last().map(|&index| self.unplaced[index])
                     && let Some(token) = write.token
                     && let Some(found) = StaleWrite::from_newer_writes(
-                        keys[&write.key].maxima.larger_than(token),
+                        keys[&write.key].maxima.with_token_above(token),
                         write,
                         slot.proof,
                     )
@@ -240,10 +240,10 @@ impl<'a, 'h> Sequence<'a, 'h> {
             }
             if let Some(accepted) = slot.write.acceptance() {
                 let key = keys.entry(slot.write.key).or_default();
-                let newer = key.maxima.larger_than(accepted.token);
+                let newer = key.maxima.with_token_above(accepted.token);
                 stale.extend(StaleWrite::from_newer_writes(newer, slot.write, slot.proof));
-                key.maxima.add(accepted);
-                key.drain_superseded(&mut outdated);
+                key.maxima.record_if_highest(accepted);
+                key.drain_superseded_writes(&mut outdated);
             }
         }
         stale
@@ -260,9 +260,9 @@ struct KeyState<'h> {
 
 impl KeyState<'_> {
     /// Moves the writes whose token has been superseded to `outdated`.
-    fn drain_superseded(&mut self, outdated: &mut Vec<usize>) {
+    fn drain_superseded_writes(&mut self, outdated: &mut Vec<usize>) {
         while let Some(&Reverse((token, index))) = self.current.peek()
-            && !self.maxima.larger_than(token).is_empty()
+            && !self.maxima.with_token_above(token).is_empty()
         {
             self.current.pop();
             outdated.push(index);

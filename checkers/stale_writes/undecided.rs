@@ -10,7 +10,7 @@ use super::sequence::{Sequence, Sequences};
 use super::writes::{SuspectWrite, Write};
 use crate::shared::faults::faults;
 use crate::shared::holds::Holds;
-use crate::shared::host_problems::workload_end;
+use crate::shared::host_problems::workload_end_time;
 use crate::shared::spans::{Spans, join};
 use crate::words;
 
@@ -57,11 +57,11 @@ impl NewerBounds {
 
     /// Whether real time and reads show that `write` did not take effect after any of the newer
     /// writes.
-    fn are_proven_after(&self, write: &Write<'_>, horizon: &ObservationWindow) -> bool {
+    fn prove_write_not_stale(&self, write: &Write<'_>, horizon: &ObservationWindow) -> bool {
         match write.proof {
-            Some(proof) if write.overwrites() => proof.index() < self.current,
+            Some(proof) if write.overwrites_value() => proof.index() < self.current,
             Some(proof) => proof.index() < self.invoked,
-            None => write.overwrites() && self.read_at > Some(horizon.workload_end),
+            None => write.overwrites_value() && self.read_at > Some(horizon.workload_end),
         }
     }
 }
@@ -103,7 +103,7 @@ fn suspect_writes_of_key<'h>(
             };
             if let Some(newer) = newer
                 && newer.seq < latest
-                && !newer.are_proven_after(write, horizon)
+                && !newer.prove_write_not_stale(write, horizon)
             {
                 suspect_writes.push(SuspectWrite {
                     op: write.op,
@@ -149,7 +149,7 @@ impl ObservationWindow {
         let last_write = writes.last().map(|write| write.op.start());
         ObservationWindow {
             faults: join(spans.collect()),
-            workload_end: workload_end(history).max(last_write).unwrap_or(0),
+            workload_end: workload_end_time(history).max(last_write).unwrap_or(0),
         }
     }
 

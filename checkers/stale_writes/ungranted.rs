@@ -16,7 +16,7 @@ fn ungranted_writes<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a
 }
 
 /// The `invalid` verdict for the first accepted write without a grant, if there is one.
-pub(super) fn check_accepted(
+pub(super) fn check_accepted_writes(
     history: &History,
     writes: &[Write<'_>],
     grants: &[&Hold<'_>],
@@ -42,7 +42,7 @@ pub(super) fn check_accepted(
 }
 
 /// The `unknown` verdict if a write without a grant may have been accepted.
-pub(super) fn check_possibly_accepted(writes: &[Write<'_>]) -> Option<Checked> {
+pub(super) fn check_possibly_accepted_writes(writes: &[Write<'_>]) -> Option<Checked> {
     let write = ungranted_writes(writes).find(|write| write.may_be_accepted())?;
     Some(Checked::unknown(Reason::Coverage(format!(
         "{} wrote without ever having been granted the lock, and it is unknown whether the write \

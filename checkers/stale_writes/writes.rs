@@ -33,7 +33,7 @@ impl<'h> Write<'h> {
     }
 
     /// Whether the write replaces the value that reads return. A `fence` or an `act` need not.
-    pub(super) fn overwrites(&self) -> bool {
+    pub(super) fn overwrites_value(&self) -> bool {
         self.op.input().get("v").is_some() || matches!(self.op.f(), "put" | "delete")
     }
 
@@ -63,20 +63,24 @@ pub(super) struct Acceptance<'h> {
 pub(super) struct TokenMaxima<'h>(Vec<Acceptance<'h>>);
 
 impl<'h> TokenMaxima<'h> {
-    pub(super) fn add(&mut self, accepted: Acceptance<'h>) {
+    pub(super) fn record_if_highest(&mut self, accepted: Acceptance<'h>) {
         if self.0.last().is_none_or(|last| accepted.token > last.token) {
             self.0.push(accepted);
         }
     }
 
-    pub(super) fn larger_than(&self, token: i128) -> &[Acceptance<'h>] {
+    pub(super) fn with_token_above(&self, token: i128) -> &[Acceptance<'h>] {
         &self.0[self.0.partition_point(|other| other.token <= token)..]
     }
 
     /// The acceptances with a larger token that were proven before `event`. They must have been
     /// added in event order.
-    fn larger_proven_before(&self, token: i128, event: EventRef<'_>) -> &[Acceptance<'h>] {
-        let above = self.larger_than(token);
+    fn with_token_above_proven_before(
+        &self,
+        token: i128,
+        event: EventRef<'_>,
+    ) -> &[Acceptance<'h>] {
+        let above = self.with_token_above(token);
         &above[..above.partition_point(|other| other.event.index() < event.index())]
     }
 }
@@ -220,12 +224,12 @@ impl<'h> Writes<'h> {
         let resource = self.resources.entry(write.key).or_default();
         let newer = resource
             .accepted
-            .larger_proven_before(accepted.token, write.op.invoke);
+            .with_token_above_proven_before(accepted.token, write.op.invoke);
         self.stale
             .extend(StaleWrite::from_newer_writes(newer, write, event));
-        resource.accepted.add(accepted);
-        if write.overwrites() {
-            resource.visible.add(accepted);
+        resource.accepted.record_if_highest(accepted);
+        if write.overwrites_value() {
+            resource.visible.record_if_highest(accepted);
         }
     }
 
@@ -254,9 +258,11 @@ impl<'h> Writes<'h> {
             seq: integer_at(response, "seq"),
         };
         let resource = self.resources.entry(key).or_default();
-        resource.accepted.add(read);
-        resource.visible.add(read);
-        let newer = resource.visible.larger_proven_before(token, op.invoke);
+        resource.accepted.record_if_highest(read);
+        resource.visible.record_if_highest(read);
+        let newer = resource
+            .visible
+            .with_token_above_proven_before(token, op.invoke);
         let Some(newest) = newer.last() else { return };
         let landed_later = |write: &&Write<'h>| match (read.seq, newest.seq) {
             (Some(read), Some(newest)) => read > newest,

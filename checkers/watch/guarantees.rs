@@ -114,7 +114,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "an event has the key, value and revision of a write",
         source: "the workload watch",
         counted: "unwritten",
-        check: check_written,
+        check: check_events_match_writes,
     },
 ];
 
@@ -159,7 +159,7 @@ fn revisions_between(committed: &[i128], after: i128, before: i128) -> &[i128] {
 }
 
 /// Whether a progress notification's revision precedes the start revision of its watch.
-fn is_before_start(progress: &Item, from: Option<i128>) -> bool {
+fn precedes_watch_start(progress: &Item, from: Option<i128>) -> bool {
     from.is_some_and(|from| progress.revision < from.saturating_sub(1))
 }
 
@@ -225,7 +225,7 @@ fn check_reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: 
                 }
                 at = at.max(Some(item.revision));
             }
-            ItemKind::Progress if is_before_start(item, from) => {}
+            ItemKind::Progress if precedes_watch_start(item, from) => {}
             ItemKind::Progress => at = at.max(Some(item.revision)),
             // `check_resumable` checks the first event.
             ItemKind::Resumed => (at, from) = (None, Some(item.revision)),
@@ -260,7 +260,7 @@ fn check_resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found:
     for (index, item) in stream.items.iter().enumerate() {
         match item.kind {
             ItemKind::Resumed => from = Some(item.revision),
-            ItemKind::Progress if is_before_start(item, from) => {}
+            ItemKind::Progress if precedes_watch_start(item, from) => {}
             ItemKind::Progress => from = None,
             ItemKind::Event { .. } => {
                 let Some(from) = from.take() else {
@@ -324,7 +324,7 @@ fn check_bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, fou
                     };
                     found.add_violation(stream, index, missing.len(), words);
                 } else if let Some(at) = at.filter(|&at| revision < at) {
-                    let words = || match from.filter(|_| is_before_start(item, from)) {
+                    let words = || match from.filter(|_| precedes_watch_start(item, from)) {
                         Some(from) => format!(
                             "watched from revision {from}, and got a notification for the earlier revision {revision}"
                         ),
@@ -489,7 +489,7 @@ fn check_is_create(
     });
 }
 
-fn check_written(
+fn check_events_match_writes(
     history: &History,
     stream: &Stream,
     expected: &Expected<'_>,

@@ -11,7 +11,7 @@ use crate::ident::integer_at;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::{Effect, faults};
 use crate::shared::host_problems;
-use crate::shared::spans::{Spans, covered, join};
+use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words::{self, Story};
 
 pub(super) const SILENCE_BOUND: Param = Param {
@@ -36,7 +36,7 @@ struct Watch<'h> {
 /// The first watch that was silent for longer than the bound, and never delivered again.
 pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
     // A watch may still deliver while the workload runs.
-    host_problems::workload_stop(history)?;
+    host_problems::workload_stop_event(history)?;
     let bound_ms = history.header.param_u64(SILENCE_BOUND.name);
     let bound_ns = bound_ms
         .unwrap_or(DEFAULT_BOUND_MS)
@@ -50,7 +50,7 @@ pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
         let (poll, (revision, commit)) = (watch.empty?, commits.range(watch.next..).next()?);
         let from_ns = watch.active_ns.max(commit.time());
         let silent_ns =
-            poll.start().checked_sub(from_ns)? - covered(&excused, from_ns, poll.start());
+            poll.start().checked_sub(from_ns)? - covered_ns(&excused, from_ns, poll.start());
         let node = watch.open.node().unwrap_or("its server");
         if silent_ns <= bound_ns
             || damaged.damaged_since(node).is_some()

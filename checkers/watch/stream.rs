@@ -44,7 +44,7 @@ impl Stream {
     }
 
     /// The number of committed revisions after the stream's last item.
-    pub(super) fn missing_tail_count(&self, committed: &[i128]) -> u64 {
+    pub(super) fn count_revisions_after_last_item(&self, committed: &[i128]) -> u64 {
         let end = self.items.last().map_or(i128::MAX, |item| match item.kind {
             ItemKind::Resumed => item.revision.saturating_sub(1),
             _ => item.revision,
@@ -300,7 +300,11 @@ impl Commits {
     }
 
     /// The revisions that a stream must deliver, in order.
-    pub(super) fn of_stream<'k>(&'k self, history: &History, stream: &Stream) -> Cow<'k, [i128]> {
+    pub(super) fn expected_revisions<'k>(
+        &'k self,
+        history: &History,
+        stream: &Stream,
+    ) -> Cow<'k, [i128]> {
         let requests = || stream.items.iter().filter_map(|item| item.request(history));
         if requests().any(Request::has_filter) {
             let wanted = |commit: &&Commit| {

@@ -196,7 +196,7 @@ fn a_notification_before_the_start_of_a_watch_is_not_a_gap() {
     assert_eq!(old_event.counted("not_resumed"), Some(1));
 }
 
-fn check_run(text: &str) -> Checked {
+fn check_completed_run(text: &str) -> Checked {
     let mut history = script::history("watch", text);
     history.header = history.header.clone().with_end();
     WATCH.check(&history, &Budget::unlimited())
@@ -212,7 +212,7 @@ fn in_a_run_each_event_matches_a_write() {
         9 w event - {"revision":10,"key":"a","value":1}
         10 w event - {"revision":11,"key":"a","value":2}
         11 w event - {"revision":12,"key":"a","type":"delete"}"#;
-    assert_valid(&check_run(text));
+    assert_valid(&check_completed_run(text));
     for (from, to) in [
         (r#""value":1"#, r#""value":7"#),
         (r#""a","value":1"#, r#""b","value":1"#),
@@ -222,11 +222,17 @@ fn in_a_run_each_event_matches_a_write() {
         (r#""type":"delete""#, r#""value":1"#),
     ] {
         let changed = text.replace(from, to);
-        assert_eq!(check_run(&changed).counted("unwritten"), Some(1), "{to}");
+        assert_eq!(
+            check_completed_run(&changed).counted("unwritten"),
+            Some(1),
+            "{to}"
+        );
         assert_eq!(check(&changed).verdict, Verdict::Valid, "{to}");
     }
     for field in [r#","key":"a""#, r#","value":1"#, r#","type":"delete""#] {
-        let verdict = check_run(&text.replace(field, "")).verdict.describe();
+        let verdict = check_completed_run(&text.replace(field, ""))
+            .verdict
+            .describe();
         assert!(verdict.contains("is a put without a `value`"), "{verdict}");
     }
 }
@@ -238,9 +244,9 @@ fn in_a_run_successive_writes_get_higher_revisions() {
         2-5 q write b 2 -> {"revision":9}
         6-7 q write a 3 -> {"revision":11}
         8 w event - {"revision":10,"key":"a","value":1}"#;
-    assert_valid(&check_run(text));
+    assert_valid(&check_completed_run(text));
     assert_eq!(
-        violation_summary(&check_run(&text.replace(":11", ":10"))),
+        violation_summary(&check_completed_run(&text.replace(":11", ":10"))),
         "Reused revision: a write got revision 10 after revision 10 was acknowledged"
     );
 }
@@ -259,7 +265,7 @@ fn a_run_with_a_silent_watch_does_not_pass() {
             9-10 w poll - null -> {second}
             {rest}"#
         );
-        check_run(&text).verdict.describe()
+        check_completed_run(&text).verdict.describe()
     };
     let replaced = r#"11-12 w watch - {"from":11} -> null @n3"#;
     for rest in ["", replaced] {

@@ -24,7 +24,7 @@ pub(crate) fn explain(
         Violation::Initial { write, read } => {
             let summary = format!(
                 "{}, the initial value, although the write of {} was in its causal past",
-                explainer.describe(*read),
+                explainer.describe_access(*read),
                 explainer.format_value(*write)
             );
             explainer.build_verdict(&explainer.causal_path(*write, *read), summary)
@@ -51,7 +51,7 @@ impl Explainer<'_> {
     }
 
     /// Describes an access: `A read 1 of key x` or `A wrote 1 to key x`.
-    fn describe(&self, index: u32) -> String {
+    fn describe_access(&self, index: u32) -> String {
         let access = self.registers.accesses[index as usize];
         let who = words::who(self.history.event(access.event as usize));
         let (value, key) = (self.format_value(index), self.format_key(index));
@@ -77,7 +77,7 @@ impl Explainer<'_> {
                 1,
             ) => format!(
                 "{}, although {}, which was written after it, was in its causal past",
-                self.describe(*read),
+                self.describe_access(*read),
                 self.format_value(*from)
             ),
             (None, _) => "Reads saw writes that depend on them".to_owned(),
@@ -176,7 +176,7 @@ impl Explainer<'_> {
         let mut story = Story::default();
         for &index in indices {
             let access = self.registers.accesses[index as usize];
-            story.add(access.last_event(self.history), self.describe(index));
+            story.add(access.last_event(self.history), self.describe_access(index));
         }
         story.add_faults_within(self.history);
         let result = Checked::invalid(story.finish(summary));

@@ -132,7 +132,7 @@ struct CausalWalk<'r> {
 
 /// Visits all accesses in causal order, and collects the write-order constraints and the first
 /// violation.
-pub(crate) fn walk(
+pub(crate) fn walk_in_causal_order(
     registers: &Registers,
     sessions: &Sessions,
     level: Level,

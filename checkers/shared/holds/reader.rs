@@ -17,7 +17,7 @@ use crate::shared::host_problems;
 const ACT: &str = "act";
 
 /// Builds the holds, with every lease starting at its acquire's invocation.
-pub(super) fn read(history: &History) -> Holds<'_> {
+pub(super) fn read_holds(history: &History) -> Holds<'_> {
     let actors = Actors::of(history);
     let client_faults = ClientFaults::of(history, &actors, &faults(history));
     let mut reader = HoldBuilder {
@@ -74,7 +74,7 @@ struct HoldBuilder<'h> {
 
 impl<'h> HoldBuilder<'h> {
     fn process_event(&mut self, event: EventRef<'h>) {
-        if let Some(from) = host_problems::suspended_at(event) {
+        if let Some(from) = host_problems::suspension_start(event) {
             // Other clocks kept running during the suspension, so any lease may have expired.
             let live = self.holds.iter_mut().filter(|hold| hold.end.is_none());
             live.for_each(|hold| hold.shortened = Some((from, 0)));

@@ -53,12 +53,12 @@ impl<'h> RequestStats<'h> {
         self.is_refused_selectively |= is_refused_selectively;
     }
 
-    pub(super) fn count_before_faults(&mut self, has_failed: bool) {
+    pub(super) fn record_outcome_before_faults(&mut self, has_failed: bool) {
         self.baseline.0 += u64::from(has_failed);
         self.baseline.1 += 1;
     }
 
-    pub(super) fn count_after_faults(&mut self, end: u64, has_failed: bool) {
+    pub(super) fn record_outcome_after_faults(&mut self, end: u64, has_failed: bool) {
         self.recent.push_back((end, has_failed));
         while self.recent.front().is_some_and(|old| old.0 + RECENT < end) {
             self.recent.pop_front();

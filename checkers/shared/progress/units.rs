@@ -168,7 +168,7 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         let server = op.invoke.node().filter(|_| targets_system);
         let is_excused = server.is_some_and(|server| self.state.down.contains(&server));
         let at_server = server.filter(|_| !is_excused).map(Scope::Server);
-        let ending = self.classify(op, reply, at_server.map(unit));
+        let ending = self.classify_outcome(op, reply, at_server.map(unit));
         let scopes = [
             Some(Scope::Anywhere),
             self.groups.group_of(op).map(Scope::Group),
@@ -189,9 +189,9 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
                 None => {}
             }
             if scope == Scope::Anywhere && end < self.state.first_fault_ns {
-                stats.count_before_faults(has_failed);
+                stats.record_outcome_before_faults(has_failed);
             } else if scope == Scope::Anywhere && op.start() > healed {
-                stats.count_after_faults(end, has_failed);
+                stats.record_outcome_after_faults(end, has_failed);
             }
         }
         if ending == RequestOutcome::Success && targets_system && op.start() > healed {
@@ -199,7 +199,7 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         }
     }
 
-    fn classify(
+    fn classify_outcome(
         &mut self,
         op: Op<'h>,
         reply: Option<EventRef<'h>>,
@@ -228,7 +228,7 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
                 .filter(|&(code, _)| refusal == Some(code))
                 .map(|(code, count)| (code, count + 1));
             if let Some((code, REDIRECTS_MIN)) = *initial_refusal
-                && self.is_served_elsewhere(unit)
+                && self.is_served_by_any_server(unit)
             {
                 self.redirects.push(code);
             }
@@ -237,7 +237,7 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
     }
 
     /// Whether the unit's function has completed at any server.
-    fn is_served_elsewhere(&self, unit: Unit<'h>) -> bool {
+    fn is_served_by_any_server(&self, unit: Unit<'h>) -> bool {
         let anywhere = Unit {
             scope: Scope::Anywhere,
             ..unit

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::sessions::{
-    Access, INITIAL, accesses, any_write_order, has_distinct_writes, is_valid_or_empty, steps,
-    writer_count,
+    Access, INITIAL, accesses, any_write_order_satisfies, has_distinct_writes, is_valid_or_empty,
+    steps, writer_count,
 };
 use super::{check, completion_index, is_invalid, ops_with_function};
 use crate::made::{Answer, Step, cases, header, history};
@@ -37,7 +37,7 @@ pub(super) fn causal_order(accesses: &[Access]) -> Vec<Vec<bool>> {
 }
 
 /// The id of the write whose value the access at `at` reads or writes. Ids are unique across keys,
-/// as [`any_write_order`] requires.
+/// as [`any_write_order_satisfies`] requires.
 fn source_write_id(accesses: &[Access], at: usize) -> usize {
     let of = |key: &str, value: usize| {
         accesses
@@ -76,13 +76,13 @@ fn satisfies_causality(accesses: &[Access], one_for_all: bool) -> bool {
         .filter(|&at| !accesses[at].writes)
         .collect();
     if one_for_all {
-        return any_write_order(&numbers, &|at| {
+        return any_write_order_satisfies(&numbers, &|at| {
             causes_first(at) && reads.iter().all(|&read| explains(read, at))
         });
     }
-    reads
-        .iter()
-        .all(|&read| any_write_order(&numbers, &|at| causes_first(at) && explains(read, at)))
+    reads.iter().all(|&read| {
+        any_write_order_satisfies(&numbers, &|at| causes_first(at) && explains(read, at))
+    })
 }
 
 fn assert_matches_oracle(steps: &[Step], level: &str) -> Result<(), TestCaseError> {

@@ -95,7 +95,10 @@ pub(super) fn is_valid_or_empty(verdict: &Verdict, all: &[Access]) -> bool {
 pub(super) type PositionOf<'a> = &'a dyn Fn(usize) -> usize;
 
 /// Whether some order of the writes, with the initial value first, satisfies `good`.
-pub(super) fn any_write_order(writes: &[usize], good: &dyn Fn(PositionOf<'_>) -> bool) -> bool {
+pub(super) fn any_write_order_satisfies(
+    writes: &[usize],
+    good: &dyn Fn(PositionOf<'_>) -> bool,
+) -> bool {
     fn any_permutation(
         chosen: &mut Vec<usize>,
         left: &[usize],
@@ -167,11 +170,11 @@ fn satisfies_guarantee(name: &str, order: &str, accesses: &[&Access]) -> Option<
     };
     if name.contains("writes")
         && name != "read-your-writes"
-        && !any_write_order(&writes, &reads_monotonic)
+        && !any_write_order_satisfies(&writes, &reads_monotonic)
     {
         return None;
     }
-    Some(any_write_order(&writes, &|at| match name {
+    Some(any_write_order_satisfies(&writes, &|at| match name {
         "read-your-writes" => known(at) && own_read(at),
         "monotonic-reads" => known(at) && reads_monotonic(at),
         "monotonic-writes" => written_in_order(at) && reads_monotonic(at),

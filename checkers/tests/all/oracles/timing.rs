@@ -190,7 +190,7 @@ fn status_history(polls: &[(u64, u32, Option<u32>, u64)], params: Value) -> Hist
 type Observation = (u64, String, Option<String>, u64);
 
 /// A node's status responses, latest first.
-fn responses_of<'a>(
+fn responses_latest_first<'a>(
     polls: &'a [Observation],
     node: &'a str,
 ) -> impl Iterator<Item = &'a Observation> {
@@ -208,7 +208,7 @@ fn leaderships(polls: &[Observation]) -> Vec<(u64, String)> {
     let mut settled = 0;
     for (at, (time, _, leader, term)) in polls.iter().enumerate() {
         let Some(leader) = leader else { continue };
-        let of = |node| responses_of(&polls[..=at], node);
+        let of = |node| responses_latest_first(&polls[..=at], node);
         let last = || nodes.iter().filter_map(|node| of(node).next());
         let backing = last().filter(|poll| poll.2.as_ref() == Some(leader) && poll.0 >= settled);
         let backing = backing.count();
