@@ -80,12 +80,12 @@ impl ChannelEnd {
         });
     }
 
-    pub(crate) fn event(&self, event: &impl Serialize) {
-        self.send_message(FromPeer::event(event), Bytes::new());
+    pub(crate) fn send_event(&self, event: &impl Serialize) {
+        self.send_message(FromPeer::encode_event(event), Bytes::new());
     }
 
     /// Opens this end of a stream; the peer opens the other under the same id.
-    pub(crate) fn stream(self: &Arc<Self>, id: u32) -> (PipeWriter, PipeReader) {
+    pub(crate) fn open_stream(self: &Arc<Self>, id: u32) -> (PipeWriter, PipeReader) {
         let credit = Arc::new(Semaphore::new(WINDOW_BYTES));
         let (chunks, receiver) = mpsc::unbounded_channel();
         let mut streams = lock(&self.streams);
@@ -405,7 +405,7 @@ impl Peer {
     /// Opens a stream under an id that was never used on this channel.
     pub(crate) fn open_stream(&self) -> (u32, PipeWriter, PipeReader) {
         let id = self.next_stream.fetch_add(1, Ordering::Relaxed) as u32;
-        let (writer, reader) = self.wire.stream(id);
+        let (writer, reader) = self.wire.open_stream(id);
         (id, writer, reader)
     }
 

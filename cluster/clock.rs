@@ -40,7 +40,7 @@ pub(crate) fn read_ns(clock: ClockId) -> i64 {
 }
 
 /// The offset of the wall clock from [`monotonic_ns`], in nanoseconds.
-pub(crate) fn wall_ahead_ns() -> i64 {
+pub(crate) fn wall_clock_offset_ns() -> i64 {
     read_ns(ClockId::CLOCK_REALTIME) - monotonic_ns().cast_signed()
 }
 
@@ -61,7 +61,7 @@ struct Offset {
 }
 
 impl Offset {
-    fn within_ns(&self, now_ns: u64) -> u64 {
+    fn uncertainty_ns(&self, now_ns: u64) -> u64 {
         let age_ns = now_ns.saturating_sub(self.seen_ns);
         self.within_ns + age_ns / 1_000_000 * DRIFT_PPM
     }
@@ -73,7 +73,7 @@ impl RemoteClock {
     pub(crate) fn record_round_trip(&self, sent_ns: u64, remote_ns: u64, received_ns: u64) {
         let within_ns = (received_ns - sent_ns) / 2;
         let mut known = lock(&self.0);
-        if known.is_none_or(|known| within_ns <= known.within_ns(received_ns)) {
+        if known.is_none_or(|known| within_ns <= known.uncertainty_ns(received_ns)) {
             *known = Some(Offset {
                 ahead_ns: remote_ns as i64 - (sent_ns + within_ns) as i64,
                 within_ns,
@@ -83,24 +83,24 @@ impl RemoteClock {
     }
 
     /// The current uncertainty of the offset, in nanoseconds.
-    pub(crate) fn within_ns(&self) -> u64 {
+    pub(crate) fn uncertainty_ns(&self) -> u64 {
         let known = *lock(&self.0);
-        known.map_or(u64::MAX, |known| known.within_ns(monotonic_ns()))
+        known.map_or(u64::MAX, |known| known.uncertainty_ns(monotonic_ns()))
     }
 
     /// The offset of the remote clock from the local one, in nanoseconds.
-    pub(crate) fn ahead_ns(&self) -> i64 {
+    pub(crate) fn offset_ns(&self) -> i64 {
         lock(&self.0).map_or(0, |known| known.ahead_ns)
     }
 
     /// Converts a local time to the remote clock.
     pub(crate) fn to_remote(&self, local_ns: u64) -> u64 {
-        local_ns.saturating_add_signed(self.ahead_ns())
+        local_ns.saturating_add_signed(self.offset_ns())
     }
 
     /// Converts the timestamps of a response to local time.
     pub(crate) fn to_local(&self, response: &mut impl Timed) {
-        let behind_ns = -self.ahead_ns();
+        let behind_ns = -self.offset_ns();
         response.for_each_timestamp(&mut |at_ns| *at_ns = at_ns.saturating_add_signed(behind_ns));
     }
 }

@@ -97,7 +97,7 @@ pub struct ProcessClock {
 }
 
 impl ProcessClock {
-    pub(crate) fn own(process: ProcessState) -> Self {
+    pub(crate) fn unskewed(process: ProcessState) -> Self {
         Self {
             process,
             own: true,

@@ -12,7 +12,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::actions::Stage;
-use crate::clock::{monotonic_ns, wall_ahead_ns};
+use crate::clock::{monotonic_ns, wall_clock_offset_ns};
 use crate::links::LinkPolicy;
 use crate::protocol::{Request, service_and_program};
 
@@ -102,7 +102,7 @@ pub(crate) fn record(change: impl FnOnce() -> Change) {
     };
     let entry = Entry {
         at_ns: monotonic_ns(),
-        wall_offset_ns: wall_ahead_ns(),
+        wall_offset_ns: wall_clock_offset_ns(),
         change: change(),
     };
     if let Err(error) = append(path.as_ref(), &entry) {

@@ -86,7 +86,7 @@ impl LinkPolicy {
     }
 
     /// Whether all probabilities and delays are in range.
-    fn is_in_range(&self) -> bool {
+    fn has_valid_parameters(&self) -> bool {
         let longest = self.delay.max(self.jitter).max(self.reorder_delay);
         let chances = [self.loss, self.duplicate, self.reorder];
         chances.iter().all(|chance| (0.0..=1.0).contains(chance)) && longest <= DELAY_MAX
@@ -214,7 +214,7 @@ impl LinkMatrix {
         let mut impaired = Vec::new();
         for (from, to) in (0..n * n).map(|at| (at / n, at % n)) {
             for policy in self.policies(from, to) {
-                if !policy.is_in_range() {
+                if !policy.has_valid_parameters() {
                     return Err(Error::Policy {
                         from: self.names[from].clone(),
                         to: self.names[to].clone(),
@@ -293,13 +293,13 @@ impl LinkCounters {
 mod tests {
     use super::*;
 
-    fn matrix() -> LinkMatrix {
+    fn three_node_matrix() -> LinkMatrix {
         LinkMatrix::clear(&["n1".to_owned(), "n2".to_owned(), "c1".to_owned()])
     }
 
     #[test]
     fn links_are_directed() {
-        let mut matrix = matrix();
+        let mut matrix = three_node_matrix();
         matrix.set("n1", "c1", LinkPolicy::CUT).unwrap();
         assert!(matrix.get("n1", "c1").unwrap().drop);
         assert!(!matrix.get("c1", "n1").unwrap().drop);
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn unknown_nodes_and_impossible_policies_are_refused() {
-        let mut matrix = matrix();
+        let mut matrix = three_node_matrix();
         assert!(matches!(
             matrix.set("n1", "n9", LinkPolicy::CUT),
             Err(Error::UnknownNode(name)) if name == "n9"

@@ -15,7 +15,7 @@ use tokio::net::UnixStream;
 use crate::actions::{ActionCall, ActionReport};
 use crate::attachment::{Attachment, Inspection, ServiceControl};
 use crate::channel::{Peer, PeerEvent, PipeReader, PipeWriter};
-use crate::clock::{RemoteClock, Timed, monotonic_ns, wall_ahead_ns};
+use crate::clock::{RemoteClock, Timed, monotonic_ns, wall_clock_offset_ns};
 use crate::error::Error;
 use crate::evidence::{
     ClockEvidence, ClockUsage, FreezeEvidence, KillEvidence, MachineClock, ProcessState,
@@ -185,7 +185,7 @@ impl Node {
     #[must_use]
     pub fn clock_within(&self) -> Duration {
         let clock = self.inner.clock.as_ref();
-        Duration::from_nanos(clock.map_or(0, |clock| clock.within_ns()))
+        Duration::from_nanos(clock.map_or(0, |clock| clock.uncertainty_ns()))
     }
 
     pub(crate) fn close(&self) {
@@ -337,8 +337,8 @@ impl Node {
     /// Sets the wall clock of a newly booted guest to the controller's.
     pub(crate) async fn initialize_wall_clock(&self) -> Result<(), Error> {
         let clock = self.inner.clock.as_ref();
-        let its_clock_ahead_ns = clock.map_or(0, |clock| clock.ahead_ns());
-        let ahead_ns = wall_ahead_ns() - its_clock_ahead_ns;
+        let its_clock_ahead_ns = clock.map_or(0, |clock| clock.offset_ns());
+        let ahead_ns = wall_clock_offset_ns() - its_clock_ahead_ns;
         self.call_agent(Request::TellTime { ahead_ns }).await
     }
 

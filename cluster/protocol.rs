@@ -367,12 +367,12 @@ pub(crate) enum FromPeer {
 }
 
 impl FromPeer {
-    pub(crate) fn answer<T: Serialize>(id: u64, result: Result<T, Refusal>) -> Vec<u8> {
+    pub(crate) fn encode_response<T: Serialize>(id: u64, result: Result<T, Refusal>) -> Vec<u8> {
         let result = result.map(|value| to_raw_json(&value));
         Self::Answer { id, result }.to_json()
     }
 
-    pub(crate) fn event<T: Serialize>(event: &T) -> Vec<u8> {
+    pub(crate) fn encode_event<T: Serialize>(event: &T) -> Vec<u8> {
         Self::Event(to_raw_json(event)).to_json()
     }
 

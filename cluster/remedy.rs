@@ -49,7 +49,7 @@ impl fmt::Display for Remedy {
 
 const AS_ROOT: &str = "as root";
 
-pub(crate) fn as_root(command: &str) -> Remedy {
+pub(crate) fn root_command_remedy(command: &str) -> Remedy {
     Remedy::command(AS_ROOT, command)
 }
 
@@ -58,36 +58,36 @@ const CONTAINER: &str = "--security-opt seccomp=unconfined --security-opt system
     --security-opt apparmor=unconfined";
 
 /// The remedy for a host on which this user cannot create namespaces.
-pub(crate) fn allow_namespaces() -> Remedy {
+pub(crate) fn namespaces_remedy() -> Remedy {
     /// Each sysctl, with the value that forbids user namespaces and the value that allows them.
     const SETTINGS: &[(&str, &str, &str)] = &[
         ("kernel.unprivileged_userns_clone", "0", "1"),
         ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
     ];
-    if is_container() {
+    if runs_in_container() {
         return Remedy::command("start this container with", CONTAINER);
     }
     let wrong = SETTINGS
         .iter()
         .find(|(name, forbids, _)| read_sysctl(name).as_deref() == Some(forbids));
     match wrong {
-        Some((name, _, allows)) => as_root(&format!("sysctl -w {name}={allows}")),
-        None => as_root("sysctl -w user.max_user_namespaces=100000"),
+        Some((name, _, allows)) => root_command_remedy(&format!("sysctl -w {name}={allows}")),
+        None => root_command_remedy("sysctl -w user.max_user_namespaces=100000"),
     }
 }
 
 /// The remedy for a host that denies `ptrace`, which per-process clock skew needs.
-pub(crate) fn allow_ptrace() -> Remedy {
+pub(crate) fn ptrace_remedy() -> Remedy {
     if !cfg!(target_arch = "x86_64") {
         return Remedy::from("per-process clock skew requires x86_64");
     }
     match read_sysctl("kernel.yama.ptrace_scope").as_deref() {
-        None | Some("0" | "1") if is_container() => {
+        None | Some("0" | "1") if runs_in_container() => {
             Remedy::command("start this container with", "--cap-add SYS_PTRACE")
         }
         // Scope 3 cannot be lowered without a reboot.
         Some("3") => Remedy::from("set kernel.yama.ptrace_scope=1 in /etc/sysctl.d and reboot"),
-        _ => as_root("sysctl -w kernel.yama.ptrace_scope=1"),
+        _ => root_command_remedy("sysctl -w kernel.yama.ptrace_scope=1"),
     }
 }
 
@@ -97,7 +97,7 @@ fn read_sysctl(name: &str) -> Option<String> {
 }
 
 /// Whether this process runs in a container, judging by the markers that engines leave.
-fn is_container() -> bool {
+fn runs_in_container() -> bool {
     let marks = ["/.dockerenv", "/run/.containerenv"];
     marks.iter().any(|mark| Path::new(mark).exists())
         || std::env::var_os("container").is_some()

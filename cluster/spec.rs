@@ -151,7 +151,7 @@ impl Machine {
 mod tests {
     use super::*;
 
-    fn check(nodes: &[&str]) -> Result<(), Error> {
+    fn check_node_names(nodes: &[&str]) -> Result<(), Error> {
         let nodes = nodes.iter().map(|&name| name.to_owned()).collect();
         ClusterSpec {
             nodes,
@@ -166,9 +166,12 @@ mod tests {
 
     #[test]
     fn invalid_node_names_are_rejected() {
-        assert!(check(&["n1", "n2", "c-1"]).is_ok());
+        assert!(check_node_names(&["n1", "n2", "c-1"]).is_ok());
         for bad in [&[][..], &["n1", "n1"], &["../up"], &["N1"], &["-n"], &[""]] {
-            assert!(matches!(check(bad), Err(Error::Spec(_))), "{bad:?}");
+            assert!(
+                matches!(check_node_names(bad), Err(Error::Spec(_))),
+                "{bad:?}"
+            );
         }
     }
 }

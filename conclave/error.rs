@@ -56,7 +56,7 @@ pub enum Error {
 
 impl Error {
     /// Returns a `map_err` closure that adds the action and path to an I/O error.
-    pub(crate) fn file<'a>(
+    pub(crate) fn map_file_error<'a>(
         action: &'static str,
         path: impl Into<PathBuf> + 'a,
     ) -> impl FnOnce(io::Error) -> Error + 'a {
@@ -68,7 +68,7 @@ impl Error {
     }
 
     /// Corruption of a file, at no particular offset.
-    pub(crate) fn damaged(path: impl Into<PathBuf>, what: impl ToString) -> Error {
+    pub(crate) fn damaged_file(path: impl Into<PathBuf>, what: impl ToString) -> Error {
         Error::Damaged {
             path: path.into(),
             offset: 0,
@@ -77,7 +77,7 @@ impl Error {
     }
 
     /// Returns a `map_err` closure for a thread or runtime that cannot be started.
-    pub(crate) fn start(what: &'static str) -> impl Fn(io::Error) -> Error {
+    pub(crate) fn map_start_error(what: &'static str) -> impl Fn(io::Error) -> Error {
         move |source| Error::Start { what, source }
     }
 }

@@ -112,13 +112,13 @@ mod tests {
         Session { ttl_ms, generation }
     }
 
-    fn leases(clock: Clock) -> Leases {
+    fn leases_with_grace_period(clock: Clock) -> Leases {
         Leases::new(clock, Duration::from_millis(500))
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_expired_session_is_reported_once() {
-        let mut leases = leases(Clock::monotonic());
+        let mut leases = leases_with_grace_period(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         leases.touch(2, session(2000, 0));
         tokio::time::advance(Duration::from_millis(999)).await;
@@ -130,7 +130,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_renewal_after_the_proposal_starts_a_new_ttl() {
-        let mut leases = leases(Clock::monotonic());
+        let mut leases = leases_with_grace_period(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         tokio::time::advance(Duration::from_millis(1000)).await;
         assert_eq!(leases.over(), [(1, 0)]);
@@ -142,7 +142,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_leader_resets_every_ttl() {
         let sessions = BTreeMap::from([(1, session(1000, 3))]);
-        let mut leases = leases(Clock::monotonic());
+        let mut leases = leases_with_grace_period(Clock::monotonic());
         leases.begin(sessions.iter());
         tokio::time::advance(Duration::from_millis(900)).await;
         leases.begin(sessions.iter());
@@ -154,7 +154,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn expiry_is_suspended_after_a_stall() {
-        let mut leases = leases(Clock::monotonic());
+        let mut leases = leases_with_grace_period(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         leases.touch(2, session(1000, 0));
         tokio::time::advance(Duration::from_millis(1100)).await;
@@ -167,7 +167,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn repeated_stalls_extend_a_session_by_at_most_the_grace_period() {
-        let mut leases = leases(Clock::monotonic());
+        let mut leases = leases_with_grace_period(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         for _ in 0..15 {
             assert_eq!(leases.over(), []);
@@ -180,7 +180,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn wall_clock_leases_ignore_monotonic_time() {
         // This advances virtual monotonic time, but not the wall clock.
-        let mut wall = leases(Clock::Wall);
+        let mut wall = leases_with_grace_period(Clock::Wall);
         wall.touch(1, session(60_000, 0));
         tokio::time::advance(Duration::from_millis(120_000)).await;
         assert_eq!(wall.over(), []);

@@ -407,7 +407,7 @@ impl Node {
         let thread = std::thread::Builder::new().name("snapshot".to_owned());
         thread
             .spawn(write)
-            .map_err(Error::start("snapshot thread"))?;
+            .map_err(Error::map_start_error("snapshot thread"))?;
         self.staging = true;
         Ok(())
     }
@@ -441,16 +441,17 @@ fn node_status(raft: &Raft) -> NodeStatus {
 }
 
 fn parse_command(entry: &Entry, directory: &Path) -> Result<Command, Error> {
-    serde_json::from_slice(&entry.data)
-        .map_err(|e| Error::damaged(directory.join("log"), format!("entry {}: {e}", entry.index)))
+    serde_json::from_slice(&entry.data).map_err(|e| {
+        Error::damaged_file(directory.join("log"), format!("entry {}: {e}", entry.index))
+    })
 }
 
 fn encode_snapshot(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
     let path = directory.join("snapshot");
-    serde_json::to_vec(machine).map_err(|e| Error::file("encode", path)(e.into()))
+    serde_json::to_vec(machine).map_err(|e| Error::map_file_error("encode", path)(e.into()))
 }
 
 fn decode_snapshot(snapshot: &Snapshot, directory: &Path) -> Result<Machine, Error> {
     serde_json::from_slice(&snapshot.data)
-        .map_err(|e| Error::damaged(directory.join("snapshot"), e))
+        .map_err(|e| Error::damaged_file(directory.join("snapshot"), e))
 }

@@ -170,7 +170,7 @@ fn validate_timeouts(args: &ServeArgs) -> Result<(), Error> {
 pub fn serve(args: ServeArgs) -> Result<(), Error> {
     validate_timeouts(&args)?;
     let cluster = Membership::from_args(&args)?;
-    web::runtime()?.block_on(run_node(args, cluster))
+    web::single_thread_runtime()?.block_on(run_node(args, cluster))
 }
 
 async fn run_node(args: ServeArgs, cluster: Membership) -> Result<(), Error> {
@@ -215,7 +215,7 @@ fn spawn_node(
     node: Node,
     inputs: mpsc::UnboundedReceiver<Input>,
 ) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
-    let start_error = Error::start("raft thread");
+    let start_error = Error::map_start_error("raft thread");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();

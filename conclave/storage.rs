@@ -185,7 +185,7 @@ fn reconcile_with_snapshot(log: Log, snapshot: Position, path: &Path) -> Result<
     }
     if log.start().index > snapshot.index {
         let (start, of) = (log.start().index, snapshot.index);
-        return Err(Error::damaged(
+        return Err(Error::damaged_file(
             path,
             format!("the log starts after entry {start}, but the snapshot ends at entry {of}"),
         ));
@@ -211,16 +211,18 @@ fn read_snapshot(path: &Path) -> Result<Option<Snapshot>, Error> {
     let parsed = read_single(path)?.map(|bytes| postcard::from_bytes(&bytes));
     parsed
         .transpose()
-        .map_err(|error| Error::damaged(path, error))
+        .map_err(|error| Error::damaged_file(path, error))
 }
 
 /// Removes the temporary files that a crash left behind.
 fn remove_temporary_files(directory: &Path) -> Result<(), Error> {
-    for file in fs::read_dir(directory).map_err(Error::file("read", directory))? {
-        let path = file.map_err(Error::file("read", directory))?.path();
+    for file in fs::read_dir(directory).map_err(Error::map_file_error("read", directory))? {
+        let path = file
+            .map_err(Error::map_file_error("read", directory))?
+            .path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if name == "log.new" || name.starts_with("snapshot.") {
-            fs::remove_file(&path).map_err(Error::file("remove", &path))?;
+            fs::remove_file(&path).map_err(Error::map_file_error("remove", &path))?;
         }
     }
     Ok(())
@@ -286,7 +288,7 @@ fn decode_record<T: DeserializeOwned>(body: &[u8], path: &Path, what: &str) -> R
 }
 
 fn corruption_error(path: &Path, what: &str) -> Error {
-    Error::damaged(path, format!("a frame with a valid checksum holds {what}"))
+    Error::damaged_file(path, format!("a frame with a valid checksum holds {what}"))
 }
 
 #[cfg(test)]
@@ -314,7 +316,7 @@ mod tests {
         Disk::open(directory, Switches::default()).unwrap()
     }
 
-    fn positions(log: &Log) -> Vec<(u64, u64)> {
+    fn indexes_and_terms(log: &Log) -> Vec<(u64, u64)> {
         log.entries()
             .map(|entry| (entry.index, entry.term))
             .collect()
@@ -375,7 +377,7 @@ mod tests {
             let mut opened = open(directory.path());
             let path = directory.path().join("log");
             let length = || fs::metadata(&path).unwrap().len() as usize;
-            let mut states = vec![(length(), positions(&opened.log), opened.hard)];
+            let mut states = vec![(length(), indexes_and_terms(&opened.log), opened.hard)];
             let mut term = 1;
             for step in steps {
                 match step {
@@ -390,13 +392,13 @@ mod tests {
                         opened.append(&[], Some(hard_state(term, 2, 0)));
                     }
                 }
-                states.push((length(), positions(&opened.log), opened.hard));
+                states.push((length(), indexes_and_terms(&opened.log), opened.hard));
             }
             for cut in states[0].0..=length() {
                 let copy = copy_truncated(directory.path(), "log", cut);
                 let found = open(copy.path());
                 let (_, entries, hard) = states.iter().rfind(|(end, ..)| *end <= cut).unwrap();
-                prop_assert_eq!(&positions(&found.log), entries);
+                prop_assert_eq!(&indexes_and_terms(&found.log), entries);
                 prop_assert_eq!(&found.hard, hard);
             }
         }
@@ -462,7 +464,7 @@ mod tests {
         drop(opened);
         let opened = open(directory.path());
         assert_eq!(
-            (positions(&opened.log), opened.hard),
+            (indexes_and_terms(&opened.log), opened.hard),
             (vec![(51, 3)], hard_state(3, 0, 50))
         );
         drop(opened);
@@ -470,7 +472,7 @@ mod tests {
         fs::write(directory.path().join("log"), before).unwrap();
         let opened = open(directory.path());
         assert_eq!(
-            (positions(&opened.log), opened.hard),
+            (indexes_and_terms(&opened.log), opened.hard),
             (vec![], hard_state(1, 0, 50))
         );
         assert_eq!(opened.log.last(), from_leader.last);
@@ -507,7 +509,7 @@ mod tests {
         };
         let opened = Disk::open(directory.path(), switches).unwrap();
         assert_eq!(
-            (positions(&opened.log), opened.hard),
+            (indexes_and_terms(&opened.log), opened.hard),
             (vec![(1, 7)], hard_state(0, 0, 1))
         );
         assert_eq!(opened.disk.sync(), Sync::Never);

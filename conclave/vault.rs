@@ -146,7 +146,7 @@ enum VaultRequest {
 /// # Errors
 /// The address cannot be bound, the data directory cannot be used, or the disk fails later on.
 pub fn vault(args: VaultArgs) -> Result<(), Error> {
-    web::runtime()?.block_on(async {
+    web::single_thread_runtime()?.block_on(async {
         let listener = web::bind(&args.listen).await?;
         let (contents, file, _lock) = recover_state(&args.data_dir, args.switches)?;
         let (requests, request_receiver) = mpsc::channel(BATCH_MAX);
@@ -154,7 +154,7 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
         let thread = std::thread::Builder::new().name("keeper".to_owned());
         let started = thread
             .spawn(move || result_sender.send(process_requests(contents, file, request_receiver)));
-        started.map_err(Error::start("keeper thread"))?;
+        started.map_err(Error::map_start_error("keeper thread"))?;
         tokio::select! {
             result = stopped => result.unwrap_or(Err(Error::Died("keeper"))),
             () = web::serve(listener, Routes { requests }) => Ok(()),
@@ -169,7 +169,8 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
 /// The directory is in use, or its file is missing or damaged.
 pub fn accepted(directory: &Path) -> Result<Vec<VaultEntry>, Error> {
     let path = directory.join(FILE);
-    path.metadata().map_err(Error::file("open", &path))?;
+    path.metadata()
+        .map_err(Error::map_file_error("open", &path))?;
     let (contents, ..) = recover_state(directory, VaultSwitches::default())?;
     Ok(contents.accepted)
 }
@@ -188,7 +189,7 @@ fn recover_state(
     let mut contents = Contents::new(switches);
     let (file, _) = FrameFile::open(&path, Sync::Always, |frame| {
         for entry in serde_json::Deserializer::from_slice(frame).into_iter() {
-            contents.apply(entry.map_err(|e| Error::damaged(&path, e))?);
+            contents.apply(entry.map_err(|e| Error::damaged_file(&path, e))?);
         }
         Ok(())
     })?;
@@ -271,10 +272,12 @@ impl Service for Routes {
             }
             "/get" => {
                 let VaultKey { key } = call.parse()?;
-                ok(&self.request(|reply| VaultRequest::Get(key, reply)).await?)
+                ok(&self
+                    .send_request(|reply| VaultRequest::Get(key, reply))
+                    .await?)
             }
             "/log" => {
-                let entries = self.request(VaultRequest::Log).await?;
+                let entries = self.send_request(VaultRequest::Log).await?;
                 let (lines, body) = mpsc::channel(16);
                 tokio::spawn(async move {
                     for entry in entries {
@@ -300,7 +303,7 @@ impl Routes {
         constraint: Constraint,
     ) -> Result<Answer, Failure> {
         match self
-            .request(|reply| VaultRequest::Offer(op, key, token, v, constraint, reply))
+            .send_request(|reply| VaultRequest::Offer(op, key, token, v, constraint, reply))
             .await?
         {
             Ok(seq) => ok(&VaultAck { seq }),
@@ -313,7 +316,7 @@ impl Routes {
         }
     }
 
-    async fn request<T>(
+    async fn send_request<T>(
         &self,
         request: impl FnOnce(oneshot::Sender<T>) -> VaultRequest,
     ) -> Result<T, Failure> {

@@ -141,10 +141,10 @@ fn json_response<T: Serialize>(status: StatusCode, body: &T) -> Answer {
 /// How long to retry an address that an exiting process may still hold.
 const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
+pub(crate) fn single_thread_runtime() -> Result<tokio::runtime::Runtime, Error> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build();
-    runtime.map_err(Error::start("runtime"))
+    runtime.map_err(Error::map_start_error("runtime"))
 }
 
 /// Binds an address.

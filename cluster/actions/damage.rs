@@ -38,7 +38,7 @@ impl Damage {
     /// # Errors
     /// Returns a message if the pattern is invalid.
     pub fn corrupt(files: &str, change: Corruption) -> Result<Damage, String> {
-        pattern(files)?;
+        parse_glob(files)?;
         Ok(Damage::Corrupt {
             files: files.to_owned(),
             change,
@@ -46,7 +46,7 @@ impl Damage {
     }
 }
 
-pub(crate) fn pattern(files: &str) -> Result<Pattern, String> {
+pub(crate) fn parse_glob(files: &str) -> Result<Pattern, String> {
     if files.split('/').any(|part| matches!(part, "" | "." | "..")) {
         return Err(format!(
             "`files` must be relative to the data directory, such as \"*.wal\"; found `{files}`"

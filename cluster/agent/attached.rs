@@ -77,7 +77,7 @@ impl Agent {
     /// Fails if an attached service exited or restarted for a reason other than a fault.
     pub(super) fn check_attached(&self) -> Result<(), Refusal> {
         self.services
-            .attached()
+            .attached_services()
             .iter()
             .try_for_each(|service| service.check_no_interference())
     }
@@ -98,7 +98,7 @@ impl Agent {
 
     /// Waits for running control scripts and blocks new ones, so none overlaps the host's restore.
     pub(super) async fn disable_control_scripts(&self) {
-        for service in self.services.attached() {
+        for service in self.services.attached_services() {
             let released = blocking(move || {
                 service.disable_scripts();
                 Ok(())

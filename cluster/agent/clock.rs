@@ -60,7 +60,7 @@ pub(super) fn skew(
     offset_ns: i64,
 ) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
-    let clocks = apply_to_tree(
+    let clocks = apply_to_process_tree(
         name,
         list,
         |process| patch::skew(process, offset_ns),
@@ -81,7 +81,7 @@ pub(super) fn skew(
         let message = format!("`{name}` has no running process to apply clock skew to");
         return Err(Refusal::new(RefusalKind::NotRunning, message));
     }
-    Ok(evidence(asked_ns, clocks))
+    Ok(clock_evidence(asked_ns, clocks))
 }
 
 /// Makes the wall clocks of a process tree run at a percentage of the true rate.
@@ -89,7 +89,7 @@ pub(super) fn drift(name: &str, list: ListProcesses<'_>, percent: u32) -> Result
     // Patching resets parameter pages, which processes may share, so it must finish first.
     skew(name, list, 0)?;
     let origin_ns = read_ns(ClockId::CLOCK_REALTIME) + DRIFT_LEAD_NS;
-    apply_to_tree(
+    apply_to_process_tree(
         name,
         list,
         |process| patch::drift(process, percent, origin_ns),
@@ -101,8 +101,8 @@ pub(super) fn drift(name: &str, list: ListProcesses<'_>, percent: u32) -> Result
 /// A wall clock reading from each process of a tree; `None` for one that is not patched.
 pub(super) type Readings = Vec<(ProcessState, Option<Reading>)>;
 
-pub(super) fn sample(name: &str, list: ListProcesses<'_>) -> Result<Readings, Refusal> {
-    apply_to_tree(name, list, patch::sample, |_| Ok(true))
+pub(super) fn sample_wall_clock(name: &str, list: ListProcesses<'_>) -> Result<Readings, Refusal> {
+    apply_to_process_tree(name, list, patch::sample_wall_clock, |_| Ok(true))
 }
 
 /// Applies `deviation` to the unpatched processes of a skewed tree, and returns their number.
@@ -121,28 +121,28 @@ pub(super) fn patch_new_processes(
         }
         Ok(late)
     };
-    let results = apply_to_tree(name, list, change, is_patched)?;
+    let results = apply_to_process_tree(name, list, change, is_patched)?;
     Ok(results.iter().filter(|(_, late)| *late).count())
 }
 
 pub(super) fn unskew(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     let is_unpatched = |process: &ProcessState| Ok(!is_patched(process)?);
-    let clocks = apply_to_tree(name, list, patch::unskew, is_unpatched)?;
-    Ok(evidence(asked_ns, clocks))
+    let clocks = apply_to_process_tree(name, list, patch::unskew, is_unpatched)?;
+    Ok(clock_evidence(asked_ns, clocks))
 }
 
-pub(super) fn read(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
+pub(super) fn read_clocks(name: &str, list: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
-    let read = apply_to_tree(name, list, patch::read_clock, |_| Ok(true))?;
-    Ok(evidence(asked_ns, read))
+    let read = apply_to_process_tree(name, list, patch::read_clock, |_| Ok(true))?;
+    Ok(clock_evidence(asked_ns, read))
 }
 
 /// Samples every process of a tree without stopping it. Skips processes that are exiting or in the
 /// middle of an `exec`.
-pub(super) fn sample_usage(list: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
+pub(super) fn sample_clock_usage(list: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
     let samples = list()?.into_iter().filter_map(|process| {
-        let reads = patch::reads(process.pid).ok()?;
+        let reads = patch::clock_read_counts(process.pid).ok()?;
         let stat = tree::read_stat(process.pid)?;
         Some(Sample {
             id: (process.pid, process.start_time),
@@ -159,7 +159,7 @@ pub(super) fn sample_usage(list: ListProcesses<'_>) -> Result<Vec<Sample>, Refus
 
 /// Skews the clocks of this process's children by a minute, restores them, and describes how skewed
 /// clocks are read. No other thread may wait for children meanwhile.
-pub(crate) fn probe_skew_on_children() -> Result<String, Refusal> {
+pub(crate) fn check_clock_skew_support() -> Result<String, Refusal> {
     const MINUTE_NS: i64 = 60_000_000_000;
     let list = || {
         let own = std::process::id().cast_signed();
@@ -169,7 +169,7 @@ pub(crate) fn probe_skew_on_children() -> Result<String, Refusal> {
     unskew("child", &list)?;
     Ok(format!(
         "verified in the child; {}",
-        patch::describe_read_path()
+        patch::describe_true_clock_source()
     ))
 }
 
@@ -177,7 +177,7 @@ fn is_patched(process: &ProcessState) -> Result<bool, ClockError> {
     patch::is_patched(process.pid)
 }
 
-fn evidence(asked_ns: u64, clocks: Vec<(ProcessState, ProcessClock)>) -> ClockEvidence {
+fn clock_evidence(asked_ns: u64, clocks: Vec<(ProcessState, ProcessClock)>) -> ClockEvidence {
     ClockEvidence {
         asked_ns,
         at_ns: monotonic_ns(),
@@ -188,7 +188,7 @@ fn evidence(asked_ns: u64, clocks: Vec<(ProcessState, ProcessClock)>) -> ClockEv
 
 /// Applies `act` to every process of a tree until a rescan finds the same processes and `is_done`
 /// holds for all. Returns the result for each process.
-fn apply_to_tree<T: Send>(
+fn apply_to_process_tree<T: Send>(
     name: &str,
     list: ListProcesses<'_>,
     act: impl Fn(&ProcessState) -> Result<T, ClockError> + Sync,

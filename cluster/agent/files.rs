@@ -37,7 +37,7 @@ pub(super) fn create_parents(path: &Path) -> Result<(), Refusal> {
 }
 
 /// Writes one chunk of a file. After the last chunk, the file atomically replaces `path`.
-pub(super) fn put(
+pub(super) fn write_chunk(
     path: &Path,
     offset: u64,
     total: u64,
@@ -89,7 +89,7 @@ pub fn rotated_from(path: &str) -> Option<&str> {
 
 /// The sorted relative paths of the files below `dir` with the suffix `ending`, including rotated
 /// logs. Skips unreadable directories and does not follow links.
-pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
+pub(crate) fn find_by_suffix(dir: &Path, ending: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
     while let Some(next) = open.pop() {
@@ -111,13 +111,13 @@ pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
     found
 }
 
-/// The files that [`find`] returns, except rotated ones, with their lengths.
-pub(super) fn sizes(dir: &Path, ending: &str) -> Vec<(String, u64)> {
+/// The files that [`find_by_suffix`] returns, except rotated ones, with their lengths.
+pub(super) fn sizes_by_suffix(dir: &Path, ending: &str) -> Vec<(String, u64)> {
     let with_size = |path: String| {
         let len = fs::metadata(dir.join(&path)).ok()?.len();
         path.ends_with(ending).then_some((path, len))
     };
-    let paths = find(dir, ending).into_iter();
+    let paths = find_by_suffix(dir, ending).into_iter();
     paths.filter_map(with_size).collect()
 }
 
@@ -157,13 +157,13 @@ mod tests {
     fn uploads_appear_atomically_and_can_be_read() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
-        put(&path, 0, 6, 0o755, b"abc").unwrap();
+        write_chunk(&path, 0, 6, 0o755, b"abc").unwrap();
         assert!(!path.exists());
-        put(&path, 3, 6, 0o755, b"def").unwrap();
+        write_chunk(&path, 3, 6, 0o755, b"def").unwrap();
         assert_eq!(&read(&path, 1, 3).unwrap()[..], b"bcd");
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o755);
-        put(&path, 0, 0, 0o644, b"").unwrap();
+        write_chunk(&path, 0, 0, 0o644, b"").unwrap();
         assert_eq!(fs::metadata(&path).unwrap().len(), 0);
     }
 
@@ -183,10 +183,10 @@ mod tests {
             fs::write(path, "").unwrap();
         }
         assert_eq!(
-            find(dir.path(), ".log"),
+            find_by_suffix(dir.path(), ".log"),
             ["b.log", "b.log.1", "pg/log/a.log"]
         );
-        assert!(find(&dir.path().join("nowhere"), "").is_empty());
+        assert!(find_by_suffix(&dir.path().join("nowhere"), "").is_empty());
     }
 
     #[test]

@@ -39,7 +39,7 @@ impl Follower {
     /// The generation number and the next unread bytes, which are empty if there is no new data.
     pub(super) fn read(&mut self, path: &Path) -> io::Result<(u64, Bytes)> {
         self.open_new_generations(path)?;
-        self.recover_truncated(path)?;
+        self.reread_if_truncated(path)?;
         for generation in &mut self.open {
             let bytes = generation.read()?;
             if !bytes.is_empty() {
@@ -50,7 +50,7 @@ impl Follower {
         Ok((self.count, Bytes::new()))
     }
 
-    fn push(&mut self, file: File) {
+    fn push_generation(&mut self, file: File) {
         self.count += 1;
         self.open.push_back(Generation {
             number: self.count,
@@ -70,7 +70,7 @@ impl Follower {
 
     /// Opens the file currently at `path`, preceded by any files rotated since the last read.
     fn open_new_generations(&mut self, path: &Path) -> io::Result<()> {
-        let file = match open_regular(path) {
+        let file = match open_regular_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             file => file?,
         };
@@ -86,15 +86,15 @@ impl Follower {
             let metadata = rotated.metadata()?;
             let is_missed = Some(metadata.modified()?) >= since && metadata.ino() != current.ino();
             if is_missed && !self.is_open(&metadata) {
-                self.push(rotated);
+                self.push_generation(rotated);
             }
         }
-        self.push(file);
+        self.push_generation(file);
         Ok(())
     }
 
     /// Rereads a truncated file from its start, after the rest of its rotated copy if one exists.
-    fn recover_truncated(&mut self, path: &Path) -> io::Result<()> {
+    fn reread_if_truncated(&mut self, path: &Path) -> io::Result<()> {
         let is_truncated = |generation: &Generation| !generation.has_same_tail_as(&generation.file);
         let Some(at) = self.open.iter().position(is_truncated) else {
             return Ok(());
@@ -108,7 +108,7 @@ impl Follower {
             Some(copy) => generation.file = copy,
             None => drop(self.open.remove(at)),
         }
-        self.push(file);
+        self.push_generation(file);
         Ok(())
     }
 }
@@ -140,7 +140,7 @@ impl Generation {
     }
 }
 
-fn open_regular(path: &Path) -> io::Result<File> {
+fn open_regular_file(path: &Path) -> io::Result<File> {
     // Opening a named pipe would block.
     let file = File::options()
         .read(true)
@@ -170,7 +170,10 @@ fn rotated_files(path: &Path) -> Vec<File> {
     paths.retain(is_rotated);
     // Within one tick of the clock, `app.log.2` is older than `app.log.1`.
     paths.sort_by(|one, other| other.cmp(one));
-    let mut files: Vec<File> = paths.iter().flat_map(|path| open_regular(path)).collect();
+    let mut files: Vec<File> = paths
+        .iter()
+        .flat_map(|path| open_regular_file(path))
+        .collect();
     files.sort_by_cached_key(|file| file.metadata().and_then(|file| file.modified()).ok());
     files
 }

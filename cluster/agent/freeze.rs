@@ -116,7 +116,7 @@ fn resume_vfork_children(all: &[ProcessState], running: &[&ProcessState]) -> Res
             && any_thread_matches(pid, |state| state == 'D')
     };
     for process in all {
-        if tree::parent(process.pid).is_some_and(asleep)
+        if tree::parent_pid(process.pid).is_some_and(asleep)
             && all_threads_match(process.pid, is_stopped)
         {
             send_signal(process.pid, Signal::SIGCONT)?;

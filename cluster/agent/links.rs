@@ -85,7 +85,7 @@ pub(super) fn dropped_packets() -> Result<Vec<(usize, u64)>, Refusal> {
 }
 
 /// Removes all rules and queueing disciplines that [`Links`] installed, in any process.
-pub(crate) fn clear() -> io::Result<()> {
+pub(crate) fn remove_all_link_faults() -> io::Result<()> {
     let works = |program: &str, args: &[&str]| match run_tool(program, args, "") {
         Ok(output) => Ok(output.status.success().then_some(output.stdout)),
         // A tool that is not installed has left nothing to remove.
@@ -128,7 +128,7 @@ fn require_supported_policies(node_links: &NodeLinks) -> Result<(), Refusal> {
 }
 
 /// Disjoint nftables matches for the packets from or to these ports.
-fn port_matches(ports: Ports) -> Vec<String> {
+fn nft_port_expressions(ports: Ports) -> Vec<String> {
     if ports == Ports::ALL {
         return vec![String::new()];
     }
@@ -170,7 +170,7 @@ fn nft_script(node_links: &NodeLinks) -> String {
                 false => continue,
             };
             let ip = if link.addr.is_ipv4() { "ip" } else { "ip6" };
-            for ports in port_matches(ports) {
+            for ports in nft_port_expressions(ports) {
                 let from = format!("{ip} saddr {} {ports}{chance}", link.addr);
                 add(&format!(
                     "rule inet schism links {from}counter name from{index} drop"

@@ -315,7 +315,7 @@ mod tests {
     use crate::error::RefusalKind;
 
     /// Asserts that every way to set this host's clock is refused, and returns the message.
-    fn refusal_message(machine: Machine) -> String {
+    fn expect_clock_change_refused(machine: Machine) -> String {
         let clock = SystemClock {
             machine,
             state: Mutex::default(),
@@ -337,13 +337,15 @@ mod tests {
             controllers_boot: boot_id.to_owned(),
         };
         let this = "this host runs the schism controller";
-        assert!(refusal_message(Machine::Shared).starts_with("the node shares its host"));
+        assert!(
+            expect_clock_change_refused(Machine::Shared).starts_with("the node shares its host")
+        );
         // An SSH host that is the controller's own host.
-        assert!(refusal_message(own(&boot_id())).starts_with(this));
+        assert!(expect_clock_change_refused(own(&boot_id())).starts_with(this));
         let refusal = probe_system_clock(&boot_id()).unwrap_err();
         assert!(refusal.message.starts_with(this));
         // The controller's boot id is unknown.
-        refusal_message(own(""));
+        expect_clock_change_refused(own(""));
         for machine in [Machine::Shared, own("some-boot")] {
             assert_eq!(Machine::from_arg(&machine.to_arg()), machine);
         }

@@ -44,10 +44,10 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::actions::context::Context;
 use self::blocking::blocking;
-pub(crate) use self::files::find as find_files;
+pub(crate) use self::files::find_by_suffix as find_files;
 pub use self::files::rotated_from;
 pub(crate) use self::machine::{Machine, boot_id, probe_system_clock, recover_clock};
-use crate::backends::local::namespaces::adopt;
+use crate::backends::local::namespaces::adopt_inherited_fd;
 use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{Step, step};
@@ -61,7 +61,7 @@ pub(crate) const SUBCOMMAND: &str = "agent";
 pub(crate) const STDIO: RawFd = -1;
 
 /// The command-line arguments that run the agent of a node.
-pub(crate) fn args(
+pub(crate) fn agent_args(
     name: &str,
     addr: IpAddr,
     channel: RawFd,
@@ -72,8 +72,8 @@ pub(crate) fn args(
     [SUBCOMMAND, name, &addr, &channel, dir, &machine].map(str::to_owned)
 }
 
-/// The complete argument vector for `execv`, from the result of [`args`].
-pub(crate) fn argv(args: [String; 6]) -> Step<Vec<CString>> {
+/// The complete argument vector for `execv`, from the result of [`agent_args`].
+pub(crate) fn to_exec_argv(args: [String; 6]) -> Step<Vec<CString>> {
     let argv = ["schism".to_owned()].into_iter().chain(args);
     step(
         "build the agent's arguments",
@@ -131,7 +131,7 @@ fn run(
             pulse: pulse::VitalsCollector::new(Arc::clone(&services)),
             skews: skews::ClockSkews::new(Arc::clone(&services), Arc::clone(&waits)),
             services,
-            probes: open_probes(addr, is_stdio).await?,
+            probes: open_probe_socket(addr, is_stdio).await?,
             addr,
             links: Arc::default(),
             system_clock,
@@ -143,7 +143,7 @@ fn run(
         tokio::spawn(reap_children(signal(SignalKind::child())?, waits));
         let background = Arc::clone(&agent);
         tokio::spawn(async move { tokio::join!(background.skews.repatch_forever(), background.pulse.collect_forever()) });
-        wire.event(&AgentEvent::Ready);
+        wire.send_event(&AgentEvent::Ready);
         let watchdog = stdio::Watchdog::default();
         let receive = wire.read_until_closed(read, |json, blob| {
             watchdog.reset();
@@ -171,7 +171,7 @@ fn run(
 }
 
 fn inherited_channel(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
-    let channel = StdUnixStream::from(adopt(channel)?);
+    let channel = StdUnixStream::from(adopt_inherited_fd(channel)?);
     channel.set_nonblocking(true)?;
     let (read, write) = UnixStream::from_std(channel)?.into_split();
     Ok((Box::new(read), Box::new(write)))
@@ -179,7 +179,7 @@ fn inherited_channel(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Wri
 
 /// Binds the probe port, and waits for a container to get its address. If another agent or service
 /// on the host has the port, the node's links cannot be probed.
-async fn open_probes(addr: IpAddr, is_stdio: bool) -> std::io::Result<probe::ProbeSocket> {
+async fn open_probe_socket(addr: IpAddr, is_stdio: bool) -> std::io::Result<probe::ProbeSocket> {
     let mut port = probe::PORT;
     loop {
         match probe::ProbeSocket::open(SocketAddr::new(addr, port)).await {
@@ -258,7 +258,7 @@ impl Agent {
             Err(refusal) => (Err(refusal), Bytes::new()),
         };
         self.wire
-            .send_message(FromPeer::answer(message.id, result), blob);
+            .send_message(FromPeer::encode_response(message.id, result), blob);
     }
 
     async fn execute(&self, request: Request, blob: Bytes) -> Response {
@@ -272,7 +272,10 @@ impl Agent {
                 mode,
             } => {
                 let path = files::confined_path(&self.dir, &path)?;
-                to_raw_json(&blocking(move || files::put(&path, offset, total, mode, &blob)).await?)
+                to_raw_json(
+                    &blocking(move || files::write_chunk(&path, offset, total, mode, &blob))
+                        .await?,
+                )
             }
             Request::Start { spec } => to_raw_json(&services.start(&self.dir, spec, None).await?),
             Request::Spawn { spec, stream } => {
@@ -303,12 +306,12 @@ impl Agent {
             Request::Run(command) => to_raw_json(&services.run(&self.dir, &command).await?),
             Request::Sizes { ending } => {
                 let dir = self.dir.clone();
-                to_raw_json(&blocking(move || Ok(files::sizes(&dir, &ending))).await?)
+                to_raw_json(&blocking(move || Ok(files::sizes_by_suffix(&dir, &ending))).await?)
             }
             Request::Connect { to, within } => to_raw_json(&check_tcp_connect(to, within).await?),
             Request::Find { ending } => {
                 let dir = self.dir.clone();
-                to_raw_json(&blocking(move || Ok(files::find(&dir, &ending))).await?)
+                to_raw_json(&blocking(move || Ok(files::find_by_suffix(&dir, &ending))).await?)
             }
             Request::Fetch { path, offset, len } => {
                 let path = files::confined_path(&self.dir, &path)?;
@@ -340,7 +343,7 @@ impl Agent {
             Request::WallClock => {
                 to_raw_json(&crate::clock::read_ns(nix::time::ClockId::CLOCK_REALTIME))
             }
-            Request::ProbeCount { nonce } => to_raw_json(&self.probes.count(nonce)),
+            Request::ProbeCount { nonce } => to_raw_json(&self.probes.arrival_count(nonce)),
             Request::ProbeArrivals { nonce } => to_raw_json(&self.probes.arrivals(nonce)),
             Request::Links(policies) => {
                 let (links, addr) = (Arc::clone(&self.links), self.addr);

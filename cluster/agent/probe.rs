@@ -93,7 +93,7 @@ impl ProbeSocket {
         Ok(())
     }
 
-    pub(super) fn count(&self, nonce: u64) -> u64 {
+    pub(super) fn arrival_count(&self, nonce: u64) -> u64 {
         lock(&self.arrivals).get(&nonce).map_or(0, Vec::len) as u64
     }
 

@@ -38,7 +38,7 @@ impl VitalsCollector {
             since_ns: rhythm.last_ns(),
             rhythm: Mutex::new(rhythm),
             waits: Arc::default(),
-            oom_kills_before: oom_kills(),
+            oom_kills_before: read_oom_kill_count(),
         }
     }
 
@@ -49,7 +49,7 @@ impl VitalsCollector {
                 tokio::time::sleep(BEAT).await;
                 lock(&self.rhythm).beat();
             }
-            if let Err(refusal) = self.sample_delays().await {
+            if let Err(refusal) = self.sample_run_queue_delays().await {
                 eprintln!("agent: {refusal}");
             }
         }
@@ -57,7 +57,7 @@ impl VitalsCollector {
 
     /// The node's current health counters, with the stalls that ended after `after_ns`.
     pub(super) async fn vitals(&self, after_ns: u64) -> Result<Vitals, Refusal> {
-        self.sample_delays().await?;
+        self.sample_run_queue_delays().await?;
         let (at_ns, gaps) = {
             let mut rhythm = lock(&self.rhythm);
             rhythm.beat();
@@ -67,7 +67,7 @@ impl VitalsCollector {
         let waited = waits
             .iter()
             .map(|(name, waits)| (name.clone(), waits.longest_ns));
-        let oom_kills = oom_kills().zip(self.oom_kills_before);
+        let oom_kills = read_oom_kill_count().zip(self.oom_kills_before);
         Ok(Vitals {
             since_ns: self.since_ns,
             at_ns,
@@ -77,7 +77,7 @@ impl VitalsCollector {
         })
     }
 
-    async fn sample_delays(&self) -> Result<(), Refusal> {
+    async fn sample_run_queue_delays(&self) -> Result<(), Refusal> {
         let (services, waits) = (Arc::clone(&self.services), Arc::clone(&self.waits));
         blocking(move || {
             // Samples that were added out of order would count waits twice.
@@ -88,7 +88,7 @@ impl VitalsCollector {
                     .iter()
                     .flat_map(|process| tree::thread_run_queue_delays_ns(process.pid));
                 let threads = threads.collect();
-                lock(&waits).entry(name).or_default().add(threads);
+                lock(&waits).entry(name).or_default().record_sample(threads);
             }
             Ok(())
         })
@@ -107,7 +107,7 @@ struct RunQueueDelays {
 }
 
 impl RunQueueDelays {
-    fn add(&mut self, threads: HashMap<i32, u64>) {
+    fn record_sample(&mut self, threads: HashMap<i32, u64>) {
         let since_last_sample = threads.iter().map(|(thread, &waited_ns)| {
             // A total that has decreased belongs to a new thread with a reused id.
             let known_ns = self
@@ -122,7 +122,7 @@ impl RunQueueDelays {
 }
 
 /// The number of OOM kills in this cgroup or, if that cannot be read, on this host.
-fn oom_kills() -> Option<u64> {
+fn read_oom_kill_count() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = groups.lines().find_map(|line| line.strip_prefix("0::"));
     let events = group.map(|group| format!("/sys/fs/cgroup{group}/memory.events"));
@@ -138,11 +138,11 @@ mod tests {
     #[test]
     fn each_sample_adds_only_the_longest_thread_delay() {
         let mut waits = RunQueueDelays::default();
-        waits.add(HashMap::from([(7, 10), (8, 5)]));
-        waits.add(HashMap::from([(7, 12), (8, 6)]));
+        waits.record_sample(HashMap::from([(7, 10), (8, 5)]));
+        waits.record_sample(HashMap::from([(7, 12), (8, 6)]));
         assert_eq!(waits.longest_ns, 12);
         // Thread 7 has exited, and the id 8 was reused.
-        waits.add(HashMap::from([(8, 3)]));
+        waits.record_sample(HashMap::from([(8, 3)]));
         assert_eq!(waits.longest_ns, 15);
     }
 
@@ -151,6 +151,9 @@ mod tests {
         let events = "low 0\nhigh 0\nmax 12\noom 3\noom_kill 2\noom_group_kill 0\n";
         assert_eq!(parse_oom_kills(events), Some(2));
         assert_eq!(parse_oom_kills("nr_free_pages 1\n"), None);
-        assert!(oom_kills().is_some(), "every kernel since 4.13 counts them");
+        assert!(
+            read_oom_kill_count().is_some(),
+            "every kernel since 4.13 counts them"
+        );
     }
 }

@@ -84,7 +84,7 @@ impl ServiceTable {
         self.await_previous_exit(&name).await?;
         self.reserve_name(&name)?;
         // Open the stream before responding, so that its first data is not lost.
-        let relay = stream.map(|id| self.wire.stream(id));
+        let relay = stream.map(|id| self.wire.open_stream(id));
         let log = files::confined_path(dir, &spec.log);
         let launched = blocking(move || launch(&spec, &log?, stream.is_some())).await;
         let (launched, ours) = match launched {
@@ -108,7 +108,7 @@ impl ServiceTable {
             attached: None,
         };
         lock(&self.table).insert(name.clone(), Entry::Started(service));
-        tokio::spawn(watch_status(
+        tokio::spawn(report_service_exits(
             name,
             pid,
             status,
@@ -189,7 +189,7 @@ impl ServiceTable {
         Ok(())
     }
 
-    pub(super) fn attached(&self) -> Vec<Arc<AttachedService>> {
+    pub(super) fn attached_services(&self) -> Vec<Arc<AttachedService>> {
         self.started_services()
             .into_iter()
             .filter_map(|(_, service)| service.attached)
@@ -210,7 +210,7 @@ impl ServiceTable {
         let service = self.find(name)?;
         blocking(move || {
             if let Some(attached) = &service.attached {
-                attached.refresh()?;
+                attached.detect_restart()?;
             }
             service.live_processes()
         })
@@ -437,7 +437,7 @@ fn launch(
 }
 
 /// Reports the exits of the main process and of the whole service, from the shim's status pipe.
-async fn watch_status(
+async fn report_service_exits(
     service: String,
     pid: i32,
     status: OwnedFd,
@@ -450,7 +450,7 @@ async fn watch_status(
             let exit = decode_exit(i32::from_ne_bytes(word));
             let at_ns = monotonic_ns();
             let service = service.clone();
-            wire.event(&AgentEvent::Node(NodeEventKind::ServiceExit {
+            wire.send_event(&AgentEvent::Node(NodeEventKind::ServiceExit {
                 service,
                 pid,
                 exit,
@@ -460,7 +460,7 @@ async fn watch_status(
         let _ = status.read(&mut word).await;
     }
     is_gone.send_replace(true);
-    wire.event(&AgentEvent::Node(NodeEventKind::ServiceGone { service }));
+    wire.send_event(&AgentEvent::Node(NodeEventKind::ServiceGone { service }));
 }
 
 fn decode_exit(status: i32) -> Exit {

@@ -68,14 +68,14 @@ impl ClockSkews {
         self.record_skew(name, Deviation::Rate(percent), drifting)
     }
 
-    pub(super) async fn sample(&self, name: &str) -> Result<Readings, Refusal> {
+    pub(super) async fn sample_wall_clock(&self, name: &str) -> Result<Readings, Refusal> {
         self.patch_service(name).await;
         if let Some(refusal) = self.lock().get(name).and_then(|skew| skew.error.clone()) {
             return Err(refusal);
         }
         let service = self.services.find(name)?;
         let name = name.to_owned();
-        self.with_ptrace(move || clock::sample(&name, &|| service.live_processes()))
+        self.with_ptrace(move || clock::sample_wall_clock(&name, &|| service.live_processes()))
             .await
     }
 
@@ -119,7 +119,7 @@ impl ClockSkews {
         let service = self.services.find(name)?;
         let owned = name.to_owned();
         let read = self
-            .with_ptrace(move || clock::read(&owned, &|| service.live_processes()))
+            .with_ptrace(move || clock::read_clocks(&owned, &|| service.live_processes()))
             .await?;
         match self.lock().get(name) {
             None => Ok(read),
@@ -163,7 +163,7 @@ impl ClockSkews {
         };
         let target = service.clone();
         if let Ok(samples) =
-            blocking(move || clock::sample_usage(&|| target.live_processes())).await
+            blocking(move || clock::sample_clock_usage(&|| target.live_processes())).await
         {
             let all_are_patched = samples.iter().all(|sample| sample.reads.is_some());
             if let Some(skew) = self.lock().get_mut(name) {

@@ -74,7 +74,7 @@ fn proc_entries(pid: i32, dir: &str) -> impl Iterator<Item = fs::DirEntry> + use
     entries.into_iter().flatten().flatten()
 }
 
-pub(super) fn parent(pid: i32) -> Option<i32> {
+pub(super) fn parent_pid(pid: i32) -> Option<i32> {
     read_stat(pid).map(|stat| stat.parent)
 }
 
@@ -153,7 +153,7 @@ mod tests {
             start_time: own.start_time + 1,
             ..own.clone()
         }));
-        let tree = descendants(parent(own.pid).unwrap()).unwrap();
+        let tree = descendants(parent_pid(own.pid).unwrap()).unwrap();
         assert!(tree.iter().any(|process| process.pid == own.pid));
         assert!(!thread_states(own.pid).is_empty());
     }

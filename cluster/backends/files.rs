@@ -18,7 +18,7 @@ pub fn own_program() -> io::Result<PathBuf> {
 }
 
 /// A tar archive of the shared directories, with their paths relative to `/`.
-pub(super) fn archive(shared: &[PathBuf]) -> io::Result<Vec<u8>> {
+pub(super) fn archive_shared_dirs(shared: &[PathBuf]) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for dir in shared {
         archive.append_dir_all(dir.strip_prefix("/").unwrap_or(dir), dir)?;

@@ -9,7 +9,7 @@ pub(crate) fn node_addr(index: usize) -> Ipv4Addr {
 }
 
 /// A node's address on the direct veth pair, which only the first two nodes can have.
-pub(crate) fn direct_addr(index: usize) -> Ipv4Addr {
+pub(crate) fn direct_veth_addr(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 1, index as u8 + 1)
 }
 
@@ -23,6 +23,6 @@ pub(crate) fn port_mac(index: usize) -> Mac {
 }
 
 /// A node's Ethernet address on the direct veth pair.
-pub(crate) fn direct_mac(index: usize) -> Mac {
+pub(crate) fn direct_veth_mac(index: usize) -> Mac {
     [0x02, 0x5c, 0x68, 0x02, 0x00, index as u8 + 1]
 }

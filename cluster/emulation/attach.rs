@@ -40,11 +40,11 @@ fn run() -> Step<()> {
         Ok(switch) => switch,
         Err(failure) => {
             let refusal = Refusal::new(RefusalKind::Io, failure.to_string());
-            control.send(FromPeer::answer::<()>(id, Err(refusal)))?;
+            control.send(FromPeer::encode_response::<()>(id, Err(refusal)))?;
             return Err(failure);
         }
     };
-    control.send(FromPeer::answer(id, Ok(())))?;
+    control.send(FromPeer::encode_response(id, Ok(())))?;
     serve(&mut control, switch, None)
 }
 

@@ -149,10 +149,10 @@ pub(crate) fn serve(
             while let Some((id, request)) = control.try_next_request()? {
                 control.send(match request {
                     SwitchRequest::Apply { links } => {
-                        FromPeer::answer(id, Ok(switch.apply(&links)))
+                        FromPeer::encode_response(id, Ok(switch.apply(&links)))
                     }
-                    SwitchRequest::Counters => FromPeer::answer(id, Ok(switch.counters())),
-                    SwitchRequest::Traffic => FromPeer::answer(id, Ok(switch.traffic())),
+                    SwitchRequest::Counters => FromPeer::encode_response(id, Ok(switch.counters())),
+                    SwitchRequest::Traffic => FromPeer::encode_response(id, Ok(switch.traffic())),
                 })?;
             }
         }

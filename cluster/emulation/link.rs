@@ -27,7 +27,7 @@ pub(super) struct Schedule {
 /// The number of copies and the schedule of a frame that is not dropped.
 pub(super) struct Delivery {
     pub copies: usize,
-    /// `None` to deliver it at once; otherwise [`Link::release`] must follow.
+    /// `None` to deliver it at once; otherwise [`Link::release_due_frame`] must follow.
     pub schedule: Option<Schedule>,
 }
 
@@ -55,12 +55,12 @@ pub(super) struct Link {
 
 impl Link {
     /// Whether the link has no policies and no delayed frames.
-    pub(super) fn is_clear(&self) -> bool {
+    pub(super) fn is_passthrough(&self) -> bool {
         self.rules.is_empty() && self.lanes.is_empty()
     }
 
     /// Replaces the policies. Every frame in flight must then go through [`Link::reschedule`].
-    pub(super) fn set(&mut self, policies: Vec<LinkPolicy>) {
+    pub(super) fn set_policies(&mut self, policies: Vec<LinkPolicy>) {
         let limit = |policy: &LinkPolicy| (policy.ports, policy.bits_per_second);
         let rules = policies.into_iter().map(|policy| {
             let unchanged = self
@@ -91,7 +91,7 @@ impl Link {
     }
 
     /// Applies the policies to a new frame; `None` drops it. `stream` seeds the link's generator.
-    pub(super) fn admit(
+    pub(super) fn admit_frame(
         &mut self,
         frame: &[u8],
         now_ns: u64,
@@ -141,7 +141,7 @@ impl Link {
     }
 
     /// Dequeues a frame that is due. Returns false if the link was partitioned meanwhile.
-    pub(super) fn release(&mut self, frame: &[u8], schedule: Schedule) -> bool {
+    pub(super) fn release_due_frame(&mut self, frame: &[u8], schedule: Schedule) -> bool {
         let (key, policy) = self.match_rules(frame);
         if !schedule.reordered
             && let Some(lane) = self.lanes.get_mut(&key)
@@ -260,7 +260,7 @@ mod tests {
     }
 
     fn admit_and_get_due_ms(link: &mut Link, port: u16) -> Option<u64> {
-        let delivery = link.admit(&tcp_frame(port), 0, || Seed::new(1).stream())?;
+        let delivery = link.admit_frame(&tcp_frame(port), 0, || Seed::new(1).stream())?;
         Some(delivery.schedule.map_or(0, |schedule| schedule.due_ns / MS))
     }
 
@@ -279,7 +279,7 @@ mod tests {
             drop: true,
             ..delay_policy(0, "82")
         };
-        link.set(vec![
+        link.set_policies(vec![
             delay_policy(1, ""),
             delay_policy(10, "80,81"),
             delay_policy(100, "80"),
@@ -296,19 +296,19 @@ mod tests {
             bits_per_second: NonZeroU64::new(2500),
             ..LinkPolicy::CLEAR
         };
-        link.set(vec![limit]);
+        link.set_policies(vec![limit]);
         assert_eq!(admit_and_get_due_ms(&mut link, 80), Some(400));
-        link.set(vec![limit, delay_policy(1, "80")]);
+        link.set_policies(vec![limit, delay_policy(1, "80")]);
         let due = [80, 81, 81].map(|port| admit_and_get_due_ms(&mut link, port));
         assert_eq!(due, [Some(801), Some(1200), None]);
-        link.set(Vec::new());
+        link.set_policies(Vec::new());
         let mut queued = Schedule {
             due_ns: 1200 * MS,
             reordered: false,
         };
         link.reschedule(&tcp_frame(81), &mut queued, MS);
         assert_eq!(queued.due_ns, MS);
-        assert!(link.release(&tcp_frame(81), queued) && link.is_clear());
+        assert!(link.release_due_frame(&tcp_frame(81), queued) && link.is_passthrough());
     }
 
     #[test]
@@ -318,10 +318,13 @@ mod tests {
             drop: true,
             ..delay_policy(0, ports)
         };
-        link.set(vec![delay_policy(1, ""), cut("80"), cut("80"), cut("90")]);
+        link.set_policies(vec![delay_policy(1, ""), cut("80"), cut("80"), cut("90")]);
         let mut probe = tcp_frame(PROBE_PORT);
         (probe[23], probe[35]) = (17, 90);
-        assert!(link.admit(&probe, 0, || Seed::new(1).stream()).is_none());
+        assert!(
+            link.admit_frame(&probe, 0, || Seed::new(1).stream())
+                .is_none()
+        );
         let due = [80, 80, 81].map(|port| admit_and_get_due_ms(&mut link, port));
         assert_eq!(due, [None, None, Some(1)]);
         let affected =
@@ -332,7 +335,7 @@ mod tests {
     #[test]
     fn loss_draws_one_random_number_per_frame() {
         let (mut link, mut stream) = (Link::default(), Seed::new(1).stream());
-        link.set(vec![LinkPolicy {
+        link.set_policies(vec![LinkPolicy {
             loss: 0.3,
             ..LinkPolicy::CLEAR
         }]);

@@ -84,7 +84,7 @@ pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
 }
 
 /// The content of `/etc/hosts` for these nodes.
-pub(crate) fn hosts<'a>(nodes: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn hosts_file_content<'a>(nodes: impl Iterator<Item = &'a str>) -> String {
     let mut hosts = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
     for (index, name) in nodes.enumerate() {
         hosts.push_str(&format!("{} {name}\n", node_addr(index)));

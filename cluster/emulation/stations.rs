@@ -21,7 +21,12 @@ pub(super) struct MacTable {
 impl MacTable {
     /// The only receiver of a frame; `None` for broadcast, multicast and unknown addresses, which
     /// go to every other node.
-    pub(super) fn receiver(&self, from: usize, frame: &[u8], nodes: usize) -> Option<usize> {
+    pub(super) fn unicast_receiver(
+        &self,
+        from: usize,
+        frame: &[u8],
+        nodes: usize,
+    ) -> Option<usize> {
         let destination: Mac = *frame.first_chunk()?;
         let owner = usize::from(destination[5]).wrapping_sub(1);
         if owner < nodes && destination == node_mac(owner) {
@@ -55,14 +60,14 @@ mod tests {
         let (shared, broadcast) = ([0, 0, 0x5e, 0, 1, 51], [0xff; 6]);
         let mut stations = MacTable::default();
         let to = |destination: Mac| [destination, node_mac(2)].concat();
-        assert_eq!(stations.receiver(2, &to(node_mac(1)), 4), Some(1));
-        assert_eq!(stations.receiver(2, &to(broadcast), 4), None);
-        assert_eq!(stations.receiver(2, &to(shared), 4), None);
+        assert_eq!(stations.unicast_receiver(2, &to(node_mac(1)), 4), Some(1));
+        assert_eq!(stations.unicast_receiver(2, &to(broadcast), 4), None);
+        assert_eq!(stations.unicast_receiver(2, &to(shared), 4), None);
         let announcement = [broadcast, shared].concat();
         stations.learn(0, 2, &announcement);
         stations.learn(0, 3, &announcement);
         stations.learn(1, 3, &announcement);
-        assert_eq!(stations.receiver(2, &to(shared), 4), Some(0));
-        assert_eq!(stations.receiver(3, &to(shared), 4), Some(1));
+        assert_eq!(stations.unicast_receiver(2, &to(shared), 4), Some(0));
+        assert_eq!(stations.unicast_receiver(3, &to(shared), 4), Some(1));
     }
 }

@@ -117,7 +117,7 @@ impl Switch {
             policies[from * n + to].push(policy);
         }
         for (link, policies) in self.links.iter_mut().zip(policies) {
-            link.set(policies);
+            link.set_policies(policies);
         }
         self.generation += 1;
         let at_ns = monotonic_ns();
@@ -180,7 +180,9 @@ impl Switch {
 
     fn forward(&mut self, from: usize, frame: &[u8]) {
         let n = self.ports.len();
-        let receiver = self.stations.receiver(from, &frame[VNET_HEAD_BYTES..], n);
+        let receiver = self
+            .stations
+            .unicast_receiver(from, &frame[VNET_HEAD_BYTES..], n);
         let receivers = receiver.map_or(0..n, |to| to..to + 1);
         for to in receivers.filter(|&to| to != from) {
             self.send(from, to, frame);
@@ -190,7 +192,7 @@ impl Switch {
     fn send(&mut self, from: usize, to: usize, frame: &[u8]) {
         let link = &mut self.links[from * self.ports.len() + to];
         link.traffic.sent += u64::from(!is_probe(&frame[VNET_HEAD_BYTES..]));
-        if link.is_clear() {
+        if link.is_passthrough() {
             self.deliver(from, to, frame);
             return;
         }
@@ -198,7 +200,7 @@ impl Switch {
             let name = format!("{}>{}", self.names[from], self.names[to]);
             Seed::new(self.seed).named(&name).stream()
         };
-        let admitted = link.admit(&frame[VNET_HEAD_BYTES..], monotonic_ns(), stream);
+        let admitted = link.admit_frame(&frame[VNET_HEAD_BYTES..], monotonic_ns(), stream);
         let Some(Delivery { copies, schedule }) = admitted else {
             self.counters.at_mut(from, to).dropped += 1;
             return;
@@ -259,7 +261,7 @@ impl Switch {
             };
             let link = &mut self.links[held.from * n + held.to];
             self.counters.at_mut(held.from, held.to).held -= 1;
-            if !link.release(&held.frame[VNET_HEAD_BYTES..], held.schedule) {
+            if !link.release_due_frame(&held.frame[VNET_HEAD_BYTES..], held.schedule) {
                 self.counters.at_mut(held.from, held.to).dropped += 1;
             } else {
                 (0..held.copies).for_each(|_| self.deliver(held.from, held.to, &held.frame));
@@ -290,7 +292,7 @@ pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
         libc::PACKET_IGNORE_OUTGOING,
         PACKET_QDISC_BYPASS,
     ] {
-        set_option(&socket, libc::SOL_PACKET, option, 1)?;
+        set_socket_option(&socket, libc::SOL_PACKET, option, 1)?;
     }
     let buffer_bytes = 8 << 20;
     for (forced, plain) in [
@@ -298,8 +300,8 @@ pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
         (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF),
     ] {
         // Only the host's root may exceed the buffer limit; other users get the maximum.
-        if set_option(&socket, libc::SOL_SOCKET, forced, buffer_bytes).is_err() {
-            set_option(&socket, libc::SOL_SOCKET, plain, buffer_bytes)?;
+        if set_socket_option(&socket, libc::SOL_SOCKET, forced, buffer_bytes).is_err() {
+            set_socket_option(&socket, libc::SOL_SOCKET, plain, buffer_bytes)?;
         }
     }
     let index = nix::net::if_::if_nametoindex(device)?;
@@ -319,7 +321,7 @@ pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
 const PACKET_VNET_HDR: i32 = 15;
 const PACKET_QDISC_BYPASS: i32 = 20;
 
-fn set_option(socket: &OwnedFd, level: i32, option: i32, value: i32) -> io::Result<()> {
+fn set_socket_option(socket: &OwnedFd, level: i32, option: i32, value: i32) -> io::Result<()> {
     let len = std::mem::size_of_val(&value) as u32;
     // SAFETY: the value is an integer of the given length and outlives the call.
     let set = unsafe {

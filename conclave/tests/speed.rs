@@ -81,7 +81,7 @@ async fn measure_idle_cpu_usage() {
 /// other, constantly or for 2 s of every 3 s, while both reach the third node.
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn elections_under_a_partial_partition() {
+async fn count_elections_under_a_partial_partition() {
     for flags in [
         &[][..],
         &["--no-prevote"],

@@ -72,7 +72,7 @@ impl ClockDrift {
         node: &Context<'_>,
         service: &str,
     ) -> Result<Vec<Value>, Refusal> {
-        let mut earlier = node.skews.sample(service).await?;
+        let mut earlier = node.skews.sample_wall_clock(service).await?;
         let mut problem = "no process is running".to_owned();
         let mut mismatches = 0;
         for wait_ms in WAITS_MS {
@@ -81,7 +81,7 @@ impl ClockDrift {
                 break;
             }
             sleep(Duration::from_millis(wait_ms)).await;
-            let later = node.skews.sample(service).await?;
+            let later = node.skews.sample_wall_clock(service).await?;
             let rates = later.iter().filter_map(|(process, second)| {
                 let id = (process.pid, process.start_time);
                 let (_, first) = earlier

@@ -16,7 +16,7 @@ use serde_json::json;
 use self::snapshot::{Extent, Snapshot};
 use super::context::Context;
 use super::data_dir;
-use crate::actions::damage::{Corruption, Damage, pattern};
+use crate::actions::damage::{Corruption, Damage, parse_glob};
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
 use crate::agent::service::Service;
@@ -55,7 +55,7 @@ impl Damage {
             Stage::Install => data_dir::require_stopped(node, call).await?,
             Stage::Arm | Stage::Verify | Stage::Heal => {}
         }
-        let data = data_dir::path(node, call).map(|dir| DataDir {
+        let data = data_dir::resolve_data_dir(node, call).map(|dir| DataDir {
             dir,
             scratch: node.dir.to_owned(),
         });
@@ -150,7 +150,7 @@ impl DataDir {
             ));
         }
         let (summary, result) = match damage {
-            Damage::Wipe => ("removed the data", snapshot::clear(&self.dir)),
+            Damage::Wipe => ("removed the data", snapshot::empty_directory(&self.dir)),
             Damage::Rollback => (
                 "restored the earlier copy",
                 require_snapshot(&copies.earlier)?.restore(&self.dir),
@@ -262,7 +262,7 @@ fn matching_files<'a>(
     data: &'a Snapshot,
     files: &str,
 ) -> Result<BTreeMap<&'a Path, &'a [Extent]>, Refusal> {
-    let pattern = pattern(files).map_err(Refusal::not_verified)?;
+    let pattern = parse_glob(files).map_err(Refusal::not_verified)?;
     let found = data.files(|path| {
         pattern.matches_path(path)
             || path

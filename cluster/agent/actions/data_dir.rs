@@ -10,7 +10,7 @@ use crate::agent::files;
 use crate::error::Refusal;
 
 /// The data directory, which need not exist. Fails if its path passes through a symbolic link.
-pub(super) fn path(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Refusal> {
+pub(super) fn resolve_data_dir(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Refusal> {
     let Some(relative) = &call.data_dir else {
         return Err(Refusal::unsupported(
             "no data directory: set `data` in system.toml".to_owned(),

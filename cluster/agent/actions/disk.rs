@@ -40,7 +40,7 @@ impl Disk {
         if call.data_dir.is_none() && call.stage != Stage::Install {
             return Ok("no data directory".to_owned().into());
         }
-        let dir = data_dir::path(node, call)?;
+        let dir = data_dir::resolve_data_dir(node, call)?;
         if call.stage == Stage::Prepare {
             let layer = mounted.get_or_try_init(|| Layer::mount(dir));
             return self.prepare(layer.await?.clone()).await;
@@ -137,7 +137,7 @@ async fn run_impairment_stage(
     impairment: Impairment,
 ) -> Result<ActionReport, Refusal> {
     let (fault, probe) = (call.fault, Probe::new(&dir, call.fault));
-    let hits = || layer.with_state(move |state| state.rules.hits(fault));
+    let hits = || layer.with_state(move |state| state.rules.hit_counts(fault));
     match call.stage {
         Stage::Install => {
             let random = data_dir::random_stream(node, call);

@@ -37,23 +37,25 @@ impl ServiceController {
         };
         let output = control.run_script(shell, "pid", &control.scripts.pid, LIMIT)?;
         if output.succeeded() && output.stdout.split_whitespace().count() > 1 {
-            return Err(control.error("`pid` must print only the id of the main process"));
+            return Err(
+                control.not_verified_error("`pid` must print only the id of the main process")
+            );
         }
         let Some(main) = process_from_output(&output) else {
-            return Err(control.error(format!(
+            return Err(control.not_verified_error(format!(
                 "not running (the pid lookup {output}); start it, or correct the attach file"
             )));
         };
         let processes = processes_with_descendants(std::slice::from_ref(&main))?;
         let is_agent = |process: &ProcessState| process.pid as u32 == std::process::id();
         if main.pid == 1 || processes.iter().any(is_agent) {
-            return Err(control.error(format!(
+            return Err(control.not_verified_error(format!(
                 "process {} ({}) is an ancestor of schism's agent; correct the attach file",
                 main.pid, main.command
             )));
         }
         if let Some(paused) = processes.iter().find(|process| process.state == 'T') {
-            return Err(control.error(format!(
+            return Err(control.not_verified_error(format!(
                 "it is paused; resume it with `kill -CONT {}`",
                 paused.pid
             )));
@@ -79,11 +81,11 @@ impl ServiceController {
         }
         let output = self.run_script(shell, "start", &self.scripts.start, LIMIT)?;
         if !output.succeeded() {
-            return Err(self.error(format!("`start` {output}")));
+            return Err(self.not_verified_error(format!("`start` {output}")));
         }
-        let main = poll(LIMIT, POLL, || self.main_process(shell).transpose());
+        let main = poll_until_some(LIMIT, POLL, || self.main_process(shell).transpose());
         main.unwrap_or_else(|| {
-            Err(self.error(format!(
+            Err(self.not_verified_error(format!(
                 "`pid` found no process `{}` within {LIMIT:?} after `start`",
                 self.program
             )))
@@ -105,11 +107,11 @@ impl ServiceController {
         }
         match wait_for_exit(&processes, LIMIT) {
             true => Ok(()),
-            false => Err(self.error(format!("still running {LIMIT:?} after SIGKILL"))),
+            false => Err(self.not_verified_error(format!("still running {LIMIT:?} after SIGKILL"))),
         }
     }
 
-    pub(super) fn error(&self, what: impl std::fmt::Display) -> Refusal {
+    pub(super) fn not_verified_error(&self, what: impl std::fmt::Display) -> Refusal {
         Refusal::not_verified(format!("{}: {what}", self.name()))
     }
 
@@ -127,7 +129,7 @@ impl ServiceController {
         };
         shell
             .run(&command)
-            .map_err(|error| self.error(format!("`{key}`: {error}")))
+            .map_err(|error| self.not_verified_error(format!("`{key}`: {error}")))
     }
 }
 
@@ -159,11 +161,11 @@ pub(super) fn processes_with_descendants(
 pub(super) fn wait_for_exit(processes: &[ProcessState], within: Duration) -> bool {
     let is_gone = |process| current_state(process).is_none();
     let are_gone = || processes.iter().all(is_gone).then_some(());
-    poll(within, Duration::from_millis(2), are_gone).is_some()
+    poll_until_some(within, Duration::from_millis(2), are_gone).is_some()
 }
 
 /// Retries `attempt` until it returns `Some` or the timeout expires.
-pub(super) fn poll<T>(
+pub(super) fn poll_until_some<T>(
     within: Duration,
     every: Duration,
     mut attempt: impl FnMut() -> Option<T>,

@@ -13,7 +13,9 @@ use nix::unistd::{Pid, getpid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::control::{LIMIT, ServiceController, poll, processes_with_descendants, wait_for_exit};
+use super::control::{
+    LIMIT, ServiceController, poll_until_some, processes_with_descendants, wait_for_exit,
+};
 use super::shell::Shell;
 use crate::agent::{clock, freeze, links, tree};
 use crate::attachment::MARKER;
@@ -71,8 +73,8 @@ impl RestorePlan {
 
     fn clean_up(&self, node: &Shell) -> Result<(), Refusal> {
         let mut last = Err(String::new());
-        let is_clean = poll(self.cleanup.timeout, CLEANUP_EVERY, || {
-            let previous = std::mem::replace(&mut last, self.delete_keys(node));
+        let is_clean = poll_until_some(self.cleanup.timeout, CLEANUP_EVERY, || {
+            let previous = std::mem::replace(&mut last, self.run_key_cleanup_script(node));
             (previous.is_ok() && last == Ok(0)).then_some(())
         });
         is_clean.ok_or_else(|| {
@@ -83,7 +85,7 @@ impl RestorePlan {
         })
     }
 
-    fn delete_keys(&self, node: &Shell) -> Result<u64, String> {
+    fn run_key_cleanup_script(&self, node: &Shell) -> Result<u64, String> {
         let output = node.run(&self.cleanup).map_err(|error| error.to_string())?;
         let mut messages = output
             .stdout
@@ -181,7 +183,7 @@ fn combine_errors(steps: impl IntoIterator<Item = Result<(), Refusal>>) -> Resul
 }
 
 /// Refuses a host whose administrator has not opted in.
-pub(crate) fn require_marker() -> Step<()> {
+pub(crate) fn require_opt_in_marker() -> Step<()> {
     if Path::new(MARKER).is_file() {
         return Ok(());
     }
@@ -210,7 +212,7 @@ impl RestoreGuard {
 
     /// Kills the node's processes, as the kernel would if the node had a pid namespace.
     fn kill_node(&self) {
-        poll(LIMIT, Duration::from_millis(10), || {
+        poll_until_some(LIMIT, Duration::from_millis(10), || {
             let processes = self.node.processes().unwrap_or_default();
             for &pid in &processes {
                 let _ = freeze::send_signal(pid, Signal::SIGKILL);
@@ -224,7 +226,7 @@ impl Drop for RestoreGuard {
     fn drop(&mut self) {
         self.kill_node();
         // The cleanup needs a quorum. The caller clears the links again and reports a failure.
-        let _ = links::clear();
+        let _ = links::remove_all_link_faults();
         let plan = PlanFile::for_process(getpid());
         if let Err(error) = combine_errors([
             plan.undo_pauses_and_skews(&self.host),

@@ -79,7 +79,7 @@ impl AttachedService {
     }
 
     /// If all tracked processes have exited, checks whether a supervisor has restarted the service.
-    pub(crate) fn refresh(&self) -> Result<(), Refusal> {
+    pub(crate) fn detect_restart(&self) -> Result<(), Refusal> {
         if self.live_processes()?.is_empty() {
             let _scripts = self.lock_scripts()?;
             self.report_exit();
@@ -170,7 +170,9 @@ impl AttachedService {
     pub(super) fn check_no_interference(&self) -> Result<(), Refusal> {
         self.report_exit();
         let problem = lock(&self.state).problem.clone();
-        problem.map_or(Ok(()), |problem| Err(self.control.error(problem)))
+        problem.map_or(Ok(()), |problem| {
+            Err(self.control.not_verified_error(problem))
+        })
     }
 
     pub(super) fn disable_scripts(&self) {
@@ -187,7 +189,7 @@ impl AttachedService {
     fn lock_scripts(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
         let is_released = lock(&self.is_released);
         match *is_released {
-            true => Err(self.control.error("no longer attached")),
+            true => Err(self.control.not_verified_error("no longer attached")),
             false => Ok(is_released),
         }
     }
@@ -197,7 +199,7 @@ impl AttachedService {
         *state = State {
             roots: vec![main.clone()],
             main: Some(main),
-            oom_kills: oom_kills(),
+            oom_kills: read_oom_kill_count(),
             problem: state.problem.take(),
             ..State::default()
         };
@@ -222,7 +224,7 @@ impl AttachedService {
                     "it was terminated while paused; disable its watchdog, or pause it for less time",
                 ),
             ),
-            None if oom_kills() != state.oom_kills => {
+            None if read_oom_kill_count() != state.oom_kills => {
                 (None, Some("it exited after the host ran out of memory"))
             }
             None => (Some(UNKNOWN_EXIT), Some("it exited without a fault")),
@@ -231,7 +233,7 @@ impl AttachedService {
         if let Some(exit) = exit {
             let (service, at_ns) = (self.name().to_owned(), monotonic_ns());
             self.wire
-                .event(&AgentEvent::Node(NodeEventKind::ServiceExit {
+                .send_event(&AgentEvent::Node(NodeEventKind::ServiceExit {
                     service,
                     pid: main.pid,
                     exit,
@@ -241,7 +243,7 @@ impl AttachedService {
     }
 }
 
-fn oom_kills() -> Option<u64> {
+fn read_oom_kill_count() -> Option<u64> {
     parse_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?)
 }
 

@@ -57,7 +57,7 @@ impl ProcessMemory {
         if maps.is_empty() {
             return Err(ClockError::Gone);
         }
-        let mapping = vdso::find(&maps).ok_or_else(|| {
+        let mapping = vdso::find_vdso_mapping(&maps).ok_or_else(|| {
             ClockError::Transient(
                 "the process has no vDSO and reads the time by system call".to_owned(),
             )
@@ -75,7 +75,7 @@ impl ProcessMemory {
     }
 
     pub(super) fn remote_call_code(&self) -> Range<u64> {
-        self.stub().remote_call_entry()..self.stub().argument_block()
+        self.stub().remote_call_entry()..self.stub().argument_block_address()
     }
 
     /// The function prologues that the jumps overwrite.
@@ -85,7 +85,7 @@ impl ProcessMemory {
             let Prologue { code, at } = prologues[function];
             PatchSite {
                 code: at..at + JUMP as u64,
-                trampoline: code.map(|_| self.stub().trampoline(function)),
+                trampoline: code.map(|_| self.stub().trampoline_address(function)),
             }
         })
     }
@@ -101,12 +101,14 @@ impl ProcessMemory {
         })
     }
 
-    fn entries(&self) -> [u64; 3] {
+    fn entry_points(&self) -> [u64; 3] {
         self.vdso.entries.map(|entry| self.base + entry as u64)
     }
 
     fn read(&self, at: u64, bytes: &mut [u8]) -> Result<(), ClockError> {
-        self.memory.read_exact_at(bytes, at).map_err(read_error)
+        self.memory
+            .read_exact_at(bytes, at)
+            .map_err(classify_read_error)
     }
 
     /// Reads as many bytes as possible, and returns their number.
@@ -133,7 +135,12 @@ impl ProcessMemory {
             return Ok(VdsoState::Foreign);
         };
         let mut jumps = 0;
-        for (entry, to) in self.vdso.entries.into_iter().zip(self.stub().entries()) {
+        for (entry, to) in self
+            .vdso
+            .entries
+            .into_iter()
+            .zip(self.stub().entry_points())
+        {
             let site = entry..entry + JUMP;
             if stub::jump_target(self.base + entry as u64, &image[site.clone()]) == Some(to) {
                 image[site.clone()].copy_from_slice(&kernel[site]);
@@ -150,7 +157,7 @@ impl ProcessMemory {
     /// Erases the stub from a copy of the vDSO and returns the address of the parameter page;
     /// `None` if the copy has no stub.
     fn erase_stub(&self, image: &mut [u8]) -> Option<u64> {
-        let mut ours = self.stub().bytes(self.prologues());
+        let mut ours = self.stub().machine_code(self.prologues());
         let there = image.get_mut(self.vdso.loaded..)?.get_mut(..ours.len())?;
         // These fields change while the stub is installed.
         for mutable_ranges in self.stub().mutable_ranges() {
@@ -165,7 +172,7 @@ impl ProcessMemory {
 
     /// Writes the stub into the process. It is unreachable until the jumps are installed.
     pub(super) fn install_stub(&self) -> Result<(), ClockError> {
-        let code = self.stub().bytes(self.prologues());
+        let code = self.stub().machine_code(self.prologues());
         if self.vdso.loaded + code.len() > self.vdso.image.len() {
             let why = "no space for the stub after this kernel's vDSO".to_owned();
             return Err(ClockError::Permanent(why));
@@ -198,8 +205,9 @@ impl ProcessMemory {
         remote: &RemoteThread,
         call: &RemoteCall,
     ) -> Result<u64, ClockError> {
-        let argument_block = call.bytes(&remote.resume_registers(), remote.signal_mask);
-        self.write(self.stub().argument_block(), &argument_block)?;
+        let argument_block =
+            call.encode_argument_block(&remote.resume_registers(), remote.signal_mask);
+        self.write(self.stub().argument_block_address(), &argument_block)?;
         let stub = self.stub();
         remote.run([
             stub.remote_call_entry(),
@@ -210,10 +218,10 @@ impl ProcessMemory {
 
     /// Changes the clock offset atomically, so the process need not be stopped.
     pub(super) fn set_offset(&self, params: u64, offset_ns: i64) -> Result<(), ClockError> {
-        self.adjust(params, Adjustment::Offset(offset_ns))
+        self.set_adjustment(params, Adjustment::Offset(offset_ns))
     }
 
-    pub(super) fn read_counters(&self, params: u64) -> Result<Reads, ClockError> {
+    pub(super) fn clock_read_counts(&self, params: u64) -> Result<Reads, ClockError> {
         let mut counts = [[0; 8]; 2];
         self.read(params + READS, counts.as_flattened_mut())?;
         let [all, wall] = counts.map(u64::from_le_bytes);
@@ -224,7 +232,7 @@ impl ProcessMemory {
         })
     }
 
-    pub(super) fn reset_reads(&self, params: u64) -> Result<(), ClockError> {
+    pub(super) fn reset_read_counts(&self, params: u64) -> Result<(), ClockError> {
         self.write(params + READS, &[0; 16])
     }
 
@@ -239,7 +247,11 @@ impl ProcessMemory {
     }
 
     /// Replaces the clock's offset or drift atomically.
-    pub(super) fn adjust(&self, params: u64, adjustment: Adjustment) -> Result<(), ClockError> {
+    pub(super) fn set_adjustment(
+        &self,
+        params: u64,
+        adjustment: Adjustment,
+    ) -> Result<(), ClockError> {
         let mut sequence = [0];
         self.read(params + SEQUENCE, &mut sequence)?;
         let next = sequence[0].wrapping_add(1);
@@ -256,7 +268,11 @@ impl ProcessMemory {
 
     /// Overwrites the function prologues with jumps to the stub.
     pub(super) fn install_jumps(&self) -> Result<(), ClockError> {
-        for (from, to) in self.entries().into_iter().zip(self.stub().entries()) {
+        for (from, to) in self
+            .entry_points()
+            .into_iter()
+            .zip(self.stub().entry_points())
+        {
             self.write(from, &stub::encode_jump(from, to))?;
         }
         Ok(())
@@ -264,7 +280,7 @@ impl ProcessMemory {
 
     /// Restores the original prologues, and verifies that the vDSO is unpatched.
     pub(super) fn restore(&self) -> Result<(), ClockError> {
-        for (entry, at) in self.vdso.entries.into_iter().zip(self.entries()) {
+        for (entry, at) in self.vdso.entries.into_iter().zip(self.entry_points()) {
             self.write(at, &self.vdso.image[entry..entry + JUMP])?;
         }
         match self.vdso_state()? {
@@ -280,19 +296,19 @@ impl ProcessMemory {
         params: u64,
     ) -> Result<Reading, ClockError> {
         let args = [libc::CLOCK_REALTIME as u64, params + RESULT];
-        let call = RemoteCall::call(self.entries()[0], args, params + PAGE);
+        let call = RemoteCall::function_call(self.entry_points()[0], args, params + PAGE);
         let from_ns = read_ns(ClockId::CLOCK_REALTIME);
         self.call_remote(remote, &call)?;
         let until_ns = read_ns(ClockId::CLOCK_REALTIME);
         Ok(Reading {
             from_ns,
-            shown_ns: self.result_ns(params, 1)?,
+            shown_ns: self.read_call_result_ns(params, 1)?,
             until_ns,
         })
     }
 
     /// Reads the timestamp that a remote call stored, with its fraction in units of `unit_ns`.
-    fn result_ns(&self, params: u64, unit_ns: i64) -> Result<i64, ClockError> {
+    fn read_call_result_ns(&self, params: u64, unit_ns: i64) -> Result<i64, ClockError> {
         let mut result = [[0; 8]; 2];
         self.read(params + RESULT, result.as_flattened_mut())?;
         let [seconds, fraction] = result.map(i64::from_le_bytes);
@@ -306,13 +322,13 @@ impl ProcessMemory {
         remote: &RemoteThread,
         params: u64,
     ) -> Result<(i64, u64), ClockError> {
-        let [gettime, timeofday, time] = self.entries();
+        let [gettime, timeofday, time] = self.entry_points();
         let result = params + RESULT;
         let call = |function, args| {
             let stack = params + PAGE;
-            self.call_remote(remote, &RemoteCall::call(function, args, stack))
+            self.call_remote(remote, &RemoteCall::function_call(function, args, stack))
         };
-        let read_result = |unit_ns| self.result_ns(params, unit_ns);
+        let read_result = |unit_ns| self.read_call_result_ns(params, unit_ns);
         let wall = libc::CLOCK_REALTIME as u64;
         let monotonic = libc::CLOCK_MONOTONIC as u64;
 
@@ -349,7 +365,7 @@ impl ProcessMemory {
     }
 }
 
-fn read_error(error: std::io::Error) -> ClockError {
+fn classify_read_error(error: std::io::Error) -> ClockError {
     // A process without an address space is exiting.
     match error.raw_os_error() {
         Some(libc::ESRCH) | None => ClockError::Gone,

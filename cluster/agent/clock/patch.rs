@@ -51,7 +51,7 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         Some(params @ 1..) => params,
         _ => memory.map_parameter_page(&remote)?,
     };
-    memory.reset_reads(params)?;
+    memory.reset_read_counts(params)?;
     // Install all jumps with a zero offset first, so that the functions never disagree.
     memory.set_offset(params, 0)?;
     let measured = memory
@@ -63,7 +63,7 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         memory.restore()?;
     }
     drop(remote);
-    Ok(stopped.release(false, measured?))
+    Ok(stopped.detach_with_evidence(false, measured?))
 }
 
 /// Starts a clock drift at the true time `origin_ns`, or now if that has passed. The threads are
@@ -84,12 +84,12 @@ pub(super) fn drift(
     if memory.is_drifting(params)? {
         return Ok(());
     }
-    memory.adjust(params, Adjustment::drift(percent, origin_ns))
+    memory.set_adjustment(params, Adjustment::drift(percent, origin_ns))
 }
 
 /// Reads the wall clock in a process; `None` if it is not patched.
-pub(super) fn sample(process: &ProcessState) -> Result<Option<Reading>, ClockError> {
-    let stopped = StoppedProcess::new(process, Tracee::stop_one)?;
+pub(super) fn sample_wall_clock(process: &ProcessState) -> Result<Option<Reading>, ClockError> {
+    let stopped = StoppedProcess::new(process, Tracee::stop_one_thread)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Ok(None);
     };
@@ -102,7 +102,7 @@ pub(super) fn sample(process: &ProcessState) -> Result<Option<Reading>, ClockErr
 /// may still be executing it.
 pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError> {
     if !is_patched(process.pid)? {
-        return Ok(ProcessClock::own(process.clone()));
+        return Ok(ProcessClock::unskewed(process.clone()));
     }
     let stopped = StoppedProcess::new(process, Tracee::stop)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
@@ -117,7 +117,7 @@ pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError>
         let why = format!("the clock is still {ahead_ns} ns ahead after the reset");
         return Err(ClockError::Permanent(why));
     }
-    Ok(stopped.release(true, measured))
+    Ok(stopped.detach_with_evidence(true, measured))
 }
 
 /// Whether the vDSO of a process is patched. Does not stop the process.
@@ -129,12 +129,12 @@ pub(super) fn is_patched(pid: i32) -> Result<bool, ClockError> {
 }
 
 /// The clock read counters of a process; `None` if it is not patched. Does not stop the process.
-pub(super) fn reads(pid: i32) -> Result<Option<Reads>, ClockError> {
+pub(super) fn clock_read_counts(pid: i32) -> Result<Option<Reads>, ClockError> {
     let Some(memory) = ProcessMemory::of(pid)? else {
         return Ok(None);
     };
     match memory.vdso_state()? {
-        VdsoState::Patched(params) => memory.read_counters(params).map(Some),
+        VdsoState::Patched(params) => memory.clock_read_counts(params).map(Some),
         _ => Ok(None),
     }
 }
@@ -142,18 +142,18 @@ pub(super) fn reads(pid: i32) -> Result<Option<Reads>, ClockError> {
 /// Measures the wall clock offset of a process, with remote calls if it is patched.
 pub(super) fn read_clock(process: &ProcessState) -> Result<ProcessClock, ClockError> {
     if !is_patched(process.pid)? {
-        return Ok(ProcessClock::own(process.clone()));
+        return Ok(ProcessClock::unskewed(process.clone()));
     }
-    let stopped = StoppedProcess::new(process, Tracee::stop_one)?;
+    let stopped = StoppedProcess::new(process, Tracee::stop_one_thread)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Err(concurrent_change_error());
     };
     let measured = memory.measure_offset(&stopped.remote_thread(&memory)?, params)?;
-    Ok(stopped.release(false, measured))
+    Ok(stopped.detach_with_evidence(false, measured))
 }
 
 /// Describes how patched processes read the true clock: through the vDSO or by system call.
-pub(super) fn describe_read_path() -> &'static str {
+pub(super) fn describe_true_clock_source() -> &'static str {
     let prologue = |vdso: &Vdso| stub::relocatable_len(&vdso.image[vdso.entries[0]..]);
     match Vdso::of_this_process().ok().and_then(prologue) {
         Some(_) => "skewed clocks are read at vDSO speed",
@@ -200,8 +200,8 @@ impl StoppedProcess {
     }
 
     /// Detaches from the process and returns the measurement as evidence.
-    fn release(self, own: bool, (ahead_ns, within_ns): (i64, u64)) -> ProcessClock {
-        let threads = self.tracee.threads();
+    fn detach_with_evidence(self, own: bool, (ahead_ns, within_ns): (i64, u64)) -> ProcessClock {
+        let threads = self.tracee.thread_count();
         drop(self.tracee);
         ProcessClock {
             process: self.process,
@@ -327,7 +327,7 @@ mod tests {
         }
     }
 
-    fn find(pid: i32, parent: i32) -> ProcessState {
+    fn find_descendant(pid: i32, parent: i32) -> ProcessState {
         let processes = tree::descendants(parent).unwrap();
         processes
             .into_iter()
@@ -341,7 +341,7 @@ mod tests {
             Err(_) => {}
             Ok("victim") => read_clocks_forever(),
             Ok(pid) => {
-                let victim = find(pid.parse().unwrap(), nix::unistd::getppid().as_raw());
+                let victim = find_descendant(pid.parse().unwrap(), nix::unistd::getppid().as_raw());
                 println!("ready");
                 loop {
                     // A thread may still be in the remote call of a tracer that was killed.
@@ -365,7 +365,7 @@ mod tests {
             tracer.wait().unwrap();
             assert_eq!(victim.try_wait().unwrap(), None, "killed {kill} times");
         }
-        let process = find(pid, std::process::id().cast_signed());
+        let process = find_descendant(pid, std::process::id().cast_signed());
         let healed = thread::scope(|scope| scope.spawn(|| unskew(&process)).join().unwrap());
         assert!(healed.unwrap().own);
         assert_eq!(victim.try_wait().unwrap(), None);

@@ -3,14 +3,14 @@
 /// The signal mask during a remote call: all signals except synchronous ones, because the kernel
 /// resets the handler of a synchronous signal that is blocked.
 pub(super) const BLOCKED_SIGNALS: u64 = {
-    const fn bit(signal: libc::c_int) -> u64 {
+    const fn signal_mask_bit(signal: libc::c_int) -> u64 {
         1 << (signal - 1)
     }
-    !(bit(libc::SIGTRAP)
-        | bit(libc::SIGSEGV)
-        | bit(libc::SIGBUS)
-        | bit(libc::SIGILL)
-        | bit(libc::SIGFPE))
+    !(signal_mask_bit(libc::SIGTRAP)
+        | signal_mask_bit(libc::SIGSEGV)
+        | signal_mask_bit(libc::SIGBUS)
+        | signal_mask_bit(libc::SIGILL)
+        | signal_mask_bit(libc::SIGFPE))
 };
 
 /// A function call or system call to execute in the tracee.
@@ -33,7 +33,7 @@ impl RemoteCall {
     }
 
     /// A function call with the stack pointer at `stack`.
-    pub(super) fn call(function: u64, [first, second]: [u64; 2], stack: u64) -> Self {
+    pub(super) fn function_call(function: u64, [first, second]: [u64; 2], stack: u64) -> Self {
         Self {
             function,
             number: 0,
@@ -43,7 +43,11 @@ impl RemoteCall {
     }
 
     /// Encodes the stub's argument block: the call, and the registers and mask to resume with.
-    pub(super) fn bytes(&self, regs: &libc::user_regs_struct, mask: u64) -> Vec<u8> {
+    pub(super) fn encode_argument_block(
+        &self,
+        regs: &libc::user_regs_struct,
+        mask: u64,
+    ) -> Vec<u8> {
         let call = [BLOCKED_SIGNALS, self.function, self.stack, self.number];
         let resume = [mask, regs.eflags, regs.rsp, regs.rip];
         let general = [

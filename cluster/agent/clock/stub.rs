@@ -266,7 +266,7 @@ pub(super) struct Prologue<'a> {
 
 impl Stub {
     /// The entry points that replace `clock_gettime`, `gettimeofday` and `time`, in this order.
-    pub(super) fn entries(self) -> [u64; 3] {
+    pub(super) fn entry_points(self) -> [u64; 3] {
         [
             self.base + label_offset(&schism_clock_gettime),
             self.base + label_offset(&schism_clock_gettimeofday),
@@ -289,7 +289,7 @@ impl Stub {
     }
 
     /// The address of the remote call's argument block: see `remote_call.rs`.
-    pub(super) fn argument_block(self) -> u64 {
+    pub(super) fn argument_block_address(self) -> u64 {
         self.base + label_offset(&schism_clock_args)
     }
 
@@ -302,21 +302,21 @@ impl Stub {
     }
 
     /// The address of a function's trampoline, which holds its relocated prologue.
-    pub(super) fn trampoline(self, function: usize) -> u64 {
+    pub(super) fn trampoline_address(self, function: usize) -> u64 {
         self.base + label_offset(&schism_clock_end) + (function * COPY) as u64
     }
 
     /// The stub's machine code, without the pointer to the parameter page. If the prologue of the
     /// vDSO's `clock_gettime` cannot be relocated, the true clock is read by a system call, which
     /// is about forty times slower.
-    pub(super) fn bytes(self, functions: [Prologue<'_>; 3]) -> Vec<u8> {
+    pub(super) fn machine_code(self, functions: [Prologue<'_>; 3]) -> Vec<u8> {
         let len = label_offset(&schism_clock_end) as usize;
         // SAFETY: both labels are in one section of this program, which is mapped and never
         // written; between them are `len` bytes.
         let code = unsafe { std::slice::from_raw_parts(&raw const schism_clock_begin, len) };
         let mut bytes = code.to_vec();
         if functions[0].code.is_some() {
-            bytes[16..24].copy_from_slice(&self.trampoline(0).to_le_bytes());
+            bytes[16..24].copy_from_slice(&self.trampoline_address(0).to_le_bytes());
         }
         for Prologue { code, at } in functions {
             let mut trampoline = Vec::with_capacity(COPY);
@@ -411,7 +411,7 @@ mod tests {
             let (code, params) = (map(), map());
             let base = code.addr() as u64;
             let stub = Stub { base };
-            let mut bytes = stub.bytes([(); 3].map(|()| Prologue { code: None, at: 0 }));
+            let mut bytes = stub.machine_code([(); 3].map(|()| Prologue { code: None, at: 0 }));
             bytes[8..16].copy_from_slice(&(params.addr() as u64).to_le_bytes());
             // SAFETY: the page is ours, writable and large enough; then it becomes executable.
             unsafe {
@@ -423,10 +423,10 @@ mod tests {
         }
 
         fn set_offset(&self, seconds: i64, nanoseconds: i64) {
-            self.adjust(Adjustment::Offset(seconds * 1_000_000_000 + nanoseconds));
+            self.set_adjustment(Adjustment::Offset(seconds * 1_000_000_000 + nanoseconds));
         }
 
-        fn adjust(&self, adjustment: Adjustment) {
+        fn set_adjustment(&self, adjustment: Adjustment) {
             // SAFETY: the parameter page is ours and aligned, and has no concurrent reader.
             unsafe {
                 let next = *self.params.add(SEQUENCE as usize) + 1;
@@ -438,12 +438,12 @@ mod tests {
         }
 
         fn function_at<F: Copy>(&self, entry: usize) -> F {
-            let address = self.stub.entries()[entry] as usize;
+            let address = self.stub.entry_points()[entry] as usize;
             // SAFETY: the stub has a function of this type there.
             unsafe { std::mem::transmute_copy(&ptr::with_exposed_provenance::<()>(address)) }
         }
 
-        fn clock(&self, clock: libc::clockid_t) -> Result<i128, libc::c_int> {
+        fn read_clock_ns(&self, clock: libc::clockid_t) -> Result<i128, libc::c_int> {
             let mut result = libc::timespec {
                 tv_sec: -1,
                 tv_nsec: -1,
@@ -467,8 +467,11 @@ mod tests {
             local.set_offset(seconds, nanoseconds);
             let moved = i128::from(seconds) * 1_000_000_000 + i128::from(nanoseconds);
             for clock in (0..=11).chain([4711]) {
-                let (before, reading, after) =
-                    (true_time_ns(clock), local.clock(clock), true_time_ns(clock));
+                let (before, reading, after) = (
+                    true_time_ns(clock),
+                    local.read_clock_ns(clock),
+                    true_time_ns(clock),
+                );
                 let (Some(before), Some(after)) = (before, after) else {
                     // This clock does not exist here: alarm clocks need an RTC device.
                     assert!(matches!(clock, 8..=10 | 4711), "{clock}");
@@ -489,7 +492,7 @@ mod tests {
     fn reads_are_counted() {
         let local = LocalStub::new();
         for clock in [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC] {
-            local.clock(clock).unwrap();
+            local.read_clock_ns(clock).unwrap();
         }
         local.function_at::<Time>(2)(ptr::null_mut());
         // SAFETY: the parameter page is ours and aligned.
@@ -502,7 +505,7 @@ mod tests {
         let local = LocalStub::new();
         for (percent, age_s) in [(25, 1000), (100_000, 1000), (25, -1000)] {
             let origin = true_time_ns(libc::CLOCK_REALTIME).unwrap() - age_s * 1_000_000_000;
-            local.adjust(Adjustment::Drift {
+            local.set_adjustment(Adjustment::Drift {
                 percent,
                 origin_ns: origin as i64,
                 tai_ahead_s: 37,
@@ -517,7 +520,7 @@ mod tests {
                     let now = true_time_ns(clock).unwrap();
                     now.min(origin) + (now - origin).max(0) * i128::from(percent) / 100
                 };
-                let readings = [expected(), local.clock(clock).unwrap(), expected()];
+                let readings = [expected(), local.read_clock_ns(clock).unwrap(), expected()];
                 assert!(
                     readings.is_sorted(),
                     "clock {clock} at {percent}%: {readings:?}"
@@ -535,9 +538,9 @@ mod tests {
             tv_sec: 0,
             tv_usec: 0,
         };
-        let before = local.clock(libc::CLOCK_REALTIME).unwrap();
+        let before = local.read_clock_ns(libc::CLOCK_REALTIME).unwrap();
         let result = local.function_at::<Gettimeofday>(1)(&raw mut of_day, &raw mut zone);
-        let after = local.clock(libc::CLOCK_REALTIME).unwrap();
+        let after = local.read_clock_ns(libc::CLOCK_REALTIME).unwrap();
         assert_eq!(result, 0);
         let reading = i128::from(of_day.tv_sec) * 1_000_000 + i128::from(of_day.tv_usec);
         assert!(before / 1000 <= reading && reading <= after / 1000);
@@ -546,10 +549,10 @@ mod tests {
         let nothing = local.function_at::<Gettimeofday>(1)(ptr::null_mut(), ptr::null_mut());
         assert_eq!(nothing, 0);
 
-        let before = local.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
+        let before = local.read_clock_ns(libc::CLOCK_REALTIME_COARSE).unwrap();
         let mut written = 0;
         let returned = local.function_at::<Time>(2)(&raw mut written);
-        let after = local.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
+        let after = local.read_clock_ns(libc::CLOCK_REALTIME_COARSE).unwrap();
         assert_eq!(returned, written);
         let reading = i128::from(returned);
         assert!(before / 1_000_000_000 <= reading && reading <= after / 1_000_000_000);
@@ -565,10 +568,10 @@ mod tests {
             at,
         };
         let unknown = Prologue { code: None, at: 7 };
-        let bytes = stub.bytes([function(0x5000), unknown, function(0x6000)]);
+        let bytes = stub.machine_code([function(0x5000), unknown, function(0x6000)]);
         assert!(bytes.starts_with(b"schismtm"));
-        assert_eq!(bytes[16..24], stub.trampoline(0).to_le_bytes());
-        let last = (stub.trampoline(2) - stub.base) as usize;
+        assert_eq!(bytes[16..24], stub.trampoline_address(0).to_le_bytes());
+        let last = (stub.trampoline_address(2) - stub.base) as usize;
         assert_eq!(bytes[last..last + 4], [0x55, 0x90, 0xff, 0x25]);
         assert_eq!(bytes[last + 8..last + 16], 0x6002_u64.to_le_bytes());
         assert_eq!(bytes.len(), last + COPY);

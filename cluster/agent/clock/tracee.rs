@@ -57,7 +57,7 @@ impl Tracee {
         let mut known = Vec::new();
         // A running thread may create another during the scan, so repeat until all are stopped.
         loop {
-            let threads = threads(pid)?;
+            let threads = thread_ids(pid)?;
             let mut interrupted = Vec::new();
             for thread in threads {
                 if !known.contains(&thread) && seize_and_interrupt(pid, thread)? {
@@ -80,9 +80,9 @@ impl Tracee {
         }
     }
 
-    pub(super) fn stop_one(pid: i32) -> Result<Self, ClockError> {
+    pub(super) fn stop_one_thread(pid: i32) -> Result<Self, ClockError> {
         let deadline_ns = monotonic_ns() + STOP_LIMIT_NS;
-        for thread in threads(pid)? {
+        for thread in thread_ids(pid)? {
             if seize_and_interrupt(pid, thread)? && await_stop(thread, deadline_ns)? {
                 let stopped = vec![thread];
                 return Ok(Tracee { stopped });
@@ -91,7 +91,7 @@ impl Tracee {
         Err(ClockError::Gone)
     }
 
-    pub(super) fn threads(&self) -> usize {
+    pub(super) fn thread_count(&self) -> usize {
         self.stopped.len()
     }
 
@@ -311,7 +311,7 @@ fn set_signal_mask(thread: i32, signal_mask: u64) -> Result<(), ClockError> {
     ptrace(PTRACE_SETSIGMASK, thread, size_of::<u64>(), address)
 }
 
-fn threads(pid: i32) -> Result<Vec<i32>, ClockError> {
+fn thread_ids(pid: i32) -> Result<Vec<i32>, ClockError> {
     let tasks = match fs::read_dir(format!("/proc/{pid}/task")) {
         Ok(tasks) => tasks,
         Err(error) if error.kind() == ErrorKind::NotFound => return Err(ClockError::Gone),

@@ -22,15 +22,15 @@ pub(super) fn drift(
     unsupported_architecture()
 }
 
-pub(super) fn sample(_process: &ProcessState) -> Result<Option<Reading>, ClockError> {
+pub(super) fn sample_wall_clock(_process: &ProcessState) -> Result<Option<Reading>, ClockError> {
     Ok(None)
 }
 
-pub(super) fn reads(_pid: i32) -> Result<Option<Reads>, ClockError> {
+pub(super) fn clock_read_counts(_pid: i32) -> Result<Option<Reads>, ClockError> {
     Ok(None)
 }
 
-pub(super) fn describe_read_path() -> &'static str {
+pub(super) fn describe_true_clock_source() -> &'static str {
     "clock skew is unsupported on this architecture"
 }
 
@@ -43,5 +43,5 @@ pub(super) fn is_patched(_pid: i32) -> Result<bool, ClockError> {
 }
 
 pub(super) fn read_clock(process: &ProcessState) -> Result<ProcessClock, ClockError> {
-    Ok(ProcessClock::own(process.clone()))
+    Ok(ProcessClock::unskewed(process.clone()))
 }

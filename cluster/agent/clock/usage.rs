@@ -129,7 +129,7 @@ mod tests {
         }
     }
 
-    fn usage(rounds: Vec<Vec<Sample>>) -> ClockUsage {
+    fn usage_after_rounds(rounds: Vec<Vec<Sample>>) -> ClockUsage {
         let mut tracker = UsageTracker::default();
         for samples in rounds {
             tracker.observe(samples);
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn only_unsampled_children_are_reported_as_missed() {
-        let missed = |rounds| usage(rounds).parents_of_missed.len();
+        let missed = |rounds| usage_after_rounds(rounds).parents_of_missed.len();
         assert_eq!(
             missed(vec![vec![server_sample(500)], vec![server_sample(500)]]),
             0
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn forked_workers_share_their_counters_and_are_not_missed() {
-        let seen = usage(
+        let seen = usage_after_rounds(
             [0, 400]
                 .map(|n| vec![server_sample(n), child_sample(true)])
                 .to_vec(),

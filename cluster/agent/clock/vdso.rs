@@ -37,7 +37,7 @@ impl Vdso {
         let never = |why: &str| ClockError::Permanent(why.to_owned());
         let maps =
             mappings("self").map_err(|error| never(&format!("cannot read /proc: {error}")))?;
-        let mapping = find(&maps).ok_or_else(|| never("the kernel maps no vDSO"))?;
+        let mapping = find_vdso_mapping(&maps).ok_or_else(|| never("the kernel maps no vDSO"))?;
         let len = (mapping.end - mapping.start) as usize;
         let start = std::ptr::with_exposed_provenance::<u8>(mapping.start as usize);
         // SAFETY: the kernel mapped these bytes readable, and nothing of this process unmaps or
@@ -62,7 +62,7 @@ impl Vdso {
     }
 }
 
-pub(super) fn find(maps: &[Mapping]) -> Option<&Mapping> {
+pub(super) fn find_vdso_mapping(maps: &[Mapping]) -> Option<&Mapping> {
     maps.iter().find(|mapping| mapping.name == "[vdso]")
 }
 
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn entry_points_match_dlsym() {
         let vdso = Vdso::of_this_process().unwrap();
-        let start = find(&mappings("self").unwrap()).unwrap().start as usize;
+        let start = find_vdso_mapping(&mappings("self").unwrap()).unwrap().start as usize;
         let names = [
             c"__vdso_clock_gettime",
             c"__vdso_gettimeofday",

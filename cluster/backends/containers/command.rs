@@ -127,18 +127,19 @@ pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
         LABELS.map(label).concat()
     );
     let filter = format!("label={}", LABELS[0]);
-    let listed = run(
+    let listed = run_for_stdout(
         engine,
         &["ps", "--all", "--filter", &filter, "--format", &format],
     )
     .await?;
     let mut removed = Vec::new();
-    for id in listed.lines().filter_map(orphan_id) {
-        match run(engine, &["rm", "--force", "--volumes", id]).await {
+    for id in listed.lines().filter_map(parse_orphaned_container_id) {
+        match run_for_stdout(engine, &["rm", "--force", "--volumes", id]).await {
             Ok(_) => removed.push(id.to_owned()),
             Err(error) => {
                 // The engine or another controller may be removing it too.
-                let state = run(engine, &["inspect", "--format", "{{.State.Status}}", id]).await;
+                let state =
+                    run_for_stdout(engine, &["inspect", "--format", "{{.State.Status}}", id]).await;
                 if state.is_ok_and(|state| state.trim() != "removing") {
                     return Err(error);
                 }
@@ -149,7 +150,7 @@ pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
 }
 
 /// Parses a line of `ps` output, and returns the container's id if it is orphaned.
-fn orphan_id(line: &str) -> Option<&str> {
+fn parse_orphaned_container_id(line: &str) -> Option<&str> {
     let fields: Vec<&str> = line.split('|').collect();
     let [id, name, status, process, its_boot, its_namespaces, created] = fields[..] else {
         return None;
@@ -182,7 +183,8 @@ fn orphan_id(line: &str) -> Option<&str> {
 /// [`Error::Engine`] if the engine is down or remote.
 pub async fn images(engine: &str, prefix: &str) -> Result<Vec<String>, Error> {
     require_local_engine(engine).await?;
-    let listed = run(engine, &["images", "--format", "{{.Repository}}:{{.Tag}}"]).await?;
+    let listed =
+        run_for_stdout(engine, &["images", "--format", "{{.Repository}}:{{.Tag}}"]).await?;
     // Podman prefixes local images with `localhost/`.
     let names = listed
         .lines()
@@ -196,7 +198,7 @@ pub async fn images(engine: &str, prefix: &str) -> Result<Vec<String>, Error> {
 }
 
 /// Runs an engine command and returns its standard output.
-pub(super) async fn run(engine: &str, args: &[&str]) -> Result<String, Error> {
+pub(super) async fn run_for_stdout(engine: &str, args: &[&str]) -> Result<String, Error> {
     let failed = |why: String| Error::Engine {
         command: format!("{engine} {}", args.first().unwrap_or(&"")),
         why,

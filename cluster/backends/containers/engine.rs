@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{ContainerOwner, bind_mount, run};
+use super::command::{ContainerOwner, bind_mount, run_for_stdout};
 use crate::error::Error;
 use crate::spec::Engine;
 
@@ -77,7 +77,7 @@ impl Engine {
         require_local_engine(&self.command).await?;
         let (command, name) = (&self.command, self.image.as_str());
         let inspect = ["image", "inspect", "--", name];
-        let json = match run(command, &inspect).await {
+        let json = match run_for_stdout(command, &inspect).await {
             Ok(json) => json,
             // A registry's image of this name would not come from `schism image build`.
             Err(_) if name.starts_with("schism/") => {
@@ -87,12 +87,12 @@ impl Engine {
                 });
             }
             Err(_) => {
-                let pulled = run(command, &["pull", "--quiet", "--", name]).await;
+                let pulled = run_for_stdout(command, &["pull", "--quiet", "--", name]).await;
                 pulled.map_err(|error| Error::Image {
                     image: name.to_owned(),
                     why: error.to_string(),
                 })?;
-                run(command, &inspect).await?
+                run_for_stdout(command, &inspect).await?
             }
         };
         let [output]: [InspectOutput; 1] =
@@ -169,13 +169,13 @@ pub(super) async fn require_local_engine(engine: &str) -> Result<(), Error> {
     }
     let ask_podman = ["info", "--format", "{{.Host.Kernel}}"];
     let kernel = if is_podman(engine) {
-        run(engine, &ask_podman).await?
+        run_for_stdout(engine, &ask_podman).await?
     } else {
         let ask_docker = ["version", "--format", "{{.Server.KernelVersion}}"];
-        match run(engine, &ask_docker).await {
+        match run_for_stdout(engine, &ask_docker).await {
             Ok(kernel) => kernel,
             // Not every compatible engine has this field.
-            Err(_) => return run(engine, &["version"]).await.map(drop),
+            Err(_) => return run_for_stdout(engine, &["version"]).await.map(drop),
         }
     };
     let own = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
@@ -216,7 +216,7 @@ async fn engine_endpoint(engine: &str) -> Option<String> {
         "--format",
         "{{.Endpoints.docker.Host}}",
     ];
-    Some(run(engine, &args).await.ok()?.trim().to_owned())
+    Some(run_for_stdout(engine, &args).await.ok()?.trim().to_owned())
 }
 
 fn is_local_endpoint(endpoint: &str) -> bool {

@@ -8,7 +8,7 @@ use std::{fs, io};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use serde::{Deserialize, Serialize};
 
-use super::command::run;
+use super::command::run_for_stdout;
 use crate::error::Error;
 
 const SYSTEM_PATHS: &str = "/usr /bin /sbin /lib /lib64 /opt /nix/store /etc/alternatives \
@@ -40,7 +40,7 @@ impl HostFiles {
     pub(super) async fn find() -> Result<HostFiles, Error> {
         let print_maps = r#"while read -r line; do echo "$line"; done </proc/$$/maps"#;
         let own = fs::read_to_string("/proc/self/maps").unwrap_or_default();
-        let maps = own + &run("/bin/sh", &["-c", print_maps]).await?;
+        let maps = own + &run_for_stdout("/bin/sh", &["-c", print_maps]).await?;
         let mapped: Vec<&Path> = maps
             .lines()
             .filter_map(|line| Some(line[line.find('/')?..].trim_end_matches(" (deleted)")))

@@ -105,7 +105,12 @@ impl ContainerLauncher {
             format!("--env=PATH={}", tools::search_path(&self.image)),
             "--init=false".to_owned(),
         ]);
-        args.extend(self.privileges.options().into_iter().map(str::to_owned));
+        args.extend(
+            self.privileges
+                .engine_options()
+                .into_iter()
+                .map(str::to_owned),
+        );
         args
     }
 
@@ -121,7 +126,9 @@ impl ContainerLauncher {
             "--security-opt=systempaths=unconfined",
         ];
         // It enters the network namespaces of the nodes, and runs none of the image's programs.
-        let options = options.into_iter().chain(Privileges::UNCONFINED.options());
+        let options = options
+            .into_iter()
+            .chain(Privileges::UNCONFINED.engine_options());
         args.extend(options.map(str::to_owned));
         args.extend(self.subcommand_args(attach::SUBCOMMAND));
         args

@@ -30,7 +30,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::process::Child;
 
-use self::command::{ContainerOwner, remove_orphans, run, spawn_with_channel};
+use self::command::{ContainerOwner, remove_orphans, run_for_stdout, spawn_with_channel};
 pub use self::command::{images, sweep};
 pub use self::engine::Image;
 pub use self::launcher::ContainerLauncher;
@@ -133,7 +133,7 @@ impl Containers {
             let launcher = self.launcher_of(node);
             args.extend(launcher.init_options(&node_dir, &spec.shared));
             args.extend(launcher.subcommand_args(init::NODE));
-            let agent_args = agent::args(
+            let agent_args = agent::agent_args(
                 node,
                 addr,
                 agent::STDIO,
@@ -195,7 +195,7 @@ impl Containers {
         let (engine, names) = (&self.launcher.engine, &self.names[..nodes]);
         let mut args = vec!["container", "inspect", "--format", "{{.State.Pid}}"];
         args.extend(names.iter().map(String::as_str));
-        let output = run(engine, &args).await?;
+        let output = run_for_stdout(engine, &args).await?;
         let mut lines = output.lines();
         let mut pids = Vec::new();
         for name in names {
@@ -275,7 +275,7 @@ impl Nodes for Containers {
 
     fn container(&self, node: &str) -> Option<(&Image, Vec<&'static str>)> {
         let launcher = self.launcher_of(node);
-        Some((&launcher.image, launcher.privileges.options()))
+        Some((&launcher.image, launcher.privileges.engine_options()))
     }
 
     async fn destroy(&mut self) -> Result<(), Error> {
@@ -291,7 +291,7 @@ impl Nodes for Containers {
         let mut args = vec!["rm", "--force", "--volumes"];
         args.extend(self.names.iter().map(String::as_str));
         // Containers that are already gone are not an error.
-        let removed = run(&self.launcher.engine, &args).await;
+        let removed = run_for_stdout(&self.launcher.engine, &args).await;
         match (in_time, removed) {
             (Err(_), Err(error)) => Err(error),
             _ => Ok(()),

@@ -38,7 +38,7 @@ impl Privileges {
         self
     }
 
-    pub(super) fn options(self) -> Vec<&'static str> {
+    pub(super) fn engine_options(self) -> Vec<&'static str> {
         let mounts = self.host_view || self.disk_layer;
         // Without the device the container still starts, and its agent refuses with a remedy.
         let has_fuse = Path::new(disk::DEVICE).exists();

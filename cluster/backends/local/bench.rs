@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::create_with_options;
 use crate::clock::monotonic_ns;
 use crate::cluster::Cluster;
-use crate::emulation::addresses::direct_addr;
+use crate::emulation::addresses::direct_veth_addr;
 use crate::error::Error;
 use crate::links::LinkPolicy;
 use crate::node::Pipe;
@@ -202,7 +202,7 @@ pub async fn run(dir: &Path, exe: Option<PathBuf>, effort: &Effort) -> Result<Re
         lifecycles,
         forwarding: measure_forwarding(&cluster, effort).await?,
         cuts: measure_partitions(&cluster, effort.cuts).await?,
-        accuracy: measure_accuracy(&cluster, effort).await?,
+        accuracy: measure_link_accuracy(&cluster, effort).await?,
         relay: measure_relay(&cluster, effort).await?,
     };
     cluster.destroy().await?;
@@ -242,7 +242,7 @@ async fn measure_lifecycle(spec: &ClusterSpec, repeats: usize) -> Result<Lifecyc
 async fn measure_forwarding(cluster: &Cluster, effort: &Effort) -> Result<Forwarding, Error> {
     let n1 = &cluster.nodes()[0];
     let switched = cluster.nodes()[1].addr();
-    let direct = IpAddr::V4(direct_addr(1));
+    let direct = IpAddr::V4(direct_veth_addr(1));
     let (count, lasting) = (effort.pings, effort.tcp);
     let rtt = async |to: IpAddr| {
         let to = SocketAddr::new(to, UDP_PORT);
@@ -305,7 +305,7 @@ async fn measure_partitions(cluster: &Cluster, repeats: usize) -> Result<Cuts, E
     })
 }
 
-async fn measure_accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy, Error> {
+async fn measure_link_accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy, Error> {
     let network = cluster.network();
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     let delay_asked = Duration::from_millis(20);

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use super::probes::PROBE;
 pub use super::probes::{Capability, WALL_CLOCKS};
-use super::{executable, sandbox};
+use super::{executable_or_self, sandbox};
 use crate::backends::trial::try_out;
 use crate::error::Error;
 use crate::spec::Backend;
@@ -17,7 +17,7 @@ use crate::spec::Backend;
 /// # Errors
 /// If the probes could not be run. A missing capability is not an error.
 pub async fn capabilities(exe: Option<&Path>) -> Result<Vec<Capability>, Error> {
-    let exe = executable(exe);
+    let exe = executable_or_self(exe);
     #[expect(
         clippy::disallowed_methods,
         reason = "the probes need a process of their own"

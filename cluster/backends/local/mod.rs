@@ -56,7 +56,7 @@ use crate::spec::ClusterSpec;
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
 /// The given executable, or else `/proc/self/exe`, which works even if the file was replaced.
-fn executable(exe: Option<&Path>) -> PathBuf {
+fn executable_or_self(exe: Option<&Path>) -> PathBuf {
     exe.unwrap_or(Path::new("/proc/self/exe")).to_path_buf()
 }
 
@@ -101,7 +101,7 @@ impl Local {
         let log = dir.join("sandbox.log");
         let (control, control_peer) = StdUnixStream::pair().map_err(io("create a channel"))?;
         inherited.push(control_peer);
-        let exited = start(&executable(exe), &dir, &log, inherited).await?;
+        let exited = spawn_sandbox(&executable_or_self(exe), &dir, &log, inherited).await?;
 
         let ours = control.try_clone().map_err(io("create a channel"))?;
         let peer = Peer::connect("sandbox", into_async_socket(ours)?, |_: PeerEvent| {});
@@ -177,11 +177,11 @@ pub(super) fn into_async_socket(socket: StdUnixStream) -> Result<UnixStream, Err
         socket.set_nonblocking(true)?;
         UnixStream::from_std(socket)
     };
-    adopt(socket).map_err(Error::io("adopt a channel"))
+    adopt_inherited_fd(socket).map_err(Error::io("adopt a channel"))
 }
 
 /// Spawns the sandbox from a dedicated thread, which then waits for it.
-async fn start(
+async fn spawn_sandbox(
     exe: &Path,
     dir: &Path,
     log: &Path,

@@ -21,7 +21,7 @@ pub(crate) fn die_with_parent() -> io::Result<()> {
 }
 
 /// Takes over an inherited descriptor and keeps it from being inherited further.
-pub(crate) fn adopt(fd: i32) -> io::Result<OwnedFd> {
+pub(crate) fn adopt_inherited_fd(fd: i32) -> io::Result<OwnedFd> {
     // SAFETY: the descriptor was passed to this process for this purpose, and nothing else uses it.
     let owned = unsafe { OwnedFd::from_raw_fd(fd) };
     fcntl(&owned, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
@@ -93,7 +93,7 @@ pub(super) fn mount_proc() -> Step<()> {
 }
 
 /// `fork` into new namespaces; `None` in the child.
-pub(crate) fn fork_into(flags: u64) -> io::Result<Option<Pid>> {
+pub(crate) fn fork_into_namespaces(flags: u64) -> io::Result<Option<Pid>> {
     // SAFETY: `clone_args` is plain data, for which zero is a valid value.
     let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
     args.flags = flags;

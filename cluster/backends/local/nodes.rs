@@ -14,18 +14,19 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, execv, pipe2};
 
 use super::namespaces::{
-    adopt, die_with_parent, fork_into, isolate_mounts, mount_proc, set_fd_flags,
+    adopt_inherited_fd, die_with_parent, fork_into_namespaces, isolate_mounts, mount_proc,
+    set_fd_flags,
 };
 use super::protocol::{Setup, SetupNode};
 use crate::agent::{self, Machine};
-use crate::emulation::addresses::{direct_addr, direct_mac, node_addr};
+use crate::emulation::addresses::{direct_veth_addr, direct_veth_mac, node_addr};
 use crate::emulation::netlink::{Batch, End};
 use crate::emulation::step::{Step, StepError, step};
 use crate::emulation::switch::Switch;
-use crate::emulation::{disable_ipv6, hosts, join_network};
+use crate::emulation::{disable_ipv6, hosts_file_content, join_network};
 
 /// Sets up the mounts, hosts file and loopback device of the sandbox, before the nodes are forked.
-pub(super) fn prepare(setup: &Setup) -> Step<()> {
+pub(super) fn prepare_sandbox(setup: &Setup) -> Step<()> {
     isolate_mounts()?;
     // The kernel must not send its own frames on the switch's ports.
     disable_ipv6("default")?;
@@ -40,7 +41,7 @@ pub(super) fn prepare(setup: &Setup) -> Step<()> {
         let file = dir.join("hosts");
         step(
             "write the nodes' hosts file",
-            fs::write(&file, hosts(names)),
+            fs::write(&file, hosts_file_content(names)),
         )?;
         let (none, bind): (Option<&str>, _) = (None, MsFlags::MS_BIND);
         step(
@@ -74,10 +75,10 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
     for (index, (node, device)) in pending.iter().zip(&devices).enumerate() {
         batch.add_node_veth(index, device, node.pid.as_raw());
     }
-    if setup.has_direct_pair() && n >= 2 {
+    if setup.has_direct_veth_pair() && n >= 2 {
         let end = |index: usize| End {
             name: "direct",
-            mac: direct_mac(index),
+            mac: direct_veth_mac(index),
             namespace_of: Some(pending[index].pid.as_raw()),
             up: false,
         };
@@ -105,7 +106,10 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
             return Err(StepError::Node { node, why: what });
         }
         // The agent has its own copy now; this one would hide its exit from the controller.
-        drop(step("release a channel", adopt(setup.channel))?);
+        drop(step(
+            "release a channel",
+            adopt_inherited_fd(setup.channel),
+        )?);
     }
     Ok((switch, pending.into_iter().map(|node| node.pid).collect()))
 }
@@ -119,7 +123,10 @@ fn fork_node(setup: &Setup, index: usize) -> Step<PendingNode> {
         | libc::CLONE_NEWNS
         | libc::CLONE_NEWUTS
         | libc::CLONE_NEWIPC;
-    if let Some(pid) = step("create a node's namespaces", fork_into(flags as u64))? {
+    if let Some(pid) = step(
+        "create a node's namespaces",
+        fork_into_namespaces(flags as u64),
+    )? {
         return Ok(PendingNode {
             pid,
             release,
@@ -144,12 +151,16 @@ fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conve
         return Err(StepError::Aborted);
     }
     join_network(index, setup.nodes.len())?;
-    if setup.has_direct_pair() && index < 2 {
+    if setup.has_direct_veth_pair() && index < 2 {
         let mut batch = Batch::default();
         let direct = step("find the direct device", if_nametoindex("direct"))?;
-        batch.add_address(direct, direct_addr(index), 24);
+        batch.add_address(direct, direct_veth_addr(index), 24);
         batch.set_link_up(direct);
-        batch.add_neighbour(direct, direct_addr(1 - index), direct_mac(1 - index));
+        batch.add_neighbour(
+            direct,
+            direct_veth_addr(1 - index),
+            direct_veth_mac(1 - index),
+        );
         step("set up the direct device", batch.run())?;
     }
 
@@ -157,7 +168,7 @@ fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conve
     step("enter the node's directory", std::env::set_current_dir(dir))?;
     step("unblock signals", SigSet::empty().thread_set_mask())?;
     let addr = IpAddr::V4(node_addr(index));
-    let args = agent::args(name, addr, *channel, dir, &Machine::Shared);
-    let argv = agent::argv(args)?;
+    let args = agent::agent_args(name, addr, *channel, dir, &Machine::Shared);
+    let argv = agent::to_exec_argv(args)?;
     step("execute the agent", execv(c"/proc/self/exe", &argv))
 }

@@ -58,7 +58,7 @@ pub(crate) const WALL_CLOCK: CapabilityProbe = CapabilityProbe {
     name: WALL_CLOCKS,
     optional: true,
     tried: "skewed a child process's wall clock by one minute and reset it",
-    remedy: remedy::allow_ptrace,
+    remedy: remedy::ptrace_remedy,
     run: || run_in_sandbox(probe_clock_skew),
 };
 
@@ -67,7 +67,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         name: "user-namespaces",
         optional: true,
         tried: "created a user namespace and became root in it",
-        remedy: remedy::allow_namespaces,
+        remedy: remedy::namespaces_remedy,
         run: || {
             run_in_child(|| {
                 namespaces::enter_user_namespace()?;
@@ -84,35 +84,35 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         name: "namespaces",
         optional: false,
         tried: "created net, mount, pid and ipc namespaces, as the sandbox does",
-        remedy: remedy::allow_namespaces,
+        remedy: remedy::namespaces_remedy,
         run: || run_in_child(probe_namespaces),
     },
     CapabilityProbe {
         name: "pid-namespaces",
         optional: false,
         tried: "mounted /proc as pid 1 and checked that no other process is visible",
-        remedy: remedy::allow_namespaces,
+        remedy: remedy::namespaces_remedy,
         run: || run_in_sandbox(probe_private_proc),
     },
     CapabilityProbe {
         name: "veth",
         optional: false,
         tried: "created a veth pair in a new network namespace",
-        remedy: || remedy::as_root("modprobe veth"),
+        remedy: || remedy::root_command_remedy("modprobe veth"),
         run: || run_in_sandbox(|| create_veth_pair().map(|()| "created".to_owned())),
     },
     CapabilityProbe {
         name: "packet-sockets",
         optional: false,
         tried: "sent a frame with an offload header between packet sockets over a veth pair",
-        remedy: || remedy::as_root("modprobe af_packet"),
+        remedy: || remedy::root_command_remedy("modprobe af_packet"),
         run: || run_in_sandbox(probe_packet_sockets),
     },
     CapabilityProbe {
         name: "freeze",
         optional: false,
         tried: "sent SIGSTOP to a child process and checked for state T",
-        remedy: || remedy::as_root("mount -t proc proc /proc"),
+        remedy: || remedy::root_command_remedy("mount -t proc proc /proc"),
         run: probe_sigstop,
     },
     WALL_CLOCK,
@@ -120,8 +120,8 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         name: "max-namespaces",
         optional: false,
         tried: "read the limits in /proc/sys/user",
-        remedy: limits_remedy,
-        run: read_limits,
+        remedy: namespace_limits_remedy,
+        run: probe_namespace_limits,
     },
 ];
 
@@ -129,7 +129,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
 pub(crate) const PROBE: &str = "probe";
 
 /// Runs the probes and prints the capabilities as JSON. This process must be single-threaded.
-pub(crate) fn probe(probes: &[CapabilityProbe]) -> ExitCode {
+pub(crate) fn run_capability_probes(probes: &[CapabilityProbe]) -> ExitCode {
     // Probes with the same error message have the same cause, so they share the first one's remedy.
     let mut remedies: BTreeMap<String, Remedy> = BTreeMap::new();
     let mut found = Vec::new();
@@ -299,7 +299,7 @@ fn probe_sigstop() -> Step<String> {
 
 fn probe_clock_skew() -> Step<String> {
     let child = fork_idle_child()?;
-    let result = agent::clock::probe_skew_on_children();
+    let result = agent::clock::check_clock_skew_support();
     kill_and_reap(child)?;
     result.map_err(|refusal| StepError::Check(refusal.message))
 }
@@ -310,16 +310,16 @@ const NODES_REQUIRED: u64 = 25;
 /// The namespace types whose limits are checked.
 const KINDS: [&str; 6] = ["user", "net", "mnt", "pid", "uts", "ipc"];
 
-fn read_limit(kind: &str) -> Step<u64> {
+fn read_namespace_limit(kind: &str) -> Step<u64> {
     let path = format!("/proc/sys/user/max_{kind}_namespaces");
     let limit = step(&format!("read {path}"), fs::read_to_string(&path))?;
     step(&format!("read {path}"), limit.trim().parse())
 }
 
-fn read_limits() -> Step<String> {
+fn probe_namespace_limits() -> Step<String> {
     let mut least = u64::MAX;
     for kind in KINDS {
-        least = least.min(read_limit(kind)?);
+        least = least.min(read_namespace_limit(kind)?);
     }
     let found = format!("limits allow {} nodes", least.saturating_sub(1));
     if least > NODES_REQUIRED {
@@ -329,12 +329,12 @@ fn read_limits() -> Step<String> {
     }
 }
 
-fn limits_remedy() -> Remedy {
+fn namespace_limits_remedy() -> Remedy {
     let low = KINDS
         .iter()
-        .filter(|kind| read_limit(kind).is_ok_and(|limit| limit <= NODES_REQUIRED));
+        .filter(|kind| read_namespace_limit(kind).is_ok_and(|limit| limit <= NODES_REQUIRED));
     let set: Vec<String> = low
         .map(|kind| format!("user.max_{kind}_namespaces=1000"))
         .collect();
-    remedy::as_root(&format!("sysctl -w {}", set.join(" ")))
+    remedy::root_command_remedy(&format!("sysctl -w {}", set.join(" ")))
 }

@@ -33,7 +33,7 @@ pub(crate) enum NodeKind {
 }
 
 impl Setup {
-    pub(super) fn has_direct_pair(&self) -> bool {
+    pub(super) fn has_direct_veth_pair(&self) -> bool {
         matches!(self.made_of, NodeKind::Namespaces { direct_pair: true })
     }
 }

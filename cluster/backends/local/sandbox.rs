@@ -23,8 +23,8 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getppid};
 
-use super::namespaces::{adopt, die_with_parent, enter_namespaces, set_fd_flags};
-use super::nodes::{create_nodes, prepare};
+use super::namespaces::{adopt_inherited_fd, die_with_parent, enter_namespaces, set_fd_flags};
+use super::nodes::{create_nodes, prepare_sandbox};
 use super::probes;
 use super::protocol::{NodeKind, Setup};
 use crate::backends::vm::ports::start_guests;
@@ -42,7 +42,7 @@ pub(crate) const SUBCOMMAND: &str = "sandbox";
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
     if args == [probes::PROBE] {
-        return probes::probe(probes::CAPABILITY_PROBES);
+        return probes::run_capability_probes(probes::CAPABILITY_PROBES);
     }
     let [control, controller, _dir] = &args[..] else {
         eprintln!("schism sandbox is an internal command that only schism runs");
@@ -58,8 +58,8 @@ pub(crate) fn main() -> ExitCode {
             eprintln!("sandbox: {failure}");
             // The controller would otherwise only see the channel close.
             let refusal = Refusal::new(RefusalKind::Io, failure.to_string());
-            if let Ok(control) = open_control(control) {
-                let _ = control.send(FromPeer::answer::<()>(0, Err(refusal)));
+            if let Ok(control) = open_control_channel(control) {
+                let _ = control.send(FromPeer::encode_response::<()>(0, Err(refusal)));
             }
             ExitCode::FAILURE
         }
@@ -110,7 +110,7 @@ fn close_inherited_fds() {
 /// Handles the setup request, then runs the switch until the control channel closes.
 fn run_pid_1(control: i32) -> Step<()> {
     step("set the parent-death signal of pid 1", die_with_parent())?;
-    let mut control = open_control(control)?;
+    let mut control = open_control_channel(control)?;
     let (id, setup) = control.next::<Setup>()?;
     // A node must not hold another node's channel: it would hide that node's death.
     for node in &setup.nodes {
@@ -120,30 +120,30 @@ fn run_pid_1(control: i32) -> Step<()> {
         )?;
     }
     let made = match &setup.made_of {
-        NodeKind::Namespaces { .. } => prepare(&setup).and_then(|()| create_nodes(&setup)),
+        NodeKind::Namespaces { .. } => prepare_sandbox(&setup).and_then(|()| create_nodes(&setup)),
         NodeKind::Guests { commands } => start_guests(&setup, commands),
     };
     let (switch, pids) = match made {
         Ok(made) => made,
         Err(failure) => {
             let refusal = Refusal::new(RefusalKind::Io, failure.to_string());
-            let _ = control.send(FromPeer::answer::<()>(id, Err(refusal)));
+            let _ = control.send(FromPeer::encode_response::<()>(id, Err(refusal)));
             return Err(failure);
         }
     };
-    control.send(FromPeer::answer(id, Ok(())))?;
-    supervise(&mut control, switch, &pids)
+    control.send(FromPeer::encode_response(id, Ok(())))?;
+    run_switch_and_reap_agents(&mut control, switch, &pids)
 }
 
-fn open_control(control: i32) -> Step<Control> {
+fn open_control_channel(control: i32) -> Step<Control> {
     let what = "take over the control channel";
-    let input = step(what, adopt(control))?;
+    let input = step(what, adopt_inherited_fd(control))?;
     let output = step(what, input.try_clone())?;
     step(what, Control::new(input, output))
 }
 
 /// Runs the switch, and reaps agents that exit.
-fn supervise(control: &mut Control, switch: Switch, pids: &[Pid]) -> Step<()> {
+fn run_switch_and_reap_agents(control: &mut Control, switch: Switch, pids: &[Pid]) -> Step<()> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let sigchld = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), flags);
     let sigchld = step("watch for child exits", sigchld)?;

@@ -73,7 +73,7 @@ impl PreparedHost {
 }
 
 /// Copies the program to a host that lacks it, and checks the host's clock.
-pub(super) fn prepare(
+pub(super) fn prepare_host(
     login: &SshSession,
     machine: &Machine,
     program: &Program,

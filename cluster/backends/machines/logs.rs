@@ -20,7 +20,7 @@ const SUFFIX: &str = ".log";
 const COPY_PERIOD: Duration = Duration::from_secs(1);
 
 /// Copies new log output of a node into `dir` until its channel closes.
-pub(super) async fn mirror(node: Node, dir: PathBuf) {
+pub(super) async fn mirror_logs(node: Node, dir: PathBuf) {
     let mut copied = BTreeMap::new();
     loop {
         tokio::time::sleep(COPY_PERIOD).await;
@@ -55,12 +55,12 @@ async fn copy_chunk(node: &Node, name: &str, offset: u64, dir: &Path) -> Result<
 }
 
 /// Lets the host delete the node's logs. A host that cannot be reached retains them.
-pub(super) async fn release(node: &Node) {
+pub(super) async fn allow_log_deletion(node: &Node) {
     let _ = node.put_file(RELEASED, Vec::new(), 0o600).await;
 }
 
 /// On the SSH host, saves a node's logs over any earlier ones, unless the controller released them.
-pub(super) fn retain(node: &str, dir: &Path) -> io::Result<()> {
+pub(super) fn retain_logs(node: &str, dir: &Path) -> io::Result<()> {
     let logs = find_files(dir, SUFFIX);
     if logs.is_empty() || dir.join(RELEASED).exists() {
         return Ok(());

@@ -40,13 +40,13 @@ use futures_util::future::join_all;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use self::host::{PreparedHost, Program, blocking, prepare};
+use self::host::{PreparedHost, Program, blocking, prepare_host};
 use self::links::HostLinks;
 use self::overlay::{Endpoint, Overlay};
 pub use self::probes::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
 use self::remote::{NODE, NodeConfig, SHARED};
 use self::session::{Channel, SshSession};
-use super::files::{archive, log_tail, own_program};
+use super::files::{archive_shared_dirs, log_tail, own_program};
 use super::local::into_async_socket;
 use super::local::probes::{Capability, PROBE};
 use crate::agent::boot_id;
@@ -157,7 +157,7 @@ async fn connect_all(
         let (to, is_first) = (assignments[at].1.clone(), first_on(at) == at);
         blocking(move || {
             let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
-            let host = is_first.then(|| prepare(&login, &to, &program, &controller));
+            let host = is_first.then(|| prepare_host(&login, &to, &program, &controller));
             Ok::<_, String>((login, host.transpose()?))
         })
         .await
@@ -187,7 +187,8 @@ async fn start_agents(
     overlay: &Overlay,
     attached: &[String],
 ) -> Result<Vec<(SshSession, Channel)>, Error> {
-    let archive = archive(&spec.shared).map_err(Error::io("archive the shared files"))?;
+    let archive =
+        archive_shared_dirs(&spec.shared).map_err(Error::io("archive the shared files"))?;
     let archive = Arc::new(archive);
     let addrs = (0..assignments.len()).map(|index| overlay.addr(index));
     let hosts: Vec<_> = spec.nodes.iter().cloned().zip(addrs).collect();
@@ -226,7 +227,7 @@ pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Er
         let (program, to) = (Arc::clone(&program), machine.clone());
         let found = blocking(move || {
             let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
-            let ready = prepare(&login, &to, &program, &new_controller_id())?;
+            let ready = prepare_host(&login, &to, &program, &new_controller_id())?;
             let command = format!("{} {PROBE} {}", ready.remote_command(&program), boot_id());
             let output = login.run(&command, &[]);
             let (_, output) = output.map_err(|error| error.to_string())?;
@@ -364,7 +365,7 @@ impl Nodes for Machines {
 
     fn on_agents_ready(&self, nodes: &[Node]) {
         let mirror = |node: &Node| {
-            let task = logs::mirror(node.clone(), self.dir.join(node.name()));
+            let task = logs::mirror_logs(node.clone(), self.dir.join(node.name()));
             (node.clone(), tokio::spawn(task))
         };
         self.mirrors
@@ -384,7 +385,7 @@ impl Nodes for Machines {
             // Nothing may write to the copies once their secrets are redacted.
             mirror.abort();
             let _ = mirror.await;
-            logs::release(&node).await;
+            logs::allow_log_deletion(&node).await;
         }))
         .await;
         self.close();

@@ -13,7 +13,7 @@ use crate::emulation::netlink::Batch;
 use crate::emulation::step::{Step, StepError, step};
 use crate::links::LinkPolicy;
 use crate::protocol::links::{NodeLink, NodeLinks};
-use crate::remedy::{Remedy, as_root};
+use crate::remedy::{Remedy, root_command_remedy};
 
 /// The name of the capability to drop packets from a node.
 pub const CUT_LINKS: &str = "cut-links";
@@ -29,7 +29,7 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         name: CUT_LINKS,
         optional: true,
         tried: "installed an nftables rule that drops packets from an address",
-        remedy: || as_root("apt install nftables"),
+        remedy: || root_command_remedy("apt install nftables"),
         run: || run_in_sandbox(|| probe_link_policies(LinkPolicy::CUT, LinkPolicy::CLEAR)),
     },
     CapabilityProbe {
@@ -37,14 +37,16 @@ pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
         optional: true,
         tried: "installed a netem qdisc that delays packets to an address",
         // Debian's cloud kernels lack netem.
-        remedy: || as_root("apt install iproute2 linux-image-amd64 && modprobe sch_netem"),
+        remedy: || {
+            root_command_remedy("apt install iproute2 linux-image-amd64 && modprobe sch_netem")
+        },
         run: || run_in_sandbox(|| probe_link_policies(LinkPolicy::CLEAR, SLOW)),
     },
     CapabilityProbe {
         name: NODE_NETWORKS,
         optional: true,
         tried: "created a network namespace with a VXLAN device",
-        remedy: || as_root("apt install iproute2 && modprobe -a bridge vxlan"),
+        remedy: || root_command_remedy("apt install iproute2 && modprobe -a bridge vxlan"),
         run: || run_in_sandbox(probe_overlay),
     },
     WALL_CLOCK,

@@ -22,11 +22,11 @@ use serde::{Deserialize, Serialize};
 use super::logs;
 use super::overlay::{self, Overlay};
 use super::probes::CAPABILITY_PROBES;
-use crate::agent::attached::restore::{RestoreGuard, require_marker};
+use crate::agent::attached::restore::{RestoreGuard, require_opt_in_marker};
 use crate::agent::links;
 use crate::agent::{self, Machine};
-use crate::backends::local::namespaces::{die_with_parent, fork_into, isolate_mounts};
-use crate::backends::local::probes::{PROBE, probe};
+use crate::backends::local::namespaces::{die_with_parent, fork_into_namespaces, isolate_mounts};
+use crate::backends::local::probes::{PROBE, run_capability_probes};
 use crate::emulation::step::{Step, StepError, step};
 
 /// The hidden subcommand that sets up a node on an SSH host.
@@ -85,7 +85,7 @@ pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let done = match args[..] {
-        [PROBE, ..] => return probe(CAPABILITY_PROBES),
+        [PROBE, ..] => return run_capability_probes(CAPABILITY_PROBES),
         [RECOVER, controller] => recover_clock(controller),
         _ => run(),
     };
@@ -113,7 +113,7 @@ fn run() -> Step<()> {
     let mut archive = vec![0; config.archive_bytes];
     step("read the shared files", input.read_exact(&mut archive))?;
     if !config.attached.is_empty() {
-        require_marker()?;
+        require_opt_in_marker()?;
     }
     let _lock = lock_host(&config.controller)?;
     let host = config.overlay.endpoint(config.index).host;
@@ -127,7 +127,7 @@ fn run() -> Step<()> {
     let retain_logs = || {
         step(
             "retain the logs",
-            logs::retain(&config.node, &dir.join("node")),
+            logs::retain_logs(&config.node, &dir.join("node")),
         )
     };
     retain_logs()?;
@@ -142,7 +142,7 @@ fn run() -> Step<()> {
 }
 
 fn restore_network() -> Step<()> {
-    step("clear network faults", links::clear()).and(overlay::remove_devices())
+    step("clear network faults", links::remove_all_link_faults()).and(overlay::remove_devices())
 }
 
 /// Locks this host for `controller` until the file is closed, or fails with the holder's id. Waits
@@ -175,7 +175,10 @@ fn try_lock_host(controller: &str) -> Step<File> {
         step("write the lock", file.set_len(0))?;
         step("write the lock", file.write_all(controller.as_bytes()))?;
         // The host's other nodes wait for the lock, so this removes only leftovers.
-        step("remove other versions of schism", remove_other_versions())?;
+        step(
+            "remove other versions of schism",
+            remove_other_executables(),
+        )?;
         restore_network()?;
     }
     step("take the lock", file.lock_shared())?;
@@ -187,7 +190,7 @@ fn try_lock_host(controller: &str) -> Step<File> {
 }
 
 /// Removes other versions of the executable. None is running, because the caller holds the lock.
-fn remove_other_versions() -> io::Result<()> {
+fn remove_other_executables() -> io::Result<()> {
     let own = std::env::current_exe()?;
     for entry in fs::read_dir(HOME)? {
         let directory = entry?.path();
@@ -223,7 +226,7 @@ fn run_node(dir: &Path, config: &NodeConfig, archive: &[u8]) -> Step<()> {
     let is_attached = config.attached.contains(&config.node);
     let pids = if is_attached { 0 } else { libc::CLONE_NEWPID };
     let namespaces = (pids | libc::CLONE_NEWNS) as u64;
-    let Some(agent) = step("create namespaces", fork_into(namespaces))? else {
+    let Some(agent) = step("create namespaces", fork_into_namespaces(namespaces))? else {
         let Err(failure) = exec_agent(config, &own, &shared, &hosts);
         eprintln!("{failure}");
         std::process::exit(1);
@@ -265,8 +268,8 @@ fn exec_agent(
     let machine = Machine::Own {
         controllers_boot: config.controllers_boot.clone(),
     };
-    let args = agent::args(&config.node, config.addr, agent::STDIO, NODE, &machine);
-    let argv = agent::argv(args)?;
+    let args = agent::agent_args(&config.node, config.addr, agent::STDIO, NODE, &machine);
+    let argv = agent::to_exec_argv(args)?;
     step("execute the agent", execv(c"/proc/self/exe", &argv))
 }
 

@@ -11,9 +11,9 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
-use super::image::{MKE2FS, find};
+use super::image::{MKE2FS, find_program};
 use crate::agent::boot_id;
-use crate::backends::files::{archive, own_program};
+use crate::backends::files::{archive_shared_dirs, own_program};
 use crate::backends::local::protocol::SetupNode;
 use crate::error::Error;
 use crate::spec::ClusterSpec;
@@ -89,7 +89,7 @@ fn write_drive_files(
     config: &GuestConfig,
 ) -> io::Result<u64> {
     fs::create_dir(to)?;
-    let archive = archive(shared)?;
+    let archive = archive_shared_dirs(shared)?;
     fs::write(to.join(SHARED), &archive)?;
     fs::write(to.join(CONFIG), serde_json::to_vec(config)?)?;
     Ok(fs::copy(exe, to.join(PROGRAM))? + archive.len() as u64)
@@ -101,7 +101,7 @@ async fn create_disk_image(disk: &Path, packed: &Path, bytes: u64) -> Result<(),
     file.set_len(bytes + bytes / 8 + SPARE_BYTES)
         .map_err(failed())?;
     #[expect(clippy::disallowed_methods, reason = "it runs on the controller")]
-    let made = Command::new(find(MKE2FS).unwrap_or_default())
+    let made = Command::new(find_program(MKE2FS).unwrap_or_default())
         .args(["-q", "-F", "-t", "ext4", "-O", "^has_journal", "-d"])
         .args([packed, disk])
         .stdin(Stdio::null())

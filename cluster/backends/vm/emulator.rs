@@ -11,7 +11,7 @@ use super::image::{EMULATOR, GuestImage};
 const MEMORY_MB: u32 = 384;
 
 /// The QEMU command line of a guest. `ports.rs` adds its network and its channel.
-pub(super) fn command(image: &GuestImage, config_drive: &Path, index: usize) -> Vec<String> {
+pub(super) fn qemu_command(image: &GuestImage, config_drive: &Path, index: usize) -> Vec<String> {
     let (accelerator, processor, clock) = match is_kvm_usable() {
         true => ("kvm", "host", String::new()),
         false => ("tcg", "Nehalem,+rdrand", emulated_clock_args()),
@@ -111,7 +111,7 @@ mod tests {
         let image = GuestImage {
             folder: "/a,b".into(),
         };
-        let command = command(&image, Path::new("/x"), 2);
+        let command = qemu_command(&image, Path::new("/x"), 2);
         let disk = command.iter().find(|arg| arg.starts_with("file=")).unwrap();
         assert!(disk.starts_with("file=/a,,b/disk.img,id=disk,"), "{disk}");
         assert!(command.iter().any(|arg| arg.ends_with("guest 2\"")));

@@ -18,7 +18,7 @@ use super::config_drive::{CONFIG, GuestConfig, MOUNT_POINT, PROGRAM, SHARED};
 use crate::agent::{self, Machine};
 use crate::emulation::addresses::node_addr;
 use crate::emulation::step::{Step, StepError, step};
-use crate::emulation::{hosts, join_network};
+use crate::emulation::{hosts_file_content, join_network};
 
 /// The hidden subcommand that sets up a node in a virtual machine.
 pub(crate) const SUBCOMMAND: &str = "guest";
@@ -73,7 +73,7 @@ fn exec_agent(index: usize) -> Step<Infallible> {
     let names = config.nodes.iter().map(|(name, _)| name.as_str());
     step(
         "write the nodes' hosts file",
-        fs::write("/etc/hosts", hosts(names)),
+        fs::write("/etc/hosts", hosts_file_content(names)),
     )?;
     join_network(index, config.nodes.len())?;
     let program = config_drive.join(PROGRAM);
@@ -98,8 +98,8 @@ fn exec_agent(index: usize) -> Step<Infallible> {
         controllers_boot: config.controllers_boot,
     };
     let addr = IpAddr::V4(node_addr(index));
-    let args = agent::args(name, addr, agent::STDIO, dir, &machine);
-    let argv = agent::argv(args)?;
+    let args = agent::agent_args(name, addr, agent::STDIO, dir, &machine);
+    let argv = agent::to_exec_argv(args)?;
     let env = [format!("PATH={PATH}"), "HOME=/root".to_owned()];
     let env: Result<Vec<_>, _> = env.into_iter().map(CString::new).collect();
     let env = step("build the agent's environment", env)?;

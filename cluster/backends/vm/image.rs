@@ -41,7 +41,7 @@ impl GuestImage {
     /// [`Error::GuestImage`] if the image is missing, [`Error::Emulator`] if a program is.
     pub fn check(&self) -> Result<(), Error> {
         for program in [EMULATOR, MKE2FS] {
-            if find(program).is_none() {
+            if find_program(program).is_none() {
                 return Err(Error::Emulator {
                     program: program.to_owned(),
                     packages: PACKAGES.to_owned(),
@@ -56,7 +56,7 @@ impl GuestImage {
 }
 
 /// Finds a program in `PATH` or the `sbin` directories.
-pub(super) fn find(program: &str) -> Option<PathBuf> {
+pub(super) fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // These directories may be missing from an ordinary user's `PATH`.
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);

@@ -43,7 +43,7 @@ pub(crate) async fn create(spec: &ClusterSpec, image: &GuestImage) -> Result<Clu
     }
     let config_drive = ConfigDrive::pack(spec, &setup.nodes).await?;
     let disk = config_drive.disk();
-    let commands = (0..made.len()).map(|index| emulator::command(image, &disk, index));
+    let commands = (0..made.len()).map(|index| emulator::qemu_command(image, &disk, index));
     let commands = commands.collect();
     setup.made_of = NodeKind::Guests { commands };
     let sandbox = Local::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;

@@ -14,7 +14,7 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
 
-use crate::backends::local::namespaces::{adopt, isolate_mounts, set_fd_flags};
+use crate::backends::local::namespaces::{adopt_inherited_fd, isolate_mounts, set_fd_flags};
 use crate::backends::local::protocol::{Setup, SetupNode};
 use crate::emulation::addresses::node_mac;
 use crate::emulation::disable_ipv6;
@@ -50,7 +50,7 @@ pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Swi
         let started = spawn_qemu(node, index, &commands[index], &tap);
         pids.push(step(&format!("run {}", commands[index][0]), started)?);
         // QEMU has its own copy now; this one would hide its exit from the controller.
-        drop(step("release a channel", adopt(node.channel))?);
+        drop(step("release a channel", adopt_inherited_fd(node.channel))?);
     }
     Ok((switch, pids))
 }

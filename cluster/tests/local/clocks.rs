@@ -5,8 +5,8 @@ use std::time::Duration;
 use cluster::{ClockEvidence, Node, Pipe, RefusalKind, ServiceSpec};
 
 use crate::support::{
-    TestCluster, assert_refused, processes, program, shell, start, wait_for_exit, wait_for_log,
-    wait_until, with_timeout,
+    TestCluster, assert_refused, helper_program_service, processes, shell_service,
+    start_shell_service, wait_for_exit, wait_for_log, wait_until, with_timeout,
 };
 
 const SECOND_NS: i64 = 1_000_000_000;
@@ -57,7 +57,7 @@ struct ReadingCounts {
     signals: u64,
 }
 
-async fn read_counts(hammer: &mut LineProcess) -> ReadingCounts {
+async fn fetch_reading_counts(hammer: &mut LineProcess) -> ReadingCounts {
     let response = hammer.request("").await;
     let numbers = response.split(' ').map_while(|word| word.parse().ok());
     let [unskewed, forward, back, wrong, signals, ..] = numbers.collect::<Vec<u64>>()[..] else {
@@ -74,12 +74,12 @@ async fn read_counts(hammer: &mut LineProcess) -> ReadingCounts {
 
 /// Discards the counts from the interval in which the clock was changed, and sums later ones until
 /// there are enough readings and signals.
-async fn read_counts_after_skew_change(hammer: &mut LineProcess) -> ReadingCounts {
-    read_counts(hammer).await;
+async fn fetch_counts_after_skew_change(hammer: &mut LineProcess) -> ReadingCounts {
+    fetch_reading_counts(hammer).await;
     let mut sum = ReadingCounts::default();
     with_timeout("readings", async {
         while sum.unskewed + sum.forward + sum.back < 20_000 || sum.signals < 20 {
-            let more = read_counts(hammer).await;
+            let more = fetch_reading_counts(hammer).await;
             sum.unskewed += more.unskewed;
             sum.forward += more.forward;
             sum.back += more.back;
@@ -108,24 +108,24 @@ fn assert_offset(evidence: &ClockEvidence, by_ns: i64) {
 
 pub(crate) async fn busy_program_reads_the_skewed_time(env: &TestCluster) {
     let n1 = env.node("n1");
-    let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
-    let before = read_counts_after_skew_change(&mut hammer).await;
+    let mut hammer = LineProcess::new(n1, &helper_program_service(&["hammer"])).await;
+    let before = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!((before.forward, before.back), (0, 0), "{before:?}");
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
 
     let skewed = skew_and_assert_offset(n1, "hammer", FORWARD_NS).await;
     assert_eq!(skewed.processes[0].threads, 5);
-    let forward = read_counts_after_skew_change(&mut hammer).await;
+    let forward = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!((forward.unskewed, forward.back), (0, 0), "{forward:?}");
 
     skew_and_assert_offset(n1, "hammer", BACK_NS).await;
-    let back = read_counts_after_skew_change(&mut hammer).await;
+    let back = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!((back.unskewed, back.forward), (0, 0), "{back:?}");
     assert_offset(&n1.clocks("hammer").await.expect("clock evidence"), BACK_NS);
 
     assert_offset(&n1.unskew("hammer").await.expect("restored"), 0);
-    let healed = read_counts_after_skew_change(&mut hammer).await;
+    let healed = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!((healed.forward, healed.back), (0, 0), "{healed:?}");
     // Restoring is idempotent.
     let clocks = n1.unskew("hammer").await.expect("nothing to do");
@@ -134,7 +134,7 @@ pub(crate) async fn busy_program_reads_the_skewed_time(env: &TestCluster) {
 
 pub(crate) async fn busy_program_survives_repeated_skews(env: &TestCluster) {
     let n1 = env.node("n1");
-    let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
+    let mut hammer = LineProcess::new(n1, &helper_program_service(&["hammer"])).await;
     let (mut readings, mut held_ns) = (0, Vec::new());
     for _ in 0..CYCLES {
         let forward = n1.skew("hammer", FORWARD_NS).await.expect("skewed");
@@ -142,7 +142,7 @@ pub(crate) async fn busy_program_survives_repeated_skews(env: &TestCluster) {
         let healed = n1.unskew("hammer").await.expect("restored");
         assert_offset(&healed, 0);
         held_ns.extend([&forward, &back, &healed].map(|seen| seen.processes[0].held_ns));
-        let seen = read_counts(&mut hammer).await;
+        let seen = fetch_reading_counts(&mut hammer).await;
         readings += seen.unskewed + seen.forward + seen.back;
     }
     held_ns.sort_unstable();
@@ -151,7 +151,7 @@ pub(crate) async fn busy_program_survives_repeated_skews(env: &TestCluster) {
         held_ns[held_ns.len() / 2] / 1000,
         held_ns[held_ns.len() - 1] / 1000
     );
-    let end = read_counts_after_skew_change(&mut hammer).await;
+    let end = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!((end.forward, end.back), (0, 0), "{end:?}");
 }
 
@@ -199,7 +199,7 @@ pub(crate) async fn forked_and_executed_children_are_skewed(env: &TestCluster) {
     let n1 = env.node("n1");
     let spec = ServiceSpec {
         argv: ["python3", "-u", "-c", PYTHON].map(str::to_owned).to_vec(),
-        ..shell("python", "")
+        ..shell_service("python", "")
     };
     let mut python = LineProcess::new(n1, &spec).await;
     assert_eq!(python.request("execute").await, "executed");
@@ -238,30 +238,30 @@ pub(crate) async fn forked_and_executed_children_are_skewed(env: &TestCluster) {
 
 pub(crate) async fn restarted_service_is_skewed_again(env: &TestCluster) {
     let n1 = env.node("n1");
-    let hammer = LineProcess::new(n1, &program(&["hammer"])).await;
+    let hammer = LineProcess::new(n1, &helper_program_service(&["hammer"])).await;
     n1.skew("hammer", FORWARD_NS).await.expect("skewed");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
     drop(hammer);
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert_eq!(clocks.processes, []);
-    let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
+    let mut hammer = LineProcess::new(n1, &helper_program_service(&["hammer"])).await;
     let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert_offset(&clocks, FORWARD_NS);
     assert_eq!(clocks.late, 1);
-    let seen = read_counts_after_skew_change(&mut hammer).await;
+    let seen = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!(seen.back, 0, "{seen:?}");
     assert!(seen.unskewed == 0 || seen.forward == 0, "{seen:?}");
     n1.unskew("hammer").await.expect("restored");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
-    let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
+    let mut hammer = LineProcess::new(n1, &helper_program_service(&["hammer"])).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let seen = read_counts_after_skew_change(&mut hammer).await;
+    let seen = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!(seen.forward + seen.back, 0, "the skew was not healed");
 }
 
 pub(crate) async fn paused_service_is_skewed_and_stays_paused(env: &TestCluster) {
     let n1 = env.node("n1");
-    let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
+    let mut hammer = LineProcess::new(n1, &helper_program_service(&["hammer"])).await;
     n1.freeze("hammer").await.expect("frozen");
     skew_and_assert_offset(n1, "hammer", FORWARD_NS).await;
     wait_until("the pause", || async {
@@ -269,7 +269,7 @@ pub(crate) async fn paused_service_is_skewed_and_stays_paused(env: &TestCluster)
     })
     .await;
     n1.thaw("hammer").await.expect("thawed");
-    let seen = read_counts_after_skew_change(&mut hammer).await;
+    let seen = fetch_counts_after_skew_change(&mut hammer).await;
     assert_eq!((seen.unskewed, seen.back), (0, 0), "{seen:?}");
 }
 
@@ -280,7 +280,7 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive(env: &TestCluster)
         (ns / SECOND_NS - wall_clock_s() + 10).div_euclid(20) * 20
     };
     // A thread inside the prologue moves to the trampoline, and still returns the true time.
-    let mut stopped = LineProcess::new(n1, &program(&["inside", "stopped"])).await;
+    let mut stopped = LineProcess::new(n1, &helper_program_service(&["inside", "stopped"])).await;
     skew_and_assert_offset(n1, "inside", FORWARD_NS).await;
     n1.thaw("inside").await.expect("thawed");
     assert_eq!(response(&mut stopped).await, 0);
@@ -288,7 +288,7 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive(env: &TestCluster)
     n1.unskew("inside").await.expect("nothing to do");
 
     // Patching waits for a signal handler that would return into the prologue.
-    let mut handler = LineProcess::new(n1, &program(&["inside", "handler"])).await;
+    let mut handler = LineProcess::new(n1, &helper_program_service(&["inside", "handler"])).await;
     let mut skewing = Box::pin(n1.skew("inside", FORWARD_NS));
     let early = tokio::time::timeout(Duration::from_millis(200), &mut skewing).await;
     assert!(early.is_err(), "{early:?}");
@@ -303,15 +303,15 @@ pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes(env: &T
     let n1 = env.node("n1");
     assert_refused(n1.skew("x", 1).await, RefusalKind::NoSuchService);
     assert_refused(n1.clocks("x").await, RefusalKind::NoSuchService);
-    start(n1, "x", "exit 0").await;
+    start_shell_service(n1, "x", "exit 0").await;
     wait_for_exit(n1, "x").await;
     assert_refused(n1.skew("x", 1).await, RefusalKind::NotRunning);
     assert_eq!(n1.unskew("x").await.expect("nothing to do").processes, []);
 
     // One of three processes cannot be patched, so none stays skewed.
-    let tamper = program(&["tamper"]).argv.join(" ");
+    let tamper = helper_program_service(&["tamper"]).argv.join(" ");
     let command = format!("sleep 1000 | {tamper}; :");
-    start(n1, "three", &command).await;
+    start_shell_service(n1, "three", &command).await;
     wait_for_log(n1, "three.log", "ready").await;
     let error = n1.skew("three", FORWARD_NS).await.expect_err("a refusal");
     let refusal = error.refusal().expect("a refusal of the agent");

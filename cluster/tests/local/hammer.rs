@@ -35,7 +35,7 @@ enum Kind {
 
 /// Runs until its input ends. For every input line it prints the counts since the previous one,
 /// `true forward back wrong signals`, and the first wrong reading.
-pub(crate) fn run() {
+pub(crate) fn run_clock_reader() {
     APART_NS.store(
         read_clock_ns(libc::CLOCK_REALTIME) - read_clock_ns(libc::CLOCK_MONOTONIC),
         Ordering::SeqCst,
@@ -106,7 +106,7 @@ fn read_clocks_forever(thread: usize) {
             0 => ("clock_gettime", read_clock_ns(libc::CLOCK_REALTIME)),
             1 => ("coarse", read_clock_ns(libc::CLOCK_REALTIME_COARSE)),
             2 => ("gettimeofday", gettimeofday_ns()),
-            _ => ("time", time_ns()),
+            _ => ("time", libc_time_ns()),
         };
         let offset = wall - monotonic - APART_NS.load(Ordering::Relaxed);
         let mut kind = classify_offset(offset);
@@ -153,7 +153,7 @@ fn gettimeofday_ns() -> i64 {
     now.tv_sec * SECOND_NS + now.tv_usec * 1000
 }
 
-fn time_ns() -> i64 {
+fn libc_time_ns() -> i64 {
     // SAFETY: `time` accepts a null pointer.
     unsafe { libc::time(std::ptr::null_mut()) * SECOND_NS }
 }

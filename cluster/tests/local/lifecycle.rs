@@ -15,7 +15,10 @@ use nix::unistd::Pid;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::support::{TestCluster, next_event, program, shell, spec, start, tail, wait_until};
+use crate::support::{
+    TestCluster, cluster_spec, helper_program_service, next_event, shell_service,
+    start_shell_service, tail, wait_until,
+};
 
 /// How many times the test kills the controller.
 const KILLS: u64 = 100;
@@ -96,13 +99,13 @@ fn find_leaks(
     let held = survivors.flat_map(|(pid, _)| namespaces(pid)).collect();
     let mut leaks = cluster_processes(marker);
     leaks.extend(cluster_namespaces.intersection(&held).cloned());
-    leaks.extend(interfaces().difference(before).cloned());
+    leaks.extend(network_interfaces().difference(before).cloned());
     let mounts = mounts.lines().filter(|line| line.contains(marker));
     leaks.extend(mounts.map(str::to_owned));
     leaks
 }
 
-fn interfaces() -> BTreeSet<String> {
+fn network_interfaces() -> BTreeSet<String> {
     let devices = fs::read_to_string("/proc/self/net/dev").expect("interfaces");
     devices
         .lines()
@@ -126,7 +129,7 @@ pub(crate) async fn nodes_have_separate_namespaces(env: &TestCluster) {
     let n2 = env.node("n2");
     let script = "hostname; echo $$; ls -d /proc/[0-9]* | wc -l; cat /proc/net/dev | grep -c :; \
                 grep -c n1 /etc/hosts; cat /proc/sys/net/ipv6/conf/eth0/disable_ipv6";
-    start(n2, "look", script).await;
+    start_shell_service(n2, "look", script).await;
     wait_until("the last line", || async {
         n2.tail("look.log", 9)
             .await
@@ -153,11 +156,11 @@ pub(crate) async fn nodes_have_separate_namespaces(env: &TestCluster) {
 
 pub(crate) async fn no_resources_leak_after_destroy_or_drop() {
     for dropped in [false, true] {
-        let before = interfaces();
+        let before = network_interfaces();
         let env = TestCluster::new(3).await;
         let marker = cluster_marker(env.dir.path());
-        start(env.node("n1"), "forever", "sleep 1000").await;
-        start(env.node("n2"), "ice", "sleep 1000").await;
+        start_shell_service(env.node("n1"), "forever", "sleep 1000").await;
+        start_shell_service(env.node("n2"), "ice", "sleep 1000").await;
         env.node("n2").freeze("ice").await.expect("frozen");
         let pids = cluster_processes(&marker);
         let cluster_namespaces = namespaces_other_than_own(&pids);
@@ -220,7 +223,7 @@ pub(crate) async fn an_agent_that_dies_is_reported(env: &TestCluster) {
 
 pub(crate) async fn invalid_sandbox_executable_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut spec = spec(2, dir.path());
+    let mut spec = cluster_spec(2, dir.path());
     spec.exe = Some("/no/such/program".into());
     let missing = cluster::create(&spec).await.expect_err("an error");
     assert!(matches!(missing, Error::Io { .. }), "{missing}");
@@ -257,17 +260,17 @@ const UP: &str = "up";
 
 /// Creates a cluster and keeps it busy until killed.
 pub(crate) async fn run_controller(dir: &str) {
-    let cluster = cluster::create(&spec(3, Path::new(dir)))
+    let cluster = cluster::create(&cluster_spec(3, Path::new(dir)))
         .await
         .expect("a cluster");
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     let _client = n2
-        .spawn(&shell("client", "exec cat"))
+        .spawn(&shell_service("client", "exec cat"))
         .await
         .expect("spawned");
     println!("{UP}");
     loop {
-        start(n1, "service", "sleep 1000 & sleep 1000").await;
+        start_shell_service(n1, "service", "sleep 1000 & sleep 1000").await;
         n1.skew("service", 60_000_000_000).await.expect("skewed");
         n1.freeze("service").await.expect("frozen");
         let mut matrix = cluster.network().clear_matrix();
@@ -278,7 +281,7 @@ pub(crate) async fn run_controller(dir: &str) {
 }
 
 fn start_controller(dir: &Path) -> std::process::Child {
-    let argv = program(&["controller", &dir.display().to_string()]).argv;
+    let argv = helper_program_service(&["controller", &dir.display().to_string()]).argv;
     let output = fs::File::create(dir.join("controller.out")).expect("a file");
     #[expect(
         clippy::disallowed_methods,
@@ -332,7 +335,7 @@ pub(crate) async fn sandbox_is_outside_the_controllers_process_group() {
 pub(crate) async fn no_resources_leak_after_controller_sigkill() {
     let mut random = ChaCha8Rng::seed_from_u64(20);
     reap_orphans();
-    let before = interfaces();
+    let before = network_interfaces();
     // Warm up: the first start also reads the executable from disk.
     measure_cluster_startup().await;
     let until_up = measure_cluster_startup().await;

@@ -14,11 +14,11 @@ mod vitals;
 
 use std::process::ExitCode;
 
-use support::{Test, run, with_cluster};
+use support::{Test, block_on_test, with_cluster};
 
 macro_rules! tests {
-    (@run $test:path) => { run($test()) };
-    (@run $test:path, $nodes:literal) => { run(with_cluster($nodes, $test)) };
+    (@run $test:path) => { block_on_test($test()) };
+    (@run $test:path, $nodes:literal) => { block_on_test(with_cluster($nodes, $test)) };
     ($($module:ident::$test:ident $((nodes = $nodes:literal))?,)*) => {
         &[$((
             concat!(stringify!($module), "::", stringify!($test)),
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     if let Some(code) = cluster::dispatch() {
         return code;
     }
-    if programs::dispatch() {
+    if programs::run_requested_program() {
         return ExitCode::SUCCESS;
     }
     support::main(TESTS)

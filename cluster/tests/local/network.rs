@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster::clock::monotonic_ns;
 use cluster::{LinkPolicy, Pipe};
 
-use crate::support::{TestCluster, program, read_to_end, wait_for_exit, wait_until};
+use crate::support::{TestCluster, helper_program_service, read_to_end, wait_for_exit, wait_until};
 
 /// Sends probes over a link and returns how many arrived. It waits until the switch has processed
 /// all of them and the agent has counted those that passed.
@@ -104,7 +104,11 @@ async fn read_line(pipe: &mut Pipe) -> String {
 
 /// Spawns a test program and waits until it prints `ready`.
 async fn spawn_and_await_ready(env: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
-    let mut pipe = env.node(node).spawn(&program(argv)).await.expect("spawned");
+    let mut pipe = env
+        .node(node)
+        .spawn(&helper_program_service(argv))
+        .await
+        .expect("spawned");
     assert_eq!(read_line(&mut pipe).await, "ready");
     pipe
 }
@@ -157,7 +161,7 @@ pub(crate) async fn link_matrix_is_replaced_atomically(env: &TestCluster) {
     let leaked = spawn_and_await_ready(env, "n3", &["count"]).await;
     let passed = spawn_and_await_ready(env, "n2", &["count"]).await;
     let into_cut = spawn_and_await_ready(env, "n1", &["blast", &n3]).await;
-    let mut other = program(&["blast", &n2]);
+    let mut other = helper_program_service(&["blast", &n2]);
     other.name = "other".to_owned();
     let mut into_flapping = env.node("n1").spawn(&other).await.expect("spawned");
     assert_eq!(read_line(&mut into_flapping).await, "ready");
@@ -180,7 +184,7 @@ pub(crate) async fn link_matrix_is_replaced_atomically(env: &TestCluster) {
 /// Round trips as `(number, microseconds)`, in order of arrival.
 async fn measure_round_trips(env: &TestCluster, count: u64, gap_ms: u64) -> Vec<(u64, u64)> {
     let to = env.node("n2").addr().to_string();
-    let spec = program(&["ping", &to, &count.to_string(), &gap_ms.to_string()]);
+    let spec = helper_program_service(&["ping", &to, &count.to_string(), &gap_ms.to_string()]);
     let mut pipe = env.node("n1").spawn(&spec).await.expect("spawned");
     let round_trips = read_line(&mut pipe).await;
     assert!(pipe.stdout.read().await.is_none());
@@ -283,7 +287,7 @@ pub(crate) async fn healing_a_delay_releases_frames_in_flight(env: &TestCluster)
 async fn assert_tcp_transfer(env: &TestCluster, bytes: usize) {
     let mut receiver = spawn_and_await_ready(env, "n2", &["receive"]).await;
     let to = env.node("n2").addr().to_string();
-    let spec = program(&["send", &to, &bytes.to_string()]);
+    let spec = helper_program_service(&["send", &to, &bytes.to_string()]);
     let mut sender = env.node("n1").spawn(&spec).await.expect("spawned");
     let (sent, received) = (read_line(&mut sender).await, read_line(&mut receiver).await);
     assert!(sent.starts_with(&format!("{bytes} ")));

@@ -13,13 +13,13 @@ use sha2::{Digest, Sha256};
 pub(crate) const PORT: u16 = 4000;
 
 /// Runs the test program that the arguments name; `false` if they name none.
-pub(crate) fn dispatch() -> bool {
+pub(crate) fn run_requested_program() -> bool {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let number = |arg: &str| arg.parse::<u64>().expect("a number");
     match args[..] {
-        ["bench", dir] => crate::support::run(bench(dir)),
-        ["controller", dir] => crate::support::run(crate::lifecycle::run_controller(dir)),
+        ["bench", dir] => crate::support::block_on_test(benchmark_local_backend(dir)),
+        ["controller", dir] => crate::support::block_on_test(crate::lifecycle::run_controller(dir)),
         ["accept"] => accept_connections(),
         ["blast", to] => flood_datagrams(to),
         ["count"] => count_datagrams(),
@@ -27,17 +27,17 @@ pub(crate) fn dispatch() -> bool {
         ["ping", to, count, gap_ms] => ping(to, number(count), number(gap_ms)),
         ["send", to, bytes] => send_random_bytes(to, number(bytes) as usize),
         ["receive"] => receive_and_digest(),
-        ["hammer"] => crate::hammer::run(),
-        ["inside", how] => crate::inside::run(how),
+        ["hammer"] => crate::hammer::run_clock_reader(),
+        ["inside", how] => crate::inside::hold_child_in_vdso_prologue(how),
         ["tamper"] => crate::hammer::tamper_with_vdso(),
-        ["lines", count] => exchange_lines(number(count)),
+        ["lines", count] => print_then_count_input_lines(number(count)),
         _ => return false,
     }
     true
 }
 
 /// Measures the local backend, as thoroughly as `schism bench cluster` does.
-async fn bench(dir: &str) {
+async fn benchmark_local_backend(dir: &str) {
     let effort = cluster::bench::Effort::default();
     let report = cluster::bench::run(dir.as_ref(), None, &effort).await;
     print!("{}", report.expect("a report"));
@@ -159,7 +159,7 @@ fn receive_and_digest() {
 }
 
 /// Prints `count` short lines, then reads as many and prints the number read.
-fn exchange_lines(count: u64) {
+fn print_then_count_input_lines(count: u64) {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     for number in 0..count {
         writeln!(out, "{{\"x\":\"ok\",\"id\":{number}}}").expect("written");

@@ -8,8 +8,9 @@ use cluster::{
 };
 
 use crate::support::{
-    TestCluster, assert_refused, next_event, processes, program, read_to_end, shell, start, tail,
-    wait_for_exit, wait_for_log, wait_until, with_timeout,
+    TestCluster, assert_refused, helper_program_service, next_event, processes, read_to_end,
+    shell_service, start_shell_service, tail, wait_for_exit, wait_for_log, wait_until,
+    with_timeout,
 };
 
 /// A script whose parent and child processes each append to a file in a busy loop.
@@ -17,7 +18,7 @@ const BUSY: &str = "(while :; do echo x >> child; done) & while :; do echo x >> 
 
 pub(crate) async fn service_can_be_paused_resumed_and_killed(env: &TestCluster) {
     let n1 = env.node("n1");
-    let pid = start(n1, "busy", BUSY).await;
+    let pid = start_shell_service(n1, "busy", BUSY).await;
     let len = |file| std::fs::metadata(n1.dir().join(file)).map_or(0, |meta| meta.len());
     let lengths = || [len("parent"), len("child")];
     let have_grown = |[parent, child]: [u64; 2]| len("parent") > parent && len("child") > child;
@@ -51,7 +52,7 @@ pub(crate) async fn service_can_be_paused_resumed_and_killed(env: &TestCluster) 
     assert_eq!(processes(n1, "busy").await, []);
 
     // The name can be reused at once.
-    let again = start(n1, "busy", BUSY).await;
+    let again = start_shell_service(n1, "busy", BUSY).await;
     let listed = processes(n1, "busy").await;
     assert_eq!(listed[0].pid, again);
     assert!(
@@ -63,18 +64,18 @@ pub(crate) async fn service_can_be_paused_resumed_and_killed(env: &TestCluster) 
 pub(crate) async fn exits_and_logs_are_reported(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut events = env.cluster.events();
-    start(n1, "seven", "echo to stdout; echo to stderr >&2; exit 7").await;
+    start_shell_service(n1, "seven", "echo to stdout; echo to stderr >&2; exit 7").await;
     assert_exit(&mut events, "seven", Exit::Code(7)).await;
     assert_eq!(tail(n1, "seven.log", 10).await, "to stdout\nto stderr");
 
-    start(n1, "shot", "kill -9 $$").await;
+    start_shell_service(n1, "shot", "kill -9 $$").await;
     assert_exit(&mut events, "shot", Exit::Signal(9)).await;
 
     // The log is appended to, so that a restart keeps the cause of the exit.
     wait_for_exit(n1, "seven").await;
-    start(n1, "seven", "hostname; echo \"$TOLD\"; pwd").await;
+    start_shell_service(n1, "seven", "hostname; echo \"$TOLD\"; pwd").await;
     assert_exit(&mut events, "seven", Exit::Code(0)).await;
-    let mut spec = shell("told", "echo \"$TOLD\"; hostname; pwd");
+    let mut spec = shell_service("told", "echo \"$TOLD\"; hostname; pwd");
     spec.env.push(("TOLD".to_owned(), "it was told".to_owned()));
     n1.start(&spec).await.expect("started");
     assert_exit(&mut events, "told", Exit::Code(0)).await;
@@ -91,14 +92,14 @@ pub(crate) async fn orphaned_processes_belong_to_their_service(env: &TestCluster
     let mut events = env.cluster.events();
     // The grandchild leaves its session, its environment and its parents behind.
     let command = "(setsid env -i sleep 1000 &) ; exit 0";
-    start(n1, "daemon", command).await;
+    start_shell_service(n1, "daemon", command).await;
     assert_exit(&mut events, "daemon", Exit::Code(0)).await;
     wait_until("the orphan", || async {
         let left = processes(n1, "daemon").await;
         left.len() == 1 && left[0].command == "sleep"
     })
     .await;
-    let again = n1.start(&shell("daemon", "true")).await;
+    let again = n1.start(&shell_service("daemon", "true")).await;
     assert_refused(again, RefusalKind::AlreadyRunning);
     let frozen = n1.freeze("daemon").await.expect("frozen");
     assert_eq!(frozen.processes.len(), 1);
@@ -112,7 +113,7 @@ pub(crate) async fn stop_sends_sigterm_first(env: &TestCluster) {
     let n1 = env.node("n1");
     let mut events = env.cluster.events();
     let polite = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.01; done";
-    start(n1, "polite", polite).await;
+    start_shell_service(n1, "polite", polite).await;
     wait_for_log(n1, "polite.log", "up").await;
     // A paused service also gets to handle SIGTERM.
     n1.freeze("polite").await.expect("frozen");
@@ -125,11 +126,11 @@ pub(crate) async fn failed_requests_report_their_error_kind(env: &TestCluster) {
     let n1 = env.node("n1");
     let missing = ServiceSpec {
         argv: vec!["/no/such/program".to_owned()],
-        ..shell("x", "")
+        ..shell_service("x", "")
     };
     assert_refused(n1.start(&missing).await, RefusalKind::CannotStart);
     // A failed start releases the name.
-    start(n1, "x", "exit 0").await;
+    start_shell_service(n1, "x", "exit 0").await;
     assert_refused(n1.freeze("y").await, RefusalKind::NoSuchService);
     assert_refused(
         n1.fetch_from("../../etc/passwd", 0).await,
@@ -162,7 +163,7 @@ pub(crate) async fn files_are_uploaded_and_fetched(env: &TestCluster) {
         .expect("put");
     let spec = ServiceSpec {
         argv: vec!["bin/run".to_owned()],
-        ..shell("run", "")
+        ..shell_service("run", "")
     };
     n1.start(&spec).await.expect("started");
     wait_for_log(n1, "run.log", "ran").await;
@@ -175,7 +176,9 @@ pub(crate) async fn connect_reports_refusal_success_and_timeout(env: &TestCluste
     let port = SocketAddr::new(n2.addr(), 80);
     let timeout = Duration::from_secs(5);
     assert_refused(n1.connect(port, timeout).await, RefusalKind::Unreachable);
-    n2.start(&program(&["accept"])).await.expect("started");
+    n2.start(&helper_program_service(&["accept"]))
+        .await
+        .expect("started");
     wait_until("the server", || async {
         n1.connect(port, timeout).await.is_ok()
     })
@@ -187,7 +190,10 @@ pub(crate) async fn connect_reports_refusal_success_and_timeout(env: &TestCluste
 
 pub(crate) async fn stdio_streams_arrive_intact(env: &TestCluster) {
     let n1 = env.node("n1");
-    let mut cat = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
+    let mut cat = n1
+        .spawn(&shell_service("cat", "cat"))
+        .await
+        .expect("spawned");
     let total = 64 << 20;
     let writer = tokio::spawn(async move {
         for piece in 0..total / 4096 {
@@ -207,7 +213,7 @@ pub(crate) async fn stdio_streams_arrive_intact(env: &TestCluster) {
 
     // Many short lines in both directions, as in the client protocol.
     let count = 100_000;
-    let spec = program(&["lines", &count.to_string()]);
+    let spec = helper_program_service(&["lines", &count.to_string()]);
     let Pipe { stdin, stdout, .. } = n1.spawn(&spec).await.expect("spawned");
     tokio::spawn(async move {
         for number in 0..count {
@@ -222,7 +228,7 @@ pub(crate) async fn stdio_streams_arrive_intact(env: &TestCluster) {
 
 pub(crate) async fn unread_stream_blocks_only_its_producer(env: &TestCluster) {
     let n1 = env.node("n1");
-    let flood = shell("flood", "exec cat /dev/zero");
+    let flood = shell_service("flood", "exec cat /dev/zero");
     let mut unread = n1.spawn(&flood).await.expect("spawned");
     // The window and the pipe fill up and block the process; other requests and streams still work.
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -230,7 +236,10 @@ pub(crate) async fn unread_stream_blocks_only_its_producer(env: &TestCluster) {
         .await
         .expect("frozen");
     n1.thaw("flood").await.expect("thawed");
-    let mut cat = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
+    let mut cat = n1
+        .spawn(&shell_service("cat", "cat"))
+        .await
+        .expect("spawned");
     cat.stdin.write("through\n").await.expect("written");
     let line = with_timeout("the line", cat.stdout.read()).await;
     assert_eq!(line.expect("a line"), "through\n");

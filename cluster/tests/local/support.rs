@@ -70,7 +70,7 @@ fn run_as_nobody(name: &str) -> Result<(), Failed> {
     Err(String::from_utf8_lossy(&text).into_owned().into())
 }
 
-pub(crate) fn run(test: impl Future<Output = ()>) {
+pub(crate) fn block_on_test(test: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new()
         .expect("a runtime")
         .block_on(test);
@@ -85,7 +85,7 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     pub(crate) async fn new(nodes: usize) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let spec = spec(nodes, dir.path());
+        let spec = cluster_spec(nodes, dir.path());
         let cluster = match cluster::create(&spec).await {
             Ok(cluster) => cluster,
             Err(error) => {
@@ -112,7 +112,7 @@ pub(crate) async fn with_cluster(nodes: usize, test: impl AsyncFnOnce(&TestClust
     env.destroy().await;
 }
 
-pub(crate) fn spec(nodes: usize, dir: &Path) -> ClusterSpec {
+pub(crate) fn cluster_spec(nodes: usize, dir: &Path) -> ClusterSpec {
     let nodes = (1..=nodes).map(|number| format!("n{number}")).collect();
     ClusterSpec {
         nodes,
@@ -124,7 +124,7 @@ pub(crate) fn spec(nodes: usize, dir: &Path) -> ClusterSpec {
     }
 }
 
-pub(crate) fn shell(name: &str, command: &str) -> ServiceSpec {
+pub(crate) fn shell_service(name: &str, command: &str) -> ServiceSpec {
     ServiceSpec {
         name: name.to_owned(),
         argv: ["sh", "-c", command].map(str::to_owned).to_vec(),
@@ -134,9 +134,9 @@ pub(crate) fn shell(name: &str, command: &str) -> ServiceSpec {
 }
 
 /// A service that runs the helper program `argv[0]` from `programs.rs`, and is named after it.
-pub(crate) fn program(argv: &[&str]) -> ServiceSpec {
+pub(crate) fn helper_program_service(argv: &[&str]) -> ServiceSpec {
     let exe = std::env::current_exe().expect("this program");
-    let mut spec = shell(argv[0], "");
+    let mut spec = shell_service(argv[0], "");
     spec.argv = vec![exe.display().to_string()];
     spec.argv.extend(argv.iter().map(|&arg| arg.to_owned()));
     spec
@@ -162,8 +162,10 @@ pub(crate) async fn wait_until<F: Future<Output = bool>>(
 }
 
 /// Starts a shell command as a service, and returns its pid.
-pub(crate) async fn start(node: &Node, name: &str, command: &str) -> i32 {
-    node.start(&shell(name, command)).await.expect("started")
+pub(crate) async fn start_shell_service(node: &Node, name: &str, command: &str) -> i32 {
+    node.start(&shell_service(name, command))
+        .await
+        .expect("started")
 }
 
 pub(crate) async fn processes(node: &Node, service: &str) -> Vec<ProcessState> {

@@ -7,7 +7,7 @@ use cluster::{Gap, Node};
 use nix::sys::signal::Signal;
 
 use crate::lifecycle::signal_matching_processes;
-use crate::support::{TestCluster, start, wait_until};
+use crate::support::{TestCluster, start_shell_service, wait_until};
 
 const STOPPED: Duration = Duration::from_secs(1);
 
@@ -54,8 +54,8 @@ pub(crate) async fn run_queue_delay_is_counted(env: &TestCluster) {
     /// Starts one more busy loop than the host has CPUs.
     const BUSY: &str = "for i in $(seq $(nproc)) more; do while :; do :; done & done; wait";
     let n1 = env.node("n1");
-    start(n1, "idle", "sleep 1000").await;
-    start(n1, "busy", BUSY).await;
+    start_shell_service(n1, "idle", "sleep 1000").await;
+    start_shell_service(n1, "busy", BUSY).await;
     let waited_ns = async |name: &str| n1.vitals(0).await.expect("vitals").waited_ns[name];
     wait_until("a wait", || async { waited_ns("busy").await > 200_000_000 }).await;
     let before_ns = waited_ns("busy").await;

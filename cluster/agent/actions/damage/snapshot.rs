@@ -121,7 +121,7 @@ impl Snapshot {
 
     /// Replaces the content of `dir` with the snapshot.
     pub(super) fn restore(&self, dir: &Path) -> io::Result<()> {
-        clear(dir)?;
+        empty_directory(dir)?;
         fs::create_dir_all(dir)?;
         for (name, (metadata, content)) in &self.entries {
             let path = dir.join(name);
@@ -197,7 +197,7 @@ pub(super) fn entry_names(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Empties a directory, which may be a mount point.
-pub(super) fn clear(dir: &Path) -> io::Result<()> {
+pub(super) fn empty_directory(dir: &Path) -> io::Result<()> {
     for name in entry_names(dir)? {
         let path = dir.join(name);
         match fs::symlink_metadata(&path)?.is_dir() {

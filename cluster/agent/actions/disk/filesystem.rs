@@ -120,7 +120,7 @@ fn reply_empty(reply: ReplyEmpty, result: io::Result<()>) {
     }
 }
 
-fn timespec(time: Option<TimeOrNow>) -> TimeSpec {
+fn to_timespec(time: Option<TimeOrNow>) -> TimeSpec {
     match time {
         None => TimeSpec::UTIME_OMIT,
         Some(TimeOrNow::Now) => TimeSpec::UTIME_NOW,
@@ -181,7 +181,13 @@ impl Filesystem for Passthrough {
             }
             if atime.is_some() || mtime.is_some() {
                 let follow = UtimensatFlags::FollowSymlink;
-                utimensat(AT_FDCWD, &path, &timespec(atime), &timespec(mtime), follow)?;
+                utimensat(
+                    AT_FDCWD,
+                    &path,
+                    &to_timespec(atime),
+                    &to_timespec(mtime),
+                    follow,
+                )?;
             }
             inodes.attributes(ino)
         });
@@ -255,7 +261,7 @@ impl Filesystem for Passthrough {
         };
         let mut options = File::options();
         options.write(true).create_new(true).mode(mode);
-        let (handle, flags) = (caller.handle(), FopenFlags::empty());
+        let (handle, flags) = (caller.to_file_handle(), FopenFlags::empty());
         match self.create_entry(request, parent, name, |path| options.open(path).map(drop)) {
             Ok(file) => {
                 self.update_handle_count(file.ino, open_flags, 1);
@@ -305,7 +311,7 @@ impl Filesystem for Passthrough {
     fn open(&self, request: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         self.update_handle_count(ino, flags.0, 1);
         let caller = Caller::of_thread(request.pid());
-        reply.opened(caller.handle(), FopenFlags::empty());
+        reply.opened(caller.to_file_handle(), FopenFlags::empty());
     }
 
     fn release(
@@ -431,7 +437,7 @@ impl Filesystem for Passthrough {
         if submitted == CallOutcome::Discarded
             && let Ok(inode) = lock(&self.state).inodes.get(ino)
         {
-            inode.discard(range.as_ref());
+            inode.discard_unsynced(range.as_ref());
         }
     }
 
@@ -439,7 +445,7 @@ impl Filesystem for Passthrough {
     fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let caller = Caller::of_thread(request.pid());
         self.submit(None, caller, Call::Sync, move |inodes| {
-            reply_empty(reply, inodes.map(Inodes::commit_replacements));
+            reply_empty(reply, inodes.map(Inodes::commit_renames));
         });
     }
 
@@ -463,7 +469,7 @@ impl Filesystem for Passthrough {
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let handle = FileHandle(lock(&self.state).inodes.allocate_number());
+        let handle = FileHandle(lock(&self.state).inodes.allocate_inode_or_handle());
         reply.opened(handle, FopenFlags::empty());
     }
 
@@ -496,13 +502,13 @@ impl Filesystem for Passthrough {
         _: OpenFlags,
         reply: ReplyEmpty,
     ) {
-        lock(&self.state).inodes.close_listing(handle.0);
+        lock(&self.state).inodes.release_directory_handle(handle.0);
         reply.ok();
     }
 
     fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
         let caller = Caller::of_thread(request.pid());
-        let is_full = lock(&self.state).rules.is_full(caller);
+        let is_full = lock(&self.state).rules.is_disk_full(caller);
         match self.with_inodes(|inodes| Ok(fstatvfs(&inodes.get(INodeNo::ROOT)?.file)?)) {
             Ok(disk) => reply.statfs(
                 disk.blocks(),

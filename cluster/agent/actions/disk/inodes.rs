@@ -124,9 +124,9 @@ impl Inode {
     }
 
     /// Marks writes as clean without making them durable.
-    pub(super) fn discard(&mut self, range: Option<&Range<u64>>) {
+    pub(super) fn discard_unsynced(&mut self, range: Option<&Range<u64>>) {
         self.unsynced.expire_old_changes(monotonic_ns());
-        self.unsynced.discard(range);
+        self.unsynced.discard_unsynced(range);
     }
 }
 
@@ -154,7 +154,7 @@ impl Inodes {
     }
 
     /// An unused inode number or directory handle.
-    pub(super) fn allocate_number(&mut self) -> u64 {
+    pub(super) fn allocate_inode_or_handle(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
@@ -181,7 +181,7 @@ impl Inodes {
                 .open(path)?;
             // Listings report the underlying number.
             let number = match self.inodes.contains_key(&found.ino()) {
-                true => self.allocate_number(),
+                true => self.allocate_inode_or_handle(),
                 false => found.ino(),
             };
             self.numbers.insert(key, number);
@@ -252,7 +252,7 @@ impl Inodes {
         Ok(&self.listings[&handle])
     }
 
-    pub(super) fn close_listing(&mut self, handle: u64) {
+    pub(super) fn release_directory_handle(&mut self, handle: u64) {
         self.listings.remove(&handle);
     }
 
@@ -290,7 +290,7 @@ impl Inodes {
             self.get(new)?.unsynced =
                 target
                     .unsynced
-                    .log_for_replacement(&target.file, len, now_ns)?;
+                    .log_for_rename_over(&target.file, len, now_ns)?;
         }
         Ok(())
     }
@@ -299,9 +299,9 @@ impl Inodes {
         self.inodes.values_mut().filter(|inode| !inode.is_probe)
     }
 
-    pub(super) fn commit_replacements(&mut self) {
+    pub(super) fn commit_renames(&mut self) {
         self.service_inodes()
-            .for_each(|inode| inode.unsynced.commit_replacement());
+            .for_each(|inode| inode.unsynced.commit_rename());
     }
 
     pub(super) fn sync_all(&mut self) {
@@ -309,12 +309,13 @@ impl Inodes {
             .for_each(|inode| inode.unsynced.sync());
     }
 
-    pub(super) fn discard_all(&mut self) {
-        self.service_inodes().for_each(|inode| inode.discard(None));
+    pub(super) fn discard_all_unsynced(&mut self) {
+        self.service_inodes()
+            .for_each(|inode| inode.discard_unsynced(None));
     }
 
     /// The paths of the files that may be memory-mapped, and so may have dirty pages in the kernel.
-    pub(super) fn mappable_paths(&mut self) -> Vec<PathBuf> {
+    pub(super) fn mmap_candidate_paths(&mut self) -> Vec<PathBuf> {
         let open = self
             .service_inodes()
             .filter(|file| file.mappable_handles > 0);

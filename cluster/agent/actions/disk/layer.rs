@@ -51,7 +51,7 @@ impl Layer {
         let (commands, received) = mpsc::channel();
         let (report, mounted) = mpsc::channel();
         let (mountpoint, wake) = (dir.clone(), commands.clone());
-        let run = move || match start_session(&mountpoint, wake) {
+        let run = move || match start_fuse_session(&mountpoint, wake) {
             Ok((state, _session)) => {
                 let _ = report.send(Ok(()));
                 serve_commands(&state, &received);
@@ -62,7 +62,7 @@ impl Layer {
         thread
             .spawn(run)
             .map_err(Refusal::io("start the disk layer"))?;
-        blocking(move || mounted.recv().map_err(stopped_error)?).await?;
+        blocking(move || mounted.recv().map_err(layer_stopped_error)?).await?;
         // Without the layer, the directory would be on its parent's file system.
         let underlying = device_id(dir.join("..")).await?;
         let mut layer = Layer {
@@ -70,7 +70,8 @@ impl Layer {
             device: device_id(dir).await?,
             sync_error: None,
         };
-        let intercepted = sync_calls::intercept(layer.clone(), [layer.device, underlying]);
+        let intercepted =
+            sync_calls::intercept_sync_calls(layer.clone(), [layer.device, underlying]);
         layer.sync_error = intercepted.err().map(|error| error.to_string());
         tokio::spawn(layer.clone().write_back_periodically());
         Ok(layer)
@@ -102,13 +103,13 @@ impl Layer {
     ) -> Result<T, Refusal> {
         let (answer, answered) = mpsc::channel();
         let command: Command = Box::new(move |state| drop(answer.send(command(state))));
-        self.commands.send(command).map_err(stopped_error)?;
-        answered.recv().map_err(stopped_error)
+        self.commands.send(command).map_err(layer_stopped_error)?;
+        answered.recv().map_err(layer_stopped_error)
     }
 
     /// Makes every write durable. Blocks.
     pub(super) fn sync(&self) -> Result<(), Refusal> {
-        let flushed = self.open_mappable_files()?.map(|file| file.sync_all());
+        let flushed = self.open_mmap_candidates()?.map(|file| file.sync_all());
         let errors: Vec<io::Error> = flushed.filter_map(Result::err).collect();
         self.with_state_blocking(|state| state.inodes.sync_all())?;
         let first = errors.into_iter().next();
@@ -122,17 +123,17 @@ impl Layer {
             let complete = move |call: io::Result<&mut Inodes>| drop(admit.send(call.map(drop)));
             let submitted = state.submit(Some(thread), Caller::Service, Call::Sync, complete);
             if submitted == CallOutcome::Discarded {
-                state.inodes.discard_all();
+                state.inodes.discard_all_unsynced();
             }
         })?;
-        let admitted = admitted.recv().map_err(stopped_error)?;
+        let admitted = admitted.recv().map_err(layer_stopped_error)?;
         admitted.map_err(Refusal::io("sync the data directory"))?;
         self.sync()
     }
 
     /// Opens the files that may be mapped, which makes the kernel send their dirty pages.
-    fn open_mappable_files(&self) -> Result<impl Iterator<Item = File>, Refusal> {
-        let paths = self.with_state_blocking(|state| state.inodes.mappable_paths())?;
+    fn open_mmap_candidates(&self) -> Result<impl Iterator<Item = File>, Refusal> {
+        let paths = self.with_state_blocking(|state| state.inodes.mmap_candidate_paths())?;
         // A removed file needs no writeback.
         Ok(paths.into_iter().filter_map(|path| File::open(path).ok()))
     }
@@ -144,7 +145,7 @@ impl Layer {
             let layer = self.clone();
             blocking(move || {
                 layer.with_state_blocking(|state| state.is_writing_back = true)?;
-                layer.open_mappable_files()?.for_each(drop);
+                layer.open_mmap_candidates()?.for_each(drop);
                 layer.with_state_blocking(|state| state.is_writing_back = false)
             })
             .await?;
@@ -161,7 +162,7 @@ impl Layer {
     }
 }
 
-fn stopped_error<E>(_: E) -> Refusal {
+fn layer_stopped_error<E>(_: E) -> Refusal {
     Refusal::new(RefusalKind::Io, "the disk layer has stopped")
 }
 
@@ -170,12 +171,12 @@ async fn device_id(dir: PathBuf) -> Result<u64, Refusal> {
     Ok(blocking(read).await?.dev())
 }
 
-fn start_session(
+fn start_fuse_session(
     dir: &Path,
     wake: mpsc::Sender<Command>,
 ) -> Result<(Arc<Mutex<State>>, BackgroundSession), Refusal> {
     create_data_dir(dir).map_err(Refusal::io("create the data directory"))?;
-    isolate_thread().map_err(Refusal::io("isolate the disk layer's thread"))?;
+    unshare_files_and_fs().map_err(Refusal::io("isolate the disk layer's thread"))?;
     let state = Arc::new(Mutex::new(State {
         inodes: Inodes::new(dir).map_err(Refusal::io("open the data directory"))?,
         rules: Rules::default(),
@@ -230,7 +231,7 @@ fn create_data_dir(dir: &Path) -> io::Result<()> {
     chown(dir, None, Some(getegid().as_raw()))
 }
 
-fn isolate_thread() -> io::Result<()> {
+fn unshare_files_and_fs() -> io::Result<()> {
     unshare(CloneFlags::CLONE_FILES | CloneFlags::CLONE_FS)?;
     // SAFETY: this closes only the thread's private copies, and the thread owns no descriptor yet.
     Errno::result(unsafe { libc::close_range(3, u32::MAX, 0) })?;

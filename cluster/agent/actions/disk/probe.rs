@@ -27,7 +27,7 @@ pub(super) fn parse_fault_number(name: &OsStr) -> Option<u64> {
 }
 
 /// Caps the delay of a probe's calls, which must return while the services' calls are stalled.
-pub(super) fn capped_delay(service_delay: Duration) -> Duration {
+pub(super) fn cap_probe_delay(service_delay: Duration) -> Duration {
     service_delay.min(DELAY_MAX)
 }
 
@@ -55,7 +55,7 @@ impl Probe {
         let errno = result.as_ref().err().and_then(io::Error::raw_os_error);
         let affected = match impairment {
             Impairment::Slow { delay: wanted, .. } => {
-                result.is_ok() && took >= capped_delay(wanted)
+                result.is_ok() && took >= cap_probe_delay(wanted)
             }
             Impairment::Error { .. } | Impairment::Discard { .. } => errno == Some(libc::EIO),
             Impairment::Full { .. } => errno == Some(libc::ENOSPC),

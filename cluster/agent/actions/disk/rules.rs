@@ -47,7 +47,7 @@ impl Caller {
         }
     }
 
-    pub(super) fn handle(self) -> FileHandle {
+    pub(super) fn to_file_handle(self) -> FileHandle {
         FileHandle(match self {
             Caller::Service => 0,
             Caller::Agent => 1,
@@ -66,7 +66,7 @@ pub(super) enum Call {
 }
 
 impl Call {
-    fn belongs_to(self, operations: Operations) -> bool {
+    fn is_selected_by(self, operations: Operations) -> bool {
         match operations {
             Operations::Sync => self == Call::Sync,
             Operations::Write => matches!(self, Call::Overwrite | Call::Allocate),
@@ -84,7 +84,7 @@ pub(super) struct HitCounts {
 }
 
 impl HitCounts {
-    fn count(&mut self, caller: Caller) {
+    fn record_hit(&mut self, caller: Caller) {
         match caller {
             Caller::Probe(_) => self.probe += 1,
             _ => self.services += 1,
@@ -131,7 +131,7 @@ impl Rules {
         self.rules.remove(&fault);
     }
 
-    pub(super) fn hits(&self, fault: u64) -> HitCounts {
+    pub(super) fn hit_counts(&self, fault: u64) -> HitCounts {
         self.rules
             .get(&fault)
             .map(|rule| rule.hits)
@@ -144,7 +144,7 @@ impl Rules {
             .any(|call| call.until_ns.contains_key(&fault))
     }
 
-    pub(super) fn is_full(&mut self, caller: Caller) -> bool {
+    pub(super) fn is_disk_full(&mut self, caller: Caller) -> bool {
         self.rules_for(caller)
             .any(|(_, rule)| matches!(rule.impairment, Impairment::Full { .. }))
     }
@@ -171,7 +171,7 @@ impl Rules {
                 | Impairment::Discard {
                     operations,
                     probability,
-                } if call.belongs_to(operations)
+                } if call.is_selected_by(operations)
                     && (caller != Caller::Service || rule.random.chance(probability)) =>
                 {
                     libc::EIO
@@ -183,7 +183,7 @@ impl Rules {
                 }
                 _ => continue,
             };
-            rule.hits.count(caller);
+            rule.hits.record_hit(caller);
             return Err(io::Error::from_raw_os_error(errno));
         }
         Ok(())
@@ -197,12 +197,12 @@ impl Rules {
                 operations,
                 mut delay,
             } = rule.impairment
-                && call.belongs_to(operations)
+                && call.is_selected_by(operations)
             {
                 if caller != Caller::Service {
-                    delay = probe::capped_delay(delay);
+                    delay = probe::cap_probe_delay(delay);
                 }
-                rule.hits.count(caller);
+                rule.hits.record_hit(caller);
                 until_ns.insert(fault, monotonic_ns() + delay.as_nanos() as u64);
             }
         }

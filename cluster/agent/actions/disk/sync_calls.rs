@@ -32,9 +32,9 @@ struct Listener {
 }
 
 /// Intercepts the sync calls of all programs that are started from now on.
-pub(super) fn intercept(layer: Layer, devices: [u64; 2]) -> io::Result<()> {
+pub(super) fn intercept_sync_calls(layer: Layer, devices: [u64; 2]) -> io::Result<()> {
     let listener = Arc::new(Listener {
-        notifications: install_filter()?,
+        notifications: install_seccomp_filter()?,
         layer,
         devices,
     });
@@ -42,7 +42,7 @@ pub(super) fn intercept(layer: Layer, devices: [u64; 2]) -> io::Result<()> {
     thread.spawn(move || listener.serve()).map(drop)
 }
 
-fn install_filter() -> io::Result<OwnedFd> {
+fn install_seccomp_filter() -> io::Result<OwnedFd> {
     let instruction = |code: u32, k, jt, jf| sock_filter {
         code: code as u16,
         jt,

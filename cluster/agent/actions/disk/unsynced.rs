@@ -58,7 +58,7 @@ impl UndoLog {
     }
 
     /// Whether the file replaced another, whose content a power loss would bring back.
-    pub(super) fn is_replacement(&self) -> bool {
+    pub(super) fn has_replaced_a_file(&self) -> bool {
         self.generations.iter().any(|old| old.is_replacement)
     }
 
@@ -104,7 +104,7 @@ impl UndoLog {
     }
 
     /// The undo log for a new file of length `len` that is renamed over this file.
-    pub(super) fn log_for_replacement(
+    pub(super) fn log_for_rename_over(
         &self,
         file: &File,
         len: u64,
@@ -121,7 +121,7 @@ impl UndoLog {
 
     /// Records a new length. Shrinking is durable at once, as a journal commit may make it.
     pub(super) fn resize(&mut self, len: u64) {
-        self.commit_replacement();
+        self.commit_rename();
         self.reserved = len;
         let truncate = |blocks: &mut Blocks| {
             blocks.split_off(&len);
@@ -142,7 +142,7 @@ impl UndoLog {
 
     /// Makes the blocks of a range durable, in a file of length `len`.
     pub(super) fn sync_range(&mut self, range: &Range<u64>, len: u64) {
-        self.commit_replacement();
+        self.commit_rename();
         let range = block_aligned(range);
         for old in &mut self.generations {
             old.len = old.len.max(range.end.max(self.reserved).min(len));
@@ -151,15 +151,15 @@ impl UndoLog {
     }
 
     /// Makes a replacement by rename durable: ext4 writes the data before it commits the rename.
-    pub(super) fn commit_replacement(&mut self) {
-        if self.is_replacement() {
+    pub(super) fn commit_rename(&mut self) {
+        if self.has_replaced_a_file() {
             self.sync();
         }
     }
 
     /// Marks the blocks of a range, or of the whole file, as clean without making them durable.
-    pub(super) fn discard(&mut self, range: Option<&Range<u64>>) {
-        if self.is_replacement() {
+    pub(super) fn discard_unsynced(&mut self, range: Option<&Range<u64>>) {
+        if self.has_replaced_a_file() {
             return;
         }
         let range = range.map_or(0..u64::MAX, block_aligned);
@@ -175,7 +175,7 @@ impl UndoLog {
         let spans = self.generations.iter().filter_map(|old| old.span.clone());
         let span = spans
             .reduce(covering_range)
-            .filter(|_| !self.is_replacement());
+            .filter(|_| !self.has_replaced_a_file());
         span.map_or(0, |span| {
             (span.start + random.below(span.end - span.start)) / SECTOR * SECTOR
         })

@@ -76,8 +76,11 @@ impl Container {
         let user = step("resolve the image's USER", user)?;
         let owner = step("read the node's directory", FileOwner::of(&config.dir))?;
         step("store the configuration", std::fs::write(CONFIG_FILE, json))?;
-        step("install a shell and utilities", tools::install(&config))?;
-        step("mount the host view", host_view::finish_mounts(&config))?;
+        step(
+            "install a shell and utilities",
+            tools::install_shell_and_utilities(&config),
+        )?;
+        step("mount the host view", host_view::mount_node_files(&config))?;
         step(
             "make the node's directory reachable",
             ownership::make_parents_searchable(&config),
@@ -97,7 +100,7 @@ impl Container {
         let _ = kill(Pid::from_raw(-1), Signal::SIGKILL);
         let detached = host_view::unmount_below(&container.config.dir);
         while wait() != Err(Errno::ECHILD) {}
-        let restored = ownership::restore(&container.config, container.owner);
+        let restored = ownership::restore_ownership(&container.config, container.owner);
         step(
             "return the node's files to their owner",
             detached.and(restored),

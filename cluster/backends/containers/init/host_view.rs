@@ -16,7 +16,7 @@ use crate::backends::containers::host::mounts_below;
 const NONE: Option<&str> = None;
 
 /// Adds the node's own files and devices to the chroot that holds the host's programs.
-pub(super) fn finish_mounts(config: &Config) -> io::Result<()> {
+pub(super) fn mount_node_files(config: &Config) -> io::Result<()> {
     for (link, target) in &config.host.links {
         let link = host_path_in_container(link);
         create_parent(&link)?;
@@ -57,7 +57,7 @@ pub(super) fn finish_mounts(config: &Config) -> io::Result<()> {
 }
 
 /// Changes root into the directory with the host's programs, and keeps the working directory.
-pub(super) fn enter() -> io::Result<()> {
+pub(super) fn chroot_into_host_view() -> io::Result<()> {
     let dir = std::env::current_dir()?;
     chroot(HOST_VIEW)?;
     std::env::set_current_dir(dir)

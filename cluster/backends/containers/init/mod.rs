@@ -118,7 +118,7 @@ fn run_host_shell() -> Step<ExitCode> {
     command
         .env("PATH", &config.host.search_path)
         .env("HOME", &config.host.home);
-    step("enter the host view", host_view::enter())?;
+    step("enter the host view", host_view::chroot_into_host_view())?;
     step(
         "run the host's /bin/sh",
         Err(command.arg("-c").args(std::env::args_os().skip(2)).exec()),

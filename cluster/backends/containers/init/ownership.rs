@@ -64,7 +64,7 @@ pub(super) fn transfer_to_user(config: &Config, owner: FileOwner, user: &User) -
 }
 
 /// Returns all files to the controller's user.
-pub(super) fn restore(config: &Config, owner: FileOwner) -> io::Result<()> {
+pub(super) fn restore_ownership(config: &Config, owner: FileOwner) -> io::Result<()> {
     config.writable_dirs().try_for_each(|dir| {
         walk(dir, &|path, file| {
             if file.uid() != owner.uid {

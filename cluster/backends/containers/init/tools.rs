@@ -60,7 +60,7 @@ pub(crate) fn search_path(image: &Image) -> String {
     )
 }
 
-pub(super) fn install(Config { host, image, .. }: &Config) -> io::Result<()> {
+pub(super) fn install_shell_and_utilities(Config { host, image, .. }: &Config) -> io::Result<()> {
     for dir in [BIN, LOADER, PROGRAMS] {
         fs::create_dir_all(dir)?;
     }

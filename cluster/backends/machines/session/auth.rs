@@ -62,7 +62,7 @@ pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshErro
         "public key authentication failed for {to}\n  {}{}\n  install a key with `ssh-copy-id -i KEY.pub`; if it \
          has a passphrase or is on a security key, load it with `ssh-add KEY`",
         failures.join("\n  "),
-        to.describe_unsupported(&[
+        to.describe_unsupported_options(&[
             "PKCS11Provider",
             "GSSAPIAuthentication",
             "HostbasedAuthentication"

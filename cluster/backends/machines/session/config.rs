@@ -62,7 +62,7 @@ impl Account {
     }
 
     /// Evaluates the configuration for a host. The given options override it.
-    fn options(&self, host: &str, overrides: &[String]) -> Result<String, SshError> {
+    fn evaluate_ssh_config(&self, host: &str, overrides: &[String]) -> Result<String, SshError> {
         let file = self.home.join(".ssh/config");
         let mut ssh = command("ssh");
         if self.home != self.registered_home {
@@ -124,7 +124,7 @@ impl Target {
         overrides.extend(port.map(|port| format!("port {port}")));
         overrides.extend((!jumps.is_empty()).then(|| format!("proxyjump {jumps}")));
         let account = Account::current();
-        let options = account.options(host, &overrides)?;
+        let options = account.evaluate_ssh_config(host, &overrides)?;
         let first = |option| option_values(&options, option).next();
         Ok(Target {
             alias: host.to_owned(),
@@ -209,7 +209,7 @@ impl Target {
     }
 
     /// An error message line that lists which of these unsupported options are set, if any.
-    pub(super) fn describe_unsupported(&self, options: &[&'static str]) -> String {
+    pub(super) fn describe_unsupported_options(&self, options: &[&'static str]) -> String {
         // With a shared connection, `ssh` skips every step that can fail here.
         let options = options.iter().copied().chain(["ControlPath"]);
         let set: Vec<&str> = options

@@ -123,7 +123,7 @@ fn connect_error(to: &Target, why: &dyn std::fmt::Display) -> SshError {
     SshError::Login(format!(
         "cannot connect to {to}: {why}\n  check that the host is up and sshd is listening: `ssh {}` must work{}",
         to.ssh_args(),
-        to.describe_unsupported(&["BindAddress", "BindInterface"])
+        to.describe_unsupported_options(&["BindAddress", "BindInterface"])
     ))
 }
 

@@ -131,7 +131,7 @@ impl<'a> KnownKeys<'a> {
                 "unknown host key for {to}: {print}\n  compare it with the output of `ssh-keygen -lf` for \
                  /etc/ssh/ssh_host_*_key.pub on the host, then log in once manually: `ssh {}`{}",
                 to.ssh_args(),
-                to.describe_unsupported(&sources)
+                to.describe_unsupported_options(&sources)
             )
         };
         Err(SshError::Login(why))

@@ -54,7 +54,7 @@ impl LoggedFile {
         let (file, len) = (self.file.as_file(), content.len() as u64);
         self.log = self
             .log
-            .log_for_replacement(file, len, self.now_ns)
+            .log_for_rename_over(file, len, self.now_ns)
             .unwrap();
         self.file = LoggedFile::new(content).file;
     }
@@ -141,7 +141,7 @@ fn synchronous_write_makes_preallocated_length_durable() {
 fn page_of_a_failed_fsync_is_lost_unless_rewritten() {
     let mut file = LoggedFile::new(&[1; PAGE]);
     file.write(0, &[2; 3 * PAGE]);
-    file.log.discard(None);
+    file.log.discard_unsynced(None);
     file.write(2 * BLOCK, &[2]);
     file.log.sync();
     file.advance_time(60_000);
@@ -163,6 +163,6 @@ fn unsynced_rename_over_a_file_is_undone_atomically() {
     aged.advance_time(25_000);
     assert_eq!(aged.content_after_power_loss(0), b"2nd");
     let mut committed = replaced();
-    committed.log.commit_replacement();
+    committed.log.commit_rename();
     assert!(committed.content_after_power_loss(0) == [3; 2 * PAGE]);
 }
