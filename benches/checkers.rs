@@ -114,7 +114,11 @@ const HISTORIES: &[Case] = &[
         exit_and_log_history,
         &["crash", "log-pattern"],
     ),
-    ("inserts, full reads", insert_history, &["causal-reverse"]),
+    (
+        "inserts, full reads",
+        set_insert_history,
+        &["causal-reverse"],
+    ),
     (
         "registers, 3 final reads",
         final_read_history,
@@ -242,7 +246,7 @@ fn stale_read_history(keys: u64) -> History {
 }
 
 /// 500 inserts for each key, with a full read of the key after every 50.
-fn insert_history() -> History {
+fn set_insert_history() -> History {
     let mut builder = Builder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
         let key = Some(value / 500);

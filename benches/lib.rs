@@ -166,7 +166,7 @@ impl Table {
                 .skip(1)
                 .filter(|arg| !arg.starts_with("--"))
                 .collect(),
-            bytes_per_ms: measure_bytes_per_ms(),
+            bytes_per_ms: measure_memory_bandwidth(),
             rows: 0,
             failures: Vec::new(),
         };
@@ -259,7 +259,7 @@ fn benchmark_limits(name: &str) -> Option<[f64; 2]> {
 }
 
 /// Single-core memory read bandwidth, on a buffer larger than the caches.
-fn measure_bytes_per_ms() -> f64 {
+fn measure_memory_bandwidth() -> f64 {
     let words = vec![1u64; 16 << 20];
     let (cost, _) = measure(1, || {
         black_box(black_box(&words).iter().fold(0, |sum, word| sum ^ word))

@@ -122,12 +122,13 @@ type Pending = (&'static str, Value, Option<Value>);
 
 /// Simulates concurrent clients. An operation takes effect at its invocation or completion, at
 /// random, or blocks until it can. The functions in `last` are called at the end.
-fn simulate(header: Header, object: impl Object, last: &[&'static str]) -> History {
-    simulate_lossy(0, header, object, last)
+fn simulate_history(header: Header, object: impl Object, last: &[&'static str]) -> History {
+    simulate_lossy_history(0, header, object, last)
 }
 
-/// Like [`simulate`], but loses one response in `every`, whether or not the operation took effect.
-fn simulate_lossy(
+/// Like [`simulate_history`], but loses one response in `every`, whether or not the operation
+/// took effect.
+fn simulate_lossy_history(
     every: usize,
     mut header: Header,
     mut object: impl Object,
@@ -211,7 +212,7 @@ fn lossy_lock_history(every: usize, model: &'static str, permits: usize) -> Hist
     };
     let mut header = model_header(model);
     header.params.insert("permits".to_owned(), json!(permits));
-    simulate_lossy(every, header, lock, &[])
+    simulate_lossy_history(every, header, lock, &[])
 }
 
 impl Lock {
@@ -274,7 +275,7 @@ fn lossy_queue_history(every: usize, ordered: bool) -> History {
         elements: VecDeque::new(),
         next: 0,
     };
-    simulate_lossy(every, model_header(model), queue, &[])
+    simulate_lossy_history(every, model_header(model), queue, &[])
 }
 
 impl Object for Queue {
@@ -320,7 +321,7 @@ fn collection_history(
         functions,
         values,
     };
-    simulate(model_header(model), numbers, last)
+    simulate_history(model_header(model), numbers, last)
 }
 
 fn set_with_final_reads() -> History {
@@ -358,7 +359,7 @@ impl Object for IntegerCollection {
 struct SimulatedCounter(u64);
 
 fn counter_history() -> History {
-    simulate(model_header("counter"), SimulatedCounter(0), &[])
+    simulate_history(model_header("counter"), SimulatedCounter(0), &[])
 }
 
 impl Object for SimulatedCounter {
@@ -382,7 +383,7 @@ impl Object for SimulatedCounter {
 struct SimulatedRegister(Value, u64);
 
 fn versioned_register_history() -> History {
-    simulate(
+    simulate_history(
         model_header("versioned-register"),
         SimulatedRegister(Value::Null, 0),
         &[],
@@ -414,7 +415,7 @@ impl Object for SimulatedRegister {
 struct SimulatedEtcd(Vec<Option<Value>>, u64);
 
 fn etcd_history() -> History {
-    simulate(model_header("etcd"), SimulatedEtcd(vec![None; 100], 1), &[])
+    simulate_history(model_header("etcd"), SimulatedEtcd(vec![None; 100], 1), &[])
 }
 
 impl Object for SimulatedEtcd {

@@ -9,7 +9,7 @@ use checkers::linearizable::models::{Kv, Register};
 use checkers::linearizable::{Model, is_linearizable};
 use history::{History, Op, Options};
 
-use crate::whole_map::{WholeMap, unpartitioned};
+use crate::whole_map::{WholeMap, move_keys_into_values};
 use crate::{baseline, verdict_name};
 
 const ETCD: &str = "Porcupine's 102 etcd logs";
@@ -44,7 +44,7 @@ pub fn run_benchmarks(table: &mut Table) {
     }
     for &(name, file) in table.selected(KV_WHOLE, |row| row.0) {
         let log = read_histories(&root.join("porcupine/kv").join(file), "edn");
-        let log: Vec<History> = log.iter().map(unpartitioned).collect();
+        let log: Vec<History> = log.iter().map(move_keys_into_values).collect();
         measure_model::<WholeMap>(table, name, &log);
     }
     if table.is_selected(KNOSSOS) {

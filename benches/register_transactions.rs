@@ -58,7 +58,7 @@ pub fn strict_serializable_history(txns: u64) -> History {
         if let Some((micro_ops, result)) = open[client as usize].take() {
             push(
                 Kind::Ok,
-                result.unwrap_or_else(|| execute(&micro_ops, &mut state)),
+                result.unwrap_or_else(|| execute_micro_ops(&micro_ops, &mut state)),
             );
         } else if begun < txns {
             begun += 1;
@@ -71,7 +71,7 @@ pub fn strict_serializable_history(txns: u64) -> History {
             });
             push(Kind::Invoke, value.collect());
             let is_early = random.below(2) == 0;
-            let result = is_early.then(|| execute(&micro_ops, &mut state));
+            let result = is_early.then(|| execute_micro_ops(&micro_ops, &mut state));
             open[client as usize] = Some((micro_ops, result));
         }
     }
@@ -97,7 +97,7 @@ fn random_micro_op(
     write
 }
 
-fn execute(micro_ops: &[(u64, Option<u64>)], state: &mut [Option<u64>]) -> Value {
+fn execute_micro_ops(micro_ops: &[(u64, Option<u64>)], state: &mut [Option<u64>]) -> Value {
     let done = micro_ops.iter().map(|&(key, write)| match write {
         Some(value) => {
             state[key as usize] = Some(value);

@@ -143,7 +143,7 @@ pub fn generate(load: Load) -> History {
             if f == "write" && crashed * load.ops < load.crashes * invoked {
                 crashed += 1;
                 if early.is_none() && invoked % 2 == 0 {
-                    apply(f, &mut state[key as usize], &input);
+                    apply_register_op(f, &mut state[key as usize], &input);
                 }
                 push(process_id, Kind::Info, f, key, Value::Null);
                 process[client] += load.clients;
@@ -151,7 +151,7 @@ pub fn generate(load: Load) -> History {
                 let is_stale = stale && matches!(f, "read" | "get") && invoked > load.ops / 10 * 9;
                 stale &= !is_stale;
                 let first = load.values.map_or(json!(1), |_| Value::Null);
-                match early.or_else(|| apply(f, &mut state[key as usize], &input)) {
+                match early.or_else(|| apply_register_op(f, &mut state[key as usize], &input)) {
                     Some(_) if is_stale => push(process_id, Kind::Ok, f, key, first),
                     Some(output) => push(process_id, Kind::Ok, f, key, output),
                     None => push(process_id, Kind::Fail, f, key, input),
@@ -177,13 +177,13 @@ pub fn generate(load: Load) -> History {
             _ => ("put", value()),
         };
         push(process[client], Kind::Invoke, f, key, input.clone());
-        let early = (below(2) == 0).then(|| apply(f, &mut state[key as usize], &input));
+        let early = (below(2) == 0).then(|| apply_register_op(f, &mut state[key as usize], &input));
         open[client] = Some((f, key, input, early.flatten()));
     }
     builder.finish()
 }
 
-fn apply(f: &str, state: &mut Value, input: &Value) -> Option<Value> {
+fn apply_register_op(f: &str, state: &mut Value, input: &Value) -> Option<Value> {
     match f {
         "read" | "get" => return Some(state.clone()),
         "write" | "put" => *state = input.clone(),

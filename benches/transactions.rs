@@ -77,21 +77,21 @@ pub fn run_benchmarks(table: &mut Table) {
         });
     }
     let make = || simulator::history(Load::of(Database::SnapshotIsolation, TXNS));
-    measure_levels(table, "append", "list-append, ", make, INTERMEDIATE_LEVELS);
+    measure_isolation_levels(table, "append", "list-append, ", make, INTERMEDIATE_LEVELS);
     if table.is_selected(FROM_TEXT) {
-        measure_from_edn(table);
+        measure_edn_parse_and_check(table);
     }
     for &(name, history, levels) in REGISTERS {
-        measure_levels(table, "wr", &format!("{name}: "), history, levels);
+        measure_isolation_levels(table, "wr", &format!("{name}: "), history, levels);
     }
     let selected = table.selected(WEAK, |row| row.0);
     if !selected.is_empty() {
-        measure_weak_levels(table, &selected);
+        measure_weak_isolation_levels(table, &selected);
     }
 }
 
 /// Benchmarks a checker on one history at each level. A row's name is `prefix` and the level.
-fn measure_levels(
+fn measure_isolation_levels(
     table: &mut Table,
     checker: &str,
     prefix: &str,
@@ -132,7 +132,7 @@ fn describe_verdict(checked: &Checked) -> String {
 }
 
 /// Benchmarks parsing and checking a list-append history in EDN.
-fn measure_from_edn(table: &mut Table) {
+fn measure_edn_parse_and_check(table: &mut Table) {
     let history = simulator::history(Load::of(Database::StrictSerializable, TXNS));
     let text = format_edn(&history);
     let benchmark = Benchmark::of_text(FROM_TEXT, TXNS as usize, text.len());
@@ -184,7 +184,7 @@ fn write_edn(text: &mut String, value: &Value) {
 }
 
 /// Benchmarks parsing Plume's format and checking weak isolation levels.
-fn measure_weak_levels(table: &mut Table, selected: &[&(&str, &str)]) {
+fn measure_weak_isolation_levels(table: &mut Table, selected: &[&(&str, &str)]) {
     let text = register_transactions::generate_plume(TXNS);
     let bytes = text.len();
     let file = temp_file(text.as_bytes());

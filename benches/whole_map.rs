@@ -108,7 +108,7 @@ impl Model for WholeMap {
 }
 
 /// Moves each event's key into its value, so that the history is not partitioned.
-pub fn unpartitioned(history: &History) -> History {
+pub fn move_keys_into_values(history: &History) -> History {
     let mut builder = HistoryBuilder::new(history.header.clone());
     for event in history.events() {
         let mut event = event.to_event();

@@ -12,7 +12,7 @@ use crate::evidence::Evidence;
 const TOLERANCE_NS: u64 = 100_000_000;
 
 /// Describes each fault that was not injected or not verified, and a workload that stopped early.
-pub(crate) fn missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let mut unmet = Vec::new();
     let planned_ns = evidence.obligations.workload_ns;
     if evidence.stopped_ns < planned_ns {
@@ -41,7 +41,7 @@ pub(crate) fn missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
 pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |fault: &FaultObligation| {
         let lasted =
-            truncated_duration_ns(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
+            duration_ns_if_cut_short(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
         Some(format!(
             "fault {} ({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
             fault.id,
@@ -52,14 +52,14 @@ pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     };
     let too_short = evidence.obligations.faults.iter().filter_map(describe);
     too_short
-        .chain(contact::find_missed_targets(evidence).unmet)
+        .chain(contact::find_faults_without_effect(evidence).unmet)
         .collect()
 }
 
 /// Notes on the faults that ended early with the workload, and on tolerated faults that did not
 /// affect the system.
 pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
-    let blind_spots = contact::find_missed_targets(evidence)
+    let blind_spots = contact::find_faults_without_effect(evidence)
         .blind_spots
         .into_iter();
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
@@ -68,7 +68,7 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
             "fault {} ({}) was cut short when the workload stopped: it lasted {} of {}",
             fault.id,
             fault.label,
-            format_ns(truncated_duration_ns(evidence, fault)?),
+            format_ns(duration_ns_if_cut_short(evidence, fault)?),
             format_ns(fault.for_ns?),
         ))
     };
@@ -78,7 +78,7 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// How long a verified fault had lasted when the workload stopped; `None` if it lasted as long as
 /// planned.
-fn truncated_duration_ns(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
+fn duration_ns_if_cut_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
     let injection = evidence
         .injection(fault)
         .filter(|injection| injection.verified)?;

@@ -77,12 +77,12 @@ pub fn judge(
         if let Some(evidence) = &evidence {
             coverage.notes.extend(faults::coverage_notes(evidence));
             coverage = crate::member_reads::add_blind_spots(history, coverage);
-            let idle = progress::idle_fault_blind_spots(evidence).into_iter();
+            let idle = progress::describe_faults_without_requests(evidence).into_iter();
             coverage = idle.fold(coverage, Checked::blind_spot);
             mark_coverage_insufficient(&mut coverage, unmet_obligations(evidence, &properties));
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
-            harness.extend(client_failure(history, &properties));
+            harness.extend(client_crash_stage(history, &properties));
         }
     }
     // A check of `coverage` alone may pass.
@@ -138,12 +138,12 @@ fn waive_inapplicable_assertions(
 }
 
 fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
-    let mut unmet_obligations = faults::missed_faults(evidence);
+    let mut unmet_obligations = faults::describe_missed_faults(evidence);
     // A violation proves that the run exercised the system enough.
     if !properties.iter().any(Property::is_red) {
         unmet_obligations.extend(faults::ineffective_faults(evidence));
         unmet_obligations.extend(scenario::unmet_obligations(evidence));
-        unmet_obligations.extend(progress::describe_all_faults_idle(evidence));
+        unmet_obligations.extend(progress::describe_if_no_fault_had_requests(evidence));
         unmet_obligations.extend(crate::member_reads::unmet_obligations(evidence));
     }
     // A crashed process cannot recover, and its crash is already reported.
@@ -173,7 +173,7 @@ fn mark_coverage_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) 
 
 /// Reports crashed client programs as a harness failure, unless the cell explicitly asserts
 /// `crash`.
-fn client_failure(history: &History, properties: &[Property]) -> Option<Stage> {
+fn client_crash_stage(history: &History, properties: &[Property]) -> Option<Stage> {
     if has_crash_violation(properties) && !has_default_asserts(history) {
         return None;
     }

@@ -18,7 +18,7 @@ pub(crate) fn is_observed_run(history: &History) -> bool {
 }
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
-    let work = work_events(evidence.history);
+    let work = application_work_events(evidence.history);
     let author = |event| (evidence.thread_of(event), fencing_token(event));
     let reason = if is_scenario_missed(evidence, Scenario::Takeover, had_failover_during_fault) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
@@ -38,7 +38,7 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
              missing: flush each line, report `lost`, or observe the resource; if it exits instead, \
              name its `service` in `[events]`"
         )];
-    } else if no_pause_preceded_write(evidence) {
+    } else if all_pauses_missed_write_window(evidence) {
         "no pause fell between a renewal of the holder and its next write: print each event at once, \
          add more pauses, use a less busy host, or make the application sleep for a few milliseconds \
          before it writes"
@@ -48,7 +48,7 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     vec![reason.to_owned()]
 }
 
-fn is_write_or_job(event: EventRef<'_>) -> bool {
+fn is_write_or_job_run(event: EventRef<'_>) -> bool {
     event.meaning() == Meaning::Guarded || event.f() == "run"
 }
 
@@ -57,7 +57,7 @@ fn client_node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'
 }
 
 /// The `begin` event of a fault, if its effect on processes is `programs`, such as `frozen`.
-fn begin_event_with_effect<'h>(
+fn fault_begin_event_if_effect_is<'h>(
     evidence: &Evidence<'h>,
     fault: &FaultObligation,
     programs: &str,
@@ -74,7 +74,7 @@ fn find_silent_deposed_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let sources = params.get(EVENT_SOURCES)?.as_array()?;
     let faults = evidence.obligations.faults.iter();
     let mut survived =
-        faults.filter(|fault| begin_event_with_effect(evidence, fault, "ended").is_none());
+        faults.filter(|fault| fault_begin_event_if_effect_is(evidence, fault, "ended").is_none());
     survived.find_map(|fault| {
         let injection = evidence.injection(fault)?;
         let last_work = last_work_before_failover(evidence, &injection)?;
@@ -106,7 +106,7 @@ fn shows_holder_stopped_or_resumed(event: EventRef<'_>, worked_ns: u64, healed_n
 
 /// Whether every pause missed the window between a lease renewal and the next write. Applies only
 /// if the application renews and writes, and its lock holder was paused until a takeover.
-fn no_pause_preceded_write(evidence: &Evidence<'_>) -> bool {
+fn all_pauses_missed_write_window(evidence: &Evidence<'_>) -> bool {
     let history = evidence.history;
     let has = |is: fn(EventRef<'_>) -> bool| {
         history
@@ -115,14 +115,14 @@ fn no_pause_preceded_write(evidence: &Evidence<'_>) -> bool {
     };
     if history.header.rules() < 2
         || !has(|event| event.meaning() == Meaning::Renew)
-        || !has(is_write_or_job)
+        || !has(is_write_or_job_run)
     {
         return false;
     }
     let faults = evidence.obligations.faults.iter();
     let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
     let in_window = takeovers.filter_map(|fault| {
-        let paused = begin_event_with_effect(evidence, fault, "frozen")?;
+        let paused = fault_begin_event_if_effect_is(evidence, fault, "frozen")?;
         let last_work = last_work_before_failover(evidence, &evidence.injection(fault)?)?;
         let node = client_node_of(evidence, last_work)?;
         let own = history
@@ -145,7 +145,7 @@ fn pause_precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -
         {
             break;
         }
-        if is_write_or_job(op.invoke) {
+        if is_write_or_job_run(op.invoke) {
             let is_refused = op.outcome() == Outcome::Fail
                 && op.completion.is_some_and(|end| end.time() >= paused_ns);
             if op.start() >= paused_ns || is_refused {
@@ -163,9 +163,9 @@ fn pause_precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -
 }
 
 /// The application's successful writes and job runs, or its lock grants if it has neither.
-fn work_events(history: &History) -> Vec<EventRef<'_>> {
+fn application_work_events(history: &History) -> Vec<EventRef<'_>> {
     let ok = || history.events().filter(|event| event.kind() == Kind::Ok);
-    let work: Vec<_> = ok().filter(|&event| is_write_or_job(event)).collect();
+    let work: Vec<_> = ok().filter(|&event| is_write_or_job_run(event)).collect();
     if work.is_empty() {
         return ok()
             .filter(|event| event.meaning() == Meaning::Acquire)
@@ -207,7 +207,7 @@ fn last_work_before_failover<'h>(
             .split(',')
             .all(|link| link.split('-').any(|end| end == node))
     };
-    let (before, after): (Vec<_>, Vec<_>) = work_events(evidence.history)
+    let (before, after): (Vec<_>, Vec<_>) = application_work_events(evidence.history)
         .into_iter()
         .partition(|event| event.time() <= injection.begin_ns);
     let node = |event: &EventRef<'_>| client_node_of(evidence, *event);
@@ -224,8 +224,8 @@ fn last_work_before_failover<'h>(
 
 /// Whether the application completed a write or job at or after this time. If it reports only lock
 /// grants, any grant counts.
-pub(crate) fn application_worked_since(history: &History, since_ns: u64) -> bool {
-    work_events(history)
+pub(crate) fn application_progressed_since(history: &History, since_ns: u64) -> bool {
+    application_work_events(history)
         .last()
         .is_some_and(|last| last.time() >= since_ns || last.meaning() == Meaning::Acquire)
 }

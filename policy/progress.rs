@@ -37,7 +37,7 @@ pub(crate) fn describe_stalls(evidence: &Evidence<'_>, properties: &[Property]) 
 
 /// The faults that lasted long enough for the system to react and left it a majority, each with
 /// whether a request was sent in its second half.
-fn faults_with_late_request_flags<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
+fn faults_with_second_half_activity<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
     let history = evidence.history;
     if Operations::of(&history.header).is_none_or(|declared| declared.functions.is_empty()) {
         return Vec::new();
@@ -62,28 +62,29 @@ fn faults_with_late_request_flags<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedF
 }
 
 /// Describes the unmet obligation if no fault had a request in its second half.
-pub(crate) fn describe_all_faults_idle(evidence: &Evidence<'_>) -> Option<String> {
-    let faults = faults_with_late_request_flags(evidence);
+pub(crate) fn describe_if_no_fault_had_requests(evidence: &Evidence<'_>) -> Option<String> {
+    let faults = faults_with_second_half_activity(evidence);
     let (first, _) = faults
         .first()
         .filter(|_| !faults.iter().any(|fault| fault.1))?;
     let lasted_ns = first.end_time().min(evidence.stopped_ns) - first.begin.time();
     Some(format!(
         "{}: use an `op-timeout` below {}, more `processes` or a higher `rate`",
-        describe_idle_fault(first),
+        describe_missing_requests(first),
         format_ns((lasted_ns / 2).next_multiple_of(100_000_000))
     ))
 }
 
 /// Describes the faults with no request in their second half, provided that another fault had one.
-pub(crate) fn idle_fault_blind_spots(evidence: &Evidence<'_>) -> Vec<String> {
-    let faults = faults_with_late_request_flags(evidence);
+pub(crate) fn describe_faults_without_requests(evidence: &Evidence<'_>) -> Vec<String> {
+    let faults = faults_with_second_half_activity(evidence);
     let is_any_tested = faults.iter().any(|fault| fault.1);
     let idle = faults.iter().filter(|fault| is_any_tested && !fault.1);
-    idle.map(|(fault, _)| describe_idle_fault(fault)).collect()
+    idle.map(|(fault, _)| describe_missing_requests(fault))
+        .collect()
 }
 
-fn describe_idle_fault(fault: &RecordedFault<'_>) -> String {
+fn describe_missing_requests(fault: &RecordedFault<'_>) -> String {
     format!(
         "no request was sent in the second half of fault {} ({})",
         fault.id().unwrap_or(0),
@@ -132,7 +133,7 @@ mod tests {
         let history = builder.finish();
         let evidence = Evidence::read(&history).unwrap().unwrap();
         [
-            describe_all_faults_idle(&evidence),
+            describe_if_no_fault_had_requests(&evidence),
             describe_stalls(&evidence, &[]),
         ]
     }

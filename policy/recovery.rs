@@ -68,7 +68,7 @@ fn final_period_start_ns(evidence: &Evidence<'_>) -> u64 {
 fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
     let since_ns = final_period_start_ns(evidence);
     if crate::observed::is_observed_run(evidence.history) {
-        return crate::observed::application_worked_since(evidence.history, since_ns);
+        return crate::observed::application_progressed_since(evidence.history, since_ns);
     }
     let has_locks = evidence.history.meanings().contains(&Meaning::Acquire);
     // In a lock workload, reads and writes go to the protected resource.

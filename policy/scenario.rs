@@ -25,7 +25,7 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
              `clients` per key",
         );
     }
-    if all_pauses_missed_barrier(evidence) {
+    if all_pauses_missed_write_barrier(evidence) {
         unmet.push(
             "the holder was not paused between its lease check and its write: use a shorter \
              `write-every`, a longer `ttl` or a less busy host",
@@ -62,7 +62,7 @@ pub(crate) fn is_scenario_missed(
 
 /// Whether pauses were meant to stop the lock holder between its lease check and its write (the
 /// barrier), and all missed that point.
-fn all_pauses_missed_barrier(evidence: &Evidence<'_>) -> bool {
+fn all_pauses_missed_write_barrier(evidence: &Evidence<'_>) -> bool {
     let at_barrier = |recorded: &RecordedFault<'_>| {
         let id = recorded.id()?;
         let mut faults = evidence.obligations.faults.iter();

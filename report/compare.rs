@@ -15,7 +15,7 @@ pub fn cells(a: &Night, b: &Night) -> Vec<Vec<String>> {
         && a.result.cell != b.result.cell
     {
         let both = format!("{} → {}", a.result.cell, b.result.cell);
-        return vec![cell_row(&both, [Some(&a.result), Some(&b.result)]).1];
+        return vec![cell_comparison_row(&both, [Some(&a.result), Some(&b.result)]).1];
     }
     let ids = |night: &Night| -> Vec<String> {
         let runs = night.runs.iter();
@@ -29,17 +29,17 @@ pub fn cells(a: &Night, b: &Night) -> Vec<Vec<String>> {
             let run = night.runs.iter().find(|run| run.result.cell == cell);
             run.map(|run| &run.result)
         });
-        rows.push(cell_row(&cell, sides));
+        rows.push(cell_comparison_row(&cell, sides));
     }
     rows.sort_by_key(|(is_same, _)| *is_same);
     rows.into_iter().map(|(_, cell_row)| cell_row).collect()
 }
 
 /// Returns whether both runs have the same outcome, and the comparison row for their cell.
-fn cell_row(cell: &str, sides: [Option<&RunResult>; 2]) -> (bool, Vec<String>) {
+fn cell_comparison_row(cell: &str, sides: [Option<&RunResult>; 2]) -> (bool, Vec<String>) {
     let labels = sides.map(|run| run.map_or("–".to_owned(), |run| Label::of(run).to_string()));
     let differs = match sides {
-        [Some(a), Some(b)] => differences(a, b).join("\n"),
+        [Some(a), Some(b)] => describe_run_differences(a, b).join("\n"),
         _ => String::new(),
     };
     let cell_row =
@@ -48,7 +48,7 @@ fn cell_row(cell: &str, sides: [Option<&RunResult>; 2]) -> (bool, Vec<String>) {
 }
 
 /// The differences between two runs besides their outcomes.
-fn differences(a: &RunResult, b: &RunResult) -> Vec<String> {
+fn describe_run_differences(a: &RunResult, b: &RunResult) -> Vec<String> {
     let mut changes = Vec::new();
     let versions = [a, b].map(trends::versions);
     if versions[0] != versions[1] {

@@ -2,7 +2,7 @@
 
 use checkers::{Checked, Count, Unit};
 
-use crate::text::{span_ms, thousands};
+use crate::text::{format_duration_ms, format_thousands};
 
 /// The number of successful operations, as counted by `coverage`.
 pub fn successful_operations(coverage: &Checked) -> Option<u64> {
@@ -49,8 +49,8 @@ impl FormatCount for Count {
 
     fn formatted(&self) -> String {
         match self.unit {
-            Unit::Number => thousands(self.number),
-            Unit::Ms => span_ms(self.number),
+            Unit::Number => format_thousands(self.number),
+            Unit::Ms => format_duration_ms(self.number),
             Unit::Percent => format!("{} %", self.number),
         }
     }
@@ -89,7 +89,9 @@ pub fn format_all(counts: &[Count]) -> String {
     for (at, count) in counts.iter().enumerate() {
         let before = &counts[..at];
         let is_listed = match &count.of {
-            Some(_) => format_per_subject(&count.name, before).next().is_some(),
+            Some(_) => format_per_node_or_function(&count.name, before)
+                .next()
+                .is_some(),
             None => before
                 .last()
                 .is_some_and(|last| is_episode_count_of(count, last)),
@@ -102,7 +104,7 @@ pub fn format_all(counts: &[Count]) -> String {
             .filter(|next| is_episode_count_of(next, count));
         parts.push(match (&count.of, episodes) {
             (Some(_), _) => {
-                let each = format_per_subject(&count.name, counts);
+                let each = format_per_node_or_function(&count.name, counts);
                 let each: Vec<String> = each.collect();
                 format!("{} ({})", display_label(&count.name), each.join(", "))
             }
@@ -121,7 +123,10 @@ pub fn format_all(counts: &[Count]) -> String {
 }
 
 /// Formats the counts of this name for each node or function: `read 26`.
-fn format_per_subject<'a>(name: &'a str, counts: &'a [Count]) -> impl Iterator<Item = String> + 'a {
+fn format_per_node_or_function<'a>(
+    name: &'a str,
+    counts: &'a [Count],
+) -> impl Iterator<Item = String> + 'a {
     let named = counts.iter().filter(move |count| count.name == name);
     named.filter_map(|count| Some(format!("{} {}", count.of.as_ref()?, count.formatted())))
 }

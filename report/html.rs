@@ -162,7 +162,7 @@ impl Page<'_> {
                     span.what { a href=[self.suite_run_link()] { (run.suite) } " / " (run.cell) " · " (run.workload) " on "
                         (run.system.name) " " (run.system.version)
                         @if let Some(violation_age) = self.first_seen_label() { " · " b { (violation_age) } } }
-                    p { (text::clip(&run.sentence)) }
+                    p { (text::truncate_long(&run.sentence)) }
                     @for spot in run.blind_spot_lines() { p { (spot) } }
                     @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.verdict_caveats()) }
                 }

@@ -66,18 +66,18 @@ pub fn render(
             } }
             (trends::render_outcome_grid(trends, "../", &night.name))
             @for comparison in numbers::compare_related_cells(&cells) { (numbers::render_html(&comparison)) }
-            (unreadable_section(&night.skipped))
+            (unreadable_results_section(&night.skipped))
             footer { "schism; each cell has its own report, history and ledger in its directory." }
         }
     };
     document(&format!("{headline} · {suite} · schism"), &body).into_string()
 }
 
-pub(crate) fn unreadable_section(skipped: &[String]) -> Markup {
+pub(crate) fn unreadable_results_section(skipped: &[String]) -> Markup {
     html! {
         @if !skipped.is_empty() {
             h2 { "Unreadable results" }
-            ul { @for why in skipped.iter().take(SKIPPED_MAX) { li { (text::clip(why)) } } }
+            ul { @for why in skipped.iter().take(SKIPPED_MAX) { li { (text::truncate_long(why)) } } }
             @if skipped.len() > SKIPPED_MAX { p.muted { "and " (skipped.len() - SKIPPED_MAX) " more" } }
         }
     }
@@ -116,13 +116,17 @@ fn missing_result_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgre
 pub fn markdown(night: &Night, exit: Exit) -> String {
     let cells = night.cells();
     let suite = markdown::text(&night.planned.suite);
-    let mut out = format!("## {} {suite}\n\n", headline(&cells, exit).0);
+    let mut out = format!("## {} {suite}\n\n", finished_run_headline(&cells, exit).0);
     let outcomes = describe_outcomes(night, None);
     let controls = describe_expected_violations(night);
     let timing = describe_timing(night);
     out.push_str(&format!("{outcomes}\n\n{controls}\n\n{timing}\n"));
-    let unreadable =
-        |why: &String| format!("\n- **Unreadable**: {}", markdown::text(&text::clip(why)));
+    let unreadable = |why: &String| {
+        format!(
+            "\n- **Unreadable**: {}",
+            markdown::text(&text::truncate_long(why))
+        )
+    };
     let mut sections: Vec<String> = night.skipped.iter().map(unreadable).collect();
     for cell in night.absent() {
         let (why, cell) = (night.why_absent(cell), markdown::text(cell));
@@ -132,7 +136,7 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
     let (not_passed, passed): (Vec<&Cell<'_>>, Vec<&Cell<'_>>) =
         (sorted.iter()).partition(|cell| cell.run.outcome != Outcome::Passed);
     sections.extend(not_passed.iter().map(|cell| {
-        let sentence = markdown::text(&text::clip(&cell.run.sentence));
+        let sentence = markdown::text(&text::truncate_long(&cell.run.sentence));
         format!("\n- **{}**: {sentence}", markdown::text(&cell.run.cell))
     }));
     for shown in night.shown() {
@@ -161,7 +165,7 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
             markdown::text(&cell.run.cell),
             Label::of(cell.run),
             sentence::describe_evidence(cell.run),
-            text::span_ms(cell.run.duration_ms),
+            text::format_duration_ms(cell.run.duration_ms),
         )
     }));
     sections.extend(
@@ -209,7 +213,7 @@ fn describe_expected_violations(night: &Night) -> String {
 /// Describes a suite run's start, duration and shard: `2026-12-18 03:00 UTC, 341 s, shard 2/3`.
 fn describe_timing(night: &Night) -> String {
     let began = night.planned.started.format("%Y-%m-%d %H:%M UTC");
-    let took = text::span_ms(night.duration_ms());
+    let took = text::format_duration_ms(night.duration_ms());
     let shard = night.planned.shard;
     let shard = shard.map_or_else(String::new, |shard| format!(", shard {shard}"));
     let stopped = match night.was_stopped() {
@@ -239,20 +243,20 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
                 @if let Some(expect) = &run.expect { br; small { "expected " (expect) } }
             }
             td.any {
-                (text::clip(&run.sentence))
+                (text::truncate_long(&run.sentence))
                 @for fingerprint in violation_fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
                 @for spot in run.blind_spot_lines() { br; small { (spot) } }
                 @for known in run.not_seen() { br; b { (describe_unreproduced_violation(known)) } }
             }
             td { (sentence::describe_evidence(run)) br; small { "seed " (run.seed) }
                 @if let Some(power) = &run.power { br; small { (power) } } }
-            td.n { (text::span_ms(run.duration_ms)) }
+            td.n { (text::format_duration_ms(run.duration_ms)) }
         }
     }
 }
 
 /// The headline of a finished suite run, and its CSS class.
-fn headline(cells: &[Cell<'_>], exit: Exit) -> (&'static str, &'static str) {
+fn finished_run_headline(cells: &[Cell<'_>], exit: Exit) -> (&'static str, &'static str) {
     let is_surprise = |cell: &Cell<'_>| cell.run.as_expected == Some(false);
     match exit {
         Exit::Passed => ("✓ PASSED", "good"),
@@ -265,20 +269,20 @@ fn headline(cells: &[Cell<'_>], exit: Exit) -> (&'static str, &'static str) {
     }
 }
 
-/// Like [`headline`], but also for an unfinished suite run.
+/// Like [`finished_run_headline`], but also for an unfinished suite run.
 pub(crate) fn status_headline(
     cells: &[Cell<'_>],
     exit: Exit,
     unfinished: Option<&SuiteProgress>,
 ) -> (&'static str, &'static str) {
     let Some(unfinished) = unfinished else {
-        return headline(cells, exit);
+        return finished_run_headline(cells, exit);
     };
     match (unfinished.is_going_on, cells.iter().any(is_violation)) {
         (true, false) => ("▶ RUNNING", "expected"),
         (true, true) => ("▶ RUNNING, ✗ VIOLATION", "bad"),
-        (false, true) => headline(cells, Exit::Violation),
-        (false, false) => headline(cells, Exit::Interrupted),
+        (false, true) => finished_run_headline(cells, Exit::Violation),
+        (false, false) => finished_run_headline(cells, Exit::Interrupted),
     }
 }
 
@@ -358,7 +362,7 @@ mod tests {
         let (mut run, _) = fixtures::stale_write_run();
         let headline_of = |runs: Vec<RunResult>| {
             let night = fixtures::suite_run_of(runs);
-            headline(&night.cells(), night.exit())
+            finished_run_headline(&night.cells(), night.exit())
         };
         run.expect = Some("invalid:stale-writes".to_owned());
         run.as_expected = Some(true);

@@ -23,7 +23,7 @@ const COPY_SLACK: Duration = Duration::from_secs(2);
 /// # Errors
 /// If the directory cannot be listed or the record cannot be written.
 pub fn record(run: &Path) -> Result<(), Error> {
-    let files = files_below(run).map_err(Error::of(run))?;
+    let files = files_below(run).map_err(Error::io_at(run))?;
     let names: BTreeSet<_> = files.iter().map(|file| file.to_string_lossy()).collect();
     write_whole(&run.join(INVENTORY), &serde_json::to_vec(&names)?)
 }

@@ -182,7 +182,7 @@ impl ExcerptBuilder {
                 timed = true;
                 last = elapsed_ns(self.zero, time);
             }
-            let Some(at) = last.filter(|at| self.contains_time(*at)) else {
+            let Some(at) = last.filter(|at| self.is_in_time_window(*at)) else {
                 continue;
             };
             let text = String::from_utf8_lossy(&line);
@@ -214,7 +214,7 @@ impl ExcerptBuilder {
         })
     }
 
-    fn contains_time(&self, at: u64) -> bool {
+    fn is_in_time_window(&self, at: u64) -> bool {
         at + BEFORE >= self.around && at <= self.around.saturating_add(AFTER)
     }
 

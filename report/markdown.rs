@@ -26,7 +26,7 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
         text(&run.suite),
         text(&run.cell)
     )?;
-    writeln!(out, "{}\n", text(&text::clip(&run.sentence)))?;
+    writeln!(out, "{}\n", text(&text::truncate_long(&run.sentence)))?;
     for spot in run.blind_spot_lines().take(ROWS_MAX) {
         writeln!(out, "> {}\n", text(&spot))?;
     }
@@ -40,12 +40,12 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
     write_coverage(out, &run.coverage)?;
     for stage in &run.harness {
         if let Some(error) = &stage.error {
-            let error = code_block(&text::clip(error));
+            let error = code_block(&text::truncate_long(error));
             writeln!(out, "### Stage {} failed\n\n{error}\n", stage.name)?;
         }
     }
     for note in run.remarks().take(ROWS_MAX) {
-        writeln!(out, "> {}\n", text(&text::clip(note)))?;
+        writeln!(out, "> {}\n", text(&text::truncate_long(note)))?;
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ fn write_run_details(out: &mut String, run: &RunResult) -> fmt::Result {
             "started",
             run.started.format("%Y-%m-%d %H:%M:%S UTC").to_string(),
         ),
-        ("took", text::span_ms(run.duration_ms)),
+        ("took", text::format_duration_ms(run.duration_ms)),
         ("run", run.id.clone()),
     ];
     let facts = ["image", "image-id", HOST].into_iter();
@@ -109,7 +109,7 @@ fn write_properties(out: &mut String, properties: &[Property]) -> fmt::Result {
             out,
             "| {} | {asserted} | {} {} | {} |",
             escape_table_cell(&property.name),
-            text::sign(&property.checked.verdict),
+            text::verdict_symbol(&property.checked.verdict),
             escape_table_cell(&describe_verdict(&property.checked)),
             escape_table_cell(&counts::format_all(&property.checked.counts)),
         )?;
@@ -121,7 +121,9 @@ fn describe_verdict(checked: &Checked) -> String {
     match &checked.verdict {
         Verdict::Valid => "no violation found".to_owned(),
         Verdict::Invalid => "**violated**".to_owned(),
-        Verdict::Unknown(reason) => format!("unknown: {}", text::clip(&reason.to_string())),
+        Verdict::Unknown(reason) => {
+            format!("unknown: {}", text::truncate_long(&reason.to_string()))
+        }
     }
 }
 
@@ -130,13 +132,17 @@ fn write_counterexample(out: &mut String, property: &Property) -> fmt::Result {
         return Ok(());
     };
     writeln!(out, "### What happened: {}\n", property.name)?;
-    writeln!(out, "{}\n", text(&text::clip(&counterexample.summary)))?;
+    writeln!(
+        out,
+        "{}\n",
+        text(&text::truncate_long(&counterexample.summary))
+    )?;
     for row in counterexample.rows.iter().take(10) {
         writeln!(
             out,
             "- event {}: {}",
             row.event,
-            text(&text::clip(&row.note))
+            text(&text::truncate_long(&row.note))
         )?;
     }
     writeln!(out)
@@ -157,7 +163,7 @@ fn write_fault_table(out: &mut String, faults: &[FaultOutcome]) -> fmt::Result {
     )?;
     writeln!(out, "|--:|---|---|--:|--:|---|---|")?;
     let time = |ms: Option<u64>| match ms {
-        Some(ms) => format!("{} s", text::clock(ms.saturating_mul(1_000_000))),
+        Some(ms) => format!("{} s", text::format_seconds(ms.saturating_mul(1_000_000))),
         None => "–".to_owned(),
     };
     let yes = |yes: bool| if yes { "yes" } else { "**no**" };
@@ -191,7 +197,7 @@ fn write_coverage(out: &mut String, coverage: &Checked) -> fmt::Result {
         Verdict::Unknown(reason) => {
             format!(
                 "**insufficient**: {}",
-                text(&text::clip(&reason.to_string()))
+                text(&text::truncate_long(&reason.to_string()))
             )
         }
     };

@@ -199,7 +199,7 @@ impl Run {
     /// The sort key that selects which of a cell's attempts determines its outcome; the greatest
     /// wins. A retry never hides a violation. A conclusive run outranks an inconclusive or failed
     /// one, and an expected violation needs to occur only once. Ties go to the earliest run.
-    fn precedence(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
+    fn attempt_precedence(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
         let precedence = match self.result.counts_as() {
             Outcome::Violation if self.result.missed_its_violation() => 3,
             Outcome::Violation => 6,
@@ -332,7 +332,7 @@ impl Night {
         }
         let (mut deciding, mut attempts) = (Vec::new(), Vec::new());
         for mut runs in by_cell.into_values() {
-            runs.sort_by(|a, b| b.precedence().cmp(&a.precedence()));
+            runs.sort_by(|a, b| b.attempt_precedence().cmp(&a.attempt_precedence()));
             runs.dedup_by(|a, b| a.result.id == b.result.id);
             let mut runs = runs.into_iter();
             deciding.extend(runs.next());

@@ -13,6 +13,6 @@ mod latency;
 mod rate;
 
 pub use axis::Axis;
-pub use lanes::{class, is_hatched, lanes, states};
-pub use latency::latency;
-pub use rate::rate;
+pub use lanes::{draw_lane_chart, is_hatched, legend_states, state_css_class};
+pub use latency::draw_latency_chart;
+pub use rate::draw_rate_chart;

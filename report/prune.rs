@@ -48,7 +48,7 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
             if !(is_recent
                 || may_run
                 || has_violation_or_unreadable_file(&night)
-                || is_cited(&night, &published)
+                || is_cited_in_publications(&night, &published)
                 || !has_only_generated_files(&dir, &night))
             {
                 prunable.push(dir);
@@ -67,7 +67,7 @@ fn has_violation_or_unreadable_file(night: &Night) -> bool {
 }
 
 /// Whether a published file mentions the suite run, one of its run ids or one of its digests.
-fn is_cited(night: &Night, published: &[String]) -> bool {
+fn is_cited_in_publications(night: &Night, published: &[String]) -> bool {
     let runs = night.runs.iter().chain(&night.attempts);
     let mut names = runs.flat_map(|run| {
         let digests = run.result.digests.values();

@@ -120,7 +120,7 @@ impl RunResult {
     /// The blind spots, each as a line for a report.
     pub(crate) fn blind_spot_lines(&self) -> impl Iterator<Item = String> {
         let spots = self.blind_spots().into_iter();
-        spots.map(|spot| format!("blind spot: {}", crate::text::clip(spot)))
+        spots.map(|spot| format!("blind spot: {}", crate::text::truncate_long(spot)))
     }
 
     /// The notes of `coverage` that are not blind spots.

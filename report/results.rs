@@ -40,7 +40,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn of(path: &Path) -> impl Fn(io::Error) -> Error {
+    pub(crate) fn io_at(path: &Path) -> impl Fn(io::Error) -> Error {
         move |error| Error::Io {
             path: path.to_owned(),
             error,
@@ -102,11 +102,11 @@ impl Batch {
         let started = wall_clock();
         let stamp = started.format("%Y%m%dT%H%M%SZ");
         let dir = root.join(suite).join(format!("{stamp}-{}", short_id()));
-        fs::create_dir_all(&dir).map_err(Error::of(&dir))?;
-        let dir = fs::canonicalize(&dir).map_err(Error::of(&dir))?;
+        fs::create_dir_all(&dir).map_err(Error::io_at(&dir))?;
+        let dir = fs::canonicalize(&dir).map_err(Error::io_at(&dir))?;
         let probe = dir.join(".probe");
-        fs::write(&probe, b"schism").map_err(Error::of(&dir))?;
-        fs::remove_file(&probe).map_err(Error::of(&dir))?;
+        fs::write(&probe, b"schism").map_err(Error::io_at(&dir))?;
+        fs::remove_file(&probe).map_err(Error::io_at(&dir))?;
         Ok(Batch { dir })
     }
 }
@@ -125,13 +125,13 @@ pub fn link_latest(night: &Path) -> Result<(), Error> {
     let temporary = suite.join(format!(".{LATEST}-{}", short_id()));
     let link = suite.join(LATEST);
     if link.exists() && !link.is_symlink() {
-        return Err(Error::of(&link)(io::ErrorKind::AlreadyExists.into()));
+        return Err(Error::io_at(&link)(io::ErrorKind::AlreadyExists.into()));
     }
-    std::os::unix::fs::symlink(name, &temporary).map_err(Error::of(&link))?;
+    std::os::unix::fs::symlink(name, &temporary).map_err(Error::io_at(&link))?;
     fs::rename(&temporary, &link).map_err(|error| {
         // Remove the temporary link, and leave the existing entry.
         let _ = fs::remove_file(&temporary);
-        Error::of(&link)(error)
+        Error::io_at(&link)(error)
     })
 }
 
@@ -165,7 +165,7 @@ pub fn write_whole(path: &Path, content: &[u8]) -> Result<(), Error> {
     let written = fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, path));
     written
         .inspect_err(|_| drop(fs::remove_file(&temporary)))
-        .map_err(Error::of(path))
+        .map_err(Error::io_at(path))
 }
 
 /// Writes `result.json`.
@@ -188,7 +188,7 @@ pub fn read_result(dir: &Path) -> Result<Option<RunResult>, Error> {
     match fs::read(&path) {
         Ok(text) => Ok(Some(RunResult::from_json(&text)?)),
         Err(error) if is_not_found(&error) => Ok(None),
-        Err(error) => Err(Error::of(&path)(error)),
+        Err(error) => Err(Error::io_at(&path)(error)),
     }
 }
 

@@ -79,7 +79,8 @@ pub struct Samples {
     pub points: Vec<Point>,
     /// The time range that `points` covers in ns; `None` if it includes all operations.
     pub near: Option<Range<u64>>,
-    /// The completions per time bin and outcome; [`Samples::rates`] merges adjacent bins.
+    /// The completions per time bin and outcome; [`Samples::completions_per_bin`] merges
+    /// adjacent bins.
     rates: Vec<[u32; 3]>,
     /// The number of operations without a response in each time bin, by invocation time.
     pub unanswered: Vec<u32>,
@@ -139,7 +140,7 @@ impl Samples {
                 samples.points.push(point);
             }
             if let Some(moment) = moment {
-                near.add(point, moment);
+                near.add_if_near(point, moment);
             }
         }
         if total > POINTS_MAX {
@@ -155,11 +156,11 @@ impl Samples {
 
     /// Whether there are too many operations to draw each.
     pub fn is_binned(&self) -> bool {
-        self.totals().iter().sum::<u64>() > POINTS_MAX as u64
+        self.outcome_totals().iter().sum::<u64>() > POINTS_MAX as u64
     }
 
     /// How many operations there are of each outcome.
-    pub fn totals(&self) -> [u64; 3] {
+    pub fn outcome_totals(&self) -> [u64; 3] {
         let mut totals = [0; 3];
         for function in &self.functions {
             for (total, count) in totals.iter_mut().zip(function.counts) {
@@ -170,7 +171,7 @@ impl Samples {
     }
 
     /// The function name for each style. The last is `others` if several functions share it.
-    pub fn styles(&self) -> Vec<String> {
+    pub fn series_names(&self) -> Vec<String> {
         let mut names: Vec<String> = self.functions.iter().map(|stats| stats.f.clone()).collect();
         if names.len() > STYLES {
             names.truncate(STYLES - 1);
@@ -181,7 +182,7 @@ impl Samples {
 
     /// The non-empty bins for an outcome and a range of styles, as the bin's middle time, middle
     /// latency and operation count.
-    pub fn cells(
+    pub fn non_empty_bins(
         &self,
         styles: Range<usize>,
         outcome: usize,
@@ -217,7 +218,7 @@ impl Samples {
     }
 
     /// The decades (powers of ten in ns) that hold all latencies; `None` if there is none.
-    pub fn decades(&self) -> Option<(i32, i32)> {
+    pub fn latency_decade_range(&self) -> Option<(i32, i32)> {
         let used = |bin: usize| {
             self.cells
                 .iter()
@@ -232,8 +233,8 @@ impl Samples {
 
     /// The completions by outcome, in equal time bins that are wide enough to hold several
     /// operations.
-    pub fn rates(&self) -> Vec<[u32; 3]> {
-        let total: u64 = self.totals().iter().sum();
+    pub fn completions_per_bin(&self) -> Vec<[u32; 3]> {
+        let total: u64 = self.outcome_totals().iter().sum();
         let enough =
             |join: &&usize| total * **join as u64 >= RATE_OPERATIONS_MIN * TIME_BINS as u64;
         let widest = &RATE_JOINS[RATE_JOINS.len() - 1];
@@ -327,7 +328,7 @@ struct NearbyPoints {
 }
 
 impl NearbyPoints {
-    fn add(&mut self, point: Point, moment: u64) {
+    fn add_if_near(&mut self, point: Point, moment: u64) {
         const HALF: usize = POINTS_MAX / 2;
         if point.at.abs_diff(moment) > NEAR {
         } else if point.at > moment {
@@ -413,7 +414,7 @@ mod tests {
         }
         let history: History = events.into_iter().collect();
         let samples = Samples::of(&history, history.end(), None);
-        assert_eq!(samples.totals(), [900, 0, 100]);
+        assert_eq!(samples.outcome_totals(), [900, 0, 100]);
         assert_eq!(samples.unanswered.iter().sum::<u32>(), 100);
         assert_eq!(samples.points.len(), 1000);
         let stats = &samples.functions[0];
@@ -422,8 +423,11 @@ mod tests {
             let off = (ns as f64 / exact).ln().abs();
             assert!(off < 0.012, "{share}: {ns}");
         }
-        assert_eq!(samples.decades(), Some((3, 6)));
-        let in_cells: u32 = samples.cells(0..1, 0).map(|(_, _, number)| number).sum();
+        assert_eq!(samples.latency_decade_range(), Some((3, 6)));
+        let in_cells: u32 = samples
+            .non_empty_bins(0..1, 0)
+            .map(|(_, _, number)| number)
+            .sum();
         assert_eq!(in_cells, 900);
     }
 

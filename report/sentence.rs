@@ -40,7 +40,7 @@ pub fn describe_evidence(run: &RunResult) -> String {
 /// A short form of [`describe_evidence`]: `48,210 ok, 3/3 faults, 5 leader changes`.
 pub fn brief_evidence(run: &RunResult) -> String {
     let ok = counts::successful_operations(&run.coverage)
-        .map_or_else(|| "?".to_owned(), text::thousands);
+        .map_or_else(|| "?".to_owned(), text::format_thousands);
     let landed = run.faults.iter().filter(|fault| fault.landed).count();
     let mut evidence = format!("{ok} ok, {landed}/{} faults", run.faults.len());
     if let Some(changes) = counts::run_leader_changes(run) {
@@ -139,7 +139,9 @@ fn describe_inconclusive(properties: &[Property], coverage: &Checked) -> String 
     }
     match reasons.as_slice() {
         [] => "No property is asserted, so nothing was decided.".to_owned(),
-        reasons => with_full_stop(&text::capitalised(&text::clip(&reasons.join("; ")))),
+        reasons => with_full_stop(&text::capitalised(&text::truncate_long(
+            &reasons.join("; "),
+        ))),
     }
 }
 
@@ -151,7 +153,7 @@ fn describe_harness_failure(harness: &[Stage]) -> String {
         Some((stage, error)) => with_full_stop(&format!(
             "The harness failed in stage {}: {}",
             stage.name,
-            text::clip(error.trim().lines().next().unwrap_or("no reason given"))
+            text::truncate_long(error.trim().lines().next().unwrap_or("no reason given"))
         )),
         None => "The harness failed, but no stage recorded an error.".to_owned(),
     }

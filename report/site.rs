@@ -7,7 +7,7 @@
 use maud::{Markup, html};
 
 use crate::html::document;
-use crate::index::{self, unreadable_section};
+use crate::index::{self, unreadable_results_section};
 use crate::label::Label;
 use crate::night::Night;
 use crate::night::unfinished::SuiteProgress;
@@ -126,7 +126,7 @@ pub fn suite(suite: &Suite) -> String {
                 h2 { "Compare" }
                 form action="/" { (choice("a", 1)) " with " (choice("b", 0)) " " button { "compare" } }
             }
-            (unreadable_section(&trends.skipped))
+            (unreadable_results_section(&trends.skipped))
         }
     };
     document(&format!("{name} · schism"), &body).into_string()
@@ -158,7 +158,7 @@ pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
                 a href={ "/" (link::to_path(side.path)) "/" } { (side.path) }
                 br; (side.night.planned.started.format("%Y-%m-%d %H:%M UTC"))
                 @if let [run] = side.night.runs.as_slice() {
-                    br; span.v.(Label::of(&run.result).style) { (Label::of(&run.result)) } " " (text::clip(&run.result.sentence))
+                    br; span.v.(Label::of(&run.result).style) { (Label::of(&run.result)) } " " (text::truncate_long(&run.result.sentence))
                 }
             } } }
             h2 { "Cells" }
@@ -175,7 +175,7 @@ pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
                     }
                 } }
             }
-            (unreadable_section(&[a.night.skipped.clone(), b.night.skipped.clone()].concat()))
+            (unreadable_results_section(&[a.night.skipped.clone(), b.night.skipped.clone()].concat()))
         }
     };
     document("comparison · schism", &body).into_string()
@@ -199,7 +199,7 @@ pub fn folder(path: &str, about: &str, entries: &[Entry]) -> String {
                 @for entry in entries.iter().take(ENTRIES_MAX) {
                     tr { @match entry.bytes {
                         None => { th scope="row" { a href={ (link::to_path(&entry.name)) "/" } { (entry.name) "/" } } td {} },
-                        Some(bytes) => { th scope="row" { a href=(link::to_path(&entry.name)) { (entry.name) } } td.n { (text::bytes(bytes)) } },
+                        Some(bytes) => { th scope="row" { a href=(link::to_path(&entry.name)) { (entry.name) } } td.n { (text::format_bytes(bytes)) } },
                     } }
                 }
             } }

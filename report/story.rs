@@ -111,7 +111,7 @@ impl Story {
                 Some(event) => describe_lock_event(history, event),
                 None => row.operation.clone(),
             };
-            sentences.push(format!("At {} s {sentence}.", text::clock(row.at)));
+            sentences.push(format!("At {} s {sentence}.", text::format_seconds(row.at)));
         }
         Some(sentences.join(" "))
     }
@@ -122,14 +122,14 @@ impl Story {
         let is_timed = self
             .rows
             .iter()
-            .any(|row| text::clock(row.at) != text::clock(0));
+            .any(|row| text::format_seconds(row.at) != text::format_seconds(0));
         self.rows
             .iter()
             .map(|row| {
                 let mark = if row.is_violation { "✗" } else { " " };
                 let at = match row.event.filter(|_| !is_timed) {
                     Some(event) => format!("event {event:>6}"),
-                    None => format!("{:>8} s", text::clock(row.at)),
+                    None => format!("{:>8} s", text::format_seconds(row.at)),
                 };
                 format!("{mark} {at}  {}", row.text())
             })
@@ -164,10 +164,13 @@ fn event_row(
     let result = match (event.kind(), event.partner()) {
         (Kind::Invoke, _) if completion_follows => INVOKED.to_owned(),
         (Kind::Invoke, Some(done)) => {
-            let latency = text::span(done.time().saturating_sub(event.time()));
-            format!("{} (after {latency})", text::result(history, event))
+            let latency = text::format_duration(done.time().saturating_sub(event.time()));
+            format!(
+                "{} (after {latency})",
+                text::describe_result(history, event)
+            )
         }
-        _ => text::result(history, event),
+        _ => text::describe_result(history, event),
     };
     let node = event
         .node()
@@ -176,8 +179,8 @@ fn event_row(
     StoryRow {
         event: Some(event.index()),
         at: event.time(),
-        actor: text::actor(history, event),
-        operation: text::operation(history, event),
+        actor: text::describe_actor(history, event),
+        operation: text::describe_operation(history, event),
         result,
         leader: seen
             .map(|timeline| {
@@ -193,7 +196,7 @@ fn event_row(
         note: if event.is_nemesis() && note.starts_with("fault: ") {
             String::new()
         } else {
-            text::clip(note)
+            text::truncate_long(note)
         },
         is_violation: false,
     }
@@ -202,11 +205,11 @@ fn event_row(
 /// Describes an event of a lock counterexample, without its time or a full stop.
 fn describe_lock_event(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
-        return text::operation(history, event);
+        return text::describe_operation(history, event);
     }
-    let actor = text::actor(history, event);
+    let actor = text::describe_actor(history, event);
     if event.is_observer() {
-        return format!("{actor}: {}", text::result(history, event));
+        return format!("{actor}: {}", text::describe_result(history, event));
     }
     let actor = actor.split(" via ").next().unwrap_or(&actor);
     let op = match event.kind() {
@@ -214,11 +217,13 @@ fn describe_lock_event(history: &History, event: EventRef<'_>) -> String {
         _ => event.partner().map(EventRef::op),
     };
     let Some(op) = op else {
-        return format!("{actor} {}", text::operation(history, event));
+        return format!("{actor} {}", text::describe_operation(history, event));
     };
-    let key = text::key(op.invoke);
+    let key = text::format_key(op.invoke);
     let part = |value: Option<ValueRef<'_>>, name: &str| {
-        value.and_then(|value| value.get(name)).map(text::value)
+        value
+            .and_then(|value| value.get(name))
+            .map(text::format_value)
     };
     let with_token = |token: Option<String>| {
         token
@@ -247,8 +252,8 @@ fn describe_lock_event(history: &History, event: EventRef<'_>) -> String {
         }
         _ => format!(
             "{actor}: {}, {}",
-            text::operation(history, event),
-            text::result(history, event)
+            text::describe_operation(history, event),
+            text::describe_result(history, event)
         ),
     }
 }

@@ -100,7 +100,7 @@ fn wrap_indented(text: &str, width: usize) -> String {
 /// Renders a suite as a table with each cell's result and evidence. Failures come last, where they
 /// stay visible in a terminal or at the end of a log.
 pub fn suite(cells: &[Cell<'_>], width: usize) -> String {
-    let parent = common_parent(cells);
+    let parent = common_parent_dir(cells);
     let mut cells: Vec<&Cell<'_>> = cells.iter().collect();
     cells.sort_by_key(|cell| cell.run.counts_as().urgency());
     let mut out = if width < TABLE_WIDTH_MIN {
@@ -131,7 +131,7 @@ pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
         }
         let (id, evidence) = (text::printable(&run.cell), sentence::brief_evidence(run));
         out.push_str(&format!("{}  {id}: {evidence}\n", outcome_label(run)));
-        for caveat in caveats(run) {
+        for caveat in caveat_lines(run) {
             out.push_str(&wrap_indented(&text::printable(&caveat), width));
         }
     }
@@ -198,7 +198,7 @@ fn total_duration(runs: &[&RunResult]) -> String {
 }
 
 /// The common parent directory of the runs, if each is stored under its cell id.
-fn common_parent<'a>(cells: &[Cell<'a>]) -> Option<&'a str> {
+fn common_parent_dir<'a>(cells: &[Cell<'a>]) -> Option<&'a str> {
     let parent = |cell: &Cell<'a>| {
         let parent = cell.dir.strip_suffix(cell.run.cell.as_str())?;
         (parent.is_empty() || parent.ends_with('/')).then_some(parent)
@@ -221,7 +221,7 @@ fn cell_table_row(cell: &Cell<'_>, with_dir: bool) -> Vec<String> {
     vec![
         format!("{id}\n{} on {}", run.workload, run.system.name),
         outcome_label(run),
-        text::span_ms(run.duration_ms),
+        text::format_duration_ms(run.duration_ms),
         describe_evidence(cell, with_dir),
     ]
 }
@@ -233,7 +233,7 @@ fn cell_list_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
         "{} on {}, {}",
         run.workload,
         run.system.name,
-        text::span_ms(run.duration_ms)
+        text::format_duration_ms(run.duration_ms)
     );
     let rest = wrap_indented(
         &format!("{on}\n{}", describe_evidence(cell, with_dir)),
@@ -252,11 +252,11 @@ fn describe_evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     let run = cell.run;
     let mut lines = Vec::new();
     if run.outcome != Outcome::Passed {
-        lines.push(text::clip(&run.sentence));
+        lines.push(text::truncate_long(&run.sentence));
     }
     lines.push(sentence::brief_evidence(run));
     lines.extend(main_assertion_counts(run));
-    lines.extend(caveats(run));
+    lines.extend(caveat_lines(run));
     if with_dir {
         lines.push(cell.dir.to_owned());
     }
@@ -264,15 +264,15 @@ fn describe_evidence(cell: &Cell<'_>, with_dir: bool) -> String {
 }
 
 /// The caveats of a run: blind spots, coverage notes, unverified faults and the mutation score.
-fn caveats(run: &RunResult) -> Vec<String> {
+fn caveat_lines(run: &RunResult) -> Vec<String> {
     let mut lines: Vec<String> = run.blind_spot_lines().collect();
     let notes = run
         .coverage_notes()
         .filter(|note| !run.warnings().any(|warning| warning == *note));
-    lines.extend(notes.map(|note| text::clip(note)));
+    lines.extend(notes.map(|note| text::truncate_long(note)));
     for fault in run.faults.iter().filter(|fault| !fault.landed) {
         if !run.sentence.contains(&fault.evidence) {
-            let (id, name, why) = (fault.id, &fault.fault, text::clip(&fault.evidence));
+            let (id, name, why) = (fault.id, &fault.fault, text::truncate_long(&fault.evidence));
             lines.push(format!(
                 "fault {id} ({name} {}) not verified: {why}",
                 fault.target
@@ -326,12 +326,12 @@ pub fn properties(rows: &[(&str, bool, &Checked)], width: usize) -> String {
 
 /// A checker's finding, counts, notes and parameters, one per line.
 fn checker_details(checked: &Checked) -> String {
-    let notes = checked.notes.iter().map(|note| text::clip(note));
+    let notes = checked.notes.iter().map(|note| text::truncate_long(note));
     let lines: Vec<String> = finding_summary(checked)
         .into_iter()
         .chain([counts::format_all(&checked.counts)])
         .chain(notes)
-        .chain([text::parameters(&checked.checked_with)])
+        .chain([text::format_given_parameters(&checked.checked_with)])
         .filter(|text| !text.is_empty())
         .collect();
     text::printable(&lines.join("\n")).into_owned()
@@ -340,14 +340,14 @@ fn checker_details(checked: &Checked) -> String {
 /// The counterexample's summary, or the reason for an unknown verdict.
 fn finding_summary(checked: &Checked) -> Option<String> {
     match (&checked.counterexample, &checked.verdict) {
-        (Some(counterexample), _) => Some(text::clip(&counterexample.summary)),
-        (None, Verdict::Unknown(reason)) => Some(text::clip(&reason.to_string())),
+        (Some(counterexample), _) => Some(text::truncate_long(&counterexample.summary)),
+        (None, Verdict::Unknown(reason)) => Some(text::truncate_long(&reason.to_string())),
         _ => None,
     }
 }
 
 fn verdict_label(checked: &Checked, asserted: bool) -> String {
-    let sign = text::sign(&checked.verdict);
+    let sign = text::verdict_symbol(&checked.verdict);
     match &checked.verdict {
         Verdict::Valid => colorize(&format!("{sign} no violation"), "good"),
         Verdict::Invalid if asserted => colorize(&format!("{sign} VIOLATED"), "bad"),

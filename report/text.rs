@@ -15,7 +15,7 @@ const TEXT_CHARS_MAX: usize = 600;
 const VALUE_CHARS_MAX: usize = 60;
 
 /// Formats a number with thousands separators: `48,210`.
-pub fn thousands(number: u64) -> String {
+pub fn format_thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
     for (index, digit) in digits.chars().enumerate() {
@@ -30,16 +30,16 @@ pub fn thousands(number: u64) -> String {
 /// Formats a number with a singular or plural noun: `1 fault`, `2 faults`.
 pub fn plural(number: u64, noun: &str) -> String {
     let s = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{s}", thousands(number))
+    format!("{} {noun}{s}", format_thousands(number))
 }
 
 /// Formats a time since the start of the run in seconds: `20.61`.
-pub fn clock(ns: u64) -> String {
+pub fn format_seconds(ns: u64) -> String {
     format!("{}.{:02}", ns / 1_000_000_000, ns / 10_000_000 % 100)
 }
 
 /// Formats a duration: `0.34 ms`, `350 ms`, `1.24 s`, `75 s`.
-pub fn span(ns: u64) -> String {
+pub fn format_duration(ns: u64) -> String {
     let ms = ns / 1_000_000;
     match ns {
         0 => "0 ms".to_owned(),
@@ -47,26 +47,26 @@ pub fn span(ns: u64) -> String {
         1_000_000..10_000_000 => format!("{ms}.{} ms", ns / 100_000 % 10),
         10_000_000..1_000_000_000 => format!("{ms} ms"),
         1_000_000_000..100_000_000_000 => format!("{}.{:02} s", ms / 1000, ms / 10 % 100),
-        _ => format!("{} s", thousands(ms / 1000)),
+        _ => format!("{} s", format_thousands(ms / 1000)),
     }
 }
 
 /// The size of a file: `812 B`, `12 kB`, `3.4 MB`.
-pub fn bytes(bytes: u64) -> String {
+pub fn format_bytes(bytes: u64) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),
         1_000..1_000_000 => format!("{} kB", bytes / 1_000),
         _ => format!(
             "{}.{} MB",
-            thousands(bytes / 1_000_000),
+            format_thousands(bytes / 1_000_000),
             bytes / 100_000 % 10
         ),
     }
 }
 
-/// A duration in milliseconds, as [`span`] writes it.
-pub fn span_ms(ms: u64) -> String {
-    span(ms.saturating_mul(1_000_000))
+/// A duration in milliseconds, as [`format_duration`] writes it.
+pub fn format_duration_ms(ms: u64) -> String {
+    format_duration(ms.saturating_mul(1_000_000))
 }
 
 /// Escapes control characters other than newlines, so that untrusted text from histories and logs
@@ -87,7 +87,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 }
 
 /// Truncates a very long text, and appends its full length.
-pub fn clip(text: &str) -> String {
+pub fn truncate_long(text: &str) -> String {
     truncate_chars(text, TEXT_CHARS_MAX)
 }
 
@@ -102,16 +102,19 @@ fn truncate_chars(text: &str, chars_max: usize) -> String {
 const INTERNAL: &[&str] = &["threads", "clients", "functions"];
 
 /// Formats the explicit parameters as `checker parameters: initial = 0`; empty if there are none.
-pub fn parameters(settings: &[Setting]) -> String {
+pub fn format_given_parameters(settings: &[Setting]) -> String {
     match format_settings(settings, true).as_str() {
         "" => String::new(),
         given => format!("checker parameters: {given}"),
     }
 }
 
-/// Like [`parameters`], followed by the defaults: `; by default drift_ms = 0`.
-pub fn all_parameters(settings: &[Setting]) -> String {
-    match (parameters(settings), format_settings(settings, false)) {
+/// Like [`format_given_parameters`], followed by the defaults: `; by default drift_ms = 0`.
+pub fn format_all_parameters(settings: &[Setting]) -> String {
+    match (
+        format_given_parameters(settings),
+        format_settings(settings, false),
+    ) {
         (given, rest) if rest.is_empty() => given,
         (given, rest) if given.is_empty() => format!("checker parameters: by default {rest}"),
         (given, rest) => format!("{given}; by default {rest}"),
@@ -140,7 +143,7 @@ pub fn capitalised(text: &str) -> String {
 }
 
 /// The symbol for a verdict, so that colour is never the only cue.
-pub fn sign(verdict: &Verdict) -> &'static str {
+pub fn verdict_symbol(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Valid => "✓",
         Verdict::Invalid => "✗",
@@ -149,7 +152,7 @@ pub fn sign(verdict: &Verdict) -> &'static str {
 }
 
 /// Formats a value, truncated if it is long.
-pub fn value(value: ValueRef<'_>) -> String {
+pub fn format_value(value: ValueRef<'_>) -> String {
     let text = value.in_words();
     truncate_chars(&text, VALUE_CHARS_MAX)
 }
@@ -173,7 +176,7 @@ pub fn client_node<'h>(history: &'h History, process: &'h Process) -> Option<&'h
 
 /// The actor of an event and the server that it used: `c1 via n1`, `c1 (process 7)`, `harness`,
 /// `n2, observed`.
-pub fn actor(history: &History, event: EventRef<'_>) -> String {
+pub fn describe_actor(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return "harness".to_owned();
     }
@@ -206,22 +209,28 @@ pub fn actor(history: &History, event: EventRef<'_>) -> String {
 pub const TRANSACTION: &str = "transaction";
 
 /// Formats an event's key: `L`, `key 4` if it is not a string, or empty if there is none.
-pub fn key(event: EventRef<'_>) -> String {
+pub fn format_key(event: EventRef<'_>) -> String {
     match event.key() {
         None => String::new(),
-        Some(key) if key.as_str().is_some() => value(key),
-        Some(key) => format!("key {}", value(key)),
+        Some(key) if key.as_str().is_some() => format_value(key),
+        Some(key) => format!("key {}", format_value(key)),
     }
 }
 
 /// Describes an event's request or action: `acquire L, ttl 3 s`, `freeze of c1 begins`, `leader
 /// query`.
-pub fn operation(history: &History, event: EventRef<'_>) -> String {
+pub fn describe_operation(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return describe_fault_event(event);
     }
     if event.is_observer() {
-        let part = |name: &str| event.value().get(name).map(value).unwrap_or_default();
+        let part = |name: &str| {
+            event
+                .value()
+                .get(name)
+                .map(format_value)
+                .unwrap_or_default()
+        };
         return match event.f() {
             "leader" => "leader query".to_owned(),
             "exit" => format!("{} exits", part("service")),
@@ -237,7 +246,7 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
         .partner()
         .filter(|_| event.kind() != Kind::Invoke)
         .unwrap_or(event);
-    let key = key(event);
+    let key = format_key(event);
     let input = request.value();
     if input.as_txn().is_some() {
         return TRANSACTION.to_owned();
@@ -246,21 +255,25 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
     let is_unasked = event.is_unasked();
     let text = match history.header.meaning(f) {
         Meaning::Lost if is_unasked => format!("was notified: {key} is lost"),
-        _ if is_unasked => format!("was notified: {f} {key} {}", value(event.value())),
+        _ if is_unasked => format!("was notified: {f} {key} {}", format_value(event.value())),
         Meaning::Acquire | Meaning::Renew => match input.get("ttl_ms").and_then(ValueRef::as_u64) {
-            Some(ttl) => format!("{f} {key}, ttl {}", span_ms(ttl)),
+            Some(ttl) => format!("{f} {key}, ttl {}", format_duration_ms(ttl)),
             None => format!("{f} {key}"),
         },
         Meaning::Guarded => describe_resource_request(f, &key, input),
-        Meaning::Write | Meaning::Add if !key.is_empty() => format!("{f} {key} = {}", value(input)),
+        Meaning::Write | Meaning::Add if !key.is_empty() => {
+            format!("{f} {key} = {}", format_value(input))
+        }
         Meaning::CompareAndSet => {
             match input.as_list().map(Iterator::collect::<Vec<_>>).as_deref() {
-                Some(&[old, new]) => format!("{f} {key}: {} → {}", value(old), value(new)),
-                _ => format!("{f} {key} {}", value(input)),
+                Some(&[old, new]) => {
+                    format!("{f} {key}: {} → {}", format_value(old), format_value(new))
+                }
+                _ => format!("{f} {key} {}", format_value(input)),
             }
         }
         _ if input.is_null() => format!("{f} {key}"),
-        _ => format!("{f} {key} {}", value(input)),
+        _ => format!("{f} {key} {}", format_value(input)),
     };
     normalize_spaces(&text)
 }
@@ -268,11 +281,11 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
 /// Describes a request to the protected resource. A request with a value is a write.
 fn describe_resource_request(f: &str, key: &str, input: ValueRef<'_>) -> String {
     let mut text = match input.get("v") {
-        Some(v) => format!("write {key} = {}", value(v)),
+        Some(v) => format!("write {key} = {}", format_value(v)),
         None => format!("{f} {key}"),
     };
     if let Some(token) = input.get("token") {
-        text.push_str(&format!(", token {}", value(token)));
+        text.push_str(&format!(", token {}", format_value(token)));
     }
     text
 }
@@ -280,7 +293,7 @@ fn describe_resource_request(f: &str, key: &str, input: ValueRef<'_>) -> String 
 fn describe_fault_event(event: EventRef<'_>) -> String {
     let target = event.value().get("target");
     let target = target
-        .map(|target| format!("of {}", targets(target)))
+        .map(|target| format!("of {}", format_targets(target)))
         .unwrap_or_default();
     let phase = match event.value().get("phase").and_then(ValueRef::as_str) {
         Some("begin") => "begins",
@@ -291,15 +304,15 @@ fn describe_fault_event(event: EventRef<'_>) -> String {
 }
 
 /// Formats a fault's targets: `c1, n1`.
-pub fn targets(target: ValueRef<'_>) -> String {
+pub fn format_targets(target: ValueRef<'_>) -> String {
     match target.as_list() {
-        Some(names) => names.map(value).collect::<Vec<_>>().join(", "),
-        None => value(target),
+        Some(names) => names.map(format_value).collect::<Vec<_>>().join(", "),
+        None => format_value(target),
     }
 }
 
 /// Describes an event's result: `ok, token 33`, `refused: stale-token`, `leader n1, term 5`.
-pub fn result(history: &History, event: EventRef<'_>) -> String {
+pub fn describe_result(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         let verified = event.value().get("verified").and_then(ValueRef::as_bool);
         return match verified {
@@ -336,7 +349,7 @@ fn describe_observer_result(event: EventRef<'_>) -> String {
     };
     match event.f() {
         "leader" => {}
-        "log-match" => return part("text").map(value).unwrap_or_default(),
+        "log-match" => return part("text").map(format_value).unwrap_or_default(),
         "exit" | "expected-exit" | "stop" => {
             let how = part("how").and_then(ValueRef::as_str);
             return how.map_or_else(String::new, str::to_owned);
@@ -349,16 +362,16 @@ fn describe_observer_result(event: EventRef<'_>) -> String {
         "host" => {
             let ns = |name: &str| part(name).and_then(ValueRef::as_u64).unwrap_or(0);
             let ms = ns("until_ns").saturating_sub(ns("from_ns")) / 1_000_000;
-            return format!("for {}", span_ms(ms));
+            return format!("for {}", format_duration_ms(ms));
         }
-        _ => return value(event.value()),
+        _ => return format_value(event.value()),
     }
     let leader = match part("leader").filter(|leader| !leader.is_null()) {
-        Some(leader) => format!("leader {}", value(leader)),
+        Some(leader) => format!("leader {}", format_value(leader)),
         None => "no leader".to_owned(),
     };
     match event.value().get("term").filter(|term| !term.is_null()) {
-        Some(term) => format!("{leader}, term {}", value(term)),
+        Some(term) => format!("{leader}, term {}", format_value(term)),
         None => leader,
     }
 }
@@ -398,15 +411,15 @@ fn describe_response(history: &History, op: Op<'_>, output: ValueRef<'_>) -> Str
         return String::new();
     }
     let Some(entries) = output.as_map() else {
-        return value(output);
+        return format_value(output);
     };
     // For a lock without tokens, the harness numbers the grants.
     let is_numbered = output.get(NUMBERED).is_some();
     let parts: Vec<String> = entries
         .filter(|(name, part)| op.input().get(name) != Some(*part) && *name != NUMBERED)
         .map(|(name, part)| match name {
-            "token" if is_numbered => format!("grant {}", value(part)),
-            name => format!("{name} {}", value(part)),
+            "token" if is_numbered => format!("grant {}", format_value(part)),
+            name => format!("{name} {}", format_value(part)),
         })
         .collect();
     truncate_chars(&parts.join(", "), VALUE_CHARS_MAX)
@@ -438,34 +451,37 @@ mod tests {
             setting("initial", true),
             setting("drift_ms", false),
         ];
-        assert_eq!(parameters(&settings), "checker parameters: initial = 3");
         assert_eq!(
-            all_parameters(&settings),
+            format_given_parameters(&settings),
+            "checker parameters: initial = 3"
+        );
+        assert_eq!(
+            format_all_parameters(&settings),
             "checker parameters: initial = 3; by default drift_ms = 3"
         );
-        assert_eq!(parameters(&settings[..1]), "");
+        assert_eq!(format_given_parameters(&settings[..1]), "");
         assert_eq!(
-            all_parameters(&settings[2..]),
+            format_all_parameters(&settings[2..]),
             "checker parameters: by default drift_ms = 3"
         );
     }
 
     #[test]
     fn numbers_and_durations_are_formatted() {
-        assert_eq!(thousands(0), "0");
-        assert_eq!(thousands(999), "999");
-        assert_eq!(thousands(48_210), "48,210");
-        assert_eq!(thousands(1_000_000), "1,000,000");
+        assert_eq!(format_thousands(0), "0");
+        assert_eq!(format_thousands(999), "999");
+        assert_eq!(format_thousands(48_210), "48,210");
+        assert_eq!(format_thousands(1_000_000), "1,000,000");
         assert_eq!(plural(1, "fault"), "1 fault");
-        assert_eq!(clock(20_614_000_000), "20.61");
-        assert_eq!(span(340_000), "0.34 ms");
-        assert_eq!(span(9_870_000), "9.8 ms");
-        assert_eq!(span(350_000_000), "350 ms");
-        assert_eq!(span(1_240_000_000), "1.24 s");
-        assert_eq!(span_ms(4_000_000), "4,000 s");
+        assert_eq!(format_seconds(20_614_000_000), "20.61");
+        assert_eq!(format_duration(340_000), "0.34 ms");
+        assert_eq!(format_duration(9_870_000), "9.8 ms");
+        assert_eq!(format_duration(350_000_000), "350 ms");
+        assert_eq!(format_duration(1_240_000_000), "1.24 s");
+        assert_eq!(format_duration_ms(4_000_000), "4,000 s");
         assert_eq!(capitalised("no write"), "No write");
         assert_eq!(capitalised("c1's write"), "c1's write");
-        assert!(clip(&"ä".repeat(2000)).ends_with("… (4000 bytes in total)"));
+        assert!(truncate_long(&"ä".repeat(2000)).ends_with("… (4000 bytes in total)"));
     }
 
     #[test]
@@ -524,9 +540,9 @@ mod tests {
         ];
         assert_eq!(history.len(), expected.len());
         for (event, (who, what, outcome)) in history.events().zip(expected) {
-            assert_eq!(actor(&history, event), who);
-            assert_eq!(operation(&history, event), what);
-            assert_eq!(result(&history, event), outcome);
+            assert_eq!(describe_actor(&history, event), who);
+            assert_eq!(describe_operation(&history, event), what);
+            assert_eq!(describe_result(&history, event), outcome);
         }
     }
 }

@@ -15,7 +15,7 @@ use history::{History, Meaning};
 use crate::result::RunResult;
 
 pub use bands::Band;
-pub use leaders::{Gap, Leadership, describe as describe_gaps};
+pub use leaders::{Gap, Leadership, describe_gaps};
 
 /// The faults, leaders and lock holders of a run over time.
 pub struct Timeline {

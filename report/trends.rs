@@ -68,7 +68,7 @@ impl Trends {
     /// Reads a run's cell from the latest suite runs, including its own. Empty unless `dir` is the
     /// cell's directory in a suite run.
     pub fn of_run(dir: &Path, run: &RunResult, nights_max: usize) -> Trends {
-        let Some((night, suite)) = enclosing_dirs(dir) else {
+        let Some((night, suite)) = suite_run_and_suite_dirs(dir) else {
             return Trends::default();
         };
         if !dir.ends_with(&run.cell) {
@@ -213,7 +213,7 @@ impl ViolationTrend<'_> {
 }
 
 /// The directories of the suite run and the suite that contain a run.
-pub(crate) fn enclosing_dirs(run: &Path) -> Option<(&Path, &Path)> {
+pub(crate) fn suite_run_and_suite_dirs(run: &Path) -> Option<(&Path, &Path)> {
     let is_one = |dir: &&Path| {
         dir.file_name()
             .is_some_and(|name| is_night(&name.to_string_lossy()))

@@ -25,8 +25,12 @@ pub struct Case {
 
 impl Case {
     pub fn workload(&self) -> (&'static dyn Workload, Params) {
-        let workload = workloads::find(text(&self.cell["workload"])).expect("from the registry");
-        let params = Params::resolve(workload.params(), entries(&self.cell["workload-params"]));
+        let workload =
+            workloads::find(str_or_empty(&self.cell["workload"])).expect("from the registry");
+        let params = Params::resolve(
+            workload.params(),
+            table_entries(&self.cell["workload-params"]),
+        );
         (workload, params.expect("generated parameters are valid"))
     }
 
@@ -69,7 +73,7 @@ impl Case {
     /// The canonical names of the checkers that the cell asserts, explicitly or by default.
     pub fn asserted_checkers(&self) -> Vec<&'static str> {
         if let Some(names) = self.cell["asserts"].as_array() {
-            let find = |name| checkers::find(text(name)).expect("from the registry");
+            let find = |name| checkers::find(str_or_empty(name)).expect("from the registry");
             return names.iter().map(|name| find(name).name()).collect();
         }
         let (workload, params) = self.workload();
@@ -96,7 +100,7 @@ impl Case {
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(text(&self.cell["workload"]))?;
+        f.write_str(str_or_empty(&self.cell["workload"]))?;
         if let Some(holder) = self.workload_param("holder").as_str() {
             write!(f, "/{holder}")?;
         }
@@ -106,7 +110,7 @@ impl fmt::Display for Case {
         for bug in self.seeded_bugs() {
             write!(f, " +{bug}")?;
         }
-        for fault in list(&self.cell["faults"]) {
+        for fault in array_or_empty(&self.cell["faults"]) {
             let words = ["fault", "target", "for"].map(|key| fault[key].as_str());
             let words: Vec<&str> = words.into_iter().flatten().collect();
             write!(f, "; {}", words.join(" "))?;
@@ -119,26 +123,26 @@ impl fmt::Display for Case {
 }
 
 /// Whether a checker is optional, because it needs a feature that a system may lack.
-pub fn is_optional(checker: &str) -> bool {
+pub fn is_optional_checker(checker: &str) -> bool {
     checkers::declaration(checker).is_some_and(|declared| declared.optional)
 }
 
 /// The value as a string; empty if it is not one.
-pub fn text(value: &Value) -> &str {
+pub fn str_or_empty(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 /// The value as an array; empty if it is not one.
-pub fn list(value: &Value) -> &[Value] {
+pub fn array_or_empty(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The entries of the value if it is a table; otherwise none.
-pub fn entries(value: &Value) -> impl Iterator<Item = (String, Value)> + use<> {
+pub fn table_entries(value: &Value) -> impl Iterator<Item = (String, Value)> + use<> {
     value.as_object().cloned().into_iter().flatten()
 }
 
 /// A duration in milliseconds, if the value is one.
-pub fn millis(value: &Value) -> Option<u64> {
+pub fn parse_duration_ms(value: &Value) -> Option<u64> {
     Some(params::parse_duration(value.as_str()?).ok()? / 1_000_000)
 }

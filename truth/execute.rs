@@ -35,7 +35,7 @@ pub struct Runner {
 
 impl Runner {
     /// The error from probing a real system on this host; `None` if it is usable.
-    pub async fn probe_error(&self, testbed: &Testbed) -> Option<String> {
+    pub async fn system_probe_error(&self, testbed: &Testbed) -> Option<String> {
         let (system, schism) = (testbed.system(), self.schism.display().to_string());
         let found = system.look(system.defaults(), &schism, TIMEOUT, &systems::look::here);
         found.await.err().map(|error| error.to_string())
@@ -75,7 +75,7 @@ impl Runner {
             Some(result) => result.sentence.clone(),
             None => output.lines().next().unwrap_or_default().to_owned(),
         };
-        if let Some(kind) = oracle::non_verdict_finding(exit) {
+        if let Some(kind) = oracle::finding_for_error_exit(exit) {
             report.findings.push((kind, report.sentence.clone()));
         } else if !self.dry_run {
             let result = result.ok_or("the run left no result.json")?;
@@ -90,8 +90,8 @@ impl Runner {
                 faults: result.faults,
                 notes: result.coverage.notes,
             };
-            report.stale_write = truth.stale_write().is_some();
-            report.known_crash = oracle::known_crash(case, &reported);
+            report.stale_write = truth.find_stale_write().is_some();
+            report.known_crash = oracle::known_crash_issue_url(case, &reported);
             report.findings = oracle::judge(case, &reported, &truth);
         }
         Ok(())

@@ -14,9 +14,9 @@ use random::{Dice, Seed};
 use serde_json::{Value, json};
 use workloads::Workload;
 
-use crate::case::{Case, entries, is_optional, list, millis};
+use crate::case::{Case, array_or_empty, is_optional_checker, parse_duration_ms, table_entries};
 use crate::testbed::{CONCLAVE, REAL, Testbed};
-use values::{Draw, duration};
+use values::{Draw, format_duration};
 
 /// The documented keys that are never generated, with the reason. A path covers all keys below it.
 const EXCLUDED: &[(&str, &str)] = &[
@@ -69,7 +69,7 @@ const VARIED: &[&str] = &[
     "writes-per-key",
 ];
 
-fn is_excluded(path: &str) -> bool {
+fn is_key_never_generated(path: &str) -> bool {
     let mut below = EXCLUDED
         .iter()
         .filter_map(|(top, _)| path.strip_prefix(top));
@@ -88,19 +88,19 @@ pub fn case(seed: u64) -> Case {
     if !case.testbed().is_real() {
         draw_conclave_params(&mut dice("system"), &mut case);
     }
-    draw_resource(&mut dice("resource"), &mut case);
-    draw_settings(&mut dice("settings"), &mut case);
+    draw_protected_resource(&mut dice("resource"), &mut case);
+    draw_cell_settings(&mut dice("settings"), &mut case);
     plan::add_faults(&mut dice("plan"), &mut case, only_fault);
     draw_assertions(&mut dice("assertions"), &mut case);
-    draw_coverage(&mut dice("coverage"), &mut case);
-    case.files = layout::draw_files(&mut dice("layout"), &case.cell);
+    draw_coverage_settings(&mut dice("coverage"), &mut case);
+    case.files = layout::draw_suite_files(&mut dice("layout"), &case.cell);
     case
 }
 
 /// The faults that the local backend can inject.
 fn injectable_faults() -> impl Iterator<Item = &'static dyn Fault> {
     let all = nemeses::FAULTS.iter().copied();
-    all.filter(|fault| !is_excluded(&format!("faults.{}", fault.name())))
+    all.filter(|fault| !is_key_never_generated(&format!("faults.{}", fault.name())))
 }
 
 fn default_params(workload: &dyn Workload) -> Params {
@@ -108,7 +108,7 @@ fn default_params(workload: &dyn Workload) -> Params {
 }
 
 /// The workload parameters that generated suites may set.
-fn varied_params(workload: &dyn Workload) -> Vec<Param> {
+fn randomizable_params(workload: &dyn Workload) -> Vec<Param> {
     let declaration = workload.declaration(&default_params(workload));
     let tunable = declaration.unwrap_or_default().tunable;
     let mut params = workload.params().to_vec();
@@ -126,7 +126,7 @@ fn draw_workload(dice: &mut Dice) -> Value {
     let mut candidates = workloads::driven().collect::<Vec<_>>();
     candidates.retain(|workload| has_lock_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
-    let varied_params = varied_params(workload);
+    let varied_params = randomizable_params(workload);
     let has = |name| varied_params.iter().any(|param| param.name == name);
     let on_conclave = CONCLAVE.supports_workload(workload, &default_params(workload));
     let given = dice.draw_until_valid(|dice| {
@@ -135,11 +135,11 @@ fn draw_workload(dice: &mut Dice) -> Value {
             given["holder"] = dice.one_of(&["fenced", "fenced", "deadline"]).into();
         }
         if has("ttl") && dice.chance_percent(45) {
-            given["ttl"] = duration(dice.one_of(&[1500, 2000]));
+            given["ttl"] = format_duration(dice.one_of(&[1500, 2000]));
         }
         if given["holder"] == "deadline" && has("check-to-write-pause") && dice.chance_percent(60) {
             // Without this pause, only `freeze holder` reliably falls between the check and the write.
-            given["check-to-write-pause"] = duration(100);
+            given["check-to-write-pause"] = format_duration(100);
         }
         if given["holder"] != "deadline" {
             given.as_object_mut()?.remove("notice-bound");
@@ -154,7 +154,7 @@ fn draw_workload(dice: &mut Dice) -> Value {
         {
             return None;
         }
-        let params = Params::resolve(workload.params(), entries(&given)).ok()?;
+        let params = Params::resolve(workload.params(), table_entries(&given)).ok()?;
         workload.validate(&params).ok()?;
         let clients = workload.placement(&params).client_nodes as u64;
         let has_rivals = clients > given["keys"].as_u64().unwrap_or(1);
@@ -163,7 +163,7 @@ fn draw_workload(dice: &mut Dice) -> Value {
         ((has_rivals || !locks) && !needs_more).then_some(given)
     });
     let mut cell = json!({"workload": workload.name()});
-    for (name, value) in entries(&given) {
+    for (name, value) in table_entries(&given) {
         cell["workload-params"][name] = value;
     }
     cell
@@ -221,7 +221,7 @@ fn draw_conclave_params(dice: &mut Dice, case: &mut Case) {
     }
 }
 
-fn draw_resource(dice: &mut Dice, case: &mut Case) {
+fn draw_protected_resource(dice: &mut Dice, case: &mut Case) {
     if !case.workload_param("holder").is_null() {
         if dice.chance_percent(15) {
             case.cell["resource"] = "vault".into();
@@ -234,7 +234,7 @@ fn draw_resource(dice: &mut Dice, case: &mut Case) {
     }
 }
 
-fn draw_settings(dice: &mut Dice, case: &mut Case) {
+fn draw_cell_settings(dice: &mut Dice, case: &mut Case) {
     for (key, percent, choices) in [
         ("nodes", 22, json!([1, 2, 3, 4, 5, 5, 5, 7])),
         ("backend", 8, json!(["local"])),
@@ -246,7 +246,7 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
         ("expect", 5, json!(["valid"])),
     ] {
         if dice.chance_percent(percent) {
-            case.cell[key] = dice.one_of(list(&choices));
+            case.cell[key] = dice.one_of(array_or_empty(&choices));
         }
     }
     if let Some(nodes) = case.testbed().nodes {
@@ -257,9 +257,9 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
     let declaration = workload.declaration(&params).unwrap_or_default();
     let least_ms = declaration.op_timeout_min_ns / 1_000_000;
     if !case.has_protected_resource()
-        && millis(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms)
+        && parse_duration_ms(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms)
     {
-        case.cell["op-timeout"] = duration(least_ms);
+        case.cell["op-timeout"] = format_duration(least_ms);
     }
 }
 
@@ -268,7 +268,7 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     let mut names = case.asserted_checkers();
     // Asserting or configuring a checker that cannot decide is inconclusive by design.
     let is_real = case.testbed().is_real();
-    names.retain(|name| !(is_real && is_optional(name)));
+    names.retain(|name| !(is_real && is_optional_checker(name)));
     if dice.chance_percent(30) {
         let main = names[0];
         names.retain(|name| *name == main || dice.chance_percent(40));
@@ -292,7 +292,7 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
         case.cell["checker-params"][bound] = 2000.into();
     }
     for param in names.iter().flat_map(|name| find(name).params()) {
-        if let Some(value) = values::checker_param(param.name)
+        if let Some(value) = values::safe_checker_param_value(param.name)
             && dice.chance_percent(4)
         {
             case.cell["checker-params"][param.name] = value;
@@ -300,7 +300,7 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     }
 }
 
-fn draw_coverage(dice: &mut Dice, case: &mut Case) {
+fn draw_coverage_settings(dice: &mut Dice, case: &mut Case) {
     let (workload, params) = case.workload();
     let rate = case.cell["workload-params"]["rate"].as_u64();
     if rate.is_some_and(|rate| rate <= 10) {
@@ -312,7 +312,7 @@ fn draw_coverage(dice: &mut Dice, case: &mut Case) {
     if dice.chance_percent(10) {
         let mut names = vec![json!(workload.functions(&params)[0].0)];
         names.extend(
-            list(&case.cell["faults"])
+            array_or_empty(&case.cell["faults"])
                 .iter()
                 .map(|fault| fault["fault"].clone()),
         );

@@ -73,7 +73,7 @@ async fn main() -> ExitCode {
 async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
     let mut missing = Vec::new();
     for testbed in testbed::REAL.iter().filter(|_| !options.dry_run) {
-        if let Some(why) = runner.probe_error(testbed).await {
+        if let Some(why) = runner.system_probe_error(testbed).await {
             println!("leaving out {}: {why}", testbed.name);
             missing.push(testbed);
         }

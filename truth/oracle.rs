@@ -13,7 +13,7 @@ use conclave::api::VaultEntry;
 use report::result::{FaultOutcome, Property};
 use serde_json::Value;
 
-use crate::case::{Case, entries, is_optional, list, millis};
+use crate::case::{Case, array_or_empty, is_optional_checker, parse_duration_ms, table_entries};
 use crate::timeline::Timeline;
 
 /// The results that schism reported for a run that exited 0, 1 or 3.
@@ -79,7 +79,7 @@ impl fmt::Display for FindingKind {
 pub type Finding = (FindingKind, String);
 
 /// The finding for an exit code that is not a verdict.
-pub fn non_verdict_finding(exit: i32) -> Option<FindingKind> {
+pub fn finding_for_error_exit(exit: i32) -> Option<FindingKind> {
     match exit {
         0 | 1 | 3 => None,
         2 | 5 => Some(FindingKind::Refused),
@@ -95,7 +95,7 @@ pub fn judge(case: &Case, reported: &ReportedResults, truth: &GroundTruth) -> Ve
         if case.asserted_checkers().contains(&"stale-writes") {
             findings.extend(
                 truth
-                    .stale_write()
+                    .find_stale_write()
                     .map(|write| (FindingKind::MissedStaleWrite, write)),
             );
         }
@@ -110,7 +110,7 @@ pub fn judge(case: &Case, reported: &ReportedResults, truth: &GroundTruth) -> Ve
     if reported.exit == 1 {
         findings.extend(find_false_positive(case, reported, truth));
     }
-    findings.extend(ignored_settings(&case.cell, &reported.plan));
+    findings.extend(find_ignored_settings(&case.cell, &reported.plan));
     if reported.check_exit != reported.exit {
         let detail = format!(
             "`run` exits {}, `check` {}",
@@ -123,7 +123,7 @@ pub fn judge(case: &Case, reported: &ReportedResults, truth: &GroundTruth) -> Ve
 
 impl GroundTruth {
     /// Describes the first write that was accepted after one with a newer token for the same key.
-    pub fn stale_write(&self) -> Option<String> {
+    pub fn find_stale_write(&self) -> Option<String> {
         let mut newest = BTreeMap::new();
         self.accepted.iter().find_map(
             |VaultEntry {
@@ -164,7 +164,7 @@ fn find_false_positive(
     }
     // Without fencing the holder can be at fault, but the servers still cannot.
     let blames_holder = |property: &Property| match property.name.as_str() {
-        "stale-writes" => truth.stale_write().is_some(),
+        "stale-writes" => truth.find_stale_write().is_some(),
         "loss-notice" => true,
         _ => false,
     };
@@ -180,7 +180,7 @@ fn find_false_positive(
             "exit 1 without a violation".to_owned(),
         ));
     }
-    let has_crashed = known_crash(case, reported).is_some();
+    let has_crashed = known_crash_issue_url(case, reported).is_some();
     let wrong = violated()
         .filter(|property| !(has_crashed && ["crash", "log-pattern"].contains(&&*property.name)))
         .find(|property| case.is_correct_system() || !blames_holder(property))?;
@@ -193,7 +193,7 @@ fn find_false_positive(
 }
 
 /// The upstream issue URL, if a violation shows a known crash of a real system.
-pub fn known_crash(case: &Case, reported: &ReportedResults) -> Option<&'static str> {
+pub fn known_crash_issue_url(case: &Case, reported: &ReportedResults) -> Option<&'static str> {
     let violated = reported.properties.iter().filter(|one| one.is_violated());
     let evidence = serde_json::to_string(&Vec::from_iter(violated)).ok()?;
     let mut crashes = case.testbed().crashes.iter();
@@ -201,12 +201,14 @@ pub fn known_crash(case: &Case, reported: &ReportedResults) -> Option<&'static s
 }
 
 /// Finds the suite's settings that `plan.toml` does not honor. Other invariants rely on that file.
-fn ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding> {
-    entries(cell).filter_map(|(key, written)| {
+fn find_ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding> {
+    table_entries(cell).filter_map(|(key, written)| {
         let honoured = match key.as_str() {
-            // Aliases may be resolved; `checker_not_run` covers the effect.
+            // Aliases may be resolved; `find_checker_not_run` covers the effect.
             "asserts" => true,
-            "random-faults" => list(&plan["faults"]).len() > list(&cell["faults"]).len(),
+            "random-faults" => {
+                array_or_empty(&plan["faults"]).len() > array_or_empty(&cell["faults"]).len()
+            }
             _ => matches_suite_setting(&plan[&key], &written),
         };
         let detail = format!("`{key}` is {written}, but {} in plan.toml", plan[&key]);
@@ -220,13 +222,17 @@ fn matches_suite_setting(planned: &Value, written: &Value) -> bool {
         Value::Object(table) => (table.iter())
             .all(|(key, value)| key == "hit" || matches_suite_setting(&planned[key], value)),
         Value::Array(items) => (items.iter()).all(|item| {
-            list(planned)
+            array_or_empty(planned)
                 .iter()
                 .any(|other| matches_suite_setting(other, item))
         }),
         // The documented short form.
         _ if written == "flapping" => planned == "flapping partial",
-        _ => planned == written || millis(written).is_some_and(|ms| millis(planned) == Some(ms)),
+        _ => {
+            planned == written
+                || parse_duration_ms(written)
+                    .is_some_and(|ms| parse_duration_ms(planned) == Some(ms))
+        }
     }
 }
 
@@ -234,5 +240,5 @@ fn matches_suite_setting(planned: &Value, written: &Value) -> bool {
 fn is_skipped_optional_checker(name: &str, case: &Case, reported: &ReportedResults) -> bool {
     let note = format!("blind spot: {name} was not checked");
     let is_listed = reported.notes.iter().any(|other| other.starts_with(&note));
-    is_optional(name) && case.cell["asserts"].is_null() && is_listed
+    is_optional_checker(name) && case.cell["asserts"].is_null() && is_listed
 }

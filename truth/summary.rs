@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::case::{Case, list, text};
+use crate::case::{Case, array_or_empty, str_or_empty};
 use crate::oracle::{Finding, FindingKind};
 
 /// The share of correct-system suites that may be inconclusive on an idle host.
@@ -71,7 +71,7 @@ impl Summary {
     /// Why the campaign fails; empty if it passes.
     pub fn failures(&self) -> Vec<String> {
         let mut failures = Vec::new();
-        if self.count(|report| matches!(report.exit, Some(0 | 1))) == 0 {
+        if self.count_reports(|report| matches!(report.exit, Some(0 | 1))) == 0 {
             failures.push("no suite passed or found a violation".to_owned());
         }
         if self.strict && self.inconclusive_percent() > INCONCLUSIVE_PERCENT_MAX {
@@ -93,8 +93,8 @@ impl Summary {
         lines
     }
 
-    fn count(&self, is: impl Fn(&&Report) -> bool) -> usize {
-        self.reports.iter().filter(is).count()
+    fn count_reports(&self, filter: impl Fn(&&Report) -> bool) -> usize {
+        self.reports.iter().filter(filter).count()
     }
 
     /// The reports of the correct-system suites that were inconclusive.
@@ -105,24 +105,24 @@ impl Summary {
     }
 
     fn inconclusive_percent(&self) -> f64 {
-        let correct = self.count(|report| report.case.is_correct_system());
+        let correct = self.count_reports(|report| report.case.is_correct_system());
         100.0 * self.inconclusive_reports().count() as f64 / correct.max(1) as f64
     }
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let wrong = self.count(|report| report.is_definite_bug());
+        let wrong = self.count_reports(|report| report.is_definite_bug());
         write!(f, "{} suites, {wrong} wrong", self.reports.len())?;
         for exit in 0..=4 {
             write!(
                 f,
                 "; exit {exit}: {}",
-                self.count(|report| report.exit == Some(exit))
+                self.count_reports(|report| report.exit == Some(exit))
             )?;
         }
-        let stale = self.count(|report| report.stale_write);
-        let found = self.count(|report| report.stale_write && report.exit == Some(1));
+        let stale = self.count_reports(|report| report.stale_write);
+        let found = self.count_reports(|report| report.stale_write && report.exit == Some(1));
         writeln!(
             f,
             "\n{stale} accepted a stale write, of which {found} exit 1"
@@ -146,7 +146,7 @@ impl fmt::Display for Summary {
             f,
             "{} of {} correct-system suites are inconclusive ({:.1}%)",
             self.inconclusive_reports().count(),
-            self.count(|report| report.case.is_correct_system()),
+            self.count_reports(|report| report.case.is_correct_system()),
             self.inconclusive_percent()
         )?;
         let reasons = self.inconclusive_reports();
@@ -180,12 +180,12 @@ impl fmt::Display for Summary {
 
 fn workload_and_fault_names<'a>(cases: impl Iterator<Item = &'a Case>) -> BTreeSet<&'a str> {
     let names = cases.flat_map(|case| {
-        let faults = list(&case.cell["faults"]).iter();
+        let faults = array_or_empty(&case.cell["faults"]).iter();
         faults
             .map(|fault| &fault["fault"])
             .chain([&case.cell["workload"]])
     });
-    names.map(text).collect()
+    names.map(str_or_empty).collect()
 }
 
 /// Writes one line per reason with its seeds, the most frequent reason first.
@@ -221,7 +221,7 @@ fn normalize_reason(sentence: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::non_verdict_finding;
+    use crate::oracle::finding_for_error_exit;
 
     fn summary(exits: &[i32]) -> Summary {
         let reports = (0..).zip(exits).map(|(seed, &exit)| Report {
@@ -233,7 +233,7 @@ mod tests {
             exit: Some(exit),
             sentence: format!("n{seed} did not recover."),
             findings: Vec::from_iter(
-                non_verdict_finding(exit).map(|kind| (kind, "why".to_owned())),
+                finding_for_error_exit(exit).map(|kind| (kind, "why".to_owned())),
             ),
             ..Report::default()
         });

@@ -43,8 +43,8 @@ pub(crate) struct MissedTargets {
 /// Finds the faults that did not affect the system. Each is an unmet obligation, unless the suite
 /// did not cause the miss or another fault compensates: one of the same kind or, in a random plan,
 /// any other.
-pub(crate) fn find_missed_targets(evidence: &Evidence<'_>) -> MissedTargets {
-    let all = measured_effects(evidence);
+pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> MissedTargets {
+    let all = measured_fault_effects(evidence);
     let mut gaps = MissedTargets::default();
     let mut tolerated: BTreeMap<&str, Vec<&FaultObligation>> = BTreeMap::new();
     for one in &all {
@@ -77,7 +77,7 @@ pub(crate) fn find_missed_targets(evidence: &Evidence<'_>) -> MissedTargets {
     gaps
 }
 
-fn measured_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
+fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
     let params = &evidence.history.header.params;
     let random = params.get(Obligations::RANDOM_FAULTS);
     let random = random.and_then(|ids| ids.as_array());
@@ -106,7 +106,10 @@ mod tests {
     use crate::Observation;
 
     /// Counts the unmet obligations and blind spots for these faults.
-    fn count_unmet_and_blind_spots(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
+    fn count_unmet_obligations_and_blind_spots(
+        faults: &[(&str, &Value)],
+        random: &[u64],
+    ) -> (usize, usize) {
         let mut header = Header::new("register", &[]);
         header
             .params
@@ -126,7 +129,7 @@ mod tests {
         }
         builder.push(&obligations.to_event()).unwrap();
         let history = builder.finish();
-        let gaps = find_missed_targets(&Evidence::read(&history).unwrap().unwrap());
+        let gaps = find_faults_without_effect(&Evidence::read(&history).unwrap().unwrap());
         (gaps.unmet.len(), gaps.blind_spots.len())
     }
 
@@ -138,31 +141,31 @@ mod tests {
         let uncounted = json!({"count": null, "unit": "packets", "gap": "not counted"});
         let kill = ("kill", &Value::Null);
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &hit), kill], &[]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &hit), kill], &[]),
             (0, 0)
         );
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &idle), kill], &[]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &idle), kill], &[]),
             (1, 0)
         );
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &idle), kill], &[1, 2]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &idle), kill], &[1, 2]),
             (0, 1)
         );
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &idle), ("cut", &idle)], &[1, 2]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &idle), ("cut", &idle)], &[1, 2]),
             (2, 0)
         );
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &idle), ("cut", &hit)], &[]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &idle), ("cut", &hit)], &[]),
             (0, 1)
         );
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &typo), ("cut", &hit)], &[]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &typo), ("cut", &hit)], &[]),
             (1, 0)
         );
         assert_eq!(
-            count_unmet_and_blind_spots(&[("cut", &uncounted)], &[]),
+            count_unmet_obligations_and_blind_spots(&[("cut", &uncounted)], &[]),
             (0, 1)
         );
     }

@@ -36,7 +36,7 @@ impl Page<'_> {
                 @if bands.is_empty() { "no fault" }
                 @for band in bands.iter().take(FAULTS_MAX) {
                     div { (band.fault) " " (band.target) " "
-                        small { (text::clock(band.begin)) "–" (band.end.map_or_else(|| "?".to_owned(), text::clock)) " s"
+                        small { (text::format_seconds(band.begin)) "–" (band.end.map_or_else(|| "?".to_owned(), text::format_seconds)) " s"
                             @if !band.landed { ", not verified" } } }
                 }
                 @if bands.len() > FAULTS_MAX {
@@ -48,7 +48,7 @@ impl Page<'_> {
 
     fn evidence_card(&self) -> Markup {
         let run = self.run;
-        let [ok, fail, info] = self.samples.totals();
+        let [ok, fail, info] = self.samples.outcome_totals();
         let landed = run.faults.iter().filter(|fault| fault.landed).count();
         // Prefer the count that the verdict used, so that the page shows a single number.
         let counted = counts::run_leader_changes(run);
@@ -62,8 +62,8 @@ impl Page<'_> {
         html! {
             div {
                 h2 { "Evidence" }
-                (text::thousands(ok)) " ops ok · " (text::thousands(fail)) " failed · "
-                (text::thousands(info)) " unknown"
+                (text::format_thousands(ok)) " ops ok · " (text::format_thousands(fail)) " failed · "
+                (text::format_thousands(info)) " unknown"
                 br;
                 @if run.faults.is_empty() { "no faults planned" }
                 @else { (landed) "/" (run.faults.len()) " faults verified" }
@@ -100,7 +100,7 @@ impl Page<'_> {
         html! {
             div {
                 h2 { "Run details" }
-                (run.started.format("%Y-%m-%d %H:%M:%S UTC")) ", took " (text::span_ms(run.duration_ms))
+                (run.started.format("%Y-%m-%d %H:%M:%S UTC")) ", took " (text::format_duration_ms(run.duration_ms))
                 br;
                 (text::plural(count("server"), "server")) ", "
                 @if count("spare") > 0 { (text::plural(count("spare"), "spare")) ", " }
@@ -121,21 +121,21 @@ impl Page<'_> {
 
     /// The name of the suite run that contains this run; empty if there is none.
     fn suite_run_name(&self) -> &str {
-        let night = self.dir.and_then(trends::enclosing_dirs);
+        let night = self.dir.and_then(trends::suite_run_and_suite_dirs);
         night
             .and_then(|(night, _)| night.file_name()?.to_str())
             .unwrap_or_default()
     }
 
     pub(super) fn suite_run_link(&self) -> Option<String> {
-        let (night, _) = self.dir.and_then(trends::enclosing_dirs)?;
+        let (night, _) = self.dir.and_then(trends::suite_run_and_suite_dirs)?;
         let up = self.dir?.strip_prefix(night).ok()?.components().count();
         Some(format!("{}index.html", "../".repeat(up)))
     }
 
     /// A link to the same cell's report in another suite run.
-    fn report_link_in(&self, name: &str) -> Option<String> {
-        let suite = self.dir.and_then(trends::enclosing_dirs)?.1;
+    fn report_link_in_suite_run(&self, name: &str) -> Option<String> {
+        let suite = self.dir.and_then(trends::suite_run_and_suite_dirs)?.1;
         let up = self.dir?.strip_prefix(suite).ok()?.components().count();
         let night = self.trends.nights.iter().find(|night| night.name == name)?;
         let run = night.runs.first()?;
@@ -185,7 +185,7 @@ impl Page<'_> {
     fn trend_summary(&self, seen: &ViolationTrend<'_>) -> Markup {
         html! {
             @if seen.first.night == self.suite_run_name() { b { "new" } " in this suite run"  }
-            @else { "first seen " a href=[self.report_link_in(seen.first.night)] { (trends::date_of(seen.first.night)) } }
+            @else { "first seen " a href=[self.report_link_in_suite_run(seen.first.night)] { (trends::date_of(seen.first.night)) } }
             ": " (seen.rate)
             br;
             small { code { (seen.fingerprint) } "; changes at first occurrence: " (seen.change()) }
@@ -201,7 +201,7 @@ impl Page<'_> {
                 None => span.v.none title={ (day) ": not run" } { "·" },
                 Some(run) => {
                     @let label = Label::of(&run.result);
-                    a.v.(label.style) href=[self.report_link_in(&night.name)] title={ (day) ": " (label.words) }
+                    a.v.(label.style) href=[self.report_link_in_suite_run(&night.name)] title={ (day) ": " (label.words) }
                         aria-current=[is_own.then_some("page")] { (label.sign) }
                 },
             }

@@ -28,7 +28,7 @@ impl Page<'_> {
             figure {
                 figcaption { (self.lanes_caption()) }
                 div.legend {
-                    @for state in plot::states(&self.timeline) { (state_legend(state)) }
+                    @for state in plot::legend_states(&self.timeline) { (state_legend(state)) }
                     @if self.timeline.holders.iter().any(|lane| !lane.outlived.is_empty()) {
                         span {
                             svg viewBox="0 0 16 12" aria-hidden="true" {
@@ -38,23 +38,23 @@ impl Page<'_> {
                         }
                     }
                 }
-                div.scroll { (plot::lanes(&axis)) }
+                div.scroll { (plot::draw_lane_chart(&axis)) }
             }
             h3 { "Latency" small { "log scale, by invocation time" } }
             figure {
                 figcaption { (latency_legend(&self.samples)) }
-                @match plot::latency(&axis, &self.samples) {
+                @match plot::draw_latency_chart(&axis, &self.samples) {
                     Some(chart) => div.scroll { (chart) },
                     None => p { "No operation completed." },
                 }
             }
-            h3 { "Rate" small { "operations per second, in bins of " (text::span(self.samples.end / self.samples.rates().len().max(1) as u64)) } }
+            h3 { "Rate" small { "operations per second, in bins of " (text::format_duration(self.samples.end / self.samples.completions_per_bin().len().max(1) as u64)) } }
             figure {
                 div.legend {
                     span { (legend_line_swatch("ok")) "ok" } span { (legend_line_swatch("fail")) "failed" }
                     span { (legend_line_swatch("info")) "unknown" }
                 }
-                div.scroll { (plot::rate(&axis, &self.samples)) }
+                div.scroll { (plot::draw_rate_chart(&axis, &self.samples)) }
             }
         }
     }
@@ -66,7 +66,7 @@ impl Page<'_> {
         } else {
             format!(
                 "Each server's view of the leader, polled about every {}.",
-                text::span(timeline.sampling)
+                text::format_duration(timeline.sampling)
             )
         };
         if !timeline.holders.is_empty() {
@@ -134,7 +134,7 @@ fn state_legend(state: State) -> Markup {
     html! {
         span {
             svg viewBox="0 0 16 12" aria-hidden="true" {
-                rect class={ "seg " (plot::class(state)) } x="0.5" y="0.5" width="15" height="11" {}
+                rect class={ "seg " (plot::state_css_class(state)) } x="0.5" y="0.5" width="15" height="11" {}
                 @if plot::is_hatched(state) {
                     rect fill="url(#hatch)" x="0.5" y="0.5" width="15" height="11" {}
                 }
@@ -155,7 +155,7 @@ fn latency_legend(samples: &Samples) -> Markup {
     };
     html! {
         div.legend {
-            @for (style, name) in samples.styles().iter().enumerate() {
+            @for (style, name) in samples.series_names().iter().enumerate() {
                 (mark(&format!("swatch g{style}"), "M3 6h10", name))
             }
             @if samples.is_binned() {

@@ -14,7 +14,7 @@ const STORIES_MAX: usize = 6;
 
 impl Page<'_> {
     pub(super) fn counterexample_sections(&self) -> Markup {
-        let all = self.samples.totals().iter().sum();
+        let all = self.samples.outcome_totals().iter().sum();
         html! {
             @for (at, (property, story)) in self.stories.iter().take(STORIES_MAX).enumerate() {
                 @let shown = text::plural(story.rows.len() as u64, "event");
@@ -33,7 +33,7 @@ impl Page<'_> {
 
     fn render_counterexample(&self, property: &Property, story: &Story) -> Markup {
         html! {
-            p { b { (text::clip(&story.summary)) } }
+            p { b { (text::truncate_long(&story.summary)) } }
             @if let Some(promise) = guarantee_of(&property.name) {
                 p.muted { "Guarantee: " (promise) }
             }
@@ -85,7 +85,7 @@ fn counterexample_row(row: &StoryRow) -> Markup {
     };
     html! {
         tr class=[(!class.is_empty()).then_some(class)] {
-            td.t { (text::clock(row.at)) }
+            td.t { (text::format_seconds(row.at)) }
             td.w { @if row.is_violation { "✗ " } (row.actor) }
             td.any { (row.operation) }
             td.any { (row.result) }
@@ -112,11 +112,11 @@ fn property_row(property: &Property) -> Markup {
             }
             td.any {
                 (counts::format_all(&property.checked.counts))
-                @for note in &property.checked.notes { br; small { (text::clip(note)) } }
-                @let parameters = text::all_parameters(&property.checked.checked_with);
+                @for note in &property.checked.notes { br; small { (text::truncate_long(note)) } }
+                @let parameters = text::format_all_parameters(&property.checked.checked_with);
                 @if !parameters.is_empty() { br; small { (parameters) } }
             }
-            td.n data-l="checked in" { (text::span_ms(property.took_ms)) }
+            td.n data-l="checked in" { (text::format_duration_ms(property.took_ms)) }
         }
     }
 }
@@ -128,7 +128,7 @@ pub(super) fn verdict_label(checked: &Checked, asserted: bool) -> Markup {
         Verdict::Invalid if asserted => html! { span.v.bad { "✗ violated" } },
         Verdict::Invalid => html! { span.v.dull { "✗ violated, not asserted" } },
         Verdict::Unknown(reason) => html! {
-            span.v.warn { "? unknown" } br; small { (text::clip(&reason.to_string())) }
+            span.v.warn { "? unknown" } br; small { (text::truncate_long(&reason.to_string())) }
         },
     }
 }

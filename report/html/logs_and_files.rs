@@ -41,7 +41,7 @@ impl Page<'_> {
                         thead { tr { th scope="col" { "t (s)" } th scope="col" { "log" } th scope="col" { "line" } } }
                         tbody {
                             @for line in &lines[..broken] { (log_row(&logs[line.log], line)) }
-                            tr.bad { td.t { (text::clock(moment)) } td {} td { "✗ the violation" } }
+                            tr.bad { td.t { (text::format_seconds(moment)) } td {} td { "✗ the violation" } }
                             @for line in &lines[broken..] { (log_row(&logs[line.log], line)) }
                         }
                     } }
@@ -50,7 +50,7 @@ impl Page<'_> {
                     p.muted { a href=(link::to_path(&log.path)) { (log.path) } ": " (log.warning.as_deref().unwrap_or_default()) }
                 }
                 @for band in self.timeline.bands.iter().filter(|band| band.moves_clocks) {
-                    p.muted { "The clock of " (band.target) " was skewed from " (text::clock(band.begin))
+                    p.muted { "The clock of " (band.target) " was skewed from " (text::format_seconds(band.begin))
                         " s on: its log lines are placed by their skewed timestamps." }
                 }
             }
@@ -75,7 +75,7 @@ impl Page<'_> {
                 section { div.scroll { table { tbody {
                     @for log in logs.clone().take(FILES_MAX) {
                         tr { th scope="row" { (log.node) } td { a href=(link::to_path(&log.path)) { (log.name) } }
-                            td.n { (text::bytes(log.bytes)) } }
+                            td.n { (text::format_bytes(log.bytes)) } }
                     }
                 } } }
                 @if logs.clone().count() > FILES_MAX { p.muted { "There are more in nodes/." } } }
@@ -90,9 +90,9 @@ fn log_row(log: &Log, line: &Line) -> Markup {
     let start = start.rsplit_once(' ').map_or(&*start, |(words, _)| words);
     html! {
         tr {
-            td.t { (text::clock(line.at)) }
+            td.t { (text::format_seconds(line.at)) }
             td.w { a href=(link::to_fragment(&log.path, start)) { (log.node) " " (log.name) ":" (line.number) } }
-            td { (text::clip(&line.text)) }
+            td { (text::truncate_long(&line.text)) }
         }
     }
 }

@@ -76,7 +76,7 @@ impl Page<'_> {
     }
 
     pub(super) fn operations_section(&self) -> Markup {
-        let quantile = |ns: Option<u64>| ns.map_or_else(|| "–".to_owned(), text::span);
+        let quantile = |ns: Option<u64>| ns.map_or_else(|| "–".to_owned(), text::format_duration);
         html! {
             h2 id="operations" { "Operations" small { "latency percentiles of successful operations" } }
             @if self.samples.functions.is_empty() {
@@ -91,11 +91,11 @@ impl Page<'_> {
                     tbody { @for stats in self.samples.functions.iter().take(ROWS_MAX) {
                         tr {
                             th scope="row" { (stats.f) }
-                            @for count in stats.counts { td.n { (text::thousands(count)) } }
+                            @for count in stats.counts { td.n { (text::format_thousands(count)) } }
                             td.n { (quantile(stats.quantile(0.5))) }
                             td.n { (quantile(stats.quantile(0.99))) }
                             td.n { (quantile((stats.counts[0] > 0).then_some(stats.max))) }
-                            td.any { (text::clip(&format_errors(&stats.reasons))) }
+                            td.any { (text::truncate_long(&format_errors(&stats.reasons))) }
                         }
                     } }
                 } }
@@ -119,10 +119,10 @@ impl Page<'_> {
             } @else {
                 div.two {
                     section { div.scroll { (totals_table(&counts)) } }
-                    section { div.scroll { (per_subject_table(&counts)) } }
+                    section { div.scroll { (per_node_or_function_table(&counts)) } }
                 }
             }
-            @for note in &coverage.notes { p.muted { (text::clip(note)) } }
+            @for note in &coverage.notes { p.muted { (text::truncate_long(note)) } }
         }
     }
 
@@ -142,14 +142,14 @@ impl Page<'_> {
                     tbody { @for stage in stages.iter().take(ROWS_MAX) {
                         tr class=[stage.error.is_some().then_some("bad")] {
                             th scope="row" { (stage.name) }
-                            td.n { (text::span_ms(stage.took_ms)) }
+                            td.n { (text::format_duration_ms(stage.took_ms)) }
                             td { svg width="120" height="10" aria-hidden="true" {
                                 rect class="seg leader" height="10" y="0" x="0"
                                     width=(120 * stage.took_ms / longest) {}
                             } }
                             td.any { @match &stage.error {
                                 None => "✓ done",
-                                Some(error) => { "✗ failed" pre { (text::clip(error)) } }
+                                Some(error) => { "✗ failed" pre { (text::truncate_long(error)) } }
                             } }
                         }
                     } }
@@ -173,7 +173,7 @@ impl Page<'_> {
                         @for (name, value) in &run.environment { (key_value_row(name, value)) }
                     } }
                     h3 { "Command line" }
-                    pre { (text::clip(&run.argv.join(" "))) }
+                    pre { (text::truncate_long(&run.argv.join(" "))) }
                 }
                 section {
                     h3 { "Parameters" small { "of " (run.system.name) } }
@@ -209,7 +209,7 @@ impl Page<'_> {
         html! {
             @if self.run.remarks().next().is_some() {
                 h2 { "Notes" }
-                ul { @for note in self.run.remarks().take(ROWS_MAX) { li { (text::clip(note)) } } }
+                ul { @for note in self.run.remarks().take(ROWS_MAX) { li { (text::truncate_long(note)) } } }
             }
         }
     }
@@ -228,7 +228,7 @@ fn totals_table(counts: &[Count]) -> Markup {
 }
 
 /// A table of the counts per function or node, with one row for each.
-fn per_subject_table(counts: &[Count]) -> Markup {
+fn per_node_or_function_table(counts: &[Count]) -> Markup {
     let each = || {
         counts
             .iter()
@@ -271,7 +271,8 @@ fn per_subject_table(counts: &[Count]) -> Markup {
 /// Formats the most frequent error codes with their counts: `not-leader 1,329, timeout 12`.
 fn format_errors(reasons: &[(String, u64)]) -> String {
     let formatted = reasons.iter().take(REASONS_MAX);
-    let formatted = formatted.map(|(code, number)| format!("{code} {}", text::thousands(*number)));
+    let formatted =
+        formatted.map(|(code, number)| format!("{code} {}", text::format_thousands(*number)));
     let mut formatted: Vec<String> = formatted.collect();
     if reasons.len() > REASONS_MAX {
         formatted.push(format!("{} other reasons", reasons.len() - REASONS_MAX));
@@ -283,24 +284,24 @@ fn leader_gap_row(gap: &Gap, bound: Option<u64>) -> Markup {
     let length = gap.end - gap.begin;
     html! {
         tr {
-            td.t { (text::clock(gap.begin)) }
+            td.t { (text::format_seconds(gap.begin)) }
             td.w { (gap.from) }
             td.w { @match &gap.to {
                 Some(to) if *to == gap.from => "same leader",
                 Some(to) => (to),
                 None => b { "none until the end" },
             } }
-            td.n { (text::span(length)) }
-            td.n { @if gap.both_led > 0 { b { (text::span(gap.both_led)) } } @else { "–" } }
-            td.n { (gap.no_write.map_or_else(|| "unknown".to_owned(), text::span)) }
-            td { @if gap.cause.is_empty() { "none injected" } @else { (text::clip(&gap.cause)) } }
+            td.n { (text::format_duration(length)) }
+            td.n { @if gap.both_led > 0 { b { (text::format_duration(gap.both_led)) } } @else { "–" } }
+            td.n { (gap.no_write.map_or_else(|| "unknown".to_owned(), text::format_duration)) }
+            td { @if gap.cause.is_empty() { "none injected" } @else { (text::truncate_long(&gap.cause)) } }
             td { @match bound {
                 None => "none declared",
                 Some(bound) if length <= bound && gap.to.is_some() => {
-                    "✓ within " (text::span(bound))
+                    "✓ within " (text::format_duration(bound))
                 }
-                Some(bound) if length <= bound => { "? run ended before " (text::span(bound)) }
-                Some(bound) => b { "✗ over " (text::span(bound)) },
+                Some(bound) if length <= bound => { "? run ended before " (text::format_duration(bound)) }
+                Some(bound) => b { "✗ over " (text::format_duration(bound)) },
             } }
         }
     }
@@ -311,7 +312,7 @@ fn fault_row(fault: &FaultOutcome, bands: &[Band]) -> Markup {
         .iter()
         .find(|band| band.id == fault.id && fault.begin_ms.is_some());
     let time = |ms: Option<u64>| match ms {
-        Some(ms) => text::clock(ms.saturating_mul(1_000_000)),
+        Some(ms) => text::format_seconds(ms.saturating_mul(1_000_000)),
         None => "–".to_owned(),
     };
     html! {
@@ -328,9 +329,9 @@ fn fault_row(fault: &FaultOutcome, bands: &[Band]) -> Markup {
                 @else { b { "✗ no" } }
             }
             td.any {
-                (text::clip(&fault.evidence))
+                (text::truncate_long(&fault.evidence))
                 @for detail in band.iter().flat_map(|band| &band.details) {
-                    br; small { (text::clip(detail)) }
+                    br; small { (text::truncate_long(detail)) }
                 }
             }
         }
@@ -351,13 +352,13 @@ fn nodes_table(nodes: &[NodeInfo]) -> Markup {
 }
 
 fn key_value_row(name: &str, value: &str) -> Markup {
-    html! { tr { th scope="row" { (name) } td.any { (text::clip(value)) } } }
+    html! { tr { th scope="row" { (name) } td.any { (text::truncate_long(value)) } } }
 }
 
 fn truncation_note(rows: usize, source: &str) -> Markup {
     html! {
         @if rows > ROWS_MAX {
-            p.muted { (text::thousands((rows - ROWS_MAX) as u64)) " more rows are in " (source) "." }
+            p.muted { (text::format_thousands((rows - ROWS_MAX) as u64)) " more rows are in " (source) "." }
         }
     }
 }

@@ -110,7 +110,7 @@ fn counts_table(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
 
 /// One row for each count that differs between two cells.
 pub fn differing_count_rows(cells: [Cell<'_>; 2]) -> Vec<Vec<String>> {
-    let compared = compare_group("", &cells);
+    let compared = compare_cell_group("", &cells);
     let differing = compared
         .rows
         .iter()
@@ -145,11 +145,11 @@ pub fn compare_related_cells<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
     groups
         .into_iter()
         .filter(|(_, members)| members.len() > 1)
-        .map(|(group, members)| compare_group(group, &members))
+        .map(|(group, members)| compare_cell_group(group, &members))
         .collect()
 }
 
-fn compare_group<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
+fn compare_cell_group<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
     let included = &members[..members.len().min(COLUMNS_MAX)];
     let counted: Vec<Vec<(&str, Vec<Count>)>> = included.iter().map(counts_by_property).collect();
     let mut rows: Vec<Row<'_>> = Vec::new();

@@ -99,15 +99,15 @@ pub fn merge_run(
         target.as_mut_os_string().push("m");
     }
     membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
-    let _lock = lock_directory(&target).map_err(Error::of(&target))?;
+    let _lock = lock_directory(&target).map_err(Error::io_at(&target))?;
     let earlier_merge = find(std::slice::from_ref(&target));
     parts.extend(read_merge_inputs(earlier_merge, &mut skipped));
     membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
-    add_runs(&target, &parts)
-        .and_then(|()| move_deciding_runs_to_cell_dirs(&target))
-        .map_err(Error::of(&target))?;
+    copy_missing_runs(&target, &parts)
+        .and_then(|()| move_decisive_attempts_to_cell_dirs(&target))
+        .map_err(Error::io_at(&target))?;
     if !skipped.is_empty() {
         // Record the errors, so that reading or merging the result again cannot yield a pass.
         let text = serde_json::to_vec_pretty(&BTreeSet::from_iter(skipped)).map_err(Error::from)?;
@@ -171,7 +171,7 @@ fn merged_plan(parts: &[MergeInput]) -> (SuitePlan, Identity) {
 }
 
 /// Copies the runs that the target lacks. Each run appears atomically.
-fn add_runs(target: &Path, parts: &[MergeInput]) -> io::Result<()> {
+fn copy_missing_runs(target: &Path, parts: &[MergeInput]) -> io::Result<()> {
     let present = Night::read(target)
         .into_iter()
         .flat_map(|night| night.runs.into_iter().chain(night.attempts));
@@ -183,7 +183,7 @@ fn add_runs(target: &Path, parts: &[MergeInput]) -> io::Result<()> {
             if present.insert((run.result.cell.clone(), run.result.id.clone())) {
                 let staged = target.with_file_name(format!(".merge-{}", short_id()));
                 link_or_copy_tree(&part.dir.join(&run.dir), &staged)
-                    .and_then(|()| move_to_next_attempt(&staged, target, &run.result.cell))
+                    .and_then(|()| move_to_free_attempt_dir(&staged, target, &run.result.cell))
                     .inspect_err(|_| drop(fs::remove_dir_all(&staged)))?;
             }
         }
@@ -193,12 +193,12 @@ fn add_runs(target: &Path, parts: &[MergeInput]) -> io::Result<()> {
 
 /// Moves the run that determines each cell's outcome to `<cell>/`, swapping it with the run stored
 /// there.
-fn move_deciding_runs_to_cell_dirs(target: &Path) -> io::Result<()> {
+fn move_decisive_attempts_to_cell_dirs(target: &Path) -> io::Result<()> {
     let runs = Night::read(target).into_iter().flat_map(|night| night.runs);
     for run in runs.filter(|run| run.dir != run.result.cell) {
         let (first, attempt) = (target.join(&run.result.cell), target.join(&run.dir));
         if first.join(super::RESULT).exists() {
-            let parked = move_to_next_attempt(&first, target, &run.result.cell)?;
+            let parked = move_to_free_attempt_dir(&first, target, &run.result.cell)?;
             fs::rename(&attempt, &first)?;
             fs::rename(parked, attempt)?;
         }
@@ -206,7 +206,7 @@ fn move_deciding_runs_to_cell_dirs(target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn move_to_next_attempt(run: &Path, target: &Path, cell: &str) -> io::Result<PathBuf> {
+fn move_to_free_attempt_dir(run: &Path, target: &Path, cell: &str) -> io::Result<PathBuf> {
     let mut attempt = 1;
     while target.join(place(cell, attempt)).exists() {
         attempt += 1;

@@ -62,7 +62,7 @@ impl fmt::Display for ViolationRate<'_> {
         let fingerprint = self.fingerprint.unwrap_or("a violation");
         write!(f, "{fingerprint} in {}", self.rate)?;
         match self.first_after_ms {
-            Some(after) => write!(f, ", first after {}", text::span_ms(after)),
+            Some(after) => write!(f, ", first after {}", text::format_duration_ms(after)),
             None => Ok(()),
         }
     }

@@ -138,7 +138,7 @@ impl<'a> Axis<'a> {
                     @let left = x > RIGHT - 110.0;
                     text class={ "broken" @if left { " left" } }
                         x=(format_decimal(if left { x - 4.0 } else { x + 4.0 })) y=(format_decimal(y)) {
-                        "✗ violation " (text::clock(at)) " s"
+                        "✗ violation " (text::format_seconds(at)) " s"
                     }
                 }
             }
@@ -195,7 +195,7 @@ fn tick_step(end: u64) -> u64 {
 
 fn tick_label(at: u64) -> String {
     if at.is_multiple_of(1_000_000_000) {
-        format!("{} s", text::thousands(at / 1_000_000_000))
+        format!("{} s", text::format_thousands(at / 1_000_000_000))
     } else {
         format!("{} ms", at / 1_000_000)
     }

@@ -14,7 +14,7 @@ const GROUP_GAP: f64 = 10.0;
 const SEGMENTS_MAX: usize = 120;
 const CHAR_WIDTH: f64 = 6.1;
 
-pub fn lanes(axis: &Axis<'_>) -> Markup {
+pub fn draw_lane_chart(axis: &Axis<'_>) -> Markup {
     let timeline = axis.timeline;
     let servers = timeline.servers.len() as f64;
     let gap = if timeline.holders.is_empty() {
@@ -46,7 +46,7 @@ pub fn lanes(axis: &Axis<'_>) -> Markup {
 }
 
 /// The states that appear on any lane, for the legend. Unobserved time counts only if it is long.
-pub fn states(timeline: &Timeline) -> Vec<State> {
+pub fn legend_states(timeline: &Timeline) -> Vec<State> {
     let is_long = |segment: &Segment| (segment.to - segment.from) >= timeline.end / 100;
     let lanes = || timeline.servers.iter().chain(&timeline.holders);
     let all = || lanes().flat_map(|lane| &lane.segments);
@@ -63,7 +63,7 @@ fn alt_text(timeline: &Timeline) -> String {
         .iter()
         .take(20)
         .map(|leadership| {
-            let since = text::clock(leadership.first);
+            let since = text::format_seconds(leadership.first);
             format!("{} from {since} s", leadership.name())
         })
         .collect();
@@ -92,7 +92,7 @@ fn draw_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
         @for &expiry in &lane.outlived {
             @let x = format_decimal(axis.x(expiry));
             line class="lease" x1=(x) x2=(x) y1=(format_decimal(y - 2.0)) y2=(format_decimal(y + LANE + 2.0)) {
-                title { "the lease of " (lane.name) " expired at " (text::clock(expiry)) " s" }
+                title { "the lease of " (lane.name) " expired at " (text::format_seconds(expiry)) " s" }
             }
         }
     }
@@ -108,13 +108,13 @@ fn draw_segment(axis: &Axis<'_>, segment: &Segment, y: f64) -> Markup {
         } else {
             &segment.label
         },
-        text::clock(segment.from),
-        text::clock(segment.to)
+        text::format_seconds(segment.from),
+        text::format_seconds(segment.to)
     );
     let label = fitting_label(segment, width);
     html! {
         @if segment.state != State::Unseen {
-            rect class={ "seg " (class(segment.state)) } x=(format_decimal(x)) y=(format_decimal(y))
+            rect class={ "seg " (state_css_class(segment.state)) } x=(format_decimal(x)) y=(format_decimal(y))
                 width=(format_decimal(width)) height=(format_decimal(LANE)) { title { (title) } }
             @if is_hatched(segment.state) {
                 rect fill="url(#hatch)" pointer-events="none" x=(format_decimal(x)) y=(format_decimal(y))
@@ -122,7 +122,7 @@ fn draw_segment(axis: &Axis<'_>, segment: &Segment, y: f64) -> Markup {
             }
         }
         @if let Some(label) = label {
-            text class={ "on " (class(segment.state)) } x=(format_decimal(x + 4.0)) y=(format_decimal(y + 13.0))
+            text class={ "on " (state_css_class(segment.state)) } x=(format_decimal(x + 4.0)) y=(format_decimal(y + 13.0))
                 pointer-events="none" { (label) }
         }
     }
@@ -170,13 +170,13 @@ fn draw_dense_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
     }
     html! {
         @for (state, path) in &paths {
-            path class={ "seg " (class(*state)) } d=(path) { title { (state.word()) } }
+            path class={ "seg " (state_css_class(*state)) } d=(path) { title { (state.word()) } }
             @if is_hatched(*state) { path fill="url(#hatch)" pointer-events="none" d=(path) {} }
         }
     }
 }
 
-pub fn class(state: State) -> &'static str {
+pub fn state_css_class(state: State) -> &'static str {
     match state {
         State::Unseen => "unseen",
         State::Follower => "follower",

@@ -22,7 +22,7 @@ const MARK_SPACING: (f64, f64) = (14.0, 9.0);
 const SHADES: [f64; 3] = [0.0, 0.03, 0.25];
 
 /// Draws the latency chart; `None` if no operation completed.
-pub fn latency(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
+pub fn draw_latency_chart(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
     let scale = LogScale::of(samples)?;
     let content = html! {
         (axis.draw_fault_bands(TOP - 26.0, BOTTOM, false))
@@ -55,7 +55,7 @@ struct LogScale {
 
 impl LogScale {
     fn of(samples: &Samples) -> Option<LogScale> {
-        let (low, high) = samples.decades()?;
+        let (low, high) = samples.latency_decade_range()?;
         Some(LogScale { low, high })
     }
 
@@ -119,8 +119,8 @@ fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &LogScale) -> Markup {
 fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &LogScale) -> Markup {
     let width = axis.x(samples.bin_len()) - LEFT;
     let height = (BOTTOM - TOP) / f64::from((scale.high - scale.low) * 8);
-    let styles = samples.styles().len();
-    let ok: Vec<(u64, u64, u32)> = samples.cells(0..styles, 0).collect();
+    let styles = samples.series_names().len();
+    let ok: Vec<(u64, u64, u32)> = samples.non_empty_bins(0..styles, 0).collect();
     let fullest = ok.iter().map(|(_, _, number)| *number).max().unwrap_or(1);
     let mut shades = [String::new(), String::new(), String::new()];
     for (at, ns, number) in ok {
@@ -163,7 +163,7 @@ fn deduplicated_marks_path(
     outcome: usize,
 ) -> String {
     let (mut path, mut drawn) = (String::new(), HashSet::new());
-    for (at, ns, _) in samples.cells(style..style + 1, outcome) {
+    for (at, ns, _) in samples.non_empty_bins(style..style + 1, outcome) {
         let (x, y) = (axis.x(at), scale.y(ns as f64));
         if drawn.insert(((x / MARK_SPACING.0) as u32, (y / MARK_SPACING.1) as u32)) {
             append_mark(&mut path, OUTCOMES[outcome], x, y);
@@ -210,12 +210,12 @@ fn quantile_path(
 
 /// Describes the chart for screen readers. The operations table has the numbers.
 fn alt_text(samples: &Samples) -> String {
-    let [ok, fail, info] = samples.totals();
+    let [ok, fail, info] = samples.outcome_totals();
     format!(
         "Latency over time, logarithmic: {} ok, {} failed, {} unknown; quantiles are in the table \
          of operations.",
-        text::thousands(ok),
-        text::thousands(fail),
-        text::thousands(info)
+        text::format_thousands(ok),
+        text::format_thousands(fail),
+        text::format_thousands(info)
     )
 }

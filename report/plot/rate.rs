@@ -11,8 +11,8 @@ use crate::text;
 const TOP: f64 = 8.0;
 const BOTTOM: f64 = 104.0;
 
-pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
-    let rates = samples.rates();
+pub fn draw_rate_chart(axis: &Axis<'_>, samples: &Samples) -> Markup {
+    let rates = samples.completions_per_bin();
     let bins = rates.len();
     let seconds = samples.end as f64 / 1e9 / bins as f64;
     let per_second = |number: u32| {
@@ -68,7 +68,7 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
     let about = format!(
         "Operations per second over time; at most {} of one outcome in a bin of {}.",
         format_rate(per_second(most)),
-        text::span(samples.end / bins.max(1) as u64)
+        text::format_duration(samples.end / bins.max(1) as u64)
     );
     wrap_in_svg(BOTTOM + 16.0, &about, axis, &content)
 }
@@ -93,7 +93,7 @@ fn round_up_axis_maximum(rate: f64) -> f64 {
 )]
 fn format_rate(rate: f64) -> String {
     if rate == 0.0 || rate >= 10.0 {
-        text::thousands(rate.round() as u64)
+        text::format_thousands(rate.round() as u64)
     } else {
         format_decimal(rate)
     }

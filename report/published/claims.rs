@@ -10,7 +10,7 @@ use super::document::{
 use super::facts::Claim;
 use super::report::Report;
 use super::runs::{evidence_totals, plan_link};
-use super::trials::pooling_key;
+use super::trials::run_grouping_key;
 use crate::result::{Property, RunResult};
 use crate::text;
 
@@ -65,7 +65,7 @@ impl Report {
             Some((entry, property))
         });
         let (checks, uncounted): (Vec<_>, Vec<_>) = checks.partition(|(entry, property)| {
-            entry.is_decided()
+            entry.is_conclusive()
                 && property.asserted
                 && !matches!(property.checked.verdict, Verdict::Unknown(_))
         });
@@ -79,9 +79,14 @@ impl Report {
             .collect();
         let mut violated = checks.iter().filter(|(_, property)| property.is_violated());
         // Runs of different plans are not added up.
-        let plans: BTreeSet<_> = checks.iter().map(|(run, _)| pooling_key(run)).collect();
-        let violated_plans: BTreeSet<_> =
-            violated.clone().map(|(run, _)| pooling_key(run)).collect();
+        let plans: BTreeSet<_> = checks
+            .iter()
+            .map(|(run, _)| run_grouping_key(run))
+            .collect();
+        let violated_plans: BTreeSet<_> = violated
+            .clone()
+            .map(|(run, _)| run_grouping_key(run))
+            .collect();
         let (times, all, noun) = match plans.len() {
             1 => (violated.clone().count(), checks.len(), "run"),
             tests => (violated_plans.len(), tests, "test"),

@@ -74,8 +74,8 @@ impl Report {
     }
 
     fn classify_trial(&self, trial: &Trial<'_>) -> Conclusion {
-        let run = trial.first();
-        let claims = self.facts_for(run).flat_map(|facts| &facts.claims);
+        let run = trial.first_run();
+        let claims = self.system_facts_for(run).flat_map(|facts| &facts.claims);
         let warnings: BTreeSet<bool> = claims
             .filter(|claim| {
                 claim.applies_to(&run.cell)
@@ -100,7 +100,7 @@ fn describe_conclusion(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
     let tests = text::plural(trials.len() as u64, "test");
     let systems: BTreeSet<String> = trials
         .iter()
-        .map(|trial| system_and_version(trial.first()))
+        .map(|trial| system_and_version(trial.first_run()))
         .collect();
     let systems = Vec::from_iter(systems).join(", ");
     let (label, text) = match conclusion {
@@ -131,6 +131,6 @@ fn describe_conclusion(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
     let links = trials
         .iter()
         .filter(|_| is_named)
-        .map(|trial| trial.details_link(&trial.first().cell));
+        .map(|trial| trial.details_link(&trial.first_run().cell));
     [label, Span::Text(text)].into_iter().chain(links).collect()
 }

@@ -76,7 +76,7 @@ pub fn forget_others(report: &Path, runs: &[PublishedRun]) -> Result<(), Error> 
         {
             let path = dir.join(file);
             if path.exists() {
-                fs::remove_file(&path).map_err(Error::of(&path))?;
+                fs::remove_file(&path).map_err(Error::io_at(&path))?;
             }
         }
         // The directory stays if a user has added a file.
@@ -92,7 +92,7 @@ pub fn forget_others(report: &Path, runs: &[PublishedRun]) -> Result<(), Error> 
 /// If a file cannot be read or written.
 pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Result<(), Error> {
     let dir = report.join(RUNS).join(&run.id);
-    fs::create_dir_all(&dir).map_err(Error::of(&dir))?;
+    fs::create_dir_all(&dir).map_err(Error::io_at(&dir))?;
     // The command line contains private paths of the host.
     let run = RunResult {
         argv: Vec::new(),
@@ -106,15 +106,15 @@ pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Resu
     let Some(history) = history_of(from) else {
         return Ok(());
     };
-    let text = history::read_unpacked(&history).map_err(Error::of(&history))?;
+    let text = history::read_unpacked(&history).map_err(Error::io_at(&history))?;
     let packed = dir.join(COMPRESSED_HISTORY);
     // Keep an existing copy, which may be compressed better.
     if !history::read_unpacked(&packed).is_ok_and(|kept| kept == text) {
         write_whole(&packed, &history::pack(&text))?;
     }
-    let size = fs::metadata(&packed).map_err(Error::of(&packed))?.len();
+    let size = fs::metadata(&packed).map_err(Error::io_at(&packed))?.len();
     if size > bytes_max {
-        fs::remove_file(&packed).map_err(Error::of(&packed))?;
+        fs::remove_file(&packed).map_err(Error::io_at(&packed))?;
     }
     Ok(())
 }
@@ -134,7 +134,7 @@ pub fn write_sums(report: &Path) -> Result<(), Error> {
     let mut sums = String::new();
     for name in files {
         let path = report.join(&name);
-        let digest = digest(&path).map_err(Error::of(&path))?;
+        let digest = digest(&path).map_err(Error::io_at(&path))?;
         sums.push_str(&format!("{digest}  {name}\n"));
     }
     write_whole(&report.join(SUMS), sums.as_bytes())
@@ -147,8 +147,8 @@ pub(super) fn collect_files(
     files: &mut Vec<String>,
 ) -> Result<(), Error> {
     let dir = report.join(below);
-    for entry in fs::read_dir(&dir).map_err(Error::of(&dir))? {
-        let entry = entry.map_err(Error::of(&dir))?;
+    for entry in fs::read_dir(&dir).map_err(Error::io_at(&dir))? {
+        let entry = entry.map_err(Error::io_at(&dir))?;
         let name = format!("{below}{}", entry.file_name().to_string_lossy());
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             collect_files(report, &format!("{name}/"), files)?;
@@ -176,7 +176,7 @@ pub enum FileStatus {
 /// If `SHA256SUMS` cannot be read.
 pub fn compare_sums(report: &Path) -> Result<Vec<(String, FileStatus)>, Error> {
     let path = report.join(SUMS);
-    let sums = fs::read_to_string(&path).map_err(Error::of(&path))?;
+    let sums = fs::read_to_string(&path).map_err(Error::io_at(&path))?;
     let lines = sums.lines().filter_map(|line| line.split_once("  "));
     let is_here = |name: &str| !name.split('/').any(|part| part == "..") && !name.starts_with('/');
     let files = lines.filter(|(_, name)| is_here(name)).map(|(sum, name)| {

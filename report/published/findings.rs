@@ -7,7 +7,7 @@ use super::document::{Block, Line, Span, column_titles, failure_span, line, pass
 use super::facts::Finding;
 use super::report::{PublishedRun, Report};
 use super::runs::{plan_link, system_and_version};
-use super::trials::pooling_key;
+use super::trials::run_grouping_key;
 use crate::night::rates::Rate;
 use crate::result::{Property, RunResult};
 use crate::text;
@@ -66,7 +66,7 @@ impl Report {
     fn seeded_bug_rows(&self) -> Vec<Vec<Line>> {
         let mut cells: BTreeMap<(&str, &str), Vec<&RunResult>> = BTreeMap::new();
         for run in self.conclusive_runs().map(|entry| &entry.run) {
-            let is_planted = self.facts_for(run).any(|facts| facts.planted);
+            let is_planted = self.system_facts_for(run).any(|facts| facts.planted);
             let expect = run.expect.as_deref().unwrap_or_default();
             if let Some(violated) = expect.strip_prefix("invalid:").filter(|_| is_planted) {
                 cells.entry((&run.cell, violated)).or_default().push(run);
@@ -91,9 +91,10 @@ impl Report {
     /// Describes how often the finding reproduces with the first run's plan: `3 of 4 runs (30 to 95
     /// %)`.
     fn describe_reproduction_rate(&self, runs: &[&PublishedRun]) -> String {
-        let (first, key) = (&runs[0].run, pooling_key(&runs[0].run));
-        let has_plan =
-            |entry: &&PublishedRun| entry.run.cell == first.cell && pooling_key(&entry.run) == key;
+        let (first, key) = (&runs[0].run, run_grouping_key(&runs[0].run));
+        let has_plan = |entry: &&PublishedRun| {
+            entry.run.cell == first.cell && run_grouping_key(&entry.run) == key
+        };
         let times = runs.iter().copied().filter(has_plan).count() as u64;
         Rate {
             times,
@@ -103,13 +104,13 @@ impl Report {
     }
 
     /// Describes the first run of each system and kind of violation that no finding covers.
-    fn unlisted_violations(&self) -> Vec<Block> {
+    fn violations_without_finding(&self) -> Vec<Block> {
         let (mut blocks, mut seen) = (Vec::new(), BTreeSet::new());
         for entry in self.conclusive_runs() {
             let run = &entry.run;
-            for violated in entry.violated() {
+            for violated in entry.violated_properties() {
                 let kind = violated.fingerprint.as_ref().unwrap_or(&violated.name);
-                let mut findings = self.facts_for(run).flat_map(|facts| &facts.findings);
+                let mut findings = self.system_facts_for(run).flat_map(|facts| &facts.findings);
                 if !findings.any(|finding| finding.covers_violation(&run.cell, kind))
                     && seen.insert((&run.system.name, kind))
                 {
@@ -129,11 +130,11 @@ impl Report {
     }
 
     pub(super) fn findings_section(&self) -> Vec<Block> {
-        let mut blocks = self.unlisted_violations();
+        let mut blocks = self.violations_without_finding();
         let found = self.observed_findings();
         if found.is_empty() && blocks.is_empty() {
             let is_complete =
-                self.withheld.is_empty() && self.runs.iter().all(PublishedRun::is_decided);
+                self.withheld.is_empty() && self.runs.iter().all(PublishedRun::is_conclusive);
             blocks.push(Block::Text(line(match is_complete {
                 true => "No violation.",
                 false => "Not settled: some results are withheld or not counted.",
@@ -174,9 +175,9 @@ fn counterexample_blocks(entry: &PublishedRun, violated: &Property) -> impl Iter
         .checked
         .counterexample
         .as_ref()
-        .map(|found| text::capitalised(&text::clip(&found.summary)));
+        .map(|found| text::capitalised(&text::truncate_long(&found.summary)));
     let first = entry
-        .violated()
+        .violated_properties()
         .find(|property| property.name == violated.name);
     let story = entry
         .stories

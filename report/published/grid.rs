@@ -27,7 +27,7 @@ impl Report {
     pub(super) fn overview_table(&self, trials: &[Trial<'_>]) -> Vec<Block> {
         let cells = trials
             .iter()
-            .map(|trial| &trial.first().cell)
+            .map(|trial| &trial.first_run().cell)
             .chain(&self.withheld);
         let ids = deduplicate(cells.map(String::as_str));
         let parts: Vec<(&str, &str)> = ids.iter().filter_map(|id| id.rsplit_once('/')).collect();
@@ -69,8 +69,8 @@ impl Report {
     fn overview_as_list(&self, trials: &[Trial<'_>]) -> Block {
         let rows = trials.iter().map(|trial| {
             let title = vec![
-                Span::Text(trial.first().cell.clone()),
-                Span::Below(describe_faults(trial.first())),
+                Span::Text(trial.first_run().cell.clone()),
+                Span::Below(describe_faults(trial.first_run())),
             ];
             vec![
                 title,
@@ -92,7 +92,7 @@ impl Report {
         let id = format!("{row}/{column}");
         let in_column = trials
             .iter()
-            .map(Trial::first)
+            .map(Trial::first_run)
             .filter(|run| run.cell.rsplit('/').next() == Some(column));
         let faults_differ = in_column
             .map(describe_faults)
@@ -100,14 +100,14 @@ impl Report {
             .len()
             > 1;
         let mut cell = Vec::new();
-        for trial in trials.iter().filter(|trial| trial.first().cell == id) {
+        for trial in trials.iter().filter(|trial| trial.first_run().cell == id) {
             if !cell.is_empty() {
                 cell.push(Span::Below("another plan:".to_owned()));
             }
             cell.extend(trial.verdict_summary());
-            let handovers = trial.handovers().filter(|_| trial.passed());
+            let handovers = trial.lock_handover_count().filter(|_| trial.passed());
             cell.extend(handovers.map(|count| Span::Below(text::plural(count, "handover"))));
-            cell.extend(faults_differ.then(|| Span::Below(describe_faults(trial.first()))));
+            cell.extend(faults_differ.then(|| Span::Below(describe_faults(trial.first_run()))));
         }
         match self.absent.iter().find(|(start, _)| id.starts_with(*start)) {
             _ if !cell.is_empty() => cell,
@@ -122,7 +122,7 @@ impl Report {
 
 /// The title of a matrix row: `etcd 3.4.23, naive`.
 fn row_title(row: &str, trials: &[Trial<'_>]) -> Line {
-    let runs = trials.iter().map(Trial::first).filter(|run| {
+    let runs = trials.iter().map(Trial::first_run).filter(|run| {
         first_component(&run.cell) == first_component(row)
             && run.system.name == first_component(row)
     });

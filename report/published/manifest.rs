@@ -107,7 +107,7 @@ impl Manifest {
         let differences = pages.filter_map(|(name, computed)| {
             let published = std::fs::read_to_string(dir.join(name)).unwrap_or_default();
             let [stated, right] =
-                [&published, &computed].map(|page| extract_statements(page, unit));
+                [&published, &computed].map(|page| extract_page_fragments(page, unit));
             let (stated, right) = stated
                 .iter()
                 .zip(&right)
@@ -126,7 +126,7 @@ impl Manifest {
 }
 
 /// Extracts the matches of the regex `unit` from a page, ignoring its style sheet and script.
-fn extract_statements(page: &str, unit: &str) -> Vec<String> {
+fn extract_page_fragments(page: &str, unit: &str) -> Vec<String> {
     let text = compile_regex(r"(?s)<style>.*?</style>|<script>.*?</script>").replacen(page, 2, "");
     let unit = compile_regex(unit);
     let found = unit.find_iter(&text).map(|found| found.as_str());

@@ -33,7 +33,7 @@ impl Definitions {
                 .find(|dir| is_inside && dir.is_dir());
             let hash = source
                 .as_deref()
-                .ok_or_else(|| Error::of(&run.join(path))(std::io::ErrorKind::NotFound.into()))
+                .ok_or_else(|| Error::io_at(&run.join(path))(std::io::ErrorKind::NotFound.into()))
                 .and_then(content_digest);
             let hash = hash
                 .map_err(|error| failure = Some(error))
@@ -71,7 +71,7 @@ impl Definitions {
                 if !to.exists() {
                     fs::create_dir_all(to.parent().unwrap_or(report))
                         .and_then(|()| fs::copy(source.join(file), &to))
-                        .map_err(Error::of(&to))?;
+                        .map_err(Error::io_at(&to))?;
                 }
             }
         }
@@ -81,7 +81,7 @@ impl Definitions {
                 let dir = report.join(&published);
                 if !self.0.contains_key(&published) && content_digest(&dir)? == hash {
                     for file in publishable_files(&dir)? {
-                        fs::remove_file(dir.join(file)).map_err(Error::of(&dir))?;
+                        fs::remove_file(dir.join(file)).map_err(Error::io_at(&dir))?;
                     }
                     let _ = fs::remove_dir(&dir)
                         .and_then(|()| fs::remove_dir(report.join(SYSTEMS).join(&hash)));
@@ -131,7 +131,7 @@ fn publishable_files(dir: &Path) -> Result<Vec<String>, Error> {
 fn content_digest(dir: &Path) -> Result<String, Error> {
     let mut listing = String::new();
     for file in publishable_files(dir)? {
-        let digest = digest(&dir.join(&file)).map_err(Error::of(dir))?;
+        let digest = digest(&dir.join(&file)).map_err(Error::io_at(dir))?;
         listing += &format!("{digest} {file}\n");
     }
     Ok(digest_of(listing.as_bytes())[..12].to_owned())

@@ -45,7 +45,7 @@ impl PublishedRun {
 
     /// Formats the run's counterexamples from its history.
     pub fn tell(&mut self, history: &History) {
-        let stories = self.violated().filter_map(|property| {
+        let stories = self.violated_properties().filter_map(|property| {
             let counterexample = property.checked.counterexample.as_ref()?;
             let story = Story::of(counterexample, history, None);
             Some((property.name.clone(), story.lines()))
@@ -56,7 +56,7 @@ impl PublishedRun {
     }
 
     /// Whether the run is conclusive and not excluded.
-    pub(super) fn is_decided(&self) -> bool {
+    pub(super) fn is_conclusive(&self) -> bool {
         self.exclusion_reason().is_none() && (is_decided(&self.run) || self.is_violated())
     }
 
@@ -65,12 +65,12 @@ impl PublishedRun {
         self.voided.as_ref().or(self.doubt.as_ref())
     }
 
-    pub(super) fn violated(&self) -> impl Iterator<Item = &Property> {
+    pub(super) fn violated_properties(&self) -> impl Iterator<Item = &Property> {
         self.run.violated_properties()
     }
 
     pub(super) fn is_violated(&self) -> bool {
-        self.violated().next().is_some()
+        self.violated_properties().next().is_some()
     }
 }
 
@@ -144,7 +144,7 @@ impl Report {
     }
 
     /// The public facts about a run's system.
-    pub(super) fn facts_for(&self, run: &RunResult) -> impl Iterator<Item = &Facts> {
+    pub(super) fn system_facts_for(&self, run: &RunResult) -> impl Iterator<Item = &Facts> {
         self.facts.get(&run.system.name).into_iter()
     }
 

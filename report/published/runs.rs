@@ -46,7 +46,11 @@ pub(super) fn evidence_totals<'a>(name: &str, passes: impl Iterator<Item = &'a C
         let counted: u64 = counts
             .flat_map(|count| passes.iter().filter_map(|checked| checked.counted(count)))
             .sum();
-        format!("{} {}", text::thousands(counted), evidence.about(checker))
+        format!(
+            "{} {}",
+            text::format_thousands(counted),
+            evidence.about(checker)
+        )
     });
     evidence.collect::<Vec<_>>().join(", ")
 }

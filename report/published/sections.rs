@@ -7,7 +7,7 @@ use crate::text;
 
 impl Report {
     pub(super) fn all_sections(&self) -> Vec<Block> {
-        let trials = self.trials();
+        let trials = self.group_runs_into_trials();
         let mut blocks = self.conclusions_section(&trials);
         blocks.extend(self.overview_table(&trials));
         let findings = self
@@ -20,7 +20,7 @@ impl Report {
             collapsible_section(
                 "Evidence for each test",
                 "evidence",
-                trials.iter().map(Trial::details).collect(),
+                trials.iter().map(Trial::details_section).collect(),
             ),
             collapsible_section("Versions and settings", "versions", self.versions_section()),
             collapsible_section(
@@ -28,20 +28,24 @@ impl Report {
                 "limits",
                 self.limitations_section(),
             ),
-            collapsible_section("Verify and reproduce", "verify", verify_instructions()),
+            collapsible_section(
+                "Verify and reproduce",
+                "verify",
+                verification_instructions(),
+            ),
         ]);
         blocks
     }
 
     pub(super) fn conclusive_runs(&self) -> impl Iterator<Item = &PublishedRun> {
-        self.runs.iter().filter(|entry| entry.is_decided())
+        self.runs.iter().filter(|entry| entry.is_conclusive())
     }
 
     fn limitations_section(&self) -> Vec<Block> {
-        let voided = self.runs.iter().filter(|entry| !entry.is_decided());
+        let voided = self.runs.iter().filter(|entry| !entry.is_conclusive());
         let voided = voided.map(|entry| {
             let run = &entry.run;
-            let why = text::clip(entry.exclusion_reason().unwrap_or(&run.sentence));
+            let why = text::truncate_long(entry.exclusion_reason().unwrap_or(&run.sentence));
             vec![line(&run.cell), vec![Span::Code(run.id.clone())], line(why)]
         });
         let voided: Vec<Vec<Line>> = voided.collect();
@@ -92,7 +96,7 @@ impl Report {
     }
 }
 
-fn verify_instructions() -> Vec<Block> {
+fn verification_instructions() -> Vec<Block> {
     vec![
         Block::Text(line(
             "In the directory of this report, this checks every history again and compares the verdicts and counts with these pages:",

@@ -94,7 +94,7 @@ fn runs_are_pooled_only_if_their_plans_differ_in_timing_alone() {
         runs: vec![run("1s", "kill"), run("2s", "kill"), run("1s", "cut")],
         ..Report::default()
     };
-    let trials = report.trials();
+    let trials = report.group_runs_into_trials();
     assert!(trials.iter().map(|trial| trial.runs.len()).eq([2, 1]));
     assert!(report.markdown().contains("weak evidence"));
 }
@@ -109,7 +109,7 @@ fn voiding_a_violation_makes_neither_its_cell_nor_a_claim_pass() {
     }
     report.runs[0].voided = Some("we disagree".to_owned());
     report.runs.push(pass);
-    assert!(!report.trials()[0].passed());
+    assert!(!report.group_runs_into_trials()[0].passed());
     assert!(!report.markdown().contains("not contradicted"));
 }
 
@@ -122,7 +122,7 @@ fn a_missed_expected_violation_is_not_shown_as_a_pass() {
     for property in &mut run.properties {
         property.checked = checkers::Checked::valid();
     }
-    assert!(report.trials()[0].passed());
+    assert!(report.group_runs_into_trials()[0].passed());
     report.runs[0].run.expect = Some("invalid:stale-writes".to_owned());
-    assert!(!report.trials()[0].passed());
+    assert!(!report.group_runs_into_trials()[0].passed());
 }

@@ -27,7 +27,7 @@ pub(super) struct Trial<'r> {
 }
 
 /// The key that runs must share to be pooled.
-pub(super) fn pooling_key(run: &RunResult) -> (&str, &str, BTreeMap<String, String>) {
+pub(super) fn run_grouping_key(run: &RunResult) -> (&str, &str, BTreeMap<String, String>) {
     let mut settings = settings::parse_settings(&run.plan);
     settings.retain(|name, _| !name.ends_with("].at") && name != "workload-params.handovers");
     (&run.cell, &run.system.version, settings)
@@ -35,12 +35,12 @@ pub(super) fn pooling_key(run: &RunResult) -> (&str, &str, BTreeMap<String, Stri
 
 impl Report {
     /// All trials, in the order of their first runs.
-    pub(super) fn trials(&self) -> Vec<Trial<'_>> {
+    pub(super) fn group_runs_into_trials(&self) -> Vec<Trial<'_>> {
         let mut trials: Vec<Trial<'_>> = Vec::new();
         let mut indices = BTreeMap::new();
         for entry in &self.runs {
             let index = *indices
-                .entry(pooling_key(&entry.run))
+                .entry(run_grouping_key(&entry.run))
                 .or_insert(trials.len());
             match trials.get_mut(index) {
                 Some(trial) => trial.runs.push(entry),
@@ -52,30 +52,34 @@ impl Report {
 }
 
 impl<'r> Trial<'r> {
-    pub(super) fn first(&self) -> &'r RunResult {
+    pub(super) fn first_run(&self) -> &'r RunResult {
         &self.runs[0].run
     }
 
     pub(super) fn conclusive_runs(&self) -> impl Iterator<Item = &'r PublishedRun> {
-        self.runs.iter().copied().filter(|entry| entry.is_decided())
+        self.runs
+            .iter()
+            .copied()
+            .filter(|entry| entry.is_conclusive())
     }
 
     pub(super) fn violations(&self) -> impl Iterator<Item = &'r Property> {
-        self.conclusive_runs().flat_map(PublishedRun::violated)
+        self.conclusive_runs()
+            .flat_map(PublishedRun::violated_properties)
     }
 
     /// Whether the trial passed. Voiding a run that found a violation does not make it pass, and
     /// neither does missing an expected violation.
     pub(super) fn passed(&self) -> bool {
         self.conclusive_runs().next().is_some()
-            && !self.first().is_control()
+            && !self.first_run().is_control()
             && !self.runs.iter().any(|entry| entry.is_violated())
     }
 
     /// Whether the only violations are stale writes, after a correct lease expiry, to a resource
     /// that checks no fencing token.
     pub(super) fn has_only_unfenced_stale_writes(&self) -> bool {
-        let settings = settings::parse_settings(&self.first().plan);
+        let settings = settings::parse_settings(&self.first_run().plan);
         let is_unfenced = settings
             .get("resource-params.fencing")
             .is_some_and(|fencing| fencing == "false");
@@ -95,7 +99,7 @@ impl<'r> Trial<'r> {
     }
 
     pub(super) fn details_link(&self, text: impl Into<String>) -> Span {
-        Span::Link(text.into(), format!("#run-{}", self.first().id))
+        Span::Link(text.into(), format!("#run-{}", self.first_run().id))
     }
 
     /// The trial's verdict and the number of runs that support it.
@@ -123,8 +127,10 @@ impl<'r> Trial<'r> {
                 self.details_link(violated),
             ]
         } else if self.passed() {
-            let is_weak =
-                decided < RUNS_MIN || self.handovers().is_some_and(|count| count < HANDOVERS_MIN);
+            let is_weak = decided < RUNS_MIN
+                || self
+                    .lock_handover_count()
+                    .is_some_and(|count| count < HANDOVERS_MIN);
             let weak = is_weak.then(|| Span::Below("weak evidence".to_owned()));
             [pass_span("passed"), self.details_link(runs)]
                 .into_iter()
@@ -136,32 +142,34 @@ impl<'r> Trial<'r> {
     }
 
     /// The section with the trial's counts, properties, runs and plan.
-    pub(super) fn details(&self) -> Block {
-        let first = self.first();
-        let runs = self.runs.iter().map(|entry| {
-            let run = &entry.run;
-            let mut links = vec![
-                Span::Link(run.id.clone(), format!("{RUNS}/{}/{RESULT}", run.id)),
-                plan_link(run),
-            ];
-            let start = run.faults.first().and_then(|fault| fault.begin_ms);
-            links.extend(
-                start.map(|ms| Span::Below(format!("first fault at {}", text::span_ms(ms)))),
-            );
-            let mut result = match entry.is_violated() || !entry.is_decided() || run.is_control() {
-                true => line(text::clip(&run.sentence)),
-                false => line("Passed."),
-            };
-            let notes = entry
-                .exclusion_reason()
-                .into_iter()
-                .chain(run.coverage_notes())
-                .chain(&run.power)
-                .chain(run.environment.get(HOST));
-            let notes = run.blind_spot_lines().chain(notes.cloned());
-            result.extend(notes.map(Span::Below));
-            vec![links, result]
-        });
+    pub(super) fn details_section(&self) -> Block {
+        let first = self.first_run();
+        let runs =
+            self.runs.iter().map(|entry| {
+                let run = &entry.run;
+                let mut links = vec![
+                    Span::Link(run.id.clone(), format!("{RUNS}/{}/{RESULT}", run.id)),
+                    plan_link(run),
+                ];
+                let start = run.faults.first().and_then(|fault| fault.begin_ms);
+                links.extend(start.map(|ms| {
+                    Span::Below(format!("first fault at {}", text::format_duration_ms(ms)))
+                }));
+                let mut result =
+                    match entry.is_violated() || !entry.is_conclusive() || run.is_control() {
+                        true => line(text::truncate_long(&run.sentence)),
+                        false => line("Passed."),
+                    };
+                let notes = entry
+                    .exclusion_reason()
+                    .into_iter()
+                    .chain(run.coverage_notes())
+                    .chain(&run.power)
+                    .chain(run.environment.get(HOST));
+                let notes = run.blind_spot_lines().chain(notes.cloned());
+                result.extend(notes.map(Span::Below));
+                vec![links, result]
+            });
         let blocks = vec![
             Block::Text(line(format!(
                 "{} on {}; {}. {}.",
@@ -197,7 +205,7 @@ impl<'r> Trial<'r> {
     }
 
     /// The total number of handovers; `None` unless the trial tests a lock.
-    pub(super) fn handovers(&self) -> Option<u64> {
+    pub(super) fn lock_handover_count(&self) -> Option<u64> {
         (self.lock_operation_count() > 0).then(|| self.total_count("handovers"))
     }
 
@@ -205,12 +213,12 @@ impl<'r> Trial<'r> {
     pub(super) fn describe_counts(&self) -> String {
         let (ok, on_lock) = (self.total_count("ok"), self.lock_operation_count());
         let changes = text::plural(self.total_count("leader_changes"), "leader change");
-        match self.handovers() {
+        match self.lock_handover_count() {
             Some(handovers) => format!(
                 "{}, {} on the lock service and {} on the resource, {changes}",
                 text::plural(handovers, "handover"),
                 text::plural(on_lock, "successful operation"),
-                text::thousands(ok.saturating_sub(on_lock))
+                text::format_thousands(ok.saturating_sub(on_lock))
             ),
             None => format!("{}, {changes}", text::plural(ok, "successful operation")),
         }

@@ -38,8 +38,10 @@ impl Band {
 
     /// The begin and end in seconds: `4.00–11.30 s`.
     pub fn time_range(&self) -> String {
-        let end = self.end.map_or("end unknown".to_owned(), text::clock);
-        format!("{}–{end} s", text::clock(self.begin))
+        let end = self
+            .end
+            .map_or("end unknown".to_owned(), text::format_seconds);
+        format!("{}–{end} s", text::format_seconds(self.begin))
     }
 
     /// The end of the fault, or its begin if no end was recorded.
@@ -57,7 +59,8 @@ impl Band {
     pub fn healed_just_before(&self, time: u64) -> Option<String> {
         const JUST_NS: u64 = 2_000_000_000;
         let ago = time.checked_sub(self.end.filter(|_| self.landed)?)?;
-        (ago < JUST_NS).then(|| format!("{} healed {} ago", self.name(), text::span(ago)))
+        (ago < JUST_NS)
+            .then(|| format!("{} healed {} ago", self.name(), text::format_duration(ago)))
     }
 
     /// Whether this node is among the fault's targets.
@@ -125,10 +128,10 @@ fn gradual_fault_start_ns(begin: ValueRef<'_>) -> Option<u64> {
 fn describe_fault_details(begin: ValueRef<'_>) -> Vec<String> {
     let members = begin
         .get("members")
-        .map(|members| format!("members: {}", text::targets(members)));
+        .map(|members| format!("members: {}", text::format_targets(members)));
     let data = begin
         .get("data")
-        .map(|data| format!("data {}", text::value(data)));
+        .map(|data| format!("data {}", text::format_value(data)));
     let trigger = begin.get("trigger").and_then(describe_trigger);
     [trigger, members, data].into_iter().flatten().collect()
 }
@@ -146,15 +149,15 @@ fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
         .find_map(|(kind, words)| Some(format!("{words} `{}`", event.get(kind)?.as_str()?)));
     let nodes = trigger
         .get("nodes")
-        .map(text::targets)
+        .map(text::format_targets)
         .filter(|nodes| !nodes.is_empty());
     Some(format!(
         "triggered by {}{} at {} s",
-        named.unwrap_or_else(|| text::value(event)),
+        named.unwrap_or_else(|| text::format_value(event)),
         nodes
             .map(|nodes| format!(" on {nodes}"))
             .unwrap_or_default(),
-        text::clock(trigger.get("at_ns")?.as_u64()?)
+        text::format_seconds(trigger.get("at_ns")?.as_u64()?)
     ))
 }
 
@@ -164,7 +167,7 @@ fn band_from_history(fault: &RecordedFault<'_>) -> Option<Band> {
     Some(Band {
         id: fault.id()?,
         fault: fault.begin.f().to_owned(),
-        target: target.map(text::targets).unwrap_or_default(),
+        target: target.map(text::format_targets).unwrap_or_default(),
         begin: fault.begin.time(),
         end: fault.end.map(EventRef::time),
         landed: fault.is_verified(),

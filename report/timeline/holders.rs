@@ -103,7 +103,7 @@ pub fn holder_lanes(
                 });
                 let others = holding.entry(key).or_default();
                 for &other in others.iter().filter(|&&other| other != at) {
-                    mark_stale(&mut tracks[other], event.time());
+                    mark_holder_stale(&mut tracks[other], event.time());
                 }
                 if !others.contains(&at) {
                     others.push(at);
@@ -137,7 +137,7 @@ pub fn holder_lanes(
     for track in &mut tracks {
         track.end_ownership(end);
     }
-    select_lanes(history, tracks, keys)
+    select_lanes_to_show(history, tracks, keys)
 }
 
 /// Whether this event releases a lock, or tells the holder that it is lost.
@@ -162,13 +162,13 @@ fn lease_expiry(history: &History, response: EventRef<'_>) -> Option<u64> {
 
 fn label_with_token(word: &str, event: EventRef<'_>) -> String {
     match event.value().get("token") {
-        Some(token) => format!("{word}, token {}", text::value(token)),
+        Some(token) => format!("{word}, token {}", text::format_value(token)),
         None => word.to_owned(),
     }
 }
 
 /// Marks the holder as stale from `at`, when another client was granted its lock.
-fn mark_stale(track: &mut HolderLaneBuilder, at: u64) {
+fn mark_holder_stale(track: &mut HolderLaneBuilder, at: u64) {
     if let Some((_, label, State::Holder)) = &track.open {
         let label = label.replacen("holder", "stale holder", 1);
         track.begin_segment(at, label, State::StaleHolder);
@@ -177,7 +177,11 @@ fn mark_stale(track: &mut HolderLaneBuilder, at: u64) {
 
 /// Selects and names the lanes. If there are too many, the locks in `keys` come first, then lanes
 /// with a stale holder.
-fn select_lanes(history: &History, tracks: Vec<HolderLaneBuilder>, keys: &HashSet<u32>) -> Holders {
+fn select_lanes_to_show(
+    history: &History,
+    tracks: Vec<HolderLaneBuilder>,
+    keys: &HashSet<u32>,
+) -> Holders {
     let mut held: Vec<HolderLaneBuilder> = tracks
         .into_iter()
         .filter(|track| !track.segments.is_empty())
@@ -199,7 +203,7 @@ fn select_lanes(history: &History, tracks: Vec<HolderLaneBuilder>, keys: &HashSe
         let name = if one_lock || track.key == NONE {
             who
         } else {
-            format!("{who} {}", text::value(history.key_value(track.key)))
+            format!("{who} {}", text::format_value(history.key_value(track.key)))
         };
         Lane {
             name,

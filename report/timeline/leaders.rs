@@ -104,7 +104,9 @@ pub struct LeaderTimeline {
 /// The leader that a status response names, as text.
 fn reported_leader(view: &View<'_>) -> Option<String> {
     let leader = view.event.value().get("leader");
-    leader.filter(|_| view.leader.is_some()).map(text::value)
+    leader
+        .filter(|_| view.leader.is_some())
+        .map(text::format_value)
 }
 
 struct ServerLaneBuilder {
@@ -313,7 +315,7 @@ pub fn leader_timeline(
         last_poll = view.asked;
     }
     let (leaderships, mut gaps) = tracker.finish(last_poll);
-    annotate_gaps(&mut gaps, history, meanings, bands);
+    add_causes_and_outages_to_gaps(&mut gaps, history, meanings, bands);
     let membership = checkers::Membership::of(history);
     let mut lanes = Vec::with_capacity(tracks.len());
     let mut views = Vec::with_capacity(tracks.len());
@@ -369,7 +371,12 @@ fn unresponsive_state(bands: &[Band], view: &View<'_>) -> State {
 
 /// Fills in each gap's faults and its longest interval without a successful write. One pass
 /// suffices, because writes and gaps are both sorted.
-fn annotate_gaps(gaps: &mut [Gap], history: &History, meanings: &[Meaning], bands: &[Band]) {
+fn add_causes_and_outages_to_gaps(
+    gaps: &mut [Gap],
+    history: &History,
+    meanings: &[Meaning],
+    bands: &[Band],
+) {
     for gap in gaps.iter_mut() {
         let causes: Vec<String> = bands
             .iter()
@@ -409,11 +416,11 @@ fn annotate_gaps(gaps: &mut [Gap], history: &History, meanings: &[Meaning], band
 }
 
 /// Summarizes the gaps in one line, and compares the longest with the bound, if there is one.
-pub fn describe(gaps: &[Gap], bound_ns: Option<u64>) -> String {
+pub fn describe_gaps(gaps: &[Gap], bound_ns: Option<u64>) -> String {
     let Some(longest) = gaps.iter().map(|gap| gap.end - gap.begin).max() else {
         return "no gap between leaders was seen".to_owned();
     };
-    let span = text::span(longest);
+    let span = text::format_duration(longest);
     let Some(bound) = bound_ns else {
         return format!("longest {span}; no bound is declared");
     };
@@ -424,6 +431,6 @@ pub fn describe(gaps: &[Gap], bound_ns: Option<u64>) -> String {
     } else {
         "the run ended during a gap, before"
     };
-    let bound = text::span(bound);
+    let bound = text::format_duration(bound);
     format!("longest {span}: {relation} the bound of {bound}")
 }

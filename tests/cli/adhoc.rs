@@ -8,18 +8,18 @@ use std::process::{Child, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::write;
-use crate::support::{command, results};
+use crate::support::{command, suite_run_dir};
 
 #[test]
 fn a_run_defined_by_flags_stores_a_replayable_plan() {
     let dir = tempfile::tempdir().unwrap();
     let line = "run --system conclave --workload lock --fault freeze:holder";
-    let out = exits(1, &dir, &words(line));
+    let out = assert_exits(1, &dir, &split_args(line));
     assert_contains(&out.stdout, &["stale-writes"]);
-    let run = results(&dir, "adhoc").join("conclave-lock-freeze-holder");
-    let stdout = exits(1, &run, &["run", "plan.toml"]).stdout;
+    let run = suite_run_dir(&dir, "adhoc").join("conclave-lock-freeze-holder");
+    let stdout = assert_exits(1, &run, &["run", "plan.toml"]).stdout;
     assert_contains(&stdout, &["stale-writes"]);
 }
 
@@ -35,7 +35,7 @@ fn errors_point_at_the_flag() {
         ("--workload-param raet=5", "`rate`"),
         ("--asserts linearisable", "unknown property"),
     ] {
-        let error = exits(2, &dir, &words(&format!("run {VALID} {flag}"))).stderr;
+        let error = assert_exits(2, &dir, &split_args(&format!("run {VALID} {flag}"))).stderr;
         let underline = format!("| {} {}\n", " ".repeat(VALID.len()), "^".repeat(flag.len()));
         assert_contains(&error, &[message, &underline]);
     }
@@ -44,7 +44,7 @@ fn errors_point_at_the_flag() {
         ("run --workload lock", "--system"),
         ("run first --fault kill:n1", "cannot be used with"),
     ] {
-        assert_contains(&exits(2, &dir, &words(line)).stderr, &[message]);
+        assert_contains(&assert_exits(2, &dir, &split_args(line)).stderr, &[message]);
     }
 }
 
@@ -76,19 +76,19 @@ fn exec_runs_commands_in_a_cluster_started_by_up() {
     let dir = &dir.path().join("d".repeat(120));
     fs::create_dir(dir).unwrap();
     let mut up = BackgroundProcess::spawn_until_ready(dir, &["up", "conclave"]);
-    let stderr = exits(2, dir, &["up", "conclave"]).stderr;
+    let stderr = assert_exits(2, dir, &["up", "conclave"]).stderr;
     assert_contains(&stderr, &["already running"]);
 
     let script = "uname -n; echo \"$0\" >&2; exit 7";
     let args = ["exec", "n2", "--", "sh", "-c", script, "it's $HOME"];
-    let out = exits(7, dir, &args);
+    let out = assert_exits(7, dir, &args);
     assert_eq!((&*out.stdout, &*out.stderr), ("n2\n", "it's $HOME\n"));
-    exits(127, dir, &words("exec c1 -- no-such-program"));
-    let stderr = exits(125, dir, &words("exec n9 -- true")).stderr;
+    assert_exits(127, dir, &split_args("exec c1 -- no-such-program"));
+    let stderr = assert_exits(125, dir, &split_args("exec n9 -- true")).stderr;
     assert_contains(&stderr, &["n1, n2, n3, c1"]);
     let bytes: Vec<u8> = (0..=250).cycle().take(3 << 20).collect();
     write(dir, "input", &bytes);
-    let output = command(dir, &words("exec n1 -- cat"))
+    let output = command(dir, &split_args("exec n1 -- cat"))
         .stdin(File::open(dir.join("input")).unwrap())
         .output()
         .unwrap();
@@ -98,15 +98,15 @@ fn exec_runs_commands_in_a_cluster_started_by_up() {
     let script = "echo ready; sleep 600";
     let args = ["exec", "n1", "--", "flock", "held", "-c", script];
     drop(BackgroundProcess::spawn_until_ready(dir, &args));
-    exits(0, dir, &words("exec n1 -- flock -w 60 held true"));
+    assert_exits(0, dir, &split_args("exec n1 -- flock -w 60 held true"));
 
     kill(Pid::from_raw(up.0.id().cast_signed()), Signal::SIGINT).unwrap();
     assert!(up.0.wait().unwrap().success());
     // The second cluster finds the socket of a killed one.
     for _ in 0..2 {
-        let stderr = exits(125, dir, &words("exec n1 -- true")).stderr;
+        let stderr = assert_exits(125, dir, &split_args("exec n1 -- true")).stderr;
         assert_contains(&stderr, &["no cluster is running"]);
-        let _up = BackgroundProcess::spawn_until_ready(dir, &words("up conclave --nodes 1"));
-        exits(0, dir, &words("exec n1 -- true"));
+        let _up = BackgroundProcess::spawn_until_ready(dir, &split_args("up conclave --nodes 1"));
+        assert_exits(0, dir, &split_args("exec n1 -- true"));
     }
 }

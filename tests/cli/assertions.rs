@@ -6,7 +6,7 @@ use crate::support::{Finished, schism};
 
 /// Runs `schism` and asserts its exit code.
 #[track_caller]
-pub fn exits(code: i32, dir: impl AsRef<Path>, args: &[&str]) -> Finished {
+pub fn assert_exits(code: i32, dir: impl AsRef<Path>, args: &[&str]) -> Finished {
     let out = schism(dir, args);
     assert_eq!(out.code, code, "{args:?}: {}{}", out.stdout, out.stderr);
     out
@@ -23,13 +23,13 @@ pub fn assert_contains(text: &str, parts: &[&str]) {
 /// Runs a `schism` command line, and asserts its exit code and a part of its output.
 #[track_caller]
 pub fn assert_run(dir: impl AsRef<Path>, line: &str, code: i32, text: &str) -> Finished {
-    let out = exits(code, dir, &words(line));
+    let out = assert_exits(code, dir, &split_args(line));
     assert_contains(&format!("{}{}", out.stdout, out.stderr), &[text]);
     out
 }
 
 /// Splits a command line at its spaces.
-pub fn words(line: &str) -> Vec<&str> {
+pub fn split_args(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
@@ -40,12 +40,12 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
         if condition() {
             return;
         }
-        pause();
+        sleep_briefly();
     }
     panic!("timed out waiting until {what}");
 }
 
 #[expect(clippy::disallowed_methods, reason = "waits for another process")]
-pub fn pause() {
+pub fn sleep_briefly() {
     std::thread::sleep(std::time::Duration::from_millis(50));
 }

@@ -8,11 +8,11 @@ use std::process::{Child, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::assertions::{assert_contains, wait_until, words};
+use crate::assertions::{assert_contains, split_args, wait_until};
 use crate::files::{read, write};
 use crate::lifecycle::read_result;
 use crate::machines::SshHosts;
-use crate::support::{Finished, results, schism};
+use crate::support::{Finished, schism, suite_run_dir};
 
 const ATTACH: &str = r#"
 system = "etcd"
@@ -41,7 +41,7 @@ fn suite_with_cell(cell: &str) -> String {
 }
 
 #[track_caller]
-fn assert_exit(controller: Child, code: i32, message: &str) {
+fn assert_controller_exit(controller: Child, code: i32, message: &str) {
     let out = Finished::of(&controller.wait_with_output().unwrap());
     assert_output(&out, code, message);
 }
@@ -132,7 +132,7 @@ impl AttachedEtcd {
     }
 
     fn cell_dir(&self, id: &str) -> PathBuf {
-        results(self.dir.path(), "t").join(id)
+        suite_run_dir(self.dir.path(), "t").join(id)
     }
 
     fn assert_restored(&self) {
@@ -159,7 +159,7 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
     let refused = |attach: &str, cell: &str, message: &str| {
         write(&dir, "a.toml", attach);
         write(&dir, "s.toml", suite_with_cell(cell));
-        let args = words("run s.toml --machines m.toml --attach a.toml");
+        let args = split_args("run s.toml --machines m.toml --attach a.toml");
         assert_output(&schism(&dir, &args), 2, message);
     };
     for (cell, message) in [
@@ -215,21 +215,21 @@ fn dry_and_refused_runs_change_nothing() {
     let pids = || etcd.lab.exec(1, "cat /run/etcd/*/pid");
     let before = pids();
     let controller = etcd.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"]);
-    assert_exit(controller, 0, "kill n2 for");
+    assert_controller_exit(controller, 0, "kill n2 for");
     let other = ATTACH
         .replace("\"etcd\"", "\"conclave\"")
         .replace(".etcd]", ".conclave]");
     let controller = etcd.spawn(&other, "system = 'conclave'", &[]);
-    assert_exit(controller, 2, "does not support `delete-prefix`");
+    assert_controller_exit(controller, 2, "does not support `delete-prefix`");
     let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
     let controller = etcd.spawn(&wrong, "", &["--dry-run"]);
-    assert_exit(controller, 2, "belongs to another process");
+    assert_controller_exit(controller, 2, "belongs to another process");
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
     let controller = etcd.spawn(&stopped, "", &[]);
-    assert_exit(controller, 4, "n1, on vm2: etcd: not running");
+    assert_controller_exit(controller, 4, "n1, on vm2: etcd: not running");
     etcd.lab.exec(1, "rm /run/m5/allow-attach");
     let controller = etcd.spawn(ATTACH, "", &[]);
-    assert_exit(controller, 4, "does not allow `--attach`");
+    assert_controller_exit(controller, 4, "does not allow `--attach`");
     etcd.lab.wait_until_clean();
     assert_eq!(etcd.dump_keys()["header"]["revision"], 11);
     assert_eq!(pids(), before);
@@ -244,7 +244,7 @@ fn an_attached_run_ignores_old_log_lines_and_preserves_existing_keys() {
         { at = "1s", fault = "restart", target = "follower", for = "500ms" },
         { at = "4s", fault = "kill", target = "leader", params = { restart = false } },
     ]"#;
-    assert_exit(etcd.spawn(ATTACH, cell, &[]), 0, "");
+    assert_controller_exit(etcd.spawn(ATTACH, cell, &[]), 0, "");
     let history = read(etcd.cell_dir("a").join("history.jsonl"));
     assert_eq!(history.matches(r#""f":"exit""#).count(), 2);
     let log = read(etcd.cell_dir("a").join("nodes/n1/etcd.log"));
@@ -269,7 +269,7 @@ fn a_failed_health_check_heals_and_stops_the_suite() {
     let controller =
         etcd.spawn_until_faults_verified(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
     write(&etcd.dir, "alert", "checkout is down");
-    assert_exit(controller, 4, "the health command failed");
+    assert_controller_exit(controller, 4, "the health command failed");
     let stages = read_result(&etcd.cell_dir("b"))["harness"].to_string();
     assert_contains(&stages, &["not started"]);
     assert!(!etcd.cell_dir("b").join("nodes").exists());
@@ -283,14 +283,14 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
     let unstoppable = ATTACH.replace("sh /run/member stop", "true");
     let kill = "faults = [{ at = '1s', fault = 'kill', target = 'follower', for = '2s' }]";
     let controller = etcd.spawn(&unstoppable, kill, &[]);
-    assert_exit(controller, 4, "restarted while a fault kept it down");
+    assert_controller_exit(controller, 4, "restarted while a fault kept it down");
     for (host, code, message) in [
         (2, 4, "terminated while paused"),
         (3, 1, "Unexpected exit of etcd on n2"),
     ] {
         let controller = etcd.spawn_until_faults_verified(PAUSE_N1, 1);
         etcd.lab.exec(host, "kill -KILL $(sh /run/member pid)");
-        assert_exit(controller, code, message);
+        assert_controller_exit(controller, code, message);
     }
     etcd.assert_restored();
 }
@@ -302,7 +302,7 @@ fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
     let controller = etcd.spawn_until_faults_verified(PAUSE_N1, 1);
     // The agent is the only child of the process that the restore plan is named after.
     etcd.lab.exec(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
-    assert_exit(controller, 4, "n1");
+    assert_controller_exit(controller, 4, "n1");
     let run = etcd.cell_dir("a");
     assert!(run.join("history.unchecked.jsonl").exists());
     etcd.assert_restored();

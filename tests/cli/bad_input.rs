@@ -1,6 +1,6 @@
 //! Tests that invalid input gives the usage exit code, the error's location and a remedy.
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, write};
 use crate::support::schism;
 
@@ -20,7 +20,7 @@ faults = [{ at = "1s", fault = "freeze", target = "n1", for = "500ms" }]
 #[track_caller]
 fn assert_refused(suite: &str, code: i32, texts: &[&str]) {
     let dir = dir_with_suite(suite);
-    let out = exits(code, &dir, &["run", "s.toml"]);
+    let out = assert_exits(code, &dir, &["run", "s.toml"]);
     assert!(out.stdout.is_empty(), "{}", out.stdout);
     assert!(
         !dir.path().join("results").exists(),
@@ -155,14 +155,14 @@ fn a_suite_without_cells_exits_5() {
 #[test]
 fn a_cell_filter_without_matches_exits_5() {
     let dir = dir_with_suite(GOOD);
-    let out = exits(5, &dir, &["run", "s.toml", "--cell", "zzz"]);
+    let out = assert_exits(5, &dir, &["run", "s.toml", "--cell", "zzz"]);
     assert_contains(&out.stderr, &["zzz"]);
 }
 
 #[test]
 fn a_missing_file_is_a_usage_error() {
     let dir = tempfile::tempdir().unwrap();
-    let out = exits(2, &dir, &["run", "nowhere.toml"]);
+    let out = assert_exits(2, &dir, &["run", "nowhere.toml"]);
     assert_contains(&out.stderr, &["nowhere.toml"]);
 }
 
@@ -170,7 +170,7 @@ fn a_missing_file_is_a_usage_error() {
 fn an_unwritable_results_directory_exits_4() {
     let dir = dir_with_suite(GOOD);
     write(&dir, "results", "in the way");
-    let out = exits(4, &dir, &["run", "s.toml"]);
+    let out = assert_exits(4, &dir, &["run", "s.toml"]);
     assert_contains(&out.stderr, &["results"]);
 }
 
@@ -180,7 +180,7 @@ fn a_damaged_history_is_refused_with_its_line() {
 
     let event = r#"{"t":0,"p":1,"type":"invoke","f":"read","value":null}"#;
     write(&dir, "h.jsonl", format!("{HEADER}\ngarbage\n{event}\n"));
-    let out = exits(2, &dir, &["check", "h.jsonl"]);
+    let out = assert_exits(2, &dir, &["check", "h.jsonl"]);
     assert_contains(&out.stderr, &["line 2"]);
 }
 
@@ -207,7 +207,7 @@ fn a_time_limit_too_short_for_a_random_plan_is_refused() {
 }
 
 #[test]
-fn the_hit_key_requires_a_target_key() {
+fn a_fault_with_hit_but_no_target_is_refused() {
     let suite = GOOD.replace("target = \"n1\"", "hit = \"n1\"");
     assert_refused(&suite, 2, &["set `target`"]);
 }

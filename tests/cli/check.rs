@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{read, write};
 use crate::support::{Finished, schism};
 
@@ -24,7 +24,7 @@ fn every_fixture_history_gets_its_expected_exit_code() {
             "inconclusive" => 3,
             other => panic!("{file}: unknown verdict {other}"),
         };
-        exits(code, cases_dir(), &["check", file]);
+        assert_exits(code, cases_dir(), &["check", file]);
         count += 1;
     }
     assert_eq!(count, 40);
@@ -32,14 +32,14 @@ fn every_fixture_history_gets_its_expected_exit_code() {
 
 #[test]
 fn a_violation_is_printed_with_its_operations() {
-    let out = exits(1, cases_dir(), &["check", "u01-bad.jsonl"]);
+    let out = assert_exits(1, cases_dir(), &["check", "u01-bad.jsonl"]);
     assert_contains(&out.stdout, &["stale-writes", "VIOLATED", "33", "34"]);
     assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
 }
 
 #[test]
 fn json_output_has_verdict_counts_and_counterexample() {
-    let out = exits(1, cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
+    let out = assert_exits(1, cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
     let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
     let property = &value["properties"][0];
     assert_eq!(property["verdict"], "invalid");
@@ -49,7 +49,7 @@ fn json_output_has_verdict_counts_and_counterexample() {
 
 #[test]
 fn an_unknown_checker_is_refused_with_a_suggestion() {
-    let out = exits(
+    let out = assert_exits(
         2,
         cases_dir(),
         &["check", "u01-bad.jsonl", "--checker", "stale-write"],
@@ -74,7 +74,7 @@ fn assert_setting(json: &str, name: &str, value: &str, is_given: bool) {
 fn parameters_are_applied_and_invalid_ones_refused() {
     let check = |param: &str| {
         let line = format!("check u01-good.jsonl --json --checker linearizable --param {param}");
-        schism(cases_dir(), &words(&line))
+        schism(cases_dir(), &split_args(&line))
     };
     let out = check("nil_reads=unknown");
     assert_setting(&out.stdout, "nil_reads", "unknown", true);
@@ -149,12 +149,12 @@ fn checkers_are_inferred_for_an_imported_history() {
 #[test]
 fn flags_select_the_model_isolation_level_and_format() {
     let kv = "porcupine/kv/c01-bad.txt";
-    let out = check_public_history(kv, &words("--checker linearizable --model kv --json"));
+    let out = check_public_history(kv, &split_args("--checker linearizable --model kv --json"));
     assert_setting(&out.stdout, "model", "kv", true);
     let lists = "generated/txn/la-si-16-1.edn";
     let out = check_public_history(
         lists,
-        &words("--checker list-append --level snapshot-isolation --json"),
+        &split_args("--checker list-append --level snapshot-isolation --json"),
     );
     assert_setting(&out.stdout, "level", "snapshot-isolation", true);
     for (args, expected_text) in [
@@ -172,7 +172,7 @@ fn flags_select_the_model_isolation_level_and_format() {
             "line 1, column 1: expected `r(KEY,VALUE,SESSION,TRANSACTION)`",
         ),
     ] {
-        let out = check_public_history(kv, &words(args));
+        let out = check_public_history(kv, &split_args(args));
         assert_eq!(out.code, 2, "{args:?}");
         assert_contains(&out.stderr, &[expected_text]);
     }
@@ -181,7 +181,7 @@ fn flags_select_the_model_isolation_level_and_format() {
 #[test]
 fn a_jepsen_test_directory_resolves_to_its_history() {
     let dir = tempfile::tempdir().unwrap();
-    let out = exits(2, &dir, &["check", "."]);
+    let out = assert_exits(2, &dir, &["check", "."]);
     assert_contains(&out.stderr, &["expected history.jsonl or history.edn or"]);
     let ops = [
         "{:type :invoke, :f :write, :value [:x 1], :process 0}",
@@ -190,7 +190,7 @@ fn a_jepsen_test_directory_resolves_to_its_history() {
         "{:type :ok, :f :read, :value [:x 2], :process 0}",
     ];
     write(&dir, "history.edn", ops.join("\n"));
-    let out = exits(1, &dir, &["check", "."]);
+    let out = assert_exits(1, &dir, &["check", "."]);
     assert_contains(&out.stdout, &["key x"]);
     let out = schism(&dir, &["check", ".", "--independent=false"]);
     assert!(!out.stdout.contains("key x"), "{}", out.stdout);

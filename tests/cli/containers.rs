@@ -6,10 +6,10 @@ mod images;
 
 use std::fs::File;
 
-use crate::assertions::{assert_contains, exits, wait_until};
+use crate::assertions::{assert_contains, assert_exits, wait_until};
 use crate::files::{dir_with_suite, read};
 use crate::lifecycle::BackgroundRun;
-use crate::support::{program, results};
+use crate::support::{program, suite_run_dir};
 
 const SPEC: &str = r#"
 name = "t"
@@ -38,7 +38,7 @@ pub fn ensure_image() {
     let lock = File::create(concat!(env!("CARGO_TARGET_TMPDIR"), "/image.lock")).unwrap();
     lock.lock().unwrap();
     if docker(&["image", "inspect", "schism/conclave"]).is_none() {
-        exits(0, "/", &["image", "build", "conclave"]);
+        assert_exits(0, "/", &["image", "build", "conclave"]);
     }
 }
 
@@ -53,8 +53,8 @@ fn container_ids(controller: u32) -> String {
 fn a_paused_holder_in_a_container_makes_a_stale_write() {
     ensure_image();
     let dir = dir_with_suite(SPEC);
-    exits(0, &dir, &["run", "s.toml"]);
-    let run = results(&dir, "t").join("a");
+    assert_exits(0, &dir, &["run", "s.toml"]);
+    let run = suite_run_dir(&dir, "t").join("a");
     let plan = read(run.join("plan.toml"));
     assert!(plan.contains("image = \"schism/conclave\""), "{plan}");
 }
@@ -75,7 +75,7 @@ fn containers_are_removed_when_their_controller_is_killed() {
 fn a_missing_image_is_reported_with_a_remedy() {
     ensure_image();
     let dir = dir_with_suite(SPEC);
-    let out = exits(4, &dir, &["run", "s.toml", "--image", "schism/nowhere:1"]);
+    let out = assert_exits(4, &dir, &["run", "s.toml", "--image", "schism/nowhere:1"]);
     assert_contains(
         &out.stderr,
         &[

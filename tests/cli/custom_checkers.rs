@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write};
-use crate::support::results;
+use crate::support::suite_run_dir;
 
 const VALID: &str = r#"echo '{"verdict":"valid","checked":1}'"#;
 const INVALID: &str =
@@ -34,19 +34,19 @@ fn a_custom_checker_passes_only_with_valid_output_and_exit_0() {
         (3, "yes".to_owned(), "exceeds"),
     ] {
         let args = ["check", "h.jsonl", "--json", "--command", &command];
-        assert_contains(&exits(code, dir, &args).stdout, &[message]);
+        assert_contains(&assert_exits(code, dir, &args).stdout, &[message]);
     }
     let hangs = format!("{VALID}; sleep 600");
-    let mut args = words("check h.jsonl --json --time-limit 200ms --command");
+    let mut args = split_args("check h.jsonl --json --time-limit 200ms --command");
     args.push(&hangs);
-    let out = exits(3, dir, &args);
+    let out = assert_exits(3, dir, &args);
     assert_contains(&out.stdout, &["timed out"]);
     fs::write(
         dir.join("h.jsonl"),
         HISTORY.replacen('}', r#","end":"marked"}"#, 1),
     )
     .unwrap();
-    exits(3, dir, &["check", "h.jsonl", "--command", VALID]);
+    assert_exits(3, dir, &["check", "h.jsonl", "--command", VALID]);
 }
 
 #[test]
@@ -63,8 +63,8 @@ fn stored_custom_checkers_run_only_with_the_opt_in_flag() {
         "checkers.good = 'sh good.sh'\ncheckers.even.command = {INVALID:?}\nasserts = ['good', 'even']\nexpect = 'invalid:even'"
     );
     write(dir, "s.toml", format!("{CELL}{checkers}"));
-    exits(0, dir, &["run", "s.toml"]);
-    let run = results(dir, "s").join("c");
+    assert_exits(0, dir, &["run", "s.toml"]);
+    let run = suite_run_dir(dir, "s").join("c");
     let page = read(run.join("report.html"));
     assert_contains(&page, &["sh good.sh", "value: &lt;b&gt;1"]);
     fs::remove_file(dir.join("good.sh")).unwrap();
@@ -76,21 +76,24 @@ fn stored_custom_checkers_run_only_with_the_opt_in_flag() {
         &["verify", "report"],
     ] {
         fs::remove_file(&marker).unwrap();
-        let out = exits(3, dir, args);
+        let out = assert_exits(3, dir, args);
         assert_contains(&(out.stdout + &out.stderr), &["not run"]);
         assert!(!marker.exists(), "{args:?}");
-        exits(0, dir, &[args, &[FLAG]].concat());
+        assert_exits(0, dir, &[args, &[FLAG]].concat());
     }
     fs::remove_file(&marker).unwrap();
-    assert_contains(&exits(2, dir, &["shrink", run]).stderr, &[FLAG]);
-    exits(0, dir, &["run", &format!("{run}/plan.toml")]);
+    assert_contains(&assert_exits(2, dir, &["shrink", run]).stderr, &[FLAG]);
+    assert_exits(0, dir, &["run", &format!("{run}/plan.toml")]);
     assert!(marker.exists());
 }
 
 #[test]
 fn a_checker_is_asserted_by_default_and_its_crash_is_inconclusive() {
     let dir = dir_with_suite(format!("{CELL}checkers.own = 'echo kaput >&2; exit 9'"));
-    assert_contains(&exits(3, &dir, &["run", "s.toml"]).stdout, &["kaput"]);
+    assert_contains(
+        &assert_exits(3, &dir, &["run", "s.toml"]).stdout,
+        &["kaput"],
+    );
 }
 
 #[test]
@@ -108,7 +111,7 @@ fn bad_definitions_are_refused() {
         ("own = { command = 'x', sources.'../x' = '' }", "outside"),
     ] {
         write(&dir, "s.toml", format!("{CELL}checkers.{definition}"));
-        let stderr = exits(2, &dir, &["plan", "s.toml"]).stderr;
+        let stderr = assert_exits(2, &dir, &["plan", "s.toml"]).stderr;
         assert_contains(&stderr, &["s.toml:8:", message]);
     }
 }

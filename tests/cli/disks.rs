@@ -7,7 +7,7 @@ use crate::assertions::{assert_contains, wait_until};
 use crate::containers::ensure_image;
 use crate::files::dir_with_suite;
 use crate::lifecycle::{BackgroundRun, processes_using};
-use crate::support::{Finished, program, results, run_to_exit, schism};
+use crate::support::{Finished, program, run_to_exit, schism, suite_run_dir};
 
 const LOSES_WRITES: &str = r#"
 name = "t"
@@ -34,7 +34,7 @@ faults = [{ at = "500ms", fault = "disk-slow", target = "all", for = "4m", param
 
 fn assert_lost_writes_and_kept_data(dir: &Path, out: &Finished) {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let mut data = fs::read_dir(results(dir, "t").join("a/nodes/n1/conclave")).unwrap();
+    let mut data = fs::read_dir(suite_run_dir(dir, "t").join("a/nodes/n1/conclave")).unwrap();
     assert!(data.any(|file| file.unwrap().metadata().unwrap().len() > 0));
 }
 

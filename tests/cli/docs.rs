@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::support::schism;
 
 #[test]
 fn generated_pages_are_up_to_date() {
     let generated = tempfile::tempdir().unwrap();
-    exits(0, generated.path(), &["docs", "--write", "."]);
+    assert_exits(0, generated.path(), &["docs", "--write", "."]);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     for (dir, count) in [("", 6), ("checkers", checkers::CHECKERS.len() + 1)] {
         let pages = fs::read_dir(generated.path().join(dir))
@@ -39,6 +39,6 @@ fn a_page_is_printed_and_a_misspelt_name_gets_a_suggestion() {
         "{}",
         page.stdout
     );
-    let wrong = exits(2, &dir, &["docs", "checker"]);
+    let wrong = assert_exits(2, &dir, &["docs", "checker"]);
     assert_contains(&wrong.stderr, &["did you mean `checkers`"]);
 }

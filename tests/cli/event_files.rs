@@ -1,7 +1,7 @@
 //! Tests that event files are read correctly across encodings, line endings and log rotation.
 
 use crate::files::write;
-use crate::support::{results, schism};
+use crate::support::{schism, suite_run_dir};
 
 /// A Python application that logs 60 events, one with a stale token, in the style given as its
 /// argument.
@@ -62,7 +62,7 @@ fn every_event_is_read_once_across_encodings_and_log_rotation() {
     );
     let out = schism(dir, &["run", "s.toml"]);
     for style in styles {
-        let run = results(dir, "t").join(style);
+        let run = suite_run_dir(dir, "t").join(style);
         let result = report::results::read_result(&run).unwrap().unwrap();
         let violated = result.properties.iter().filter(|it| it.is_violated());
         assert!(

@@ -23,7 +23,7 @@ checker-params = { max_terms = 3 }
 "#;
 
 /// The node and duration in ms of each host problem with this reason in a run's history.
-fn host_problems(running: &BackgroundRun, why: &str) -> Vec<(Value, u64)> {
+fn recorded_host_problems(running: &BackgroundRun, why: &str) -> Vec<(Value, u64)> {
     let history = read(running.run_dir().join("history.jsonl"));
     let events = history.lines().filter(|line| line.contains("\"host\""));
     let events = events.map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -80,7 +80,7 @@ fn a_stalled_harness_causes_no_false_positive() {
     let code = running.wait_for_exit();
     let result = read_result(&running.run_dir());
     assert!(matches!(code, Some(0 | 3)), "{}", result["sentence"]);
-    let stopped = host_problems(&running, "stopped");
+    let stopped = recorded_host_problems(&running, "stopped");
     let long = |of_harness: bool| {
         let is_long = |one: &&(Value, u64)| one.0.is_null() == of_harness && one.1 >= 2_400;
         stopped.iter().filter(is_long).count()

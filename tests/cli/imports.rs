@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::write;
 use crate::support::{Finished, schism};
 
@@ -126,8 +126,8 @@ fn every_history_in_a_jepsen_store_is_checked() {
     let good = good.replacen("[0 3], :process 1}", "[0 nil], :process 1}", 1);
     check_file(&dir, "store/raft/2/history.edn", good.as_bytes(), &[]);
     std::os::unix::fs::symlink("2", dir.path().join("store/raft/latest")).unwrap();
-    exits(0, &dir, &["check", "store/raft/latest"]);
-    let all = exits(1, &dir, &["check", "store"]);
+    assert_exits(0, &dir, &["check", "store/raft/latest"]);
+    let all = assert_exits(1, &dir, &["check", "store"]);
     assert_eq!(
         all.stdout.matches("== store/raft/").count(),
         2,

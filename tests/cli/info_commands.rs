@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, read};
 use crate::support::{Finished, command, schism};
 
@@ -22,8 +22,8 @@ fn repository_root() -> &'static Path {
 }
 
 /// The names that `schism list` prints for a registry.
-fn listed_names(what: &str) -> Vec<String> {
-    let out = exits(0, repository_root(), &["list", what, "--markdown"]);
+fn listed_registry_names(what: &str) -> Vec<String> {
+    let out = assert_exits(0, repository_root(), &["list", what, "--markdown"]);
     let rows = out.stdout.lines().skip(2);
     rows.map(|row| row.split(" | ").next().unwrap().trim_start_matches("| "))
         .map(str::to_owned)
@@ -32,7 +32,7 @@ fn listed_names(what: &str) -> Vec<String> {
 
 #[test]
 fn doctor_reports_this_host_as_usable() {
-    let out = exits(0, repository_root(), &["doctor", "--json"]);
+    let out = assert_exits(0, repository_root(), &["doctor", "--json"]);
     let all: Value = serde_json::from_str(&out.stdout).unwrap();
     assert_eq!(all["usable"], true);
     let local = &all["backends"][0];
@@ -44,7 +44,7 @@ fn doctor_reports_this_host_as_usable() {
     let can = faults.filter(|fault| fault["works"] == true);
     let can: Vec<&str> = can.map(|fault| fault["name"].as_str().unwrap()).collect();
     // The local backend never sets the host's clock.
-    let mut all_others = listed_names("faults");
+    let mut all_others = listed_registry_names("faults");
     all_others.retain(|name| name != "machine-clock" && name != "suspend");
     if std::fs::File::options()
         .read(true)
@@ -57,13 +57,13 @@ fn doctor_reports_this_host_as_usable() {
     assert_eq!(can, all_others);
     let systems = all["systems"].as_array().unwrap().iter();
     let found: Vec<&str> = systems.map(|one| one["name"].as_str().unwrap()).collect();
-    assert_eq!(found, listed_names("systems"));
+    assert_eq!(found, listed_registry_names("systems"));
     for capability in all["capabilities"].as_array().unwrap() {
         let works = capability["works"] == true || capability["optional"] == true;
         assert!(works, "{capability}");
         assert_ne!(capability["found"], "", "{capability}");
     }
-    let printed = exits(0, repository_root(), &["doctor"]);
+    let printed = assert_exits(0, repository_root(), &["doctor"]);
     assert!(
         printed.stdout.starts_with("A cluster can run here.\n"),
         "{}",
@@ -74,9 +74,9 @@ fn doctor_reports_this_host_as_usable() {
 #[test]
 fn every_list_can_be_printed() {
     for what in LISTS {
-        let names = listed_names(what);
+        let names = listed_registry_names(what);
         assert!(!names.is_empty(), "{what} is empty");
-        let out = exits(0, repository_root(), &["list", what]);
+        let out = assert_exits(0, repository_root(), &["list", what]);
         assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
         for name in names {
             assert_contains(&out.stdout, &[&name]);
@@ -93,10 +93,10 @@ fn every_list_can_be_printed() {
 
 #[test]
 fn list_prints_one_entry_in_full() {
-    let out = exits(0, repository_root(), &["list", "faults", "freeze"]);
+    let out = assert_exits(0, repository_root(), &["list", "faults", "freeze"]);
     assert_contains(&out.stdout, &["SIGSTOP"]);
     assert!(!out.stdout.contains("\n## "), "{}", out.stdout);
-    let out = exits(2, repository_root(), &["list", "faults", "freze"]);
+    let out = assert_exits(2, repository_root(), &["list", "faults", "freze"]);
     assert_contains(&out.stderr, &["did you mean `freeze`?"]);
 }
 
@@ -127,7 +127,7 @@ fn shell_completion_offers_registry_names_and_cell_ids() {
 #[test]
 fn every_registry_entry_has_a_section_in_the_docs() {
     for what in ["checkers", "faults", "workloads", "systems"] {
-        for name in listed_names(what) {
+        for name in listed_registry_names(what) {
             let path = match what {
                 "checkers" => format!("docs/checkers/{name}.md"),
                 _ => format!("docs/{what}.md"),
@@ -166,7 +166,7 @@ settle = "2s"
 checker-params = { max_terms = 3 }
 "#;
     let dir = dir_with_suite(spec);
-    let out = exits(0, &dir, &["run", "s.toml", "--seed", "1"]);
+    let out = assert_exits(0, &dir, &["run", "s.toml", "--seed", "1"]);
     for text in [&out.stdout, &out.stderr] {
         assert!(
             !text.contains(['\u{1b}', '\r']),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ::systems::{Server, System};
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{read, write, write_executable};
 use crate::support::{program, run_to_exit};
 
@@ -12,7 +12,7 @@ const ETCD: &str = include_str!("compose/etcd.yml");
 
 fn convert_compose_file(dir: &Path, compose: impl AsRef<[u8]>, code: i32) -> String {
     write(dir, "compose.yml", compose);
-    exits(code, dir, &["init", "db", "--from", "compose.yml"]).stderr
+    assert_exits(code, dir, &["init", "db", "--from", "compose.yml"]).stderr
 }
 
 /// Runs a node's start script with an `entrypoint` that prints its arguments and environment.
@@ -50,12 +50,12 @@ fn every_built_in_system_is_copied_with_a_suite_that_uses_the_copy() {
     let dir = tempfile::tempdir().unwrap();
     for system in ::systems::SYSTEMS.iter() {
         let (dir, args) = (dir.path(), ["init", "--from", system.name()]);
-        exits(0, dir, &args);
+        assert_exits(0, dir, &args);
         let copy = dir.join(format!("my-{}", system.name()));
-        exits(0, &copy, &["plan", "suite.toml"]);
+        assert_exits(0, &copy, &["plan", "suite.toml"]);
         write(&copy, "system.toml", "edited = 1");
-        assert_contains(&exits(2, dir, &args).stderr, &["already exists"]);
-        let stderr = exits(2, &copy, &["plan", "suite.toml"]).stderr;
+        assert_contains(&assert_exits(2, dir, &args).stderr, &["already exists"]);
+        let stderr = assert_exits(2, &copy, &["plan", "suite.toml"]).stderr;
         assert_contains(&stderr, &["`edited`"]);
     }
 }

@@ -5,9 +5,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
-use crate::assertions::{assert_contains, exits, pause, wait_until};
+use crate::assertions::{assert_contains, assert_exits, sleep_briefly, wait_until};
 use crate::files::{dir_with_suite, install_mock_program, read, write};
-use crate::support::{Finished, command, program, results, run_to_exit, schism};
+use crate::support::{Finished, command, program, run_to_exit, schism, suite_run_dir};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -63,7 +63,7 @@ impl BackgroundRun {
     }
 
     pub fn run_dir(&self) -> PathBuf {
-        results(self.dir.path(), "t").join("a")
+        suite_run_dir(self.dir.path(), "t").join("a")
     }
 
     /// Waits until a file in the run directory contains `words`.
@@ -119,7 +119,7 @@ fn assert_no_mounts_or_processes(dir: &Path) {
         if processes_using(dir).is_empty() {
             return;
         }
-        pause();
+        sleep_briefly();
     }
     panic!("left behind: {:?}", processes_using(dir));
 }
@@ -141,7 +141,7 @@ fn assert_signal_heals_and_saves_results(signal: Signal, code: i32) {
     let ledger = read(dir.join("faults.jsonl"));
     assert!(ledger.contains("\"verified-healed\"") && ledger.contains("\"healed-all\""));
     assert!(dir.join("report.html").exists() && dir.join("plan.toml").exists());
-    exits(0, &dir, &["check", ".", "--checker", "linearizable"]);
+    assert_exits(0, &dir, &["check", ".", "--checker", "linearizable"]);
     assert_no_mounts_or_processes(running.dir.path());
 }
 
@@ -183,7 +183,7 @@ fn a_killed_controller_leaves_a_readable_history_and_no_processes() {
     assert_eq!(running.wait_for_exit(), None);
     assert_no_mounts_or_processes(running.dir.path());
     // A truncated history cannot pass.
-    let checked = exits(
+    let checked = assert_exits(
         3,
         running.run_dir(),
         &["check", ".", "--checker", "linearizable"],
@@ -239,7 +239,7 @@ fn a_stored_plan_replays_unchanged() {
         let results = tempfile::tempdir_in(dir.path()).unwrap();
         let mut args = vec!["run", spec, "--results", results.path().to_str().unwrap()];
         args.extend(seed);
-        let out = exits(0, &dir, &args);
+        let out = assert_exits(0, &dir, &args);
         assert!(
             !out.stdout.contains('\u{1b}') && !out.stderr.contains('\u{1b}'),
             "colour"
@@ -296,7 +296,7 @@ fn a_full_disk_exits_4_and_keeps_the_history() {
     let out = run_to_exit(&mut unshare);
     assert_eq!(out.code, 4, "{}", out.stderr);
     assert_contains(&out.stderr, &["No space left", "history.jsonl"]);
-    exits(
+    assert_exits(
         3,
         &dir,
         &["check", "kept.jsonl", "--checker", "linearizable"],

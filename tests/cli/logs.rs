@@ -1,8 +1,8 @@
 //! Server logs are checked for forbidden and required patterns.
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, read, read_json_lines, write};
-use crate::support::results;
+use crate::support::suite_run_dir;
 use serde_json::Value;
 
 /// Cells that require or forbid a line in conclave's log.
@@ -32,8 +32,8 @@ expect = "invalid:log-pattern"
 #[test]
 fn logs_are_scanned_for_required_and_forbidden_patterns() {
     let dir = dir_with_suite(SPEC);
-    exits(0, &dir, &["run", "s.toml"]);
-    let batch = results(&dir, "t");
+    assert_exits(0, &dir, &["run", "s.toml"]);
+    let batch = suite_run_dir(&dir, "t");
     for (cell, code, expected_text) in [
         ("there", 0, "log-pattern"),
         (
@@ -50,7 +50,7 @@ fn logs_are_scanned_for_required_and_forbidden_patterns() {
         // `check` needs only the history.
         let run_dir = batch.join(cell);
         std::fs::remove_dir_all(run_dir.join("nodes")).unwrap();
-        let checked = exits(code, &run_dir, &["check", ".", "--checker", "log-pattern"]);
+        let checked = assert_exits(code, &run_dir, &["check", ".", "--checker", "log-pattern"]);
         assert_contains(&checked.stdout, &[expected_text]);
         let report = read(run_dir.join("report.html"));
         assert_contains(&report, &[expected_text]);
@@ -81,7 +81,11 @@ events.follow = "app.events"
     let suite = "name = 't'\nfollow-up = '0s'\n\
         [[cell]]\nid = 'a'\nsystem = './app'\nnodes = 1\ntime-limit = '1s'";
     write(dir, "s.toml", suite);
-    let out = exits(1, dir, &["run", "s.toml"]);
+    let out = assert_exits(1, dir, &["run", "s.toml"]);
     assert_contains(&out.stderr, &["in app.log.1"]);
-    assert!(results(dir, "t").join("a/nodes/n1/app.log.1").is_file());
+    assert!(
+        suite_run_dir(dir, "t")
+            .join("a/nodes/n1/app.log.1")
+            .is_file()
+    );
 }

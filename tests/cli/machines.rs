@@ -15,10 +15,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::assertions::{assert_contains, pause};
+use crate::assertions::{assert_contains, sleep_briefly};
 use crate::files::{read, read_json_lines, write};
 use crate::lifecycle::read_result;
-use crate::support::{program, results, run_to_exit};
+use crate::support::{program, run_to_exit, suite_run_dir};
 
 const TOOLS: &str = "sshd ssh-keygen sudo ip nft nsenter unshare";
 
@@ -197,7 +197,7 @@ impl SshHosts {
             if self.leaked_resources().is_empty() {
                 return began.elapsed();
             }
-            pause();
+            sleep_briefly();
         }
         panic!("left behind: {}", self.leaked_resources());
     }
@@ -245,7 +245,7 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
     let out = run_to_exit(&mut lab.run(dir.path(), SUITE, &first));
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     for cell in ["cut", "frozen"] {
-        let run = results(&dir, "t").join(cell);
+        let run = suite_run_dir(&dir, "t").join(cell);
         let fault = &read_result(&run)["faults"][0];
         assert!(
             fault["landed"] == true && fault["healed"] == true,
@@ -254,7 +254,7 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
         let log = read(run.join("nodes/n1/conclave.log"));
         assert!(!log.is_empty());
     }
-    assert_times_on_controller_clock(&results(&dir, "t").join("cut/faults.jsonl"));
+    assert_times_on_controller_clock(&suite_run_dir(&dir, "t").join("cut/faults.jsonl"));
     assert_eq!(lab.leaked_resources(), "");
 }
 
@@ -295,7 +295,7 @@ system = "conclave"
     let dir = tempfile::tempdir().unwrap();
     let out = run_to_exit(&mut lab.run(dir.path(), spec, &[]));
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    let run = results(&dir, "t").join("a");
+    let run = suite_run_dir(&dir, "t").join("a");
     let error = read_result(&run)["harness"].to_string();
     assert!(error.contains("stop that server"), "{error}");
     for ((node, machine, port), listener) in taken.into_iter().zip(listeners) {
@@ -314,7 +314,7 @@ system = "conclave"
 }
 
 /// Starts a run, and waits until its pause and partition are in effect.
-fn start_with_faults(lab: &SshHosts, dir: &Path) -> Child {
+fn start_run_with_faults(lab: &SshHosts, dir: &Path) -> Child {
     let spec = r#"
 name = "t"
 [[cell]]
@@ -327,13 +327,13 @@ faults = [
     { at = "1s", fault = "cut", target = "c1-n1", for = "50s" },
 ]
 "#;
-    let controller = spawn_until_verified(lab.run(dir, spec, &[]), dir, 2);
+    let controller = spawn_until_faults_verified(lab.run(dir, spec, &[]), dir, 2);
     assert!(lab.exec(1, "nft list ruleset").contains("10.77.0.4"));
     controller
 }
 
 /// Starts a run of the cell `a`, and waits until this many faults are verified.
-fn spawn_until_verified(mut command: Command, dir: &Path, faults: usize) -> Child {
+fn spawn_until_faults_verified(mut command: Command, dir: &Path, faults: usize) -> Child {
     let command = command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut controller = command.spawn().unwrap();
     let landed = || {
@@ -346,7 +346,7 @@ fn spawn_until_verified(mut command: Command, dir: &Path, faults: usize) -> Chil
         if landed() {
             return controller;
         }
-        pause();
+        sleep_briefly();
     }
     controller.kill().unwrap();
     controller.wait().unwrap();
@@ -362,7 +362,7 @@ fn signal(process: &Child, signal: Signal) {
 fn hosts_clean_up_after_the_controller_is_killed() {
     let lab = SshHosts::new();
     let dir = tempfile::tempdir().unwrap();
-    let mut controller = start_with_faults(&lab, dir.path());
+    let mut controller = start_run_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGKILL);
     controller.wait().unwrap();
     lab.wait_until_clean();
@@ -373,7 +373,7 @@ fn hosts_clean_up_after_the_controller_is_killed() {
 fn hosts_clean_up_after_ten_seconds_without_the_controller() {
     let lab = SshHosts::new();
     let dir = tempfile::tempdir().unwrap();
-    let mut controller = start_with_faults(&lab, dir.path());
+    let mut controller = start_run_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGSTOP);
     let after = lab.wait_until_clean();
     assert!(after > Duration::from_secs(8), "{after:?}");
@@ -406,7 +406,7 @@ time-limit = "1s"
         let dir = tempfile::tempdir().unwrap();
         let out = run_to_exit(&mut lab.run(dir.path(), spec, first));
         assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-        let result: Value = read_result(&results(&dir, "t").join("a"));
+        let result: Value = read_result(&suite_run_dir(&dir, "t").join("a"));
         let printed = result["harness"][0]["error"].as_str().unwrap();
         assert_contains(printed, &["n1, on vm1", why, remedy]);
     };

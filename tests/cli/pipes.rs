@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::files::{dir_with_suite, read};
-use crate::support::{Finished, command, results, run_to_exit, schism};
+use crate::support::{Finished, command, run_to_exit, schism, suite_run_dir};
 
 /// Runs schism with a closed stdout pipe, and optionally a closed stderr pipe.
 fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> Finished {
@@ -57,7 +57,7 @@ settle = "2s"
 "#;
     let dir = dir_with_suite(spec);
     let out = run_with_closed_pipes(dir.path(), &["run", "s.toml"], true);
-    let summary = read(results(&dir, "t").join("summary.json"));
+    let summary = read(suite_run_dir(&dir, "t").join("summary.json"));
     assert!(summary.contains("\"outcome\": \"passed\""), "{summary}");
     assert_eq!(out.code, 0);
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{read, write};
 use crate::support::schism;
 
@@ -18,10 +18,11 @@ fn write_suite(dir: &Path, system: &str, workload: &str) {
 fn a_custom_client_is_queried_for_its_functions() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    exits(0, dir, &["init", "db"]);
+    assert_exits(0, dir, &["init", "db"]);
     write_suite(dir, "./db", "queue");
-    let plan =
-        |code, flags: &[&str]| exits(code, dir, &[&["plan", "s.toml"], flags].concat()).stderr;
+    let plan = |code, flags: &[&str]| {
+        assert_exits(code, dir, &[&["plan", "s.toml"], flags].concat()).stderr
+    };
     let refusal = ["does not support enqueue", "s.toml:5", "register (with"];
     assert_contains(&plan(2, &[]), &refusal);
     assert_contains(&plan(0, &["--no-client"]), &["cannot tell"]);
@@ -66,6 +67,6 @@ fn a_matrix_beyond_the_limit_is_refused_before_it_is_expanded() {
         .collect();
     let matrix = format!("[[matrix]]\n{entries}").repeat(30);
     write(&dir, "big.toml", format!("name = 'big'\n{matrix}"));
-    let out = exits(2, &dir, &["plan", "big.toml"]);
+    let out = assert_exits(2, &dir, &["plan", "big.toml"]);
     assert_contains(&out.stderr, &["1000000 cells", "limit is 100000"]);
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, read};
 use crate::support::{Finished, program};
 
@@ -37,15 +37,15 @@ fn find_run_file(report: &Path, text: &str, name: &str) -> PathBuf {
 fn assert_tampering_detected(report: &Path, file: &Path, change: impl Fn(Vec<u8>) -> Vec<u8>) {
     let before = fs::read(file).unwrap();
     fs::write(file, change(before.clone())).unwrap();
-    exits(1, report, &["verify", "."]);
+    assert_exits(1, report, &["verify", "."]);
     fs::write(file, before).unwrap();
 }
 
 #[test]
 fn a_report_verifies_until_it_is_modified() {
     let dir = dir_with_suite(SUITE);
-    exits(0, &dir, &["run", "s.toml"]);
-    let out = exits(0, &dir, &["publish", "results/t/latest"]);
+    assert_exits(0, &dir, &["run", "s.toml"]);
+    let out = assert_exits(0, &dir, &["publish", "results/t/latest"]);
     assert_eq!(out.stdout.trim(), "results/published/t");
     let report = dir.path().join("results/published/t");
     let page = read(report.join("report.md"));
@@ -57,7 +57,7 @@ fn a_report_verifies_until_it_is_modified() {
         assert!(page.contains(part), "{part} is not in\n{page}");
     }
 
-    exits(0, &report, &["verify", "."]);
+    assert_exits(0, &report, &["verify", "."]);
     let sums = program(&report, "sha256sum", &["--check", "--quiet", "SHA256SUMS"]).output();
     assert_eq!(Finished::of(&sums.unwrap()).code, 0);
 
@@ -79,7 +79,7 @@ fn a_report_verifies_until_it_is_modified() {
     fs::write(&result, forged).unwrap();
     let forge = "find . -type f ! -name SHA256SUMS -printf '%P\\n' | xargs sha256sum >SHA256SUMS";
     program(&report, "sh", &["-c", forge]).output().unwrap();
-    let out = exits(1, &report, &["verify", "."]);
+    let out = assert_exits(1, &report, &["verify", "."]);
     let mismatch = "log-pattern is reported as valid, but is violated";
     assert_contains(&out.stdout, &["new/loud", mismatch]);
     fs::write(&result, old_result).unwrap();
@@ -95,13 +95,13 @@ fn a_report_verifies_until_it_is_modified() {
 
     // Without its history, a run cannot be verified.
     fs::remove_file(&history).unwrap();
-    let out = exits(3, &report, &["verify", "."]);
+    let out = assert_exits(3, &report, &["verify", "."]);
     assert_contains(&out.stdout, &["its history is missing (SHA-256 "]);
 }
 
 #[test]
 fn a_directory_without_a_report_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    exits(2, &dir, &["verify", "."]);
-    exits(5, &dir, &["publish", "nowhere"]);
+    assert_exits(2, &dir, &["verify", "."]);
+    assert_exits(5, &dir, &["publish", "nowhere"]);
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use checkers::Count;
 use report::result::Outcome;
 
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::write;
 
 fn fixtures_dir() -> PathBuf {
@@ -31,14 +31,14 @@ fn results_plans_and_reports_of_earlier_releases_are_readable() {
             (0, &["compare", "naive", "fenced"]),
             (0, &["trends", "../.."]),
         ] {
-            let errors = exits(code, stored_runs_dir(schema), args).stderr;
+            let errors = assert_exits(code, stored_runs_dir(schema), args).stderr;
             assert!(
                 !errors.contains("skipped") && !errors.contains("JSON"),
                 "{errors}"
             );
         }
     }
-    exits(0, fixtures_dir(), &["verify", "published"]);
+    assert_exits(0, fixtures_dir(), &["verify", "published"]);
 }
 
 #[test]
@@ -61,24 +61,24 @@ fn schema_1_keeps_its_assertions_counts_and_parameters() {
 fn a_result_from_a_newer_version_asks_for_an_upgrade() {
     let dir = tempfile::tempdir().unwrap();
     write(&dir, "result.json", r#"{"schema": 99}"#);
-    let errors = exits(2, &dir, &["compare", ".", "."]).stderr;
+    let errors = assert_exits(2, &dir, &["compare", ".", "."]).stderr;
     assert!(errors.contains("upgrade schism"), "{errors}");
 }
 
 #[test]
 fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
     let program = env!("CARGO_BIN_EXE_schism");
-    let mut args = words("client-test --workload register --");
+    let mut args = split_args("client-test --workload register --");
     args.extend([program, "client", "--system", "conclave"]);
-    let table = exits(0, fixtures_dir(), &args).stdout;
+    let table = assert_exits(0, fixtures_dir(), &args).stdout;
     assert_contains(&table, &["does not retry", "read by another"]);
 
     let misreports = r#""$0" client conclave | sed -u 's/"info"/"fail"/'"#;
-    let mut args = words("client-test --protocol-only -- sh -c");
+    let mut args = split_args("client-test --protocol-only -- sh -c");
     args.extend([misreports, program]);
-    let table = exits(1, fixtures_dir(), &args).stdout;
+    let table = assert_exits(1, fixtures_dir(), &args).stdout;
     assert!(table.contains("expected `info`"), "{table}");
-    exits(2, fixtures_dir(), &["client-test", "conclave", "register"]);
+    assert_exits(2, fixtures_dir(), &["client-test", "conclave", "register"]);
 }
 
 /// Checks that the enum names of release 29a657c still allow variant imports, which a type alias

@@ -4,7 +4,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 
 use crate::files::dir_with_suite;
-use crate::support::{program, results, run_to_exit};
+use crate::support::{program, run_to_exit, suite_run_dir};
 
 /// The uid and gid of `nobody`.
 const NOBODY: u32 = 65534;
@@ -40,7 +40,7 @@ fn an_unprivileged_user_injects_and_heals_faults() {
     }
     let out = run_to_exit(&mut command);
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let result = crate::lifecycle::read_result(&results(&dir, "t").join("locked"));
+    let result = crate::lifecycle::read_result(&suite_run_dir(&dir, "t").join("locked"));
     assert_ne!(result["environment"]["user"], "root");
     let faults = result["faults"].as_array().unwrap();
     assert_eq!(faults.len(), 3);

@@ -9,10 +9,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::assertions::{assert_contains, exits, wait_until};
+use crate::assertions::{assert_contains, assert_exits, wait_until};
 use crate::files::{write, write_executable};
 use crate::suite_runs::{SUITE, read_summary, run_python};
-use crate::support::{program, results, run_to_exit, schism};
+use crate::support::{program, run_to_exit, schism, suite_run_dir};
 
 /// A single-node Slurm cluster in a temporary directory, stopped when dropped.
 struct Slurm {
@@ -134,13 +134,13 @@ fn slurm_runs_a_suite_and_requeues_a_failed_shard() {
     let wrapper = dir.join("schism");
     let script = BREAKS_ONCE.replace("@SCHISM@", env!("CARGO_BIN_EXE_schism"));
     write_executable(dir, "schism", script);
-    let script = exits(0, dir, &["render", "slurm", "s.toml", "--shards", "2"]);
+    let script = assert_exits(0, dir, &["render", "slurm", "s.toml", "--shards", "2"]);
     write(dir, "night.sh", script.stdout);
 
     let night = run_to_exit(slurm.command("sh", &["night.sh"]).env("SCHISM", &wrapper));
     assert_eq!(night.code, 1, "{}\n{}", night.stdout, night.stderr);
     assert!(dir.join("broken").is_dir(), "nothing broke");
-    let merged = read_summary(&results(dir, "t"));
+    let merged = read_summary(&suite_run_dir(dir, "t"));
 
     let alone = schism(dir, &["run", "s.toml", "--results", "alone"]);
     let latest = read_summary(&dir.join("alone/t/latest"));
@@ -164,8 +164,8 @@ fn the_rendered_github_workflow_matches_its_schema() {
     // The suite's file name must be quoted in the workflow.
     let name = "it's: \"x\" #1.toml";
     write(&dir, name, SUITE);
-    exits(2, &dir, &["render", "github", name, "--shards", "9"]);
-    let file = exits(0, &dir, &["render", "github", name, "--shards", "3"]);
+    assert_exits(2, &dir, &["render", "github", name, "--shards", "9"]);
+    let file = assert_exits(0, &dir, &["render", "github", name, "--shards", "3"]);
     assert_contains(&file.stdout, &["never run"]);
     write(&dir, "night.yml", file.stdout);
     write(&dir, "schema.json", WORKFLOW);

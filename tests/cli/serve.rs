@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Stdio;
 
 use crate::adhoc::BackgroundProcess;
-use crate::assertions::{assert_contains, words};
+use crate::assertions::{assert_contains, split_args};
 use crate::files::{dir_with_suite, read, write};
 use crate::suite_runs::SUITE;
-use crate::support::{command, program, results, run_to_exit};
+use crate::support::{command, program, run_to_exit, suite_run_dir};
 
 /// A `schism serve` process, killed when dropped.
 struct Server {
@@ -104,7 +104,7 @@ fn pages_link_to_running_and_finished_runs() {
     assert!(compared.contains("new: log-pattern"), "{compared}");
 
     // Truncated files are shown as far as they can be read.
-    let suite_run = results(&dir, "t");
+    let suite_run = suite_run_dir(&dir, "t");
     let text = read(suite_run.join("little/history.jsonl"));
     write(&suite_run, "little/history.jsonl", &text[..text.len() / 2]);
     let page = server.get(&format!("/{directory}little/report.html"));
@@ -128,7 +128,7 @@ fn pages_link_to_running_and_finished_runs() {
 fn assert_renders_in_browser(dir: &Path, url: &str) {
     let profile = format!("--user-data-dir={}", dir.join("profile").display());
     let flags = "--headless --no-sandbox --disable-gpu --enable-logging=stderr";
-    let mut chromium = program(dir, "chromium", &words(flags));
+    let mut chromium = program(dir, "chromium", &split_args(flags));
     chromium.args(["--virtual-time-budget=2000", &profile, "--dump-dom", url]);
     let browser = run_to_exit(&mut chromium);
     assert_contains(&browser.stdout, &["whole run</button>"]);

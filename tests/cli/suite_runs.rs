@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write};
-use crate::support::{Finished, command, program, results, run_to_exit, schism};
+use crate::support::{Finished, command, program, run_to_exit, schism, suite_run_dir};
 
 /// Four short cells: a pass, a violation, an inconclusive run and an expected violation.
 pub const SUITE: &str = r#"
@@ -44,20 +44,20 @@ fn an_expected_violation_gets_three_attempts() {
     assert_eq!(out.stdout.matches("::error ").count(), 1, "{}", out.stdout);
     let printed = "control (3 of 3): NOT AS EXPECTED: passed";
     assert_contains(&out.stderr, &[printed]);
-    let summary = read_summary(&results(&dir, "t"));
+    let summary = read_summary(&suite_run_dir(&dir, "t"));
     let attempts = summary["cells"][0]["attempts"].as_array().unwrap();
     assert_eq!(attempts.len(), 2, "{summary}");
 }
 
 /// Runs a third-party program, which must be installed.
-fn run_external(dir: &Path, name: &str, args: &[&str]) -> Finished {
+fn run_external_program(dir: &Path, name: &str, args: &[&str]) -> Finished {
     let output = program(dir, name, args).output();
     Finished::of(&output.unwrap_or_else(|error| panic!("cannot run {name}: {error}")))
 }
 
 /// Runs a script with the system's Python.
 pub fn run_python(dir: &Path, script: &str) -> Finished {
-    run_external(dir, "/usr/bin/python3", &["-c", script])
+    run_external_program(dir, "/usr/bin/python3", &["-c", script])
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn third_party_parsers_read_the_summaries() {
     assert_eq!(errors.count(), 2, "{}", out.stdout);
     assert_contains(&out.stdout, &["::error title=a/violated::"]);
 
-    let suite_run = results(&dir, "t");
+    let suite_run = suite_run_dir(&dir, "t");
     let latest = dir.path().join("results/t/latest");
     assert_eq!(
         latest.canonicalize().unwrap(),
@@ -94,13 +94,13 @@ fn third_party_parsers_read_the_summaries() {
     let read = run_python(&suite_run, PROMETHEUS);
     let printed = "schism_cells passed 2\nschism_cells violation 1\nschism_exit_code 1\n";
     assert_contains(&read.stdout, &[printed]);
-    let check = run_external(
+    let check = run_external_program(
         &suite_run,
         "sh",
         &["-c", "promtool check metrics < metrics.prom"],
     );
     assert_eq!((check.code, check.stderr.as_str()), (0, ""));
-    let read = run_external(&suite_run, "cmark-gfm", &["-e", "table", "summary.md"]);
+    let read = run_external_program(&suite_run, "cmark-gfm", &["-e", "table", "summary.md"]);
     let (red, table) = (
         read.stdout.find("<strong>a/violated"),
         read.stdout.find("<table>"),
@@ -125,7 +125,7 @@ for s in sorted(samples, key=lambda s: (s.name, s.labels.get("outcome", ""))):
 "#;
 
 /// The fingerprints of a cell's violations in a suite run's summary.
-fn fingerprints(suite_run: &Path, cell: &str) -> Vec<String> {
+fn violation_fingerprints(suite_run: &Path, cell: &str) -> Vec<String> {
     let all = read_summary(suite_run)["cells"].as_array().unwrap().clone();
     let cell = all.into_iter().find(|found| found["cell"] == cell).unwrap();
     let violations = cell["violations"].as_array().into_iter().flatten();
@@ -139,7 +139,7 @@ pub fn read_summary(suite_run: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(suite_run.join("summary.json")).unwrap()).unwrap()
 }
 
-fn known_entry(fingerprint: &str, expires: &str) -> String {
+fn known_violation_toml(fingerprint: &str, expires: &str) -> String {
     format!(
         "known = {{ fingerprint = \"{fingerprint}\", issue = \"https://example.org/7\", \
          owner = \"storage\", expires = {expires} }}\n"
@@ -150,16 +150,16 @@ const VIOLATED: &str = "log-pattern:required-pattern-never-said";
 
 #[test]
 fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
-    let known = known_entry(VIOLATED, "2999-12-31");
+    let known = known_violation_toml(VIOLATED, "2999-12-31");
     let cell = |id: &str, must: &str| {
         format!("[[cell]]\nid = \"{id}\"\nchecker-params = {{ log_must = [{must}] }}\n{known}")
     };
     let (head, _) = SUITE.split_once("[[cell]]").unwrap();
     let suite = head.to_owned() + &cell("known", "\"never said\"") + &cell("mended", "");
     let dir = dir_with_suite(&suite);
-    exits(0, &dir, &["run", "s.toml"]);
-    let suite_run = results(&dir, "t");
-    assert_eq!(fingerprints(&suite_run, "known"), [VIOLATED]);
+    assert_exits(0, &dir, &["run", "s.toml"]);
+    let suite_run = suite_run_dir(&dir, "t");
+    assert_eq!(violation_fingerprints(&suite_run, "known"), [VIOLATED]);
     assert_eq!(read_summary(&suite_run)["counts"]["known-violation"], 1);
     let page = read(suite_run.join("summary.md"));
     assert!(page.contains("Not seen this time"), "{page}");
@@ -173,8 +173,8 @@ fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
         "{junit}"
     );
     // `check` and the stored plan keep the known violation.
-    exits(0, &suite_run, &["check", "known"]);
-    let all = exits(0, &dir, &["check", "results/t"]);
+    assert_exits(0, &suite_run, &["check", "known"]);
+    let all = assert_exits(0, &dir, &["check", "results/t"]);
     let last = all.stdout.lines().last();
     assert_eq!(last, Some("2 of 2 had the expected outcome"));
     let plan = read(suite_run.join("known/plan.toml"));
@@ -182,7 +182,7 @@ fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
 
     let expired = suite.replace("2999-12-31", "2026-01-31");
     write(&dir, "s.toml", expired);
-    exits(1, &dir, &["run", "s.toml", "--cell", "known"]);
+    assert_exits(1, &dir, &["run", "s.toml", "--cell", "known"]);
 }
 
 #[test]
@@ -192,16 +192,16 @@ fn invalid_known_entries_are_refused() {
         let (head, _) = SUITE.split_once("[[cell]]").unwrap();
         let suite = format!("{head}[[cell]]\nid = \"a\"\n{known_entry}");
         write(&dir, "s.toml", suite);
-        let out = exits(2, &dir, &["plan", "s.toml"]);
+        let out = assert_exits(2, &dir, &["plan", "s.toml"]);
         assert_contains(&out.stderr, &[expected_text]);
     };
-    let valid = known_entry(VIOLATED, "2026-12-31");
+    let valid = known_violation_toml(VIOLATED, "2026-12-31");
     refuses(
         &valid.replace(VIOLATED, "x:y"),
         "does not begin with a property",
     );
     refuses(
-        &known_entry(VIOLATED, "\"soon\""),
+        &known_violation_toml(VIOLATED, "\"soon\""),
         "expected a date such as",
     );
     refuses(&valid.replace("owner", "by"), "by");
@@ -234,7 +234,7 @@ fn merged_shards_equal_a_single_run() {
     assert_eq!(shard("1/2", "shards/1"), 3);
     let merge = |from: &[&str]| {
         let out = schism(&dir, &[&["merge"], from].concat());
-        let text = std::fs::read_to_string(results(&dir, "t").join("summary.json"));
+        let text = std::fs::read_to_string(suite_run_dir(&dir, "t").join("summary.json"));
         (out.code, text.unwrap_or_default())
     };
     // The other shard is missing, and this one has no violation.
@@ -252,7 +252,7 @@ fn merged_shards_equal_a_single_run() {
     );
     assert_eq!(merge(&["results"]), (1, whole));
 
-    let suite_run = results(&dir, "t");
+    let suite_run = suite_run_dir(&dir, "t");
     let summary = read_summary(&suite_run);
     let cells = summary["cells"].as_array().unwrap();
     let printed = |cell: &Value| (cell["cell"].clone(), cell["counts_as"].clone());
@@ -274,7 +274,7 @@ fn merged_shards_equal_a_single_run() {
     );
     assert_eq!(summary["absent"], Value::Array(Vec::new()));
 
-    exits(4, &dir, &["merge", "nowhere", "--results", "x"]);
+    assert_exits(4, &dir, &["merge", "nowhere", "--results", "x"]);
 }
 
 #[test]
@@ -311,7 +311,7 @@ fn suite_runs_are_compared_and_pruned() {
         "results/t/20260101T000000Z-half/x/result.json",
         "{\"sch",
     );
-    let trends = exits(0, &dir, &["trends", "results/t"]);
+    let trends = assert_exits(0, &dir, &["trends", "results/t"]);
     assert_contains(&trends.stdout, &["✓✓✗✓", VIOLATED, "in 1 of 2 runs ("]);
     assert_contains(&trends.stderr, &["half"]);
     let page = read(dir.path().join("results/t/latest/index.html"));
@@ -320,7 +320,7 @@ fn suite_runs_are_compared_and_pruned() {
         all[red].file_name().unwrap().to_str().unwrap()
     );
     assert!(page.contains(&link), "{link}");
-    exits(5, &dir, &["trends", "nowhere"]);
+    assert_exits(5, &dir, &["trends", "nowhere"]);
 
     let [a, b] = [&all[0], &all[red]].map(|suite_run| suite_run.to_str().unwrap());
     let compared = schism(&dir, &["compare", a, b]);
@@ -328,12 +328,12 @@ fn suite_runs_are_compared_and_pruned() {
     let runs = [a, b].map(|suite_run| format!("{suite_run}/y"));
     let compared = schism(&dir, &["compare", &runs[0], &runs[1]]);
     assert_contains(&compared.stdout, &["second run"]);
-    exits(2, &dir, &["compare", a, "nowhere"]);
+    assert_exits(2, &dir, &["compare", a, "nowhere"]);
 
-    let would = schism(&dir, &words("prune results --keep 1 --dry-run"));
+    let would = schism(&dir, &split_args("prune results --keep 1 --dry-run"));
     assert_eq!(would.stdout.lines().count(), 2, "{}", would.stdout);
     assert_eq!(suite_runs().len(), 5);
-    exits(0, &dir, &["prune", "results", "--keep", "1"]);
+    assert_exits(0, &dir, &["prune", "results", "--keep", "1"]);
     assert!(suite_runs().contains(&all[red]) && suite_runs().contains(&all[3]));
     assert_eq!(suite_runs().len(), 3);
 }
@@ -360,7 +360,7 @@ fn concurrent_runs_and_merges_do_not_collide() {
         let merge = ["merge", "shards"];
         assert_eq!(both([&merge, &merge]), [0, 0]);
     }
-    let suite_run = results(&dir, "t");
+    let suite_run = suite_run_dir(&dir, "t");
     let cells = read_summary(&suite_run)["cells"].clone();
     assert_eq!(cells[0]["attempts"].as_array().unwrap().len(), 1, "{cells}");
 }
@@ -386,10 +386,10 @@ faults = [
 #[test]
 fn a_violation_stops_its_run_early_and_is_repeated_and_shrunk() {
     let dir = dir_with_suite(DUPLICATE_IDS);
-    let out = exits(1, &dir, &["run", "s.toml", "--repeat", "2"]);
+    let out = assert_exits(1, &dir, &["run", "s.toml", "--repeat", "2"]);
     let often = "a: unique-ids:duplicate-id in 2 of 2 runs (34 to 100 %), first after";
     assert_contains(&out.stdout, &[often]);
-    let suite_run = results(&dir, "t");
+    let suite_run = suite_run_dir(&dir, "t");
     let cell = &read_summary(&suite_run)["cells"][0];
     assert_eq!(cell["shown"][0]["times"], 2);
     assert_eq!(cell["shown"][0]["runs"], 2);
@@ -400,23 +400,23 @@ fn a_violation_stops_its_run_early_and_is_repeated_and_shrunk() {
     let run = suite_run.join("a");
     let run = run.to_str().unwrap();
     let args = ["shrink", run, "--within", "2m", "--repeat", "2"];
-    let out = exits(0, &dir, &args);
+    let out = assert_exits(0, &dir, &args);
     assert_contains(&out.stdout, &["smallest plan: 1 fault, "]);
     let plan = std::path::Path::new(out.stdout.lines().last().unwrap());
-    exits(0, &dir, &["plan", plan.to_str().unwrap()]);
+    assert_exits(0, &dir, &["plan", plan.to_str().unwrap()]);
 }
 
 #[test]
 fn a_new_violation_is_rerun_and_shrunk_only_once() {
     let dir = dir_with_suite(DUPLICATE_IDS);
-    let suite_run = || exits(1, &dir, &["run", "s.toml", "--follow-up", "50s"]);
+    let suite_run = || assert_exits(1, &dir, &["run", "s.toml", "--follow-up", "50s"]);
     let out = suite_run();
     assert_contains(&out.stdout, &["new violation in a:"]);
-    let first = results(&dir, "t");
+    let first = suite_run_dir(&dir, "t");
     let shown = &read_summary(&first)["cells"][0]["shown"][0];
     assert!(shown["runs"].as_u64() > Some(1), "{shown}");
     let smallest = first.join("a/smallest.toml");
-    exits(0, &dir, &["plan", smallest.to_str().unwrap()]);
+    assert_exits(0, &dir, &["plan", smallest.to_str().unwrap()]);
 
     let out = suite_run();
     assert!(!out.stdout.contains("new violation in"), "{}", out.stdout);
@@ -426,13 +426,13 @@ fn a_new_violation_is_rerun_and_shrunk_only_once() {
 fn a_suite_run_stops_at_its_deadline_and_lists_the_missing_cells() {
     let suite = format!("{DUPLICATE_IDS}[[cell]]\nid = \"b\"\n").replace("dup-ids = true", "");
     let dir = dir_with_suite(suite);
-    let out = exits(4, &dir, &["run", "s.toml", "--deadline", "8s"]);
+    let out = assert_exits(4, &dir, &["run", "s.toml", "--deadline", "8s"]);
     assert_contains(&out.stdout, &["never ran: b"]);
-    let suite_run = results(&dir, "t");
+    let suite_run = suite_run_dir(&dir, "t");
     let summary = read_summary(&suite_run);
     assert_eq!(summary["cells"][0]["outcome"], "interrupted");
     assert_eq!(summary["absent"], serde_json::json!(["b"]));
     let page = read(suite_run.join("summary.md"));
     assert!(page.contains("stopped at its deadline"), "{page}");
-    exits(4, &dir, &["merge", "results", "--results", "x"]);
+    assert_exits(4, &dir, &["merge", "results", "--results", "x"]);
 }

@@ -48,7 +48,7 @@ pub fn program(dir: impl AsRef<Path>, program: &str, args: &[&str]) -> Command {
 }
 
 /// The results directory of a suite's only run.
-pub fn results(dir: impl AsRef<Path>, suite: &str) -> PathBuf {
+pub fn suite_run_dir(dir: impl AsRef<Path>, suite: &str) -> PathBuf {
     let batches = std::fs::read_dir(dir.as_ref().join("results").join(suite)).unwrap();
     let batches = batches.map(|entry| entry.unwrap().path());
     let mut batches: Vec<PathBuf> = batches.filter(|path| !path.is_symlink()).collect();

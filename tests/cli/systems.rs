@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write};
-use crate::support::{program, results, run_to_exit, schism};
+use crate::support::{program, run_to_exit, schism, suite_run_dir};
 
 /// Creates a directory with a valid system and a suite with one short cell.
 fn scaffold_system() -> tempfile::TempDir {
@@ -22,7 +22,7 @@ time-limit = "2s"
 settle = "2s"
 "#;
     let dir = dir_with_suite(suite);
-    exits(0, &dir, &["init", "db"]);
+    assert_exits(0, &dir, &["init", "db"]);
     dir
 }
 
@@ -35,14 +35,14 @@ fn replace_in_file(path: &Path, from: &str, to: &str) {
 #[test]
 fn a_scaffolded_system_passes_client_test_runs_and_replays() {
     let dir = scaffold_system();
-    let out = exits(0, &dir, &["client-test", "db"]);
+    let out = assert_exits(0, &dir, &["client-test", "db"]);
     assert_contains(&out.stdout, &["checks passed"]);
-    exits(0, &dir, &["run", "s.toml"]);
-    let run = results(&dir, "t").join("a");
+    assert_exits(0, &dir, &["run", "s.toml"]);
+    let run = suite_run_dir(&dir, "t").join("a");
     assert!(run.join("db/client.py").exists(), "no copy was kept");
     // The stored plan is self-contained.
     fs::remove_dir_all(dir.path().join("db")).unwrap();
-    exits(0, &run, &["run", "plan.toml"]);
+    assert_exits(0, &run, &["run", "plan.toml"]);
 }
 
 #[test]
@@ -112,11 +112,11 @@ fn targeting_the_leader_requires_the_status_function() {
         "def _status",
     );
     // A node is ready when its port accepts connections.
-    exits(0, &dir, &["run", "s.toml"]);
+    assert_exits(0, &dir, &["run", "s.toml"]);
     let fault =
         "settle = \"2s\"\nfaults = [{ at = \"1s\", fault = \"freeze\", target = \"leader\" }]";
     replace_in_file(&dir.path().join("s.toml"), "settle = \"2s\"", fault);
-    let out = exits(2, &dir, &["run", "s.toml"]);
+    let out = assert_exits(2, &dir, &["run", "s.toml"]);
     assert_contains(&out.stderr, &["no `status`"]);
 }
 
@@ -161,7 +161,7 @@ fn client_test_detects_a_wrong_reply() {
     let dir = scaffold_system();
     let lie = "return op.value\n\n    def generate(self, op):\n        return 7";
     replace_in_file(&dir.path().join("db/client.py"), "return op.value", lie);
-    let out = exits(1, &dir, &["client-test", "db", "--workload", "ids"]);
+    let out = assert_exits(1, &dir, &["client-test", "db", "--workload", "ids"]);
     assert_contains(&out.stdout, &["another id"]);
 }
 
@@ -188,8 +188,8 @@ fn secrets_are_masked_in_all_results_and_output() {
         "def read(self, op):\n",
         "def read(self, op):\n        import os, sys\n        print(os.environ['ADMIN_PASSWORD'], file=sys.stderr)\n        if op.process % 2: raise schism.Fail('wrong: ' + os.environ['ADMIN_PASSWORD'])\n",
     );
-    let out = exits(0, &dir, &["run", "s.toml", "--keep-data"]);
-    let run = results(&dir, "t").join("a");
+    let out = assert_exits(0, &dir, &["run", "s.toml", "--keep-data"]);
+    let run = suite_run_dir(&dir, "t").join("a");
     let log = read(run.join("nodes/n1/note.log"));
     assert!(log.starts_with("user admin, *"), "{log}");
     let history = read(run.join("history.jsonl"));
@@ -219,7 +219,7 @@ fn secrets_are_masked_in_all_results_and_output() {
 
     // The secret is also masked in a startup error.
     replace_in_file(&description, "tee note.log\n", "cat; exit 7\n");
-    let out = exits(4, &dir, &["run", "s.toml"]);
+    let out = assert_exits(4, &dir, &["run", "s.toml"]);
     let printed = out.stdout + &out.stderr;
     assert!(
         printed.contains("user admin, ***") && !printed.contains(part),
@@ -233,11 +233,11 @@ fn secrets_are_masked_in_all_results_and_output() {
 fn clients_in_go_and_java_work() {
     for language in ["go", "java"] {
         let dir = tempfile::tempdir().unwrap();
-        exits(0, &dir, &["init", "db", "--client", language]);
-        exits(0, &dir, &["client-test", "db"]);
+        assert_exits(0, &dir, &["init", "db", "--client", language]);
+        assert_exits(0, &dir, &["client-test", "db"]);
         let suite = dir.path().join("db/suite.toml");
         replace_in_file(&suite, "time-limit = \"15s\"", "time-limit = \"10s\"");
-        exits(0, &dir, &["run", "db/suite.toml", "--cell", "killed"]);
+        assert_exits(0, &dir, &["run", "db/suite.toml", "--cell", "killed"]);
     }
 }
 
@@ -290,8 +290,8 @@ fn a_suite_runs_the_cells_of_included_suites() {
         "all.toml",
         format!("name = \"all\"\ninclude = [\"one.toml\"]\n{}", cell("b")),
     );
-    exits(0, &dir, &["run", "all.toml"]);
-    let results = results(&dir, "all");
+    assert_exits(0, &dir, &["run", "all.toml"]);
+    let results = suite_run_dir(&dir, "all");
     assert!(results.join("a").is_dir() && results.join("b").is_dir());
     for (include, expected_text) in [
         (
@@ -345,9 +345,9 @@ exec {{schism}} conclave serve --name {{name}} --data-dir data \
 '''"#;
     write(&dir, "own/system.toml", system);
     let line = "client-test own --workload register";
-    let out = exits(0, &dir, &words(line));
+    let out = assert_exits(0, &dir, &split_args(line));
     assert_contains(&out.stdout, &["after a restart"]);
-    let out = schism(&dir, &words(&format!("{line} --nodes 1")));
+    let out = schism(&dir, &split_args(&format!("{line} --nodes 1")));
     assert_contains(&out.stderr, &["exit status 9"]);
 }
 
@@ -362,11 +362,11 @@ fn a_set_and_register_client_is_not_tested_as_a_counter_client() {
          --data-dir data --peers n1={{{{ip}}}}:7101 --clients n1={{{{ip}}}}:7100'"
     );
     write(&dir, "own/system.toml", system);
-    let out = exits(0, &dir, &["client-test", "own"]);
+    let out = assert_exits(0, &dir, &["client-test", "own"]);
     assert!(
         out.stdout.contains("set") && !out.stdout.contains("counter"),
         "{}",
         out.stdout
     );
-    exits(1, &dir, &["client-test", "own", "--workload", "counter"]);
+    assert_exits(1, &dir, &["client-test", "own", "--workload", "counter"]);
 }

@@ -9,9 +9,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::assertions::{assert_contains, exits};
+use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{read_json_lines, write};
-use crate::support::{command, results, run_to_exit};
+use crate::support::{command, run_to_exit, suite_run_dir};
 
 const SUITE: &str = include_str!("vm.toml");
 
@@ -33,7 +33,7 @@ fn suspend_is_refused_on_the_local_backend() {
         .replace("\"vm\"", "\"local\"")
         .replace("machine-clock", "clock");
     write(&dir, "guests.toml", suite);
-    let out = exits(2, &dir, &["run", "guests.toml"]);
+    let out = assert_exits(2, &dir, &["run", "guests.toml"]);
     assert_contains(&out.stderr, &["cannot inject `suspend`", "--backend vm"]);
 }
 
@@ -61,7 +61,7 @@ fn a_guest_is_suspended_and_its_clock_is_stepped() {
         }
     });
 
-    let events = read_json_lines(results(dir, "guests").join("faults/history.jsonl"));
+    let events = read_json_lines(suite_run_dir(dir, "guests").join("faults/history.jsonl"));
     let fault = |id: u64, phase: &str| {
         let mut faults = events.iter().filter(|event| event["p"] == "nemesis");
         faults

@@ -24,7 +24,7 @@ impl SuiteRun {
     }
 
     /// The values of a cell's fault `begin` events, in history order.
-    fn injections(&self, id: &str) -> Vec<Value> {
+    fn fault_begin_values(&self, id: &str) -> Vec<Value> {
         let history = std::fs::read_to_string(self.results.join(id).join("history.jsonl")).unwrap();
         let values = history
             .lines()
@@ -45,7 +45,7 @@ fn run_suite(name: &str) -> SuiteRun {
         out.stderr
     );
     let suite = SuiteRun {
-        results: support::results(dir.path(), name),
+        results: support::suite_run_dir(dir.path(), name),
         _dir: dir,
     };
     let mut wrong = Vec::new();
@@ -84,18 +84,18 @@ fn run_suite(name: &str) -> SuiteRun {
 #[test]
 fn triggered_and_scripted_faults_have_their_expected_outcomes() {
     let suite = run_suite("triggers");
-    let chained = suite.injections("passed/chain");
+    let chained = suite.fault_begin_values("passed/chain");
     let ns = |value: &Value| value.as_u64().unwrap();
     assert_eq!(chained[1]["trigger"]["event"]["end"], "first");
     assert_eq!(chained[1]["target"], chained[0]["target"]);
     assert!(ns(&chained[1]["since_ns"]) >= ns(&chained[1]["trigger"]["at_ns"]) + 700_000_000);
-    let leaders = suite.injections("passed/each-new-leader");
+    let leaders = suite.fault_begin_values("passed/each-new-leader");
     assert_eq!(leaders.len(), 3);
     for pair in leaders.windows(2) {
         assert_ne!(pair[0]["target"], pair[1]["target"]);
         assert_eq!(pair[1]["target"], pair[1]["trigger"]["nodes"][0]);
     }
-    let logged = suite.injections("passed/log-line");
+    let logged = suite.fault_begin_values("passed/log-line");
     assert!(
         logged.iter().all(|fault| fault["target"] == "n2"),
         "{logged:?}"
@@ -164,7 +164,7 @@ fn unmodified_applications_are_checked_from_their_event_logs() {
     let hooks = ["cache1", "cache2", "cache3"]
         .map(|node| read(&format!("passed/roles/nodes/{node}/hook.log")));
     assert_eq!(hooks.concat(), "started with ****************\n".repeat(5));
-    let faults = suite.injections("inconclusive/no-failover");
+    let faults = suite.fault_begin_values("inconclusive/no-failover");
     assert!(
         faults[0]["majority"] == true && faults[1]["majority"] == false,
         "{faults:?}"

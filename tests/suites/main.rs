@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use support::{Finished, program, results, schism};
+use support::{Finished, program, schism, suite_run_dir};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -30,7 +30,9 @@ fn run_cell(suite: &str, cell: &str) -> Result<(), Failed> {
     let path = format!("{ROOT}/suites/{suite}.toml");
     let out = schism(dir.path(), &["run", &path, "--cell", cell]);
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let result = results(dir.path(), suite).join(cell).join("result.json");
+    let result = suite_run_dir(dir.path(), suite)
+        .join(cell)
+        .join("result.json");
     assert!(result.is_file(), "`{cell}` is not a whole cell id");
     Ok(())
 }

@@ -60,7 +60,7 @@ fn cells_get_their_known_outcome_from_run_and_from_check() {
     let dir = tempfile::tempdir().unwrap();
     let out = support::schism(dir.path(), &["run", suite]);
     assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
-    let results = support::results(dir.path(), "verdicts");
+    let results = support::suite_run_dir(dir.path(), "verdicts");
     let result = |id: &str| {
         report::results::read_result(&results.join(id))
             .unwrap()

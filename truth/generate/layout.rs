@@ -4,21 +4,21 @@ use random::Dice;
 use serde_json::{Value, json};
 
 use super::values::Draw;
-use crate::case::{SUITE_FILE, entries};
+use crate::case::{SUITE_FILE, table_entries};
 
 /// The files of a suite that resolves to exactly this cell.
-pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
+pub fn draw_suite_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
     let named = |mut cell: Value| {
         cell["id"] = "generated/cell".into();
         cell
     };
     let mut suite = match dice.below(4) {
         0 => {
-            let [defaults, own] = split_into_layers(dice, cell);
+            let [defaults, own] = split_into_override_layers(dice, cell);
             json!({"defaults": defaults, "cell": [named(own)]})
         }
         1 => {
-            let [defaults, row, column, own] = split_into_layers(dice, cell);
+            let [defaults, row, column, own] = split_into_override_layers(dice, cell);
             let matrix = json!([{"generated": row}, {"cell": column}]);
             let mut suite = json!({"defaults": defaults, "matrix": matrix});
             if own != json!({}) {
@@ -40,7 +40,7 @@ pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
     }
     suite["name"] = "truth".into();
     let optional = json!({"about": "a generated suite", "jobs": 2, "deadline": "1h"});
-    for (key, value) in entries(&optional) {
+    for (key, value) in table_entries(&optional) {
         if dice.chance_percent(10) {
             suite[key] = value;
         }
@@ -51,7 +51,7 @@ pub fn draw_files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
 
 /// Splits a cell into layers, each of which overrides those before it. The first also gets values
 /// that a later one must override.
-fn split_into_layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N] {
+fn split_into_override_layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N] {
     let overridden = json!({
         "nodes": 9,
         "time-limit": "3s",
@@ -75,9 +75,9 @@ fn split_into_layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N
         }
         set(dice.below(N as u64) as usize, value);
     };
-    for (key, value) in entries(cell) {
+    for (key, value) in table_entries(cell) {
         if key.ends_with("-params") {
-            entries(&value).for_each(|(name, value)| assign(&[&key, &name], value));
+            table_entries(&value).for_each(|(name, value)| assign(&[&key, &name], value));
         } else {
             assign(&[&key], value);
         }

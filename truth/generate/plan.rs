@@ -7,8 +7,8 @@ use params::ParamKind;
 use random::Dice;
 use serde_json::{Value, json};
 
-use super::values::{self, Draw, duration};
-use crate::case::{Case, entries, list, millis, text};
+use super::values::{self, Draw, format_duration};
+use crate::case::{Case, array_or_empty, parse_duration_ms, str_or_empty, table_entries};
 use crate::testbed::CONCLAVE;
 
 /// Node targets to draw from, in addition to each fault's own random targets.
@@ -76,9 +76,9 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
         if !cluster.is_single && cluster.roster.servers.len() >= 3 && dice.chance_percent(18) {
             case.cell["random-faults"] = draw_random_faults(dice, &cluster);
             // The first random fault lasts up to three times the system's longest timeout.
-            let drawn = list(&case.cell["random-faults"]["faults"])
+            let drawn = array_or_empty(&case.cell["random-faults"]["faults"])
                 .iter()
-                .filter_map(|name| nemeses::find(text(name)));
+                .filter_map(|name| nemeses::find(str_or_empty(name)));
             let slow_ms = drawn.filter(|fault| fault.is_gradual()).count() as u64 * SHORT_RUN_MS;
             let needed_ms =
                 slow_ms + 2000 + 3 * cluster.longest_timeout_ms() + cluster.recovery_ms();
@@ -100,7 +100,7 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
             let last_ms = schedule
                 .written
                 .last()
-                .and_then(|fault| millis(&fault["at"]));
+                .and_then(|fault| parse_duration_ms(&fault["at"]));
             // A run whose limit cuts a fault short must not pass. That is inconclusive by design, so it
             // is not generated for correct systems, whose inconclusive rate is measured.
             match last_ms.filter(|_| !case.is_correct_system() && dice.chance_percent(8)) {
@@ -111,11 +111,11 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
     let Some(limit_ms) = limit_ms.filter(|_| !default_limit) else {
         return;
     };
-    case.cell["time-limit"] = duration(limit_ms);
+    case.cell["time-limit"] = format_duration(limit_ms);
     let sets_holds = !case.cell["workload-params"]["writes-per-hold"].is_null();
     if sets_holds && !schedule.deposes_holder {
         // A suite that sets both the time limit and the hold length must leave time for a handover.
-        let ms = |name| millis(&case.workload_param(name));
+        let ms = |name| parse_duration_ms(&case.workload_param(name));
         let write_ms = ms("write-every").unwrap_or(50) + ms("check-to-write-pause").unwrap_or(0);
         let writes = dice.between(500, 1200).div_ceil(write_ms);
         case.cell["workload-params"]["writes-per-hold"] = writes.into();
@@ -146,7 +146,7 @@ impl Cluster {
         let names = |prefix, count| (1..=count).map(|n| format!("{prefix}{n}")).collect();
         let (testbed, has_leases) = (case.testbed(), case.has_protected_resource());
         let system = testbed.system();
-        let system_params = system.params(entries(&case.cell["system-params"]));
+        let system_params = system.params(table_entries(&case.cell["system-params"]));
         let timing = system.timing(&system_params.expect("generated parameters are valid"));
         let mut faults: Vec<_> = super::injectable_faults().collect();
         faults.retain(|&fault| {
@@ -222,7 +222,7 @@ impl Cluster {
             if previous.is_some() && end_ms + self.recovery_ms() > room_ms {
                 continue;
             }
-            written["at"] = duration(at_ms);
+            written["at"] = format_duration(at_ms);
             if written["fault"] == "rolling-restart" && self.is_conclave && dice.chance_percent(50)
             {
                 written["system-params"] = json!({"snapshot-every": 50});
@@ -235,7 +235,7 @@ impl Cluster {
             {
                 last["name"] = format!("until {}", schedule.end_ms).into();
                 written["on"] = json!({"end": last["name"]});
-                written["delay"] = duration(at_ms - schedule.end_ms);
+                written["delay"] = format_duration(at_ms - schedule.end_ms);
                 // `at` keeps the fault's position in plan.toml.
                 written["at"] = last["at"].clone();
             }
@@ -316,8 +316,8 @@ impl Cluster {
         if declared.iter().any(|param| param.name == "restart") && dice.chance_percent(20) {
             params["restart"] = false.into();
         }
-        for (name, value) in entries(&params) {
-            written["params"][&name] = match (name.as_str(), text(&written["target"])) {
+        for (name, value) in table_entries(&params) {
+            written["params"][&name] = match (name.as_str(), str_or_empty(&written["target"])) {
                 ("down" | "up", target) if !target.starts_with("flapping") => continue,
                 ("process", "holder" | "clients") => "client".into(),
                 ("process", "vault") => "vault".into(),
@@ -328,24 +328,27 @@ impl Cluster {
         }
         match dice.below(20) {
             _ if params["restart"] == false => {}
-            _ if self.is_single => written["for"] = duration(dice.between(2, 4) * 500),
+            _ if self.is_single => written["for"] = format_duration(dice.between(2, 4) * 500),
             0..7 => {}
             7..9 => written["for"] = "end".into(),
-            9..11 => written["for"] = duration(dice.one_of(&[1, 200, 500])),
+            9..11 => written["for"] = format_duration(dice.one_of(&[1, 200, 500])),
             11..14 if room_ms > SHORT_RUN_MS => {
-                written["for"] = duration(dice.between(12, 21) * 1000)
+                written["for"] = format_duration(dice.between(12, 21) * 1000)
             }
             11..17 if target == Some("holder") => {
-                written["for"] = duration(self.longest_timeout_ms() + dice.between(2, 6) * 500);
+                written["for"] =
+                    format_duration(self.longest_timeout_ms() + dice.between(2, 6) * 500);
             }
-            _ => written["for"] = duration(dice.between(2, 10) * 500),
+            _ => written["for"] = format_duration(dice.between(2, 10) * 500),
         }
         let planned = self.resolve_fault(&written)?;
         Some((written, planned))
     }
 
     fn resolve_fault(&self, written: &Value) -> Option<PlannedFault> {
-        let raw = entries(written).filter(|(key, _)| key != "hit").collect();
+        let raw = table_entries(written)
+            .filter(|(key, _)| key != "hit")
+            .collect();
         let raw = serde_json::from_value(raw).expect("only keys of a fault are generated");
         let planned = PlannedFault::resolve(raw, &self.roster, &self.timing).ok()?;
         Plan::new(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use super::*;
-use crate::case::{millis, text};
+use crate::case::{parse_duration_ms, str_or_empty};
 
 static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(case).collect());
 
@@ -36,7 +36,7 @@ fn documented_keys() -> BTreeSet<String> {
     for workload in workloads::driven() {
         add(
             format!("workloads.{}", workload.name()),
-            &varied_params(workload),
+            &randomizable_params(workload),
         );
     }
     for &fault in nemeses::FAULTS {
@@ -56,7 +56,7 @@ fn documented_keys() -> BTreeSet<String> {
 fn generated_keys() -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let mut add = |owner: &str, table: &Value| {
-        paths.extend(entries(table).map(|(key, _)| format!("{owner}.{key}")));
+        paths.extend(table_entries(table).map(|(key, _)| format!("{owner}.{key}")));
         paths.insert(owner.to_owned());
     };
     for Case { cell, files, .. } in CASES.iter() {
@@ -64,17 +64,17 @@ fn generated_keys() -> BTreeSet<String> {
             add("suite", suite);
             add("cell", &suite["cell"][0]);
         }
-        for (key, table) in entries(cell) {
+        for (key, table) in table_entries(cell) {
             add(&format!("cell.{key}"), &table);
         }
         add(
-            &format!("workloads.{}", text(&cell["workload"])),
+            &format!("workloads.{}", str_or_empty(&cell["workload"])),
             &cell["workload-params"],
         );
-        for fault in list(&cell["faults"]) {
+        for fault in array_or_empty(&cell["faults"]) {
             add("cell.faults", fault);
             add(
-                &format!("faults.{}", text(&fault["fault"])),
+                &format!("faults.{}", str_or_empty(&fault["fault"])),
                 &fault["params"],
             );
         }
@@ -86,7 +86,9 @@ fn generated_keys() -> BTreeSet<String> {
 fn every_documented_key_is_generated_or_excluded() {
     let (documented_keys, generated_keys) = (documented_keys(), generated_keys());
     let missing = documented_keys.difference(&generated_keys);
-    let missing: Vec<_> = missing.filter(|path| !is_excluded(path)).collect();
+    let missing: Vec<_> = missing
+        .filter(|path| !is_key_never_generated(path))
+        .collect();
     for name in VARIED {
         let is_param = |path: &String| path.starts_with("workloads.") && path.ends_with(name);
         assert!(
@@ -147,13 +149,15 @@ fn correct_system_suites_cover_every_workload_and_fault_and_are_short() {
         assert!(cells.contains(&format!(r#""{key}":"{name}""#)), "{name}");
     }
     let all = CASES.iter().filter(|case| case.is_correct_system());
-    let injected = all.flat_map(|case| list(&case.cell["faults"]));
-    let injected: BTreeSet<&str> = injected.map(|fault| text(&fault["fault"])).collect();
+    let injected = all.flat_map(|case| array_or_empty(&case.cell["faults"]));
+    let injected: BTreeSet<&str> = injected
+        .map(|fault| str_or_empty(&fault["fault"]))
+        .collect();
     assert_eq!(
         injected,
         injectable_faults().map(|fault| fault.name()).collect()
     );
-    let limit_ms = |case: &&Case| millis(&case.cell["time-limit"]).unwrap_or(25_000);
+    let limit_ms = |case: &&Case| parse_duration_ms(&case.cell["time-limit"]).unwrap_or(25_000);
     let mean_ms = campaign.iter().map(limit_ms).sum::<u64>() / 300;
     assert!(mean_ms <= 15_000, "{mean_ms}");
 }

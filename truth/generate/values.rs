@@ -5,7 +5,7 @@ use params::{Param, ParamKind};
 use random::Dice;
 use serde_json::{Value, json};
 
-use crate::case::{list, millis};
+use crate::case::{array_or_empty, parse_duration_ms};
 
 /// Shorthands for random choices.
 pub trait Draw {
@@ -31,7 +31,7 @@ impl Draw for Dice {
 }
 
 /// Formats milliseconds as a suite duration, such as `2s` or `1500ms`.
-pub fn duration(ms: u64) -> Value {
+pub fn format_duration(ms: u64) -> Value {
     match ms % 1000 {
         0 => format!("{}s", ms / 1000).into(),
         _ => format!("{ms}ms").into(),
@@ -55,7 +55,7 @@ pub fn draw_params(dice: &mut Dice, declared: &[Param], percent: u64) -> Value {
 
 /// Draws a value for a parameter: one listed here for its name, or else near its default.
 pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value {
-    let choices = match (name, default, millis(default)) {
+    let choices = match (name, default, parse_duration_ms(default)) {
         ("clients", ..) => json!([1, 2, 4, 5]),
         ("rate", ..) => json!([2, 10, 30, 60, 150]),
         ("ttl", ..) => json!(["1s", "2s", "4s"]),
@@ -70,9 +70,9 @@ pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value 
         ("files", ..) => json!(["*"]),
         ("jitter", ..) => json!(["10ms", "50ms"]),
         // Bounds are only relaxed: a correct system may violate a tight one.
-        ("drift" | "notice-bound" | "wait", _, Some(ms)) => json!([duration(ms * 5 / 4)]),
+        ("drift" | "notice-bound" | "wait", _, Some(ms)) => json!([format_duration(ms * 5 / 4)]),
         (_, _, Some(0)) => json!(["100ms", "300ms"]),
-        (_, _, Some(ms)) => json!([duration(ms.div_ceil(2)), duration(ms * 2)]),
+        (_, _, Some(ms)) => json!([format_duration(ms.div_ceil(2)), format_duration(ms * 2)]),
         (_, Value::Bool(_), _) => json!([true, false]),
         _ => match (default.as_u64(), default.as_f64()) {
             (Some(count), _) => json!([count.div_ceil(2), (count * 2).max(1)]),
@@ -80,12 +80,12 @@ pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value 
             _ => json!([default]),
         },
     };
-    dice.one_of(list(&choices))
+    dice.one_of(array_or_empty(&choices))
 }
 
 /// A value that correct conclave satisfies, for the checker parameters that suites set. Other
 /// parameters describe imported histories, or are set by the harness.
-pub fn checker_param(name: &str) -> Option<Value> {
+pub fn safe_checker_param_value(name: &str) -> Option<Value> {
     Some(match name {
         "availability_bound_ms" | "slack_ms" => json!(6000),
         "leaderless_bound_ms" | "overlapping_leaders_bound_ms" => json!(60_000),

@@ -34,7 +34,7 @@ pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Resul
         Defect::RefuseKind(kind) => Some(Instruction::Refuse(RefusalTarget::Kind(kind.clone()))),
         Defect::RefuseKey => (requests.find_map(|request| profile.key(&request).cloned()))
             .map(|key| Instruction::Refuse(RefusalTarget::Key(key))),
-        Defect::RefuseGroup => (requests.find_map(|request| profile.group(&request)))
+        Defect::RefuseGroup => (requests.find_map(|request| profile.shard_group(&request)))
             .map(|group| Instruction::Refuse(RefusalTarget::Group(group.to_owned()))),
         Defect::RefuseServer => {
             server.map(|server| Instruction::Refuse(RefusalTarget::Server(server)))

@@ -10,7 +10,7 @@ use nemeses::FAULTS;
 use params::Params;
 use workloads::{WORKLOADS, Workload};
 
-use crate::pairs::{Matrix, Pair, row_of};
+use crate::pairs::{Matrix, Pair, matrix_row_of};
 use crate::testbed::Testbed;
 
 /// Default checkers that no injected defect can violate, each with the reason.
@@ -61,13 +61,13 @@ fn is_for_imports_only(checker: &dyn Checker) -> bool {
 }
 
 /// Lists the declarations, CI cells and matrix rows that registry entries lack.
-fn registry_omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
+fn find_uncovered_registry_entries(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
     let pairs = matrix.pairs.iter().map(|pair| &pair.id);
     let excluded = matrix.exclusions.iter().map(|exclusion| &exclusion.id);
-    let rows: BTreeSet<&str> = pairs.chain(excluded).map(|id| row_of(id)).collect();
+    let rows: BTreeSet<&str> = pairs.chain(excluded).map(|id| matrix_row_of(id)).collect();
     let runnable: BTreeSet<&str> = (matrix.pairs.iter())
         .filter(|pair| Testbed::of(pair).is_ok())
-        .map(|pair| row_of(&pair.id))
+        .map(|pair| matrix_row_of(&pair.id))
         .collect();
     let properties = matrix.pairs.iter().flat_map(Pair::expected_violations);
     let properties: BTreeSet<&str> = properties.collect();
@@ -124,7 +124,8 @@ fn registry_omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
 
 #[test]
 fn every_registry_entry_is_declared_and_tested() {
-    let omissions = registry_omissions(&ci::Coverage::of(ci::CELLS), &Matrix::generate());
+    let omissions =
+        find_uncovered_registry_entries(&ci::Coverage::of(ci::CELLS), &Matrix::generate());
     let help = "see \"Registry entries\" in CONTRIBUTING.md";
     assert!(omissions.is_empty(), "{}\n{help}", omissions.join("\n"));
 }
@@ -134,13 +135,15 @@ fn a_removed_ci_cell_and_a_removed_matrix_row_are_reported() {
     let lines = ci::CELLS.lines().filter(|line| !line.contains("zookeeper"));
     let ci = ci::Coverage::of(&lines.collect::<Vec<_>>().join("\n"));
     let mut matrix = Matrix::generate();
-    matrix.pairs.retain(|pair| row_of(&pair.id) != "bank");
+    matrix
+        .pairs
+        .retain(|pair| matrix_row_of(&pair.id) != "bank");
     let expected = [
         "the workload `bank` has no row in the matrix",
         "the checker `bank` has no row in the matrix",
         "the system `zookeeper` has no cell in `./test all`",
     ];
-    let omissions = registry_omissions(&ci, &matrix);
+    let omissions = find_uncovered_registry_entries(&ci, &matrix);
     for omission in expected {
         assert!(omissions.iter().any(|one| one == omission), "{omissions:?}");
     }

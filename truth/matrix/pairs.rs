@@ -53,7 +53,10 @@ pub enum Defect {
 
 impl Defect {
     fn all_for(profile: &Profile) -> impl Iterator<Item = Defect> + use<> {
-        let refusals = profile.kinds().into_iter().map(Defect::RefuseKind);
+        let refusals = profile
+            .operation_kinds()
+            .into_iter()
+            .map(Defect::RefuseKind);
         refusals.chain([
             Defect::RefuseKey,
             Defect::RefuseGroup,
@@ -75,12 +78,12 @@ impl Defect {
     /// Why a workload cannot observe the defect, if its declarations imply that.
     fn unobservable_reason(&self, profile: &Profile, traffic: &Traffic) -> Option<&'static str> {
         let has_watches =
-            (profile.functions()).any(|(f, _)| profile.no_notification_reply(f).is_some());
+            (profile.functions()).any(|(f, _)| profile.reply_without_notification(f).is_some());
         let only_locks = profile.functions().all(|(f, meaning)| {
             matches!(
                 meaning,
                 Meaning::Acquire | Meaning::Renew | Meaning::Release
-            ) || profile.no_notification_reply(f).is_some()
+            ) || profile.reply_without_notification(f).is_some()
         });
         Some(match self {
             Defect::RefuseKey if !traffic.has_keys => "it has no key that lasts for a whole run",
@@ -188,12 +191,12 @@ impl Pair {
     }
 
     fn is_in_workload_row(&self) -> bool {
-        row_of(&self.id) == self.profile.name()
+        matrix_row_of(&self.id) == self.profile.name()
     }
 }
 
 /// The matrix row of a pair id: its workload or fault name.
-pub fn row_of(id: &str) -> &str {
+pub fn matrix_row_of(id: &str) -> &str {
     id.split_once('/').map_or(id, |(row, _)| row)
 }
 
@@ -224,7 +227,7 @@ impl Matrix {
                     Some(traffic) => defect.unobservable_reason(&profile, traffic),
                     None => Some("it has no client for the saboteur to wrap"),
                 };
-                matrix.add(profile.name(), &profile, usual_fault, defect, reason);
+                matrix.add_pair_or_exclusion(profile.name(), &profile, usual_fault, defect, reason);
             }
         }
         let profile = Profile::of(workloads::find(USUAL_WORKLOAD).expect("it is registered"));
@@ -234,13 +237,13 @@ impl Matrix {
             let reason = needs_machines
                 .then_some("it needs a machine for each node, and the saboteur needs shared files");
             for defect in [Defect::Crash, Defect::Outage] {
-                matrix.add(fault.name(), &profile, fault, defect, reason);
+                matrix.add_pair_or_exclusion(fault.name(), &profile, fault, defect, reason);
             }
         }
         matrix
     }
 
-    fn add(
+    fn add_pair_or_exclusion(
         &mut self,
         row: &str,
         profile: &Profile,

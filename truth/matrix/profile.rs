@@ -75,16 +75,18 @@ impl Profile {
 
     /// Whether a client function has this access, alone or in a transaction.
     pub fn has_access(&self, access: Access) -> bool {
-        let mut all = self.functions().filter_map(|(f, _)| self.access(f));
+        let mut all = self
+            .functions()
+            .filter_map(|(f, _)| self.function_access(f));
         all.any(|other| other == access || other == Access::Transaction)
     }
 
-    fn access(&self, f: &str) -> Option<Access> {
+    fn function_access(&self, f: &str) -> Option<Access> {
         Some(self.operations.functions.get(f)?.access)
     }
 
     pub fn is_write(&self, request: &Request) -> bool {
-        match (self.access(&request.f), request.value.as_array()) {
+        match (self.function_access(&request.f), request.value.as_array()) {
             (Some(Access::Transaction), Some(steps)) => steps.iter().any(|step| step[0] != "r"),
             (access, _) => access == Some(Access::Write),
         }
@@ -92,11 +94,11 @@ impl Profile {
 
     /// The kind of an operation: its function, and for a transaction whether it writes.
     pub fn kind(&self, request: &Request) -> String {
-        self.kind_of(&request.f, self.is_write(request))
+        self.operation_kind_of(&request.f, self.is_write(request))
     }
 
-    fn kind_of(&self, f: &str, is_write: bool) -> String {
-        match self.access(f) {
+    fn operation_kind_of(&self, f: &str, is_write: bool) -> String {
+        match self.function_access(f) {
             Some(Access::Transaction) if is_write => format!("writing-{f}"),
             Some(Access::Transaction) => format!("read-only-{f}"),
             _ => f.to_owned(),
@@ -104,8 +106,8 @@ impl Profile {
     }
 
     /// Every kind of operation that reaches the system's client.
-    pub fn kinds(&self) -> Vec<String> {
-        let both = |(f, _)| [true, false].map(|is_write| self.kind_of(f, is_write));
+    pub fn operation_kinds(&self) -> Vec<String> {
+        let both = |(f, _)| [true, false].map(|is_write| self.operation_kind_of(f, is_write));
         let mut kinds: Vec<String> = self.functions().flat_map(both).collect();
         kinds.dedup();
         kinds
@@ -122,7 +124,7 @@ impl Profile {
     }
 
     /// The group of an operation, by its key or else by the value that it writes.
-    pub fn group(&self, request: &Request) -> Option<&'static str> {
+    pub fn shard_group(&self, request: &Request) -> Option<&'static str> {
         let written = (self.is_write(request)).then_some(&request.value);
         let text = self.key(request).or(written)?.to_string();
         Some(GROUPS[text.bytes().map(usize::from).sum::<usize>() % GROUPS.len()])
@@ -130,7 +132,7 @@ impl Profile {
 
     /// The reply that a notification-waiting function gives when no notification arrives; `None`
     /// for other functions.
-    pub fn no_notification_reply(&self, f: &str) -> Option<Value> {
+    pub fn reply_without_notification(&self, f: &str) -> Option<Value> {
         // With the meaning `Read`, `poll` fetches stored messages instead.
         match self.functions().find(|(name, _)| *name == f)? {
             ("poll", Meaning::Other) => Some(json!({"x": "fail", "error": "empty"})),
@@ -145,7 +147,10 @@ impl Profile {
                 .generator(&self.params, &self.generator_setup()),
         );
         let requests = self.client_requests(&trace);
-        let groups: BTreeSet<_> = requests.iter().filter_map(|one| self.group(one)).collect();
+        let groups: BTreeSet<_> = requests
+            .iter()
+            .filter_map(|one| self.shard_group(one))
+            .collect();
         Traffic {
             has_keys: requests.iter().any(|request| self.key(request).is_some()),
             has_servers: trace.invocations().any(|event| event.server.is_some()),

@@ -72,10 +72,10 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
         };
         for output in outputs {
             match output {
-                Output::ToHarness(message, delay) => send(&to_harness, message, delay),
+                Output::ToHarness(message, delay) => send_after_delay(&to_harness, message, delay),
                 Output::ToClient(message, delay) => {
                     if let Some(to_client) = &to_client {
-                        send(to_client, message, delay);
+                        send_after_delay(to_client, message, delay);
                     }
                 }
                 Output::Effect(_) if has_fired => {}
@@ -117,7 +117,7 @@ fn spawn_writer(
 
 /// Queues a message after a delay. A closed queue is ignored, because the saboteur exits when the
 /// opposite stream ends.
-fn send(queue: &mpsc::UnboundedSender<Value>, message: Value, delay: Duration) {
+fn send_after_delay(queue: &mpsc::UnboundedSender<Value>, message: Value, delay: Duration) {
     if delay.is_zero() {
         let _ = queue.send(message);
         return;

@@ -110,7 +110,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    fn count(&self, grade: Grade) -> usize {
+    fn count_with_grade(&self, grade: Grade) -> usize {
         let reports = self.reports.iter();
         reports.filter(|report| report.grade() == grade).count()
     }
@@ -118,14 +118,17 @@ impl Summary {
     /// The number of defect runs, excluding those whose defect never fired.
     fn defect_run_count(&self) -> usize {
         let defects = self.reports.iter().filter(|one| one.expected.is_some());
-        defects.count() - self.count(Grade::NeverFired)
+        defects.count() - self.count_with_grade(Grade::NeverFired)
     }
 
     /// Why the matrix fails; empty if it passes.
     pub fn failures(&self) -> Vec<String> {
         let failed = self.reports.iter().filter(|one| one.grade().is_failure());
         let mut failures: Vec<String> = failed.map(Report::to_string).collect();
-        let (detected, defect_run_count) = (self.count(Grade::Detected), self.defect_run_count());
+        let (detected, defect_run_count) = (
+            self.count_with_grade(Grade::Detected),
+            self.defect_run_count(),
+        );
         if self.is_sample && detected == 0 {
             failures.push("no defect was detected".to_owned());
         } else if !self.is_sample && 100 * detected < DETECTED_PERCENT_MIN * defect_run_count {
@@ -152,7 +155,10 @@ impl fmt::Display for Summary {
         for report in wrong {
             report.write_details(f)?;
         }
-        let (detected, defect_run_count) = (self.count(Grade::Detected), self.defect_run_count());
+        let (detected, defect_run_count) = (
+            self.count_with_grade(Grade::Detected),
+            self.defect_run_count(),
+        );
         let percent = 100 * detected / defect_run_count.max(1);
         writeln!(f, "\ndefect runs: {defect_run_count}")?;
         writeln!(f, "  exit 1, matching property: {detected} ({percent}%)")?;
@@ -163,10 +169,10 @@ impl fmt::Display for Summary {
             ("  exit 4 or no verdict", Grade::NoVerdict),
             ("not counted, the defect never fired", Grade::NeverFired),
         ] {
-            writeln!(f, "{label}: {}", self.count(grade))?;
+            writeln!(f, "{label}: {}", self.count_with_grade(grade))?;
         }
-        let passed = self.count(Grade::TwinPassed);
-        let twins = passed + self.count(Grade::TwinFailed);
+        let passed = self.count_with_grade(Grade::TwinPassed);
+        let twins = passed + self.count_with_grade(Grade::TwinFailed);
         writeln!(f, "twins that passed: {passed} of {twins}")?;
         for failure in self.failures() {
             writeln!(f, "FAILED: {failure}")?;
@@ -179,7 +185,7 @@ impl fmt::Display for Summary {
 mod tests {
     use super::*;
 
-    fn defect_run(exit: i32, violated: &[&str]) -> Report {
+    fn defect_run_report(exit: i32, violated: &[&str]) -> Report {
         Report {
             expected: Some(vec!["crash"]),
             exit: Some(exit),
@@ -191,7 +197,7 @@ mod tests {
 
     /// Whether a matrix passes with this many detected defects and one more run.
     fn matrix_passes(detected: usize, other: Report) -> bool {
-        let detected = (0..detected).map(|_| defect_run(1, &["log-pattern", "crash"]));
+        let detected = (0..detected).map(|_| defect_run_report(1, &["log-pattern", "crash"]));
         let summary = Summary {
             reports: detected.chain([other]).collect(),
             exclusions: Vec::new(),
@@ -203,15 +209,18 @@ mod tests {
     #[test]
     fn one_run_in_ten_may_be_inconclusive_or_violate_another_property() {
         for (exit, violated) in [(3, &[][..]), (1, &["availability"])] {
-            assert!(matrix_passes(9, defect_run(exit, violated)));
-            assert!(!matrix_passes(8, defect_run(exit, violated)));
+            assert!(matrix_passes(9, defect_run_report(exit, violated)));
+            assert!(!matrix_passes(8, defect_run_report(exit, violated)));
         }
     }
 
     #[test]
     fn a_false_pass_a_harness_failure_or_a_failed_control_run_fails_the_matrix() {
         for exit in [0, 2, 4] {
-            assert!(!matrix_passes(99, defect_run(exit, &[])), "exit {exit}");
+            assert!(
+                !matrix_passes(99, defect_run_report(exit, &[])),
+                "exit {exit}"
+            );
         }
         for exit in [0, 1, 3, 4] {
             let twin = Report {
@@ -226,7 +235,7 @@ mod tests {
     fn a_violation_without_an_effect_of_the_defect_is_not_a_detection() {
         let run = Report {
             effect: None,
-            ..defect_run(1, &["crash"])
+            ..defect_run_report(1, &["crash"])
         };
         assert_eq!(run.grade(), Grade::NeverFired);
         assert!(!matrix_passes(99, run));

@@ -11,7 +11,7 @@ use report::result::FaultOutcome;
 use serde_json::Value;
 
 use super::{Finding, FindingKind, ReportedResults};
-use crate::case::{Case, entries, list, millis, text};
+use crate::case::{Case, array_or_empty, parse_duration_ms, str_or_empty, table_entries};
 use crate::timeline::{Condition, NEVER, Subject, Timeline};
 
 /// The error allowed in aligning the journal with the clock of the run.
@@ -34,11 +34,11 @@ struct ExpectedFault {
 pub fn judge(case: &Case, reported: &ReportedResults, timeline: &Timeline) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut faults = Vec::new();
-    for (id, planned) in (1..).zip(list(&reported.plan["faults"])) {
+    for (id, planned) in (1..).zip(array_or_empty(&reported.plan["faults"])) {
         let name = format!(
             "fault {id} ({} {})",
-            text(&planned["fault"]),
-            text(&planned["target"])
+            str_or_empty(&planned["fault"]),
+            str_or_empty(&planned["target"])
         );
         let outcome = reported.faults.iter().find(|outcome| outcome.id == id);
         if planned["fault"] == "rolling-restart" {
@@ -54,7 +54,7 @@ pub fn judge(case: &Case, reported: &ReportedResults, timeline: &Timeline) -> Ve
             }));
             continue;
         }
-        let fault = nemeses::find(text(&planned["fault"]));
+        let fault = nemeses::find(str_or_empty(&planned["fault"]));
         if fault.is_some_and(|fault| fault.requirements().contains(&Requirement::Membership)) {
             // The journal does not record members, so only the result can be checked.
             if outcome.and_then(|outcome| outcome.begin_ms).is_none() {
@@ -71,7 +71,7 @@ pub fn judge(case: &Case, reported: &ReportedResults, timeline: &Timeline) -> Ve
                 let reports_it = |note: &String| {
                     note.starts_with(&format!("fault {id} ")) && note.contains("cut short")
                 };
-                if let Some(limit_ms) = millis(&case.cell["time-limit"])
+                if let Some(limit_ms) = parse_duration_ms(&case.cell["time-limit"])
                     && reported.notes.iter().any(reports_it)
                 {
                     expected.end_ms = expected.end_ms.min(limit_ms);
@@ -118,17 +118,18 @@ impl ExpectedFault {
     ) -> Result<ExpectedFault, &'static str> {
         let outcome = outcome.ok_or("is missing from the result")?;
         let begin_ms = outcome.begin_ms.ok_or("never began")?;
-        let limit_ms = millis(&plan["time-limit"]).ok_or("is in a plan without a time limit")?;
-        if millis(&planned["at"]).is_some_and(|at_ms| begin_ms + TOLERANCE_MS < at_ms) {
+        let limit_ms =
+            parse_duration_ms(&plan["time-limit"]).ok_or("is in a plan without a time limit")?;
+        if parse_duration_ms(&planned["at"]).is_some_and(|at_ms| begin_ms + TOLERANCE_MS < at_ms) {
             return Err("began early");
         }
         let condition =
             expected_condition(planned).ok_or("has an effect that the journal lacks")?;
-        let (for_ms, params) = (millis(&planned["for"]), &planned["params"]);
-        let cycle_ms = if text(&planned["target"]).starts_with("flapping") {
-            millis(&params["down"]).zip(millis(&params["up"]))
+        let (for_ms, params) = (parse_duration_ms(&planned["for"]), &planned["params"]);
+        let cycle_ms = if str_or_empty(&planned["target"]).starts_with("flapping") {
+            parse_duration_ms(&params["down"]).zip(parse_duration_ms(&params["up"]))
         } else {
-            millis(&params["every"])
+            parse_duration_ms(&params["every"])
                 .filter(|_| planned["fault"] == "clock")
                 .filter(|&ms| ms > 0)
                 .map(|ms| (ms, ms))
@@ -168,8 +169,9 @@ impl ExpectedFault {
 
 /// The state into which a fault puts its targets, from its declared effect.
 fn expected_condition(planned: &Value) -> Option<Condition> {
-    let fault = nemeses::find(text(&planned["fault"]))?;
-    let params = Params::resolve(&nemeses::declared(fault), entries(&planned["params"])).ok()?;
+    let fault = nemeses::find(str_or_empty(&planned["fault"]))?;
+    let params =
+        Params::resolve(&nemeses::declared(fault), table_entries(&planned["params"])).ok()?;
     match fault.effect(&params) {
         _ if fault.action(&params).is_some() => Some(Condition::Service(ServiceState::Faulted)),
         Effect::Frozen => Some(Condition::Service(ServiceState::Paused)),

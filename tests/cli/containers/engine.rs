@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use super::fixtures::TestImage;
 use super::{container_ids, docker};
-use crate::assertions::{assert_contains, exits, wait_until};
+use crate::assertions::{assert_contains, assert_exits, wait_until};
 use crate::files::{dir_with_suite, install_mock_program, read};
 use crate::lifecycle::BackgroundRun;
 use crate::support::{command, program, run_to_exit, schism};
@@ -133,7 +133,7 @@ fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
 #[ignore = "needs Docker: ./test all"]
 fn the_startup_benchmark_runs_on_the_given_image() {
     let image = TestImage::empty();
-    let out = exits(
+    let out = assert_exits(
         0,
         "/",
         &["bench", "startup", "--repeat=1", "--image", &image.name],

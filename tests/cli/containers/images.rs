@@ -11,9 +11,9 @@ use tempfile::TempDir;
 
 use super::docker;
 use super::fixtures::TestImage;
-use crate::assertions::{assert_contains, exits, words};
+use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write, write_executable};
-use crate::support::{Finished, program, results, run_to_exit, schism};
+use crate::support::{Finished, program, run_to_exit, schism, suite_run_dir};
 
 const NOBODY: u32 = 65534;
 const SERVE: &str = "{{schism}} conclave serve --name n1 --data-dir {{dir}}/data \
@@ -39,7 +39,7 @@ fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
 /// Asserts that the run passed with this many verified faults, and returns its result.
 fn assert_passed(dir: &Path, out: &Finished, faults: usize) -> Value {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
-    let result = crate::lifecycle::read_result(&results(dir, "t").join("a"));
+    let result = crate::lifecycle::read_result(&suite_run_dir(dir, "t").join("a"));
     let all = result["faults"].as_array().unwrap().iter();
     assert_eq!(all.filter(|fault| fault["landed"] == true).count(), faults);
     result
@@ -68,7 +68,7 @@ fn distroless_etcd_runs_with_the_shipped_definition() {
         programs.keys().collect::<Vec<_>>(),
         ["container image", "etcd"]
     );
-    let run = results(&dir, "t").join("a");
+    let run = suite_run_dir(&dir, "t").join("a");
     assert!(read(run.join("nodes/n1/etcd.log")).contains("ETCD_MAX_WALS"));
     for report in ["report.html", "report.md"] {
         assert!(read(run.join(report)).contains(&image.id), "{report}");
@@ -92,7 +92,7 @@ fn the_redis_client_needs_no_python_in_the_image() {
         "client-test --workload=register --image {} redis",
         image.name
     );
-    exits(0, &dir, &words(&line));
+    assert_exits(0, &dir, &split_args(&line));
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
         fault,
     );
 
-    let inspect = words("context inspect --format {{.Endpoints.docker.Host}}");
+    let inspect = split_args("context inspect --format {{.Endpoints.docker.Host}}");
     let endpoint = docker(&inspect).unwrap();
     let socket = fs::metadata(endpoint.trim().trim_start_matches("unix://")).unwrap();
     let exe = dir.path().join("schism");
@@ -143,7 +143,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
 
     let notes = result["notes"].to_string();
     assert!(!notes.contains("bypasses"), "{notes}");
-    let run = results(&dir, "t").join("a");
+    let run = suite_run_dir(&dir, "t").join("a");
     let log = read(run.join("nodes/n1/own.log"));
     assert!(
         log.starts_with("1001 1002 1003 /home/app /srv strict it's $1\ndefault command\n"),
@@ -184,7 +184,7 @@ fn a_server_binary_missing_from_the_image_does_not_fall_back_to_the_host() {
     let dir = dir_with_image_suite("etcd", &image, "");
     let client_test = format!("client-test --backend=docker --image {} etcd", image.name);
     for (line, code) in [("run s.toml", 2), (client_test.as_str(), 4)] {
-        let out = exits(code, &dir, &words(line));
+        let out = assert_exits(code, &dir, &split_args(line));
         assert_contains(&out.stderr, &[&format!("in the image {}", image.name)]);
         assert!(!out.stderr.contains("apt install"), "{}", out.stderr);
     }
@@ -216,7 +216,7 @@ fn a_compose_file_runs_confined_with_an_image_for_each_role() {
     let dir = dir.path();
     write(dir, "compose.yml", compose);
     write(dir, "db.env", "CACHE=the-cache\n");
-    exits(0, dir, &["init", "own", "--from", "compose.yml"]);
+    assert_exits(0, dir, &["init", "own", "--from", "compose.yml"]);
     let suite = format!(
         "name = 't'\n[[cell]]\nid = 'a'\nsystem = './own'\nworkload = 'register'\nimage = '{name}'\ntime-limit = '6s'\n\
          faults = [{{ fault = 'freeze', for = '500ms' }}, {{ at = '3s', fault = 'kill', for = '500ms' }}]"
@@ -231,6 +231,6 @@ fn a_compose_file_runs_confined_with_an_image_for_each_role() {
         !privileges.contains("seccomp") && !privileges.contains("PTRACE"),
         "{privileges}"
     );
-    let log = read(results(dir, "t").join("a/nodes/n1/server.log"));
+    let log = read(suite_run_dir(dir, "t").join("a/nodes/n1/server.log"));
     assert!(log.contains("Seccomp:\t2") && log.contains("PONG"), "{log}");
 }

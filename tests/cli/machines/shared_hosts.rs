@@ -9,10 +9,10 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::Signal;
 
-use super::{SshHosts, signal, spawn_until_verified};
+use super::{SshHosts, signal, spawn_until_faults_verified};
 use crate::assertions::{assert_contains, wait_until};
 use crate::lifecycle::read_result;
-use crate::support::{results, run_to_exit};
+use crate::support::{run_to_exit, suite_run_dir};
 
 const CUTS: &str = r#"
 name = "t"
@@ -74,7 +74,7 @@ fn partitions_block_exactly_their_links_and_ports() {
     for (hosts, stop) in [(3, Signal::SIGINT), (4, Signal::SIGKILL)] {
         let dir = tempfile::tempdir().unwrap();
         let mut controller =
-            spawn_until_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
+            spawn_until_faults_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
         let blocked_links = blocked_links(&lab).join(" ");
         let _other_server = lab.listen(1, 9000);
         let probe = spawn_connection_probe(lab.network_namespace(2), "10.77.0.1:9000");
@@ -118,7 +118,7 @@ fn a_partition_on_three_hosts_works_unless_a_firewall_blocks_the_tunnel() {
     let out = run(dir.path());
     lab.exec(2, "nft delete table inet firewall");
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
-    let error = read_result(&results(&dir, "t").join("a"))["harness"].to_string();
+    let error = read_result(&suite_run_dir(&dir, "t").join("a"))["harness"].to_string();
     assert_contains(&error, &["on 10.77.0.2: no packet", "allow UDP port 7789"]);
     lab.wait_until_clean();
 }
@@ -135,8 +135,9 @@ fn drop_incoming_packets(lab: &SshHosts, host: u32, packets: &str) {
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn logs_survive_a_lost_connection() {
     let (lab, dir) = (SshHosts::new(), tempfile::tempdir().unwrap());
-    let mut controller = spawn_until_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
-    let copy = results(&dir, "t").join("a/nodes/n1/conclave.log");
+    let mut controller =
+        spawn_until_faults_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
+    let copy = suite_run_dir(&dir, "t").join("a/nodes/n1/conclave.log");
     let is_copied = || fs::read_to_string(&copy).is_ok_and(|log| log.contains("before the loss"));
     lab.exec(1, "echo before the loss >>/run/m1/run/n1/node/conclave.log");
     wait_until("the log is copied", is_copied);

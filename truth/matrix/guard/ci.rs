@@ -105,13 +105,13 @@ fn array_items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// The cells of one suite file by id, with its defaults and its matrix applied.
 fn expand_cells(suite: &Value) -> BTreeMap<String, Value> {
-    let defaults = merged(&json!({}), &suite["defaults"]);
+    let defaults = merge_overrides(&json!({}), &suite["defaults"]);
     let mut combinations = vec![(Vec::<&str>::new(), defaults.clone())];
     for dimension in array_items(&suite["matrix"]) {
         let mut longer = Vec::new();
         for (names, cell) in &combinations {
             for (name, entry) in dimension.as_object().unwrap() {
-                longer.push(([&names[..], &[name]].concat(), merged(cell, entry)));
+                longer.push(([&names[..], &[name]].concat(), merge_overrides(cell, entry)));
             }
         }
         combinations = longer;
@@ -125,17 +125,17 @@ fn expand_cells(suite: &Value) -> BTreeMap<String, Value> {
     }
     for cell in array_items(&suite["cell"]) {
         let id = cell["id"].as_str().unwrap().to_owned();
-        let cell = merged(cells.get(&id).unwrap_or(&defaults), cell);
+        let cell = merge_overrides(cells.get(&id).unwrap_or(&defaults), cell);
         cells.insert(id, cell);
     }
     cells
 }
 
-fn merged(base: &Value, overrides: &Value) -> Value {
+fn merge_overrides(base: &Value, overrides: &Value) -> Value {
     let mut result = base.clone();
     for (key, value) in overrides.as_object().into_iter().flatten() {
         result[key] = match (&base[key], value) {
-            (old @ Value::Object(_), Value::Object(_)) => merged(old, value),
+            (old @ Value::Object(_), Value::Object(_)) => merge_overrides(old, value),
             _ => value.clone(),
         };
     }

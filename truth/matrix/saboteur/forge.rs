@@ -12,12 +12,12 @@ use crate::order::Request;
 pub struct Examples {
     /// The functions that have returned their argument.
     echoing: BTreeSet<String>,
-    /// The latest argument and result, by [`example_key`].
+    /// The latest argument and result, by [`request_shape`].
     latest: BTreeMap<(String, bool), (Value, Value)>,
 }
 
 /// Groups requests by function and by whether the argument is null, which often means a delete.
-fn example_key(request: &Request) -> (String, bool) {
+fn request_shape(request: &Request) -> (String, bool) {
     (request.f.clone(), request.value.is_null())
 }
 
@@ -27,7 +27,7 @@ impl Examples {
             self.echoing.insert(request.f.clone());
         }
         let example = (request.value.clone(), result.clone());
-        self.latest.insert(example_key(request), example);
+        self.latest.insert(request_shape(request), example);
     }
 
     /// Forges the result of a dropped write. `None` without an example, or if the write also reads.
@@ -35,7 +35,7 @@ impl Examples {
         if self.echoing.contains(&request.f) {
             return (!has_read_placeholders(&request.value)).then(|| request.value.clone());
         }
-        let (argument, result) = self.latest.get(&example_key(request))?;
+        let (argument, result) = self.latest.get(&request_shape(request))?;
         let replacements: Vec<_> = scalars(argument).zip(scalars(&request.value)).collect();
         Some(replace_scalars(result, &replacements))
     }

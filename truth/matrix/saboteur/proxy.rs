@@ -99,10 +99,12 @@ impl Proxy {
         let mut outputs = Vec::new();
         if is_operation(&message) {
             let request = request_of(&message);
-            self.track_thread(&message, &request);
-            if let Some((mut reply, delay, effect)) = self.intercept(&message, &request) {
+            self.record_thread_server_and_watch(&message, &request);
+            if let Some((mut reply, delay, effect)) =
+                self.forge_reply_if_blocked(&message, &request)
+            {
                 reply["id"] = message["id"].clone();
-                self.add_group_to_reply(&request, &mut reply);
+                self.add_shard_group_to_reply(&request, &mut reply);
                 return vec![Output::Effect(effect), Output::ToHarness(reply, delay)];
             }
             outputs = self.take_snapshot(&message);
@@ -124,12 +126,12 @@ impl Proxy {
         let request = request_of(&invoke);
         match purpose {
             RequestPurpose::Relay if is_operation(&invoke) => {
-                self.add_group_to_reply(&request, &mut reply);
+                self.add_shard_group_to_reply(&request, &mut reply);
                 self.forward_reply(&invoke, &request, reply)
             }
             RequestPurpose::Relay => {
                 if self.is_sharded && reply["x"] == "ok" {
-                    reply["value"] = sharded_status(reply["value"].take());
+                    reply["value"] = to_sharded_status(reply["value"].take());
                 }
                 vec![Output::ToHarness(reply, NOW)]
             }
@@ -145,12 +147,16 @@ impl Proxy {
         }
     }
 
-    fn track_thread(&mut self, invoke: &Value, request: &Request) {
+    fn record_thread_server_and_watch(&mut self, invoke: &Value, request: &Request) {
         let thread = thread_of(invoke);
         if let Some(node) = invoke["node"].as_str() {
             self.servers.insert(thread, node.to_owned());
         }
-        if self.profile.no_notification_reply(&request.f).is_some() {
+        if self
+            .profile
+            .reply_without_notification(&request.f)
+            .is_some()
+        {
             self.watching.insert(thread);
         } else {
             self.watching.remove(&thread);
@@ -164,7 +170,11 @@ impl Proxy {
     }
 
     /// The forged reply, its delay and the effect, if the defect blocks this operation.
-    fn intercept(&self, invoke: &Value, request: &Request) -> Option<(Value, Duration, String)> {
+    fn forge_reply_if_blocked(
+        &self,
+        invoke: &Value,
+        request: &Request,
+    ) -> Option<(Value, Duration, String)> {
         let f = &request.f;
         match self.order.as_ref()? {
             Instruction::Refuse(victim) if self.matches_refusal_target(victim, invoke, request) => {
@@ -194,7 +204,7 @@ impl Proxy {
         match victim {
             RefusalTarget::Kind(kind) => self.profile.kind(request) == *kind,
             RefusalTarget::Key(key) => self.profile.key(request) == Some(key),
-            RefusalTarget::Group(group) => self.profile.group(request) == Some(group),
+            RefusalTarget::Group(group) => self.profile.shard_group(request) == Some(group),
             RefusalTarget::Server(server) => self.is_addressed_to(invoke, server),
         }
     }
@@ -246,7 +256,7 @@ impl Proxy {
         };
         let is_ok = reply["x"] == "ok";
         let mut outputs = Vec::new();
-        if let Some(mut silent) = self.profile.no_notification_reply(&request.f)
+        if let Some(mut silent) = self.profile.reply_without_notification(&request.f)
             && (frozen.is_some() || self.silenced.contains(&thread_of(invoke)))
         {
             if is_ok && !reply["value"].is_null() {
@@ -270,7 +280,7 @@ impl Proxy {
             && self.profile.reads_state(request)
         {
             let stale = match is_in_snapshot {
-                true => self.snapshot_result(request, &reply["value"]),
+                true => self.get_or_insert_snapshot_result(request, &reply["value"]),
                 false => forge::empty_read_result(&request.value, &reply["value"]),
             };
             if stale != reply["value"] {
@@ -284,7 +294,7 @@ impl Proxy {
     }
 
     /// The result of a read in the snapshot. If it is missing, `current` is stored and returned.
-    fn snapshot_result(&mut self, read: &Request, current: &Value) -> Value {
+    fn get_or_insert_snapshot_result(&mut self, read: &Request, current: &Value) -> Value {
         let snapshot = self.snapshot.get_or_insert_default();
         if let Some((_, result)) = snapshot.iter().find(|(other, _)| other == read) {
             return result.clone();
@@ -293,15 +303,19 @@ impl Proxy {
         current.clone()
     }
 
-    fn add_group_to_reply(&self, request: &Request, reply: &mut Value) {
-        if let Some(group) = self.profile.group(request).filter(|_| self.is_sharded) {
+    fn add_shard_group_to_reply(&self, request: &Request, reply: &mut Value) {
+        if let Some(group) = self
+            .profile
+            .shard_group(request)
+            .filter(|_| self.is_sharded)
+        {
             reply["group"] = group.into();
         }
     }
 }
 
 /// Converts a status to that of a sharded system whose groups all have the same leader and term.
-fn sharded_status(mut status: Value) -> Value {
+fn to_sharded_status(mut status: Value) -> Value {
     let ready = status.as_object_mut().and_then(|all| all.remove("ready"));
     let groups = GROUPS.map(|group| (group.to_owned(), status.clone()));
     let mut sharded = json!({"groups": Map::from_iter(groups)});

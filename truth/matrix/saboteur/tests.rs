@@ -18,7 +18,7 @@ struct Exchange {
 }
 
 /// Sends an invocation through the proxy to a client that always responds with `result`.
-fn exchange(proxy: &mut Proxy, mut invoke: Value, result: &Value) -> Exchange {
+fn invoke_through_proxy(proxy: &mut Proxy, mut invoke: Value, result: &Value) -> Exchange {
     let fixed = json!({"x": "invoke", "id": 7, "process": 0, "timeout_ms": 900});
     let fields = invoke.as_object_mut().unwrap();
     fields.extend(fixed.as_object().unwrap().clone());
@@ -51,16 +51,21 @@ fn a_refusal_affects_only_its_target_and_never_status_requests() {
     for victim in [
         RefusalTarget::Kind("write".to_owned()),
         RefusalTarget::Key(json!("k0")),
-        RefusalTarget::Group(profile("register").group(&request).unwrap().to_owned()),
+        RefusalTarget::Group(
+            profile("register")
+                .shard_group(&request)
+                .unwrap()
+                .to_owned(),
+        ),
         RefusalTarget::Server("n1".to_owned()),
     ] {
         let mut proxy = Proxy::new(profile("register"), false);
-        assert!(!exchange(&mut proxy, write.clone(), &json!(1)).fired);
+        assert!(!invoke_through_proxy(&mut proxy, write.clone(), &json!(1)).fired);
         proxy.set_instruction(Some(Instruction::Refuse(victim)));
-        let refused = exchange(&mut proxy, write.clone(), &json!(1));
+        let refused = invoke_through_proxy(&mut proxy, write.clone(), &json!(1));
         assert!(refused.fired && refused.sent.is_empty() && refused.reply["x"] == "fail");
         for other in [&status, &read] {
-            let served = exchange(&mut proxy, other.clone(), &json!(1));
+            let served = invoke_through_proxy(&mut proxy, other.clone(), &json!(1));
             assert!(!served.fired && served.reply["x"] == "ok", "{other}");
         }
     }
@@ -92,9 +97,9 @@ fn a_dropped_write_is_acknowledged_like_a_real_one() {
     ] {
         let mut proxy = Proxy::new(profile(workload), false);
         proxy.set_instruction(Some(Instruction::Drop));
-        let first = exchange(&mut proxy, json!({"f": f, "value": real}), &real_result);
+        let first = invoke_through_proxy(&mut proxy, json!({"f": f, "value": real}), &real_result);
         assert!(!first.fired && first.sent.len() == 1, "{workload}");
-        let second = exchange(&mut proxy, json!({"f": f, "value": dropped}), &json!(0));
+        let second = invoke_through_proxy(&mut proxy, json!({"f": f, "value": dropped}), &json!(0));
         assert!(second.fired && second.sent.is_empty(), "{workload}");
         assert_eq!(second.reply["value"], forged);
     }
@@ -105,7 +110,8 @@ fn only_writes_are_applied_twice() {
     let mut proxy = Proxy::new(profile("append"), false);
     proxy.set_instruction(Some(Instruction::Duplicate));
     for (step, times) in [(json!(["append", 1, 2]), 2), (json!(["r", 1, null]), 1)] {
-        let txn = exchange(&mut proxy, json!({"f": "txn", "value": [step]}), &json!([]));
+        let txn =
+            invoke_through_proxy(&mut proxy, json!({"f": "txn", "value": [step]}), &json!([]));
         assert_eq!((txn.sent.len(), txn.fired), (times, times == 2));
     }
 }
@@ -118,10 +124,13 @@ fn only_the_frozen_server_returns_its_old_state() {
         reads: profile("set").final_reads(),
     }));
     let add = json!({"f": "add", "value": 2, "node": "n1"});
-    assert_eq!(exchange(&mut proxy, add, &json!([1])).sent[0]["node"], "n2");
+    assert_eq!(
+        invoke_through_proxy(&mut proxy, add, &json!([1])).sent[0]["node"],
+        "n2"
+    );
     for (node, elements) in [("n1", json!([1, 2])), ("n2", json!([1]))] {
         let read = json!({"f": "final-read", "node": node});
-        let read = exchange(&mut proxy, read, &json!([1, 2]));
+        let read = invoke_through_proxy(&mut proxy, read, &json!([1, 2]));
         assert_eq!(
             (&read.reply["value"], read.fired),
             (&elements, node == "n2")
@@ -132,12 +141,14 @@ fn only_the_frozen_server_returns_its_old_state() {
 #[test]
 fn notifications_are_withheld_until_the_watch_is_reopened() {
     let mut proxy = Proxy::new(profile("watch"), false);
-    let poll = |proxy: &mut Proxy| exchange(proxy, json!({"f": "poll"}), &json!([{"progress": 3}]));
+    let poll = |proxy: &mut Proxy| {
+        invoke_through_proxy(proxy, json!({"f": "poll"}), &json!([{"progress": 3}]))
+    };
     poll(&mut proxy);
     proxy.set_instruction(Some(Instruction::Silence));
     let silent = poll(&mut proxy);
     assert!(silent.fired && silent.reply["error"] == "empty");
-    exchange(&mut proxy, json!({"f": "watch"}), &Value::Null);
+    invoke_through_proxy(&mut proxy, json!({"f": "watch"}), &Value::Null);
     proxy.set_instruction(Some(Instruction::Silence));
     assert_eq!(poll(&mut proxy).reply["x"], "ok");
 }
@@ -151,7 +162,7 @@ fn an_outage_times_out_operations_until_it_ends() {
     let expected = Output::ToHarness(timeout, Duration::from_millis(900));
     assert_eq!(proxy.handle_request(invoke).last(), Some(&expected));
     proxy.set_instruction(None);
-    assert!(!exchange(&mut proxy, json!({"f": "generate"}), &json!(1)).fired);
+    assert!(!invoke_through_proxy(&mut proxy, json!({"f": "generate"}), &json!(1)).fired);
 }
 
 #[tokio::test]
