@@ -347,11 +347,11 @@ mod tests {
 
     #[test]
     fn an_io_error_is_never_definite() {
-        fn convert_io_error() -> Result<(), Failure> {
+        fn fail_with_io_error() -> Result<(), Failure> {
             Err(io::Error::from(io::ErrorKind::ConnectionRefused))?;
             Ok(())
         }
-        assert!(matches!(convert_io_error(), Err(Failure::Indefinite(_))));
+        assert!(matches!(fail_with_io_error(), Err(Failure::Indefinite(_))));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program, Route, Setup};
 use crate::http::{Answer, Endpoint};
-use crate::leases::{Grant, Leaseholder, Leases, NOT_HELD, millis};
+use crate::leases::{Grant, Leaseholder, Leases, NOT_HELD, saturating_millis};
 use crate::watch::Subscription;
 
 pub(crate) static PROGRAM: Program = Program {
@@ -78,7 +78,7 @@ impl Client for Conclave {
             "add" => self.nodes.add_to_set(op, timeout).await,
             "final-read" => self.nodes.final_read(op, timeout).await,
             "generate" => self.nodes.generate_id(op, timeout).await,
-            "status" => self.nodes.status(op, timeout).await,
+            "status" => self.nodes.query_status(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
@@ -142,7 +142,7 @@ impl Connections {
         timeout: &mut OpTimeout,
     ) -> Result<u64, Failure> {
         let open = api::OpenRequest {
-            ttl_ms: millis(ttl),
+            ttl_ms: saturating_millis(ttl),
         };
         let opened = self.request(op, "/session/open", &open, timeout).await;
         let api::Opened { session, .. } = opened.map_err(Failure::harmless)?;
@@ -208,7 +208,7 @@ impl Leases for LeaseClient {
             .request(op, "/session/renew", &renew, timeout)
             .await;
         let api::Renewed { .. } =
-            renewed.map_err(|failure| translate_not_held(failure, "no-session"))?;
+            renewed.map_err(|failure| map_error_code_to_not_held(failure, "no-session"))?;
         Ok(())
     }
 
@@ -228,13 +228,14 @@ impl Leases for LeaseClient {
             Some(_) => "/leader/resign",
         };
         let released = self.nodes.request(op, path, &release, timeout).await;
-        let api::Done {} = released.map_err(|failure| translate_not_held(failure, "not-holder"))?;
+        let api::Done {} =
+            released.map_err(|failure| map_error_code_to_not_held(failure, "not-holder"))?;
         Ok(())
     }
 }
 
 /// Translates conclave's definite error `code` to the protocol's `not-held`.
-fn translate_not_held(failure: Failure, code: &str) -> Failure {
+fn map_error_code_to_not_held(failure: Failure, code: &str) -> Failure {
     match failure {
         Failure::Definite(error) if error == code => NOT_HELD,
         other => other,
@@ -324,7 +325,7 @@ impl Connections {
     }
 
     /// Reports a node's leader and term and, if requested, whether it can serve clients.
-    async fn status(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn query_status(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let node = self.route.choose(op.node);
         let endpoint = &mut self.endpoints[node];
         let status: api::Status = parse_response(&endpoint.get("/status", timeout).await?)

@@ -69,7 +69,7 @@ fn write_system_section(page: &mut String, system: &System) {
         page.push_str("\n| fault | what it does |\n|---|---|\n");
     }
     for (name, _) in system.faults() {
-        let _ = writeln!(page, "| `{name}` | {} |", fault_comment(system, name));
+        let _ = writeln!(page, "| `{name}` | {} |", fault_doc_comment(system, name));
     }
     if system.membership().is_some() {
         page.push_str("\nIt supports [membership changes](#membership).\n");
@@ -77,7 +77,7 @@ fn write_system_section(page: &mut String, system: &System) {
 }
 
 /// The comment that follows the header of a fault's table.
-fn fault_comment(system: &System, fault: &str) -> String {
+fn fault_doc_comment(system: &System, fault: &str) -> String {
     let source = system.folder().text(DEFINITION_FILE).unwrap_or_default();
     let header = format!("[faults.{fault}]");
     let table = source.lines().skip_while(|line| *line != header).skip(1);

@@ -86,7 +86,7 @@ pub fn run(program: &dyn Greet) -> Result<(), Error> {
     // Do not just drop the runtime: that would wait forever for a blocked read of standard input.
     let result = LocalSet::new().block_on(&runtime, async {
         let (input, output) = open_harness_streams()?;
-        serve(program, input, output).await
+        serve_client_protocol(program, input, output).await
     });
     runtime.shutdown_background();
     result
@@ -140,7 +140,7 @@ fn duplicate_fd(stream: impl AsFd) -> io::Result<OwnedFd> {
 }
 
 /// Serves requests and writes responses until end of input.
-async fn serve(
+async fn serve_client_protocol(
     program: &dyn Greet,
     input: impl AsyncRead + Unpin,
     output: impl AsyncWrite + Unpin,
@@ -151,7 +151,7 @@ async fn serve(
         outbox.close();
         Ok(())
     };
-    tokio::try_join!(dispatching, outbox.drain(output)).map(|((), ())| ())
+    tokio::try_join!(dispatching, outbox.write_until_closed(output)).map(|((), ())| ())
 }
 
 async fn dispatch_requests(

@@ -50,7 +50,9 @@ pub(crate) static PROGRAM: Program = Program {
         "status",
         DELETE_PREFIX,
     ],
-    client: |setup, thread| Transactions::wrap(setup, thread, Box::new(Etcd::new(setup, thread))),
+    client: |setup, thread| {
+        Transactions::wrap_client(setup, thread, Box::new(Etcd::new(setup, thread)))
+    },
 };
 
 struct Etcd {
@@ -89,7 +91,7 @@ impl Client for Etcd {
                     self.ids = self.members.query_member_ids(nodes, op, timeout).await?;
                     self.unidentified = None;
                 }
-                let status = self.members.status(op, timeout).await?;
+                let status = self.members.query_status(op, timeout).await?;
                 // The id of a member that was added at run time cannot be derived.
                 if status.leader != 0 && !self.ids.contains_key(&status.leader) {
                     for (id, name) in self.members.member_names(op, timeout).await? {

@@ -38,7 +38,7 @@ use crate::child::{Child, Errors, Events};
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::driver::{Greet, Handshake};
 use crate::error::Error;
-use crate::leases::{NOT_HELD, find_lease, millis};
+use crate::leases::{NOT_HELD, find_lease, saturating_millis};
 use crate::outbox::Outbox;
 use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr, ServedBy};
 
@@ -66,7 +66,7 @@ pub struct Holders {
 impl Greet for Holders {
     async fn greet(&self, hello: Hello, outbox: &Rc<Outbox>) -> Result<Handshake, Error> {
         let safeguard = Safeguard::from_params(&hello.params)?;
-        let pause = parse_pause(&hello.params)?;
+        let pause = parse_pause_param(&hello.params)?;
         let record = record_function(&hello.params);
         let nodes: Vec<String> = hello.nodes.iter().map(|node| node.id.clone()).collect();
         let (system, events) = start_client(&self.client)?;
@@ -177,7 +177,7 @@ impl Relay {
             f: Cow::Borrowed(f),
             key: Cow::Borrowed(&op.key),
             value: Cow::Borrowed(value),
-            timeout_ms: millis(op.timeout),
+            timeout_ms: saturating_millis(op.timeout),
         };
         let (result, served_by) = self.child.request(invoke).await;
         self.served_by = served_by;
@@ -272,7 +272,7 @@ impl Holder {
                 held.ttl = ttl_of(reply).unwrap_or(held.ttl);
                 held.deadline = sent + held.ttl.min(FOREVER);
             }
-            (Err(failure), _) if is_not_held_error(failure) => self.mark_lost(op, key),
+            (Err(failure), _) if is_not_held_error(failure) => self.mark_lease_lost(op, key),
             _ => {}
         }
         renewed
@@ -307,7 +307,7 @@ impl Holder {
             (Safeguard::Deadline, None) => return Err(NOT_HELD),
             (Safeguard::Deadline, Some(key)) => {
                 if Instant::now() >= self.held[&key].deadline {
-                    self.mark_lost(op, key);
+                    self.mark_lease_lost(op, key);
                     return Err(Failure::definite("deadline-passed"));
                 }
             }
@@ -327,7 +327,7 @@ impl Holder {
         Ok(value)
     }
 
-    fn mark_lost(&mut self, op: &Op, key: String) {
+    fn mark_lease_lost(&mut self, op: &Op, key: String) {
         let lease = self.held.remove(&key);
         let token = lease.as_ref().and_then(|lease| lease.token);
         self.lost.extend(lease.map(|lease| (key.clone(), lease)));
@@ -403,7 +403,7 @@ impl Client for Holder {
 /// The parameter for the sleep between check and write: a duration string, or milliseconds.
 const PAUSE: &str = "check-to-write-pause";
 
-fn parse_pause(params: &Map<String, Value>) -> Result<Duration, Error> {
+fn parse_pause_param(params: &Map<String, Value>) -> Result<Duration, Error> {
     let wrong = |found: &dyn std::fmt::Display| {
         let message = format!("`{PAUSE}`: expected a duration or milliseconds, found {found}");
         Error::Unsupported(message)

@@ -158,7 +158,7 @@ fn unreachable_failure(why: &dyn std::fmt::Display) -> Failure {
     Failure::definite(format!("unreachable: {why}"))
 }
 
-fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
+fn connection_lost_failure(error: &dyn std::fmt::Display) -> Failure {
     Failure::indefinite(format!("connection-lost: {error}"))
 }
 
@@ -201,12 +201,12 @@ async fn send_and_read(
     let response = sender
         .send_request(request)
         .await
-        .map_err(|error| connection_lost(&error))?;
+        .map_err(|error| connection_lost_failure(&error))?;
     let status = response.status().as_u16();
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
         .collect()
         .await
-        .map_err(|error| connection_lost(&error))?
+        .map_err(|error| connection_lost_failure(&error))?
         .to_bytes();
     Ok(Answer { status, body })
 }

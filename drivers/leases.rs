@@ -78,7 +78,7 @@ impl Leaseholder {
             self.held.remove(&key);
         }
         result.map(|()| match &*op.f {
-            "renew" => json!({ "ttl_ms": millis(grant.ttl) }),
+            "renew" => json!({ "ttl_ms": saturating_millis(grant.ttl) }),
             _ => Value::Null,
         })
     }
@@ -96,11 +96,11 @@ impl Leaseholder {
         let ttl = Duration::from_millis(ttl_ms);
         let grant = leases.acquire(op, ttl, op_timeout).await?;
         self.held.insert(op.key_or(DEFAULT_KEY), grant);
-        let left = reported_ttl(grant.ttl, sent.elapsed());
+        let left = ttl_after_grant_delay(grant.ttl, sent.elapsed());
         Ok(if left == ttl {
             json!({ "token": grant.token })
         } else {
-            json!({ "token": grant.token, "ttl_ms": millis(left) })
+            json!({ "token": grant.token, "ttl_ms": saturating_millis(left) })
         })
     }
 }
@@ -128,13 +128,13 @@ pub(crate) fn find_lease<L>(
     found.map(|(key, _)| key.clone())
 }
 
-pub(crate) fn millis(ttl: Duration) -> u64 {
+pub(crate) fn saturating_millis(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The TTL to report for a lease that was granted `elapsed` after the request: the remainder if
 /// more than 5% has passed, or else the full TTL.
-fn reported_ttl(ttl: Duration, elapsed: Duration) -> Duration {
+fn ttl_after_grant_delay(ttl: Duration, elapsed: Duration) -> Duration {
     if elapsed > ttl / 20 {
         ttl.saturating_sub(elapsed)
     } else {

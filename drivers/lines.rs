@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     /// Splits chunks into lines, with `too long` for an error. Also returns the unterminated rest.
-    fn split_chunks(chunks: &[&[u8]]) -> (Vec<String>, Vec<u8>) {
+    fn split_chunks_into_lines(chunks: &[&[u8]]) -> (Vec<String>, Vec<u8>) {
         let (mut lines, mut read) = (Lines::default(), Vec::new());
         for segment in chunks {
             lines.take(segment, |line| {
@@ -86,7 +86,7 @@ mod tests {
         for size in 1..=text.len() {
             let chunks: Vec<&[u8]> = text.chunks(size).collect();
             let expected = ["one", "", "two three"].map(str::to_owned).to_vec();
-            assert_eq!(split_chunks(&chunks), (expected, b"fo".to_vec()));
+            assert_eq!(split_chunks_into_lines(&chunks), (expected, b"fo".to_vec()));
         }
     }
 
@@ -97,8 +97,11 @@ mod tests {
         chunks.extend([mebibyte.as_slice(); 40]);
         chunks.push(b"x\nb\n");
         let expected = ["a", "too long", "b"].map(str::to_owned).to_vec();
-        assert_eq!(split_chunks(&chunks), (expected, Vec::new()));
+        assert_eq!(split_chunks_into_lines(&chunks), (expected, Vec::new()));
         let longest = vec![b'x'; LINE_BYTES_MAX];
-        assert_eq!(split_chunks(&[&longest, b"\n"]).0[0].len(), LINE_BYTES_MAX);
+        assert_eq!(
+            split_chunks_into_lines(&[&longest, b"\n"]).0[0].len(),
+            LINE_BYTES_MAX
+        );
     }
 }

@@ -165,7 +165,10 @@ impl System {
         schism: &str,
         timeout: Duration,
     ) -> Result<ClientHello, LookError> {
-        let (line, secrets) = (self.client_line(params, schism)?, self.empty_secrets());
+        let (line, secrets) = (
+            self.client_line(params, schism)?,
+            self.secrets_with_empty_values(),
+        );
         self.handshake(&line, timeout, &here, &secrets).await
     }
 

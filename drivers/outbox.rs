@@ -47,7 +47,10 @@ impl Outbox {
     }
 
     /// Writes queued lines until the outbox is closed and empty.
-    pub(crate) async fn drain(&self, mut output: impl AsyncWrite + Unpin) -> Result<(), Error> {
+    pub(crate) async fn write_until_closed(
+        &self,
+        mut output: impl AsyncWrite + Unpin,
+    ) -> Result<(), Error> {
         let failed = |error| Error::Client(format!("cannot write a response: {error}"));
         let mut batch = Vec::new();
         while !(self.closed.get() && self.lines.borrow().is_empty()) {
@@ -66,7 +69,7 @@ impl Outbox {
         self.close();
     }
 
-    /// Makes [`Outbox::drain`] return once the queued lines are written.
+    /// Makes [`Outbox::write_until_closed`] return once the queued lines are written.
     pub(crate) fn close(&self) {
         self.closed.set(true);
         self.filled.notify_one();

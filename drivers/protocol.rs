@@ -271,7 +271,7 @@ struct ReplyLine<'a> {
 }
 
 /// Fails if a key is present that does not belong in this kind of line.
-fn reject_keys(kind: &str, keys: &[(&str, bool)]) -> Result<(), String> {
+fn reject_inapplicable_keys(kind: &str, keys: &[(&str, bool)]) -> Result<(), String> {
     match keys.iter().find(|(_, is_present)| *is_present) {
         Some((key, _)) => Err(format!("`{key}` does not belong in a `{kind}` line")),
         None => Ok(()),
@@ -304,7 +304,7 @@ impl<'a> Request<'a> {
 
 impl<'a> RequestLine<'a> {
     fn into_invoke(self) -> Result<Invoke<'a>, String> {
-        reject_keys(
+        reject_inapplicable_keys(
             "invoke",
             &[
                 ("protocol", self.protocol.is_some()),
@@ -333,7 +333,7 @@ impl<'a> RequestLine<'a> {
     }
 
     fn into_hello(self) -> Result<Hello, String> {
-        reject_keys(
+        reject_inapplicable_keys(
             "hello",
             &[
                 ("id", self.id.is_some()),
@@ -403,7 +403,7 @@ impl<'a> ReplyLine<'a> {
                 "unknown kind `{kind}` (hello, ok, fail, info, event)"
             ));
         }
-        reject_keys(
+        reject_inapplicable_keys(
             &self.x,
             &[
                 ("id", (is_hello || is_event) && self.id.is_some()),
@@ -461,7 +461,7 @@ impl Hello {
     /// Appends the message to `out` as one JSON line.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"x\":\"hello\",");
-        write_remaining_fields(out, self);
+        append_fields_and_end_line(out, self);
     }
 }
 
@@ -496,7 +496,7 @@ impl Reply<'_> {
         match self {
             Reply::Hello(hello) => {
                 out.extend_from_slice(b"{\"x\":\"hello\",");
-                write_remaining_fields(out, hello);
+                append_fields_and_end_line(out, hello);
             }
             Reply::Ok { id, value } => {
                 out.extend_from_slice(b"{\"x\":\"ok\",\"id\":");
@@ -544,7 +544,7 @@ fn write_failure(out: &mut Vec<u8>, head: &[u8], id: u64, error: &str) {
 }
 
 /// Appends an object's fields and closing brace, after an opening brace and first key in `out`.
-fn write_remaining_fields<T: Serialize>(out: &mut Vec<u8>, object: &T) {
+fn append_fields_and_end_line<T: Serialize>(out: &mut Vec<u8>, object: &T) {
     let brace = out.len();
     write_json(out, object);
     out.remove(brace);

@@ -152,14 +152,14 @@ impl Secrets {
         self.masked_variables().next().is_none()
     }
 
-    fn mask(&self) -> Option<&Mask> {
+    fn get_or_build_mask(&self) -> Option<&Mask> {
         let secrets = self.masked_variables().map(|(_, secret)| secret.as_str());
         self.mask.get_or_init(|| Mask::new(secrets)).as_ref()
     }
 
     /// Replaces every secret in a text with asterisks.
     pub fn hide(&self, text: String) -> String {
-        match self.mask() {
+        match self.get_or_build_mask() {
             Some(mask) => mask.mask_text(&text),
             None => text,
         }
@@ -170,7 +170,7 @@ impl Secrets {
     /// # Errors
     /// The path of a file that may still contain secrets, and the cause.
     pub fn hide_in(&self, dir: &Path) -> Result<(), (String, io::Error)> {
-        let Some(mask) = self.mask() else {
+        let Some(mask) = self.get_or_build_mask() else {
             return Ok(());
         };
         let mut dirs = vec![dir.to_owned()];

@@ -10,7 +10,7 @@ pub struct Status {
     /// Whether the node can serve clients; true if absent.
     pub ready: Option<bool>,
     /// The leader's node name; null if the node knows none, and absent in leaderless systems.
-    #[serde(default, deserialize_with = "deserialize_present")]
+    #[serde(default, deserialize_with = "deserialize_nullable_as_some")]
     pub leader: Option<Option<String>>,
     /// The leader's term, if the node reports a reliable one.
     pub term: Option<u64>,
@@ -20,7 +20,7 @@ pub struct Status {
 }
 
 /// Deserializes a present field, so that null differs from absent.
-fn deserialize_present<'de, D: Deserializer<'de>>(
+fn deserialize_nullable_as_some<'de, D: Deserializer<'de>>(
     field: D,
 ) -> Result<Option<Option<String>>, D::Error> {
     Option::deserialize(field).map(Some)

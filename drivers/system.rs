@@ -187,7 +187,7 @@ impl System {
 
     /// A node's parameters with its join count incremented, for joining the running cluster.
     pub fn params_after_join(params: &Params) -> Params {
-        let joins = template::join_count(params) + 1;
+        let joins = template::membership_join_count(params) + 1;
         params.merged(&Params::from_iter([(
             template::JOINS.to_owned(),
             joins.into(),
@@ -228,7 +228,7 @@ impl System {
     }
 
     /// The system's secrets with empty values, for a client that is started only for its handshake.
-    pub(crate) fn empty_secrets(&self) -> Secrets {
+    pub(crate) fn secrets_with_empty_values(&self) -> Secrets {
         let names = self
             .secret_lines
             .keys()

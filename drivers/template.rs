@@ -112,13 +112,13 @@ pub(crate) const BUILT_IN: &[&str] = &[
 /// as `joins` and `joining`, and not in `params`.
 pub(crate) const JOINS: &str = "schism.joins";
 
-pub(crate) fn join_count(params: &Params) -> u64 {
+pub(crate) fn membership_join_count(params: &Params) -> u64 {
     let count = params.iter().find(|(name, _)| *name == JOINS);
     count.and_then(|(_, count)| count.as_u64()).unwrap_or(0)
 }
 
 /// The name of a parameter in templates, where names have no hyphens.
-pub(crate) fn variable(parameter: &str) -> String {
+pub(crate) fn variable_name_of(parameter: &str) -> String {
     parameter.replace('-', "_")
 }
 
@@ -139,7 +139,7 @@ fn base_variables(context: TemplateContext<'_>, params: &Params) -> BTreeMap<Str
         .collect();
     let mut names: BTreeMap<String, Value> = all
         .iter()
-        .map(|(name, value)| (variable(name), value.clone()))
+        .map(|(name, value)| (variable_name_of(name), value.clone()))
         .collect();
     names.insert("params".to_owned(), Value::from_object(all));
     names.insert("schism".to_owned(), context.schism.into());
@@ -150,7 +150,7 @@ fn base_variables(context: TemplateContext<'_>, params: &Params) -> BTreeMap<Str
     let Some(server) = context.server else {
         return names;
     };
-    let joins = join_count(params);
+    let joins = membership_join_count(params);
     names.entry("joins".to_owned()).or_insert(joins.into());
     names
         .entry("joining".to_owned())
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn render_sample(text: &str) -> Result<String, TemplateError> {
+    fn render_for_sample_cluster(text: &str) -> Result<String, TemplateError> {
         let cluster: Vec<Server> = (1..=3).map(Server::sample).collect();
         let params = json!({"election-timeout": "1500ms", "no-fsync": true, "user": "root"});
         let params: Params = params.as_object().unwrap().clone().into_iter().collect();
@@ -283,20 +283,24 @@ mod tests {
             ),
             ("{{user}} {{schism}}", "root /bin/schism"),
         ] {
-            assert_eq!(render_sample(text).as_deref(), Ok(expected), "{text}");
+            assert_eq!(
+                render_for_sample_cluster(text).as_deref(),
+                Ok(expected),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn an_unknown_name_is_an_error_with_its_line() {
-        let error = render_sample("a\nb {{ prot }}").unwrap_err();
+        let error = render_for_sample_cluster("a\nb {{ prot }}").unwrap_err();
         assert_eq!(error.line, Some(2));
         assert!(error.message.contains("unknown name"), "{error:?}");
         assert!(error.message.contains("port, schism, user"), "{error:?}");
-        let error = render_sample(
+        let error = render_for_sample_cluster(
             "{% if election_timeout.ms > 1000 %}{{ refuse(\"too long\") }}{% endif %}",
         );
         assert_eq!(error.unwrap_err().message, "too long");
-        assert!(render_sample("{% if %}").is_err());
+        assert!(render_for_sample_cluster("{% if %}").is_err());
     }
 }

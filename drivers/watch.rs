@@ -23,7 +23,7 @@ impl Default for Subscription {
 
 impl Subscription {
     /// Replaces the watch stream, and returns the result of the `watch` operation.
-    pub(crate) fn replace(
+    pub(crate) fn replace_stream(
         &mut self,
         opened: Result<ResponseLines, Failure>,
     ) -> Result<Value, Failure> {

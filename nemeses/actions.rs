@@ -127,7 +127,7 @@ impl ActionInjection {
                     .and_then(|system| system.data_dir(node)),
             };
             let report = strike
-                .installed()
+                .cluster_changes()
                 .run_action_stage(node, call)
                 .await
                 .map_err(|error| error.to_string())?;
@@ -223,7 +223,7 @@ impl Injection for ActionInjection {
     async fn verify(&mut self) -> Proof {
         let evidence = self.run_stage(Stage::Verify).await?;
         if self.services == ServiceState::Stalled {
-            self.strike().share_processes();
+            self.strike().allow_overlapping_faults();
         }
         if self.services == ServiceState::OnDamagedData {
             self.processes.restart().await?;
@@ -260,7 +260,7 @@ impl Injection for ActionInjection {
             self.set_errors_expected(false).await?;
         }
         if self.services == ServiceState::Stalled {
-            self.processes.strike.unshare_processes();
+            self.processes.strike.forbid_overlapping_faults();
         }
         if !matches!(
             self.services,

@@ -143,7 +143,11 @@ impl ActiveFaults {
     }
 
     /// Whether a fault other than `except` affects a process.
-    pub(crate) fn is_claimed_by_other(&self, process: &(String, String), except: u64) -> bool {
+    pub(crate) fn is_claimed_by_other_fault(
+        &self,
+        process: &(String, String),
+        except: u64,
+    ) -> bool {
         self.faults
             .iter()
             .any(|(&id, active)| id != except && active.impact.affects_process(process))
@@ -164,7 +168,7 @@ impl ActiveFaults {
     }
 
     /// Whether a fault that may terminate this process is responsible for restarting it.
-    pub(crate) fn controls_restart(&self, process: &(String, String)) -> bool {
+    pub(crate) fn is_restart_owned_by_fault(&self, process: &(String, String)) -> bool {
         self.impacts().chain(&self.permanent).any(|impact| {
             matches!(
                 impact.effect,
@@ -332,7 +336,7 @@ mod tests {
         }
     }
 
-    fn active_faults(roster: &Roster, max_harmed: Option<usize>) -> ActiveFaults {
+    fn empty_active_faults(roster: &Roster, max_harmed: Option<usize>) -> ActiveFaults {
         let second = 1_000_000_000;
         let timing = Timing {
             ttl_ns: None,
@@ -355,7 +359,7 @@ mod tests {
 
     #[test]
     fn majority_loss_is_tracked_per_fault() {
-        let mut active = active_faults(&Roster::with_size(3, 0), None);
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
         active.register(1, pause_impact("n1")).unwrap();
         assert!(active.has_majority());
         active
@@ -370,7 +374,7 @@ mod tests {
 
     #[test]
     fn a_majority_must_be_reachable_by_a_client() {
-        let mut active = active_faults(&Roster::with_size(3, 2), None);
+        let mut active = empty_active_faults(&Roster::with_size(3, 2), None);
         // The clients reach only n1, which is partitioned from the other servers.
         active
             .register(1, partition_impact(&[("n1", "n2"), ("n1", "n3")]))
@@ -396,7 +400,7 @@ mod tests {
 
     #[test]
     fn a_process_has_one_fault_at_a_time() {
-        let mut active = active_faults(&Roster::with_size(3, 0), None);
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
         active.register(1, pause_impact("n1")).unwrap();
         let conflict = active.register(2, pause_impact("n1")).unwrap_err();
         assert!(
@@ -409,7 +413,7 @@ mod tests {
 
     #[test]
     fn max_harmed_counts_process_and_link_faults() {
-        let mut active = active_faults(&Roster::with_size(5, 0), Some(2));
+        let mut active = empty_active_faults(&Roster::with_size(5, 0), Some(2));
         active.register(1, pause_impact("n1")).unwrap();
         active
             .register(2, partition_impact(&[("n2", "n3"), ("n3", "n2")]))
@@ -432,7 +436,7 @@ mod tests {
             effect: Effect::ClockMoved { ahead_ns: 1 },
             ..pause_impact(node)
         };
-        let mut active = active_faults(&Roster::with_size(3, 0), Some(2));
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), Some(2));
         active.register(1, skewed("n1")).unwrap();
         assert!(active.has_majority());
         active.register(2, skewed("n2")).unwrap();
@@ -468,14 +472,14 @@ mod tests {
 
     #[test]
     fn servers_with_slow_links_count_toward_max_harmed() {
-        let mut active = active_faults(&Roster::with_size(3, 0), Some(1));
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), Some(1));
         let conflict = active.register(1, latency_impact(1, ALL)).unwrap_err();
         assert_eq!(conflict, Conflict::Budget { harmed: 2, max: 1 });
     }
 
     #[test]
     fn links_too_slow_for_an_election_leave_no_majority() {
-        let mut active = active_faults(&Roster::with_size(3, 0), None);
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
         active.register(1, latency_impact(100, ALL)).unwrap();
         assert!(active.has_majority());
         // Either delay alone would be tolerable.
@@ -491,7 +495,7 @@ mod tests {
 
     #[test]
     fn client_links_slower_than_the_timeout_leave_no_majority() {
-        let mut active = active_faults(&Roster::with_size(3, 1), None);
+        let mut active = empty_active_faults(&Roster::with_size(3, 1), None);
         let links = [("c1", "n1"), ("c1", "n2"), ("n3", "c1")];
         active.register(1, latency_impact(400, &links)).unwrap();
         assert!(active.has_majority());
@@ -505,7 +509,7 @@ mod tests {
             flaps_every_ns: Some(ms * 1_000_000),
             ..partition_impact(&[("n1", "n2")])
         };
-        let mut active = active_faults(&Roster::with_size(3, 0), None);
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
         active.register(1, flapping(3_000)).unwrap();
         assert!(active.has_majority());
         active.register(2, flapping(1_500)).unwrap();

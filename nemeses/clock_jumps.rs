@@ -59,13 +59,13 @@ pub(crate) fn signed_by_direction(params: &Params, number: u64) -> i64 {
 }
 
 /// The configured offset from the true time, in nanoseconds.
-pub(crate) fn ahead_ns(params: &Params) -> i64 {
+pub(crate) fn configured_offset_ns(params: &Params) -> i64 {
     signed_by_direction(params, params.duration_ns(OFFSET.name))
 }
 
 /// Waits for the next jump between skewed and true time; `false` if the fault ends first. `last_ns`
 /// is when the previous jump was due.
-pub(crate) async fn wait_for_jump(
+pub(crate) async fn wait_for_next_clock_jump(
     strike: &Strike,
     last_ns: &mut u64,
     until_ns: Option<u64>,

@@ -118,7 +118,7 @@ impl ContactCount {
         }
     }
 
-    fn with_unavoidable_gap(self, gap: &str) -> ContactCount {
+    fn with_unavoidable_coverage_gap(self, gap: &str) -> ContactCount {
         ContactCount {
             gap: Some(gap.to_owned()),
             remedy: None,
@@ -128,7 +128,7 @@ impl ContactCount {
 }
 
 /// Wraps an injection so that it counts the packets, calls or clock reads that it affects.
-pub(crate) fn with_contact_count(
+pub(crate) fn with_affected_operation_counter(
     contact: Contact,
     injection: Box<dyn Injection>,
 ) -> Box<dyn Injection> {
@@ -162,7 +162,7 @@ impl Injection for CountingInjection {
 
     async fn recheck(&mut self) -> Proof {
         let evidence = self.injection.recheck().await?;
-        self.meter.record_count(&evidence).await;
+        self.meter.record_affected_count(&evidence).await;
         Ok(evidence)
     }
 
@@ -194,14 +194,14 @@ impl ContactCounter {
     /// Starts counting, before the fault is installed.
     async fn start_counting(&mut self) {
         if self.contact == Contact::Packets {
-            let access = &self.strike.installed().access;
+            let access = &self.strike.cluster_changes().access;
             self.before = access.traffic().await.ok().flatten();
         }
     }
 
     /// Stops counting, and records the count in the fault's outcome and events. `recheck` is the
     /// evidence of the last verification.
-    async fn record_count(&self, recheck: &Evidence) {
+    async fn record_affected_count(&self, recheck: &Evidence) {
         let touched = match self.contact {
             Contact::Direct(_) => return,
             Contact::Packets => self.count_packets().await,
@@ -221,7 +221,7 @@ impl ContactCounter {
     }
 
     async fn count_packets(&self) -> ContactCount {
-        let access = &self.strike.installed().access;
+        let access = &self.strike.cluster_changes().access;
         let (Some(before), Ok(Some(after))) = (&self.before, access.traffic().await) else {
             return ContactCount::unavailable("packets", "only the emulated network counts them");
         };
@@ -249,7 +249,7 @@ impl ContactCounter {
     }
 
     async fn count_clock_reads(&self) -> ContactCount {
-        let access = &self.strike.installed().access;
+        let access = &self.strike.cluster_changes().access;
         let processes = self.strike.processes().iter();
         let usage = processes.map(|(node, process)| access.clock_usage(node, process));
         match try_join_all(usage).await {
@@ -288,12 +288,14 @@ impl LinkPacketCounts {
         if self.affected > 0 {
             touched
         } else if self.exposed > 0 {
-            touched
-                .with_unavoidable_gap("by chance it affected none of the few packets on its links")
+            touched.with_unavoidable_coverage_gap(
+                "by chance it affected none of the few packets on its links",
+            )
         } else if self.sent == 0 && self.joins_peers && policy.ports == Ports::ALL {
             // Which links are idle depends on who was elected, not on the suite.
-            touched
-                .with_unavoidable_gap("its links were idle, although the servers use other links")
+            touched.with_unavoidable_coverage_gap(
+                "its links were idle, although the servers use other links",
+            )
         } else {
             touched
         }
@@ -321,7 +323,7 @@ fn sum_clock_reads(usage: &[ClockUsage]) -> ContactCount {
         };
     }
     if touched.count == Some(0) && usage.iter().any(|usage| usage.all_reads > 0) {
-        return touched.with_unavoidable_gap("its targets read only monotonic clocks");
+        return touched.with_unavoidable_coverage_gap("its targets read only monotonic clocks");
     }
     touched
 }

@@ -22,7 +22,7 @@ pub(crate) const OPERATIONS: Param = Param {
     about: "the affected calls; `sync` is fsync, fdatasync, msync and O_SYNC or O_DSYNC writes, and `read` is reads that miss the page cache",
 };
 
-pub(crate) fn operations(params: &Params) -> Operations {
+pub(crate) fn selected_operations(params: &Params) -> Operations {
     match params.text(OPERATIONS.name) {
         "sync" => Operations::Sync,
         "write" => Operations::Write,

@@ -44,7 +44,7 @@ pub fn markdown() -> String {
             TargetKind::FlappingLinks => "links, optionally flapping",
         };
         let (name, about, evidence) = (fault.name(), fault.about(), fault.evidence());
-        let (default, events) = (fault.default_target(), event_fields(*fault));
+        let (default, events) = (fault.default_target(), format_effect_fields(*fault));
         let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
         let contact = fault.contact(&defaults).describe();
         let _ = write!(
@@ -78,7 +78,7 @@ fn push_fault_params(page: &mut String, fault: &dyn Fault) {
 }
 
 /// The effect fields in a fault's history events, with default parameters.
-fn event_fields(fault: &dyn Fault) -> String {
+fn format_effect_fields(fault: &dyn Fault) -> String {
     let params = Params::resolve(&declared(fault), []).unwrap_or_default();
     let fields = effect_fields(fault.effect(&params)).into_iter();
     let fields = fields.map(|(name, value)| format!("\"{name}\": {value}"));

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::access::{ClusterAccess, Targets};
 use crate::active_faults::ActiveFaults;
-use crate::contact::with_contact_count;
+use crate::contact::with_affected_operation_counter;
 use crate::deployment::Deployment;
 use crate::evidence::Evidence;
 use crate::fault::Injection;
@@ -111,7 +111,7 @@ impl Nemesis {
         let run = Arc::clone(&self.run);
         move |node, service| {
             run.active_faults()
-                .controls_restart(&(node.to_owned(), service.to_owned()))
+                .is_restart_owned_by_fault(&(node.to_owned(), service.to_owned()))
         }
     }
 
@@ -250,8 +250,8 @@ impl Nemesis {
             }
         };
         let contact = planned.fault.contact(&planned.params);
-        let mut injection = with_contact_count(contact, planned.fault.arm(strike));
-        self.inject_and_hold(id, planned, &mut *injection).await;
+        let mut injection = with_affected_operation_counter(contact, planned.fault.arm(strike));
+        self.inject_for_duration(id, planned, &mut *injection).await;
         let end_ns = run.now();
         run.update_outcome(id, |outcome| outcome.end_ns = Some(end_ns));
         let undone = run
@@ -287,7 +287,7 @@ impl Nemesis {
     }
 
     /// Installs and verifies a fault, keeps it in place for its duration, and rechecks it.
-    async fn inject_and_hold(
+    async fn inject_for_duration(
         &self,
         id: u64,
         planned: &PlannedFault,

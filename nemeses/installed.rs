@@ -422,12 +422,12 @@ mod tests {
 
     use super::*;
 
-    fn nodes() -> Vec<String> {
+    fn four_node_names() -> Vec<String> {
         (1..=4).map(|at| format!("n{at}")).collect()
     }
 
     fn link_policies(policy: LinkPolicy, pairs: &[(usize, usize)]) -> BTreeMap<Link, LinkPolicy> {
-        let names = nodes();
+        let names = four_node_names();
         let link = |&(a, b): &(usize, usize)| ((names[a].clone(), names[b].clone()), policy);
         pairs.iter().map(link).collect()
     }
@@ -449,7 +449,7 @@ mod tests {
             link_policies(lossy, &[(0, 1)]),
             link_policies(slow, &[(0, 1)]),
         ];
-        let merged = merge_link_policies(&nodes(), &faults).unwrap();
+        let merged = merge_link_policies(&four_node_names(), &faults).unwrap();
         let link = merged.get("n1", "n2").unwrap();
         assert_eq!((link.delay, link.jitter), (slow.delay * 2, slow.jitter * 2));
         assert!((link.loss - 0.75).abs() < 1e-9);
@@ -465,7 +465,7 @@ mod tests {
         ) {
             let faults: Vec<_> = cuts.iter().map(|cut| link_policies(LinkPolicy::CUT, cut)).collect();
             for from in 0..=faults.len() {
-                let merged = merge_link_policies(&nodes(), &faults[from..]).unwrap();
+                let merged = merge_link_policies(&four_node_names(), &faults[from..]).unwrap();
                 for link in (0..4).flat_map(|a| (0..4).map(move |b| (a, b))) {
                     let expected = cuts[from..].iter().any(|cut| cut.contains(&link));
                     prop_assert_eq!(merged.at(link.0, link.1).drop, expected);

@@ -136,7 +136,7 @@ pub fn read_ledger(text: &str) -> Result<Vec<Entry>, (usize, serde_json::Error)>
 }
 
 /// Splits a step's result into a success flag and its evidence.
-pub(crate) fn split_proof(proof: &Proof) -> (bool, &Evidence) {
+pub(crate) fn success_and_evidence(proof: &Proof) -> (bool, &Evidence) {
     match proof {
         Ok(evidence) => (true, evidence),
         Err(evidence) => (false, evidence),

@@ -65,7 +65,7 @@ pub(crate) const UP: Param = Param {
     about: "with a flapping target: how long the links work between cuts",
 };
 
-pub(crate) fn ports(params: &Params) -> Result<Ports, String> {
+pub(crate) fn parse_port_param(params: &Params) -> Result<Ports, String> {
     params
         .text(PORT.name)
         .parse()
@@ -86,8 +86,8 @@ pub(crate) fn check_probability(value: f64, verifiable: RangeInclusive<f64>) -> 
 /// The effect of a link policy, restricted to the ports in `params`. A cut of only some ports
 /// counts as an impaired link, not as a partition.
 pub(crate) fn effect_of_policy(params: &Params, policy: LinkPolicy) -> Effect {
-    // `check_params` rejects invalid ports.
-    let ports = ports(params).unwrap_or_default();
+    // `check_params_fit_target` rejects invalid ports.
+    let ports = parse_port_param(params).unwrap_or_default();
     if policy.drop && ports == Ports::ALL {
         return Effect::Cut;
     }
@@ -110,7 +110,7 @@ pub(crate) fn side_reachable_by_clients(params: &Params) -> Side {
     }
 }
 
-pub(crate) fn direction_is_from(params: &Params) -> bool {
+pub(crate) fn is_direction_outbound(params: &Params) -> bool {
     params.text(DIRECTION.name) == "from"
 }
 
@@ -123,7 +123,7 @@ pub(crate) fn central_node_param(params: &Params, roster: &Roster) -> Option<Nod
 }
 
 /// Checks that the parameters of a link fault apply to its target.
-pub(crate) fn check_params(
+pub(crate) fn check_params_fit_target(
     fault: &'static str,
     target: &Target,
     params: &Params,
@@ -133,12 +133,12 @@ pub(crate) fn check_params(
         return Ok(());
     };
     let contradiction = |why: String| Err(Error::Contradiction { fault, why });
-    ports(params).map_err(|why| Error::Contradiction { fault, why })?;
+    parse_port_param(params).map_err(|why| Error::Contradiction { fault, why })?;
     let (has_center, one_way, sides) = match links {
         LinkTarget::Shape(shape) => (
             shape.has_central_node(),
             shape.is_one_way(),
-            shape.has_sides(),
+            shape.splits_into_two_sides(),
         ),
         LinkTarget::Apart(nodes) => (false, false, nodes.selects_only_servers(roster)),
         LinkTarget::Between(_) => (false, false, false),
@@ -153,7 +153,7 @@ pub(crate) fn check_params(
             return contradiction(format!("`node` must be a single server, found `{given}`"));
         }
     }
-    if direction_is_from(params) && !one_way {
+    if is_direction_outbound(params) && !one_way {
         return contradiction(format!(
             "`direction` does not apply to the target `{target}`"
         ));
@@ -201,7 +201,7 @@ impl LinkFault {
 
     /// Applies the policy to all target links atomically, merged with those of other faults.
     pub(crate) async fn install(&self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let links = self.strike.links();
         let policies = links.iter().map(|link| (link.clone(), self.policy));
         let applied = installed.set_links(self.strike.id(), policies.collect());
@@ -222,7 +222,12 @@ impl LinkFault {
 
     /// Removes the policy, leaving those of other faults in place.
     pub(crate) async fn heal(&self) -> Proof {
-        match self.strike.installed().clear_links(self.strike.id()).await {
+        match self
+            .strike
+            .cluster_changes()
+            .clear_links(self.strike.id())
+            .await
+        {
             Ok(Some(applied)) => {
                 let says = format!("links cleared {}", describe_apply_duration(&applied));
                 Ok(Evidence::new(says, applied_to_json(&applied)))
@@ -233,9 +238,9 @@ impl LinkFault {
     }
 
     /// Probes all target links for the expected state.
-    pub(crate) async fn verify_state(&self, expected: ExpectedState) -> Proof {
-        probe::verify_state(
-            self.strike.installed(),
+    pub(crate) async fn verify_link_state(&self, expected: ExpectedState) -> Proof {
+        probe::verify_link_state(
+            self.strike.cluster_changes(),
             self.strike.links(),
             &self.policy,
             expected,
@@ -264,7 +269,10 @@ struct StaticLinkInjection {
 
 impl StaticLinkInjection {
     /// The target links, except those on which another fault has a policy that satisfies `masks`.
-    fn unmasked_links(&self, masks: fn(LinkPolicy) -> bool) -> BTreeSet<(String, String)> {
+    fn links_not_masked_by_others(
+        &self,
+        masks: fn(LinkPolicy) -> bool,
+    ) -> BTreeSet<(String, String)> {
         let strike = &self.hold.strike;
         strike.links()
             - &strike
@@ -276,11 +284,15 @@ impl StaticLinkInjection {
     /// Probes all target links. If other faults cut them all and the network counts packets, a
     /// failed probe is accepted: the packet count then decides whether the fault took effect.
     async fn probe_all_links(&mut self) -> Proof {
-        let is_masked = |links: &Self| links.unmasked_links(|other| other.drop).is_empty();
+        let is_masked = |links: &Self| {
+            links
+                .links_not_masked_by_others(|other| other.drop)
+                .is_empty()
+        };
         let was_masked = is_masked(self);
-        let proof = self.hold.verify_state(self.expected).await;
+        let proof = self.hold.verify_link_state(self.expected).await;
         self.was_verified = proof.is_ok();
-        let access = &self.hold.strike.installed().access;
+        let access = &self.hold.strike.cluster_changes().access;
         match proof {
             Err(masked)
                 if (was_masked || is_masked(self))
@@ -314,11 +326,12 @@ impl Injection for StaticLinkInjection {
             return self.probe_all_links().await;
         }
         let hold = &self.hold;
-        let mut own = self.unmasked_links(|_| true);
+        let mut own = self.links_not_masked_by_others(|_| true);
         while !own.is_empty() {
-            let installed = hold.strike.installed();
-            let proof = probe::verify_state(installed, &own, &hold.policy, self.expected).await;
-            let still_own = &own & &self.unmasked_links(|_| true);
+            let installed = hold.strike.cluster_changes();
+            let proof =
+                probe::verify_link_state(installed, &own, &hold.policy, self.expected).await;
+            let still_own = &own & &self.links_not_masked_by_others(|_| true);
             if proof.is_ok() || still_own == own {
                 return proof;
             }
@@ -338,6 +351,6 @@ impl Injection for StaticLinkInjection {
             ExpectedState::Shows(_) => ExpectedState::Unaffected,
             _ => ExpectedState::Healed,
         };
-        self.hold.verify_state(healed).await
+        self.hold.verify_link_state(healed).await
     }
 }

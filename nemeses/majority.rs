@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     /// Computes `has_majority` and `count_affected_servers` by trying every subset of servers.
-    fn evaluate_by_brute_force(graph: &Connectivity) -> (bool, usize) {
+    fn brute_force_majority_and_affected_count(graph: &Connectivity) -> (bool, usize) {
         let n = graph.up.len();
         let in_time = |a: usize, b: usize| graph.are_connected(a, b) && !graph.slow[a][b];
         let (mut leaders, mut reaching, mut clean) = (BTreeSet::new(), BTreeSet::new(), 0);
@@ -152,7 +152,7 @@ mod tests {
         #[test]
         fn majority_and_affected_count_agree_with_brute_force(graph in connectivity_graphs()) {
             let counted = (graph.has_majority(), graph.count_affected_servers());
-            prop_assert_eq!(counted, evaluate_by_brute_force(&graph));
+            prop_assert_eq!(counted, brute_force_majority_and_affected_count(&graph));
         }
     }
 

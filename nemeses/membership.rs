@@ -21,7 +21,7 @@ pub(crate) const EVIDENCE: &str = "\
 pub(crate) const CHANGE_OVERHEAD: Duration = Duration::from_secs(8);
 
 /// Creates an injection that makes these membership changes for each target node.
-pub(crate) fn injection(strike: Strike, changes: &'static [Change]) -> Box<dyn Injection> {
+pub(crate) fn new_injection(strike: Strike, changes: &'static [Change]) -> Box<dyn Injection> {
     Box::new(MembershipInjection {
         strike,
         changes,
@@ -56,7 +56,7 @@ impl MembershipInjection {
         let (strike, system) = (&self.strike, self.strike.deployment()?);
         if change == Change::Remove && !self.has_failed {
             system
-                .read_member(node, &|| strike.may_delay_catch_up())
+                .read_member(node, &|| strike.other_fault_may_delay_catch_up())
                 .await;
         }
         // A joining node enlarges the quorum before it can vote.

@@ -95,7 +95,7 @@ impl PlannedFault {
             .unwrap_or_else(|| fault.default_target().to_owned());
         let target = Target::parse(&text, fault.target_kind(), name, roster)?;
         if fault.target_kind() != TargetKind::Nodes {
-            links::check_params(name, &target, &params, roster)?;
+            links::check_params_fit_target(name, &target, &params, roster)?;
         }
         fault.check(&params)?;
         let stays = fault.effect(&params).stays();
@@ -311,7 +311,7 @@ impl Plan {
             faults,
         };
         if let Some(max) = max_harmed {
-            plan.check_budget(max)?;
+            plan.check_max_harmed(max)?;
         }
         Ok(plan)
     }
@@ -337,7 +337,9 @@ impl Plan {
             .map(PlannedFault::unresponsive_ns)
             .max()
             .unwrap_or_default();
-        let missed = timing.described_timeouts().filter(|&(_, ns)| longest <= ns);
+        let missed = timing
+            .timeouts_with_descriptions()
+            .filter(|&(_, ns)| longest <= ns);
         let note = |(what, ns)| {
             let (longest, ns) = (format_ns(longest), format_ns(ns));
             format!("no fault outlasts {ns}, {what}: the longest outage is {longest}")
@@ -345,7 +347,7 @@ impl Plan {
         missed.map(note).collect()
     }
 
-    fn check_budget(&self, max: usize) -> Result<(), Error> {
+    fn check_max_harmed(&self, max: usize) -> Result<(), Error> {
         let refuse = |faults: String, harmed| {
             if harmed > max {
                 Err(Error::Budget {
@@ -366,7 +368,7 @@ impl Plan {
                 .faults_with_ids()
                 .filter(|(_, other)| other.is_active_at(starting.at_ns));
             let known: Vec<(u64, Impact)> = known
-                .filter_map(|(id, other)| Some((id, self.static_impact(other)?)))
+                .filter_map(|(id, other)| Some((id, self.impact_if_target_is_static(other)?)))
                 .collect();
             let harmed =
                 count_affected_servers_of(&self.roster, known.iter().map(|(_, impact)| impact));
@@ -379,13 +381,13 @@ impl Plan {
     /// The minimum number of servers that a fault affects, over all possible leaders.
     fn min_affected_servers(&self, planned: &PlannedFault) -> usize {
         let leaders = self.roster.servers.iter();
-        let impacts = leaders.filter_map(|leader| self.impact_with_leader(planned, leader));
+        let impacts = leaders.filter_map(|leader| self.impact_assuming_leader(planned, leader));
         let harmed = impacts.map(|impact| count_affected_servers_of(&self.roster, [&impact]));
         harmed.min().unwrap_or_default()
     }
 
     /// A fault's impact, if its target consists only of node names or `all`.
-    fn static_impact(&self, planned: &PlannedFault) -> Option<Impact> {
+    fn impact_if_target_is_static(&self, planned: &PlannedFault) -> Option<Impact> {
         let named = |nodes: &NodeTarget| matches!(nodes, NodeTarget::Named(_) | NodeTarget::All);
         let known = match &planned.target {
             Target::Nodes(nodes) => named(nodes),
@@ -399,12 +401,12 @@ impl Plan {
         };
         let server = self.roster.servers.first()?;
         known
-            .then(|| self.impact_with_leader(planned, server))
+            .then(|| self.impact_assuming_leader(planned, server))
             .flatten()
     }
 
     /// A fault's impact if this server is the leader and the first client holds the lock.
-    fn impact_with_leader(&self, planned: &PlannedFault, leader: &str) -> Option<Impact> {
+    fn impact_assuming_leader(&self, planned: &PlannedFault, leader: &str) -> Option<Impact> {
         let group = ConsensusGroup {
             leader: Some(leader.to_owned()),
             replicas: self.roster.servers.clone(),

@@ -76,14 +76,14 @@ pub(crate) enum ExpectedState {
 }
 
 /// Probes the links and ports of a fault with this policy for the expected state.
-pub(crate) async fn verify_state(
+pub(crate) async fn verify_link_state(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     policy: &LinkPolicy,
     expected: ExpectedState,
 ) -> Proof {
     if policy.ports == Ports::ALL {
-        return verify_port(installed, links, policy, None, expected).await;
+        return verify_links_on_port(installed, links, policy, None, expected).await;
     }
     let labelled = |port: Option<u16>, expected| async move {
         let label = port.map_or("other ports".to_owned(), |port| format!("port {port}"));
@@ -93,7 +93,7 @@ pub(crate) async fn verify_state(
                 json!({ "port": port, "probes": observed.facts }),
             )
         };
-        let proof = verify_port(installed, links, policy, port, expected).await;
+        let proof = verify_links_on_port(installed, links, policy, port, expected).await;
         proof.map(label).map_err(label)
     };
     let ports = policy
@@ -120,7 +120,7 @@ pub(crate) async fn verify_state(
     Ok(Evidence::new(says.join("; "), json!({ "ports": facts })))
 }
 
-async fn verify_port(
+async fn verify_links_on_port(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     policy: &LinkPolicy,
@@ -131,16 +131,18 @@ async fn verify_port(
     for _ in 0..ROUNDS_MAX {
         let merged = installed.link_snapshot(port).await.map_err(probe_error)?;
         let proof = match expected {
-            ExpectedState::Cut => probe_cut(installed, links, &merged).await,
-            ExpectedState::Lossy(loss) => probe_lossy(installed, links, &merged, loss).await,
-            ExpectedState::Slow(least) => probe_slow(installed, links, &merged, least).await,
+            ExpectedState::Cut => verify_links_cut(installed, links, &merged).await,
+            ExpectedState::Lossy(loss) => verify_packet_loss(installed, links, &merged, loss).await,
+            ExpectedState::Slow(least) => {
+                verify_added_latency(installed, links, &merged, least).await
+            }
             ExpectedState::Shows(symptom) => {
-                bursts::probe_symptom(installed, links, &merged, symptom).await
+                bursts::verify_symptom_on_links(installed, links, &merged, symptom).await
             }
             ExpectedState::Unaffected => {
-                bursts::probe_unaffected(installed, links, &merged, policy).await
+                bursts::verify_links_unaffected(installed, links, &merged, policy).await
             }
-            ExpectedState::Healed => probe_healed(installed, links, &merged).await,
+            ExpectedState::Healed => verify_links_healed(installed, links, &merged).await,
         };
         let proof = proof.map_err(probe_error)?;
         let after = installed.link_snapshot(port).await.map_err(probe_error)?;
@@ -153,12 +155,12 @@ async fn verify_port(
     ))
 }
 
-async fn probe_cut(
+async fn verify_links_cut(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
 ) -> Result<Proof, Error> {
-    let control = control_link(merged, links);
+    let control = pick_unimpaired_control_link(merged, links);
     let watched: Vec<Link> = links.iter().chain(&control).cloned().collect();
     let enough = |observed: &[ProbeCounts]| {
         let (cut, control) = observed.split_at(links.len());
@@ -168,10 +170,10 @@ async fn probe_cut(
     };
     let observed = send_and_count_probes(installed, merged.port, &watched, PROBES, enough).await?;
     let (cut, control) = observed.split_at(links.len());
-    Ok(check_cut(cut, control.first()))
+    Ok(check_cut_probe_counts(cut, control.first()))
 }
 
-fn check_cut(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
+fn check_cut_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
     let facts = json!({
         "links": cut.iter().map(ProbeCounts::to_json).collect::<Vec<_>>(),
         "control": control.map(ProbeCounts::to_json),
@@ -209,7 +211,7 @@ fn check_cut(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
     Ok(Evidence::new(says, facts))
 }
 
-async fn probe_lossy(
+async fn verify_packet_loss(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -241,10 +243,11 @@ async fn probe_lossy(
     let received: u64 = observed.iter().map(|observed| observed.received).sum();
     let sent = u64::from(count) * observed.len() as u64;
     let says = format!("{received} of {sent} probes passed");
-    Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
+    Ok(append_masked_link_count(open.len(), links.len(), &says)
+        .map(|says| Evidence::new(says, facts)))
 }
 
-async fn probe_slow(
+async fn verify_added_latency(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -285,10 +288,11 @@ async fn probe_slow(
     }
     let fastest = lags.iter().flatten().min().map_or(0, Duration::as_millis);
     let says = format!("probes took more than {fastest} ms");
-    Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
+    Ok(append_masked_link_count(open.len(), links.len(), &says)
+        .map(|says| Evidence::new(says, facts)))
 }
 
-async fn probe_healed(
+async fn verify_links_healed(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -323,7 +327,7 @@ fn uncut_links(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
 
 /// Appends to a summary the number of links that could not be probed because another fault cuts
 /// them. Fails if no link could be probed.
-fn note_masked_links(open: usize, links: usize, says: &str) -> Result<String, Evidence> {
+fn append_masked_link_count(open: usize, links: usize, says: &str) -> Result<String, Evidence> {
     match (open, links - open) {
         (0, _) => Err(Evidence::says(
             "other faults cut all its links at the same time".to_owned(),
@@ -342,7 +346,7 @@ fn is_link_unimpaired(merged: &LinkSnapshot, (from, to): &Link) -> bool {
 
 /// A control link without faults, preferably the reverse of a cut link or one with the same
 /// receiver.
-fn control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
+fn pick_unimpaired_control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
     let names = merged.matrix.names();
     let (from, to) = cut.first()?;
     let all = names

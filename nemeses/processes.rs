@@ -99,7 +99,7 @@ impl Termination {
     /// Signals all services and waits for their processes to exit. Any that remain after `grace`
     /// are killed, and the step fails.
     pub(crate) async fn terminate(&mut self, signal: i32, grace: Duration) -> Proof {
-        let (installed, restarted) = (self.strike.installed(), self.restarted);
+        let (installed, restarted) = (self.strike.cluster_changes(), self.restarted);
         let ended = self.strike.processes().iter().map(async |(node, process)| {
             let ended = installed
                 .terminate(node, process, signal, grace, restarted)
@@ -129,7 +129,7 @@ impl Termination {
 
     /// Verifies that the processes have exited and were not respawned.
     pub(crate) async fn verify_exited(&self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let all = self.strike.processes().iter().zip(&self.before);
         let live_processes = all.map(async |((node, process), before)| {
             let in_context = |what: String| format!("{process} on {node}: {what}");
@@ -160,7 +160,7 @@ impl Termination {
         if !self.restarted {
             return Ok(Evidence::says("not restarted, as configured".to_owned()));
         }
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let started = self.strike.processes().iter().map(async |(node, process)| {
             let started = installed.restart(node, process).await;
             let started = started.map_err(|error| format!("{process} on {node}: {error}"))?;
@@ -178,7 +178,7 @@ impl Termination {
         if !self.restarted {
             return Ok(Evidence::says("not restarted, as configured".to_owned()));
         }
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let mut parts = Vec::new();
         for ((node, process), before) in self.strike.processes().iter().zip(&self.before) {
             let in_context = |what: &str| format!("{process} on {node}: {what}");

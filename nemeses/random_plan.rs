@@ -109,7 +109,7 @@ pub fn random(
     }
     if faults.is_empty() {
         let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
-        return Err(too_short_error(time_ns));
+        return Err(run_too_short_error(time_ns));
     }
     Ok(faults)
 }
@@ -134,7 +134,7 @@ pub fn random_v2(
     let quiet_ns = choices.quiet_ns.unwrap_or(longest_ns);
     let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
     if time_ns < 2 * longest_ns {
-        return Err(too_short_error(time_ns));
+        return Err(run_too_short_error(time_ns));
     }
     let until_ns = choices.until_ns - longest_ns.min(time_ns - 2 * longest_ns);
     let mut faults = Vec::new();
@@ -201,7 +201,7 @@ pub fn random_v3(
     let quiet_ns = choices.quiet_ns.unwrap_or(longest_ns);
     let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
     if time_ns < 2 * longest_ns {
-        return Err(too_short_error(time_ns));
+        return Err(run_too_short_error(time_ns));
     }
     let until_ns = choices.until_ns - longest_ns.min(time_ns - 2 * longest_ns);
     let mut faults: Vec<PlannedFault> = Vec::new();
@@ -394,7 +394,7 @@ fn draw_duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
     }
 }
 
-fn too_short_error(time_ns: u64) -> Error {
+fn run_too_short_error(time_ns: u64) -> Error {
     let time = params::format_ns(time_ns);
     Error::NothingToDraw(format!("{time} is too short for a fault"))
 }

@@ -8,7 +8,7 @@ use params::Params;
 use random::Dice;
 
 use crate::access::ConsensusGroup;
-use crate::links::{Side, central_node_param, direction_is_from, side_reachable_by_clients};
+use crate::links::{Side, central_node_param, is_direction_outbound, side_reachable_by_clients};
 use crate::shapes::{self, Cut};
 use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
 
@@ -100,7 +100,7 @@ pub(crate) fn resolve(
             let links = match links {
                 LinkTarget::Between(list) => resolver.links_between(list)?,
                 LinkTarget::Apart(nodes) => resolver.isolating_links(nodes, params)?,
-                LinkTarget::Shape(shape) => resolver.shape_links(*shape, params)?,
+                LinkTarget::Shape(shape) => resolver.links_cut_by_shape(*shape, params)?,
             };
             match links.is_empty() {
                 true => Err("the target selects no links".to_owned()),
@@ -274,7 +274,7 @@ impl Resolver<'_> {
         Ok(links)
     }
 
-    fn shape_links(
+    fn links_cut_by_shape(
         &mut self,
         shape: Shape,
         params: &Params,
@@ -282,14 +282,14 @@ impl Resolver<'_> {
         let first = central_node(shape, params, self.roster);
         let order = self.shuffled_servers(first.as_ref())?;
         let Cut { links, sides } = match shape {
-            Shape::Halves => shapes::halves(&order),
-            Shape::Isolate => shapes::isolate(&order),
+            Shape::Halves => shapes::split_in_halves(&order),
+            Shape::Isolate => shapes::isolate_first(&order),
             Shape::MajorityRing => shapes::majority_ring(&order),
-            Shape::Bridge => shapes::bridge(&order),
-            Shape::Partial => shapes::partial(&order),
-            Shape::OneWay if direction_is_from(params) => shapes::one_way_from(&order),
-            Shape::OneWay => shapes::one_way_to(&order),
-            Shape::LeaderMinority => shapes::minority(&order),
+            Shape::Bridge => shapes::split_with_bridge(&order),
+            Shape::Partial => shapes::cut_first_pair(&order),
+            Shape::OneWay if is_direction_outbound(params) => shapes::cut_links_from_first(&order),
+            Shape::OneWay => shapes::cut_links_to_first(&order),
+            Shape::LeaderMinority => shapes::split_off_minority(&order),
         };
         let name = |at: usize| self.roster.servers[at].clone();
         let mut links = links.into_iter().map(|(a, b)| (name(a), name(b))).collect();

@@ -16,7 +16,7 @@ use crate::effect::Effect;
 use crate::event::{NemesisEvent, Phase};
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{ClusterChanges, Unhealed};
-use crate::ledger::{Entry, FaultOutcome, Ledger, Step, split_proof};
+use crate::ledger::{Entry, FaultOutcome, Ledger, Step, success_and_evidence};
 
 /// Returns the nanoseconds since the run began.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -185,7 +185,7 @@ impl Run {
             .await
             .unwrap_or_else(|_| Err(Evidence::says(format!("timed out after {limit:?}"))));
         self.write_ledger(Some(id), step, &proof);
-        let (ok, evidence) = split_proof(&proof);
+        let (ok, evidence) = success_and_evidence(&proof);
         // The outcome keeps the verification evidence, or the first failure.
         self.update_outcome(id, |outcome| match step {
             Step::Installed | Step::Verified => outcome.evidence.clone_from(&evidence.says),
@@ -201,7 +201,7 @@ impl Run {
     /// Writes a step to the ledger; `id` is `None` for the final cleanup.
     pub(crate) fn write_ledger(&self, id: Option<u64>, step: Step, proof: &Proof) {
         let t = self.now();
-        let (ok, evidence) = split_proof(proof);
+        let (ok, evidence) = success_and_evidence(proof);
         let mut records = self.records();
         let outcome = id.map(|id| records.get_mut(id).outcome.clone());
         let entry = Entry {

@@ -17,17 +17,17 @@ pub(crate) struct Cut {
 }
 
 /// Partitions the first half of the servers, rounded down, from the rest.
-pub(crate) fn halves(order: &[usize]) -> Cut {
+pub(crate) fn split_in_halves(order: &[usize]) -> Cut {
     partition_at(order, order.len() / 2)
 }
 
 /// Partitions the largest minority, taken from the front of `order`, from the rest.
-pub(crate) fn minority(order: &[usize]) -> Cut {
+pub(crate) fn split_off_minority(order: &[usize]) -> Cut {
     partition_at(order, order.len().saturating_sub(1) / 2)
 }
 
 /// Partitions the first server from all others.
-pub(crate) fn isolate(order: &[usize]) -> Cut {
+pub(crate) fn isolate_first(order: &[usize]) -> Cut {
     partition_at(order, 1)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn partition(a: &[usize], b: &[usize]) -> Cut {
 }
 
 /// Partitions the servers into two halves, except the first server, which reaches both.
-pub(crate) fn bridge(order: &[usize]) -> Cut {
+pub(crate) fn split_with_bridge(order: &[usize]) -> Cut {
     let rest = order.get(1..).unwrap_or_default();
     let (a, b) = rest.split_at(rest.len() / 2);
     Cut {
@@ -62,7 +62,7 @@ pub(crate) fn bridge(order: &[usize]) -> Cut {
 }
 
 /// Cuts both directions between the first two servers.
-pub(crate) fn partial(order: &[usize]) -> Cut {
+pub(crate) fn cut_first_pair(order: &[usize]) -> Cut {
     let links = match order {
         [a, b, ..] => Links::from([(*a, *b), (*b, *a)]),
         _ => Links::new(),
@@ -71,14 +71,14 @@ pub(crate) fn partial(order: &[usize]) -> Cut {
 }
 
 /// Cuts all links to the first server; the reverse direction works.
-pub(crate) fn one_way_to(order: &[usize]) -> Cut {
-    let reversed = one_way_from(order).links.into_iter();
+pub(crate) fn cut_links_to_first(order: &[usize]) -> Cut {
+    let reversed = cut_links_from_first(order).links.into_iter();
     let links = reversed.map(|(from, to)| (to, from)).collect();
     Cut { links, sides: None }
 }
 
 /// Cuts all links from the first server; the reverse direction works.
-pub(crate) fn one_way_from(order: &[usize]) -> Cut {
+pub(crate) fn cut_links_from_first(order: &[usize]) -> Cut {
     let links = order
         .iter()
         .skip(1)
@@ -102,7 +102,7 @@ pub(crate) fn majority_ring(order: &[usize]) -> Cut {
     let n = order.len();
     if n <= 3 {
         let ends = [order.first(), order.last()].into_iter().flatten();
-        return partial(&ends.copied().collect::<Vec<_>>());
+        return cut_first_pair(&ends.copied().collect::<Vec<_>>());
     }
     let reach = (n / 2).div_ceil(2);
     let mut links = Links::new();
@@ -149,8 +149,9 @@ mod tests {
         fn shapes_cut_only_links_between_distinct_known_servers(order in server_permutations()) {
             let n = order.len();
             for cut in [
-                halves(&order), minority(&order), isolate(&order), bridge(&order),
-                partial(&order), one_way_to(&order), one_way_from(&order), majority_ring(&order),
+                split_in_halves(&order), split_off_minority(&order), isolate_first(&order),
+                split_with_bridge(&order), cut_first_pair(&order), cut_links_to_first(&order),
+                cut_links_from_first(&order), majority_ring(&order),
             ] {
                 prop_assert!(!cut.links.is_empty());
                 prop_assert!(cut.links.iter().all(|&(a, b)| a != b && a < n && b < n));
@@ -159,7 +160,7 @@ mod tests {
 
         #[test]
         fn halves_are_two_groups_of_nearly_the_same_size(order in server_permutations()) {
-            let (n, cut) = (order.len(), halves(&order));
+            let (n, cut) = (order.len(), split_in_halves(&order));
             let [small, large] = cut.sides.clone().unwrap();
             prop_assert!(large.len() - small.len() <= 1);
             prop_assert_eq!(small.len() + large.len(), n);
@@ -170,7 +171,7 @@ mod tests {
 
         #[test]
         fn minority_contains_the_first_server_and_leaves_a_majority(order in server_permutations()) {
-            let cut = minority(&order);
+            let cut = split_off_minority(&order);
             let [small, large] = cut.sides.unwrap();
             prop_assert!(small.contains(&order[0]));
             prop_assert!(large.len() > order.len() / 2);
@@ -179,7 +180,7 @@ mod tests {
 
         #[test]
         fn isolate_leaves_the_other_servers_connected(order in server_permutations()) {
-            let (n, cut) = (order.len(), isolate(&order));
+            let (n, cut) = (order.len(), isolate_first(&order));
             prop_assert_eq!(reachable_from(&cut, n, order[0]), BTreeSet::from([order[0]]));
             for &other in &order[1..] {
                 prop_assert_eq!(reachable_from(&cut, n, other).len(), n - 1);
@@ -188,7 +189,7 @@ mod tests {
 
         #[test]
         fn only_the_bridge_reaches_both_halves(order in server_permutations()) {
-            let (n, cut) = (order.len(), bridge(&order));
+            let (n, cut) = (order.len(), split_with_bridge(&order));
             prop_assert_eq!(reachable_from(&cut, n, order[0]).len(), n);
             for &other in &order[1..] {
                 let seen = reachable_from(&cut, n, other).len();
@@ -210,17 +211,17 @@ mod tests {
         #[test]
         fn one_way_shapes_keep_the_reverse_direction(order in server_permutations()) {
             let n = order.len();
-            for cut in [one_way_to(&order), one_way_from(&order)] {
+            for cut in [cut_links_to_first(&order), cut_links_from_first(&order)] {
                 prop_assert_eq!(cut.links.len(), n - 1);
                 prop_assert!(cut.links.iter().all(|&(a, b)| !cut.links.contains(&(b, a))));
             }
-            prop_assert_eq!(reachable_from(&one_way_to(&order), n, order[0]).len(), n);
-            prop_assert_eq!(reachable_from(&one_way_from(&order), n, order[0]).len(), 1);
+            prop_assert_eq!(reachable_from(&cut_links_to_first(&order), n, order[0]).len(), n);
+            prop_assert_eq!(reachable_from(&cut_links_from_first(&order), n, order[0]).len(), 1);
         }
 
         #[test]
         fn a_partial_partition_cuts_exactly_one_server_pair(order in server_permutations()) {
-            let (n, cut) = (order.len(), partial(&order));
+            let (n, cut) = (order.len(), cut_first_pair(&order));
             prop_assert_eq!(cut.links.len(), 2);
             prop_assert!(is_symmetric(&cut));
             for at in 0..n {

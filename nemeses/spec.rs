@@ -72,7 +72,7 @@ impl FaultSpec {
     }
 }
 
-fn lead_time(lead: Option<&'static str>, params: &Params) -> Duration {
+fn duration_param_or_zero(lead: Option<&'static str>, params: &Params) -> Duration {
     Duration::from_nanos(lead.map_or(0, |name| params.duration_ns(name)))
 }
 
@@ -146,7 +146,7 @@ impl Fault for FaultSpec {
     fn overhead(&self, params: &Params) -> Duration {
         match self.mechanism {
             Mechanism::Action { services, lead, .. } => {
-                lead_time(lead, params) + EXIT_GRACE * u32::from(services.may_exit())
+                duration_param_or_zero(lead, params) + EXIT_GRACE * u32::from(services.may_exit())
             }
             Mechanism::Gradual { overhead, .. } => overhead(params),
             _ => Duration::ZERO,
@@ -176,7 +176,10 @@ impl Fault for FaultSpec {
                 lead,
                 action,
             } => {
-                let (action, lead) = (action(strike.params()), lead_time(lead, strike.params()));
+                let (action, lead) = (
+                    action(strike.params()),
+                    duration_param_or_zero(lead, strike.params()),
+                );
                 Box::new(ActionInjection::new(strike, services, lead, |_| {
                     action.clone()
                 }))

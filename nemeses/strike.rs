@@ -55,7 +55,7 @@ impl Strike {
         self.flapping
     }
 
-    pub(crate) fn installed(&self) -> &ClusterChanges {
+    pub(crate) fn cluster_changes(&self) -> &ClusterChanges {
         &self.run.installed
     }
 
@@ -71,7 +71,7 @@ impl Strike {
     }
 
     /// Whether another fault may keep a server from catching up.
-    pub(crate) fn may_delay_catch_up(&self) -> bool {
+    pub(crate) fn other_fault_may_delay_catch_up(&self) -> bool {
         let has_majority = self.run.active_faults().has_majority();
         !has_majority || self.run.records().has_other_disruptive_fault(self.id)
     }
@@ -107,18 +107,18 @@ impl Strike {
     }
 
     /// Allows other faults to pause or kill this fault's target processes.
-    pub(crate) fn share_processes(&self) {
+    pub(crate) fn allow_overlapping_faults(&self) {
         self.run.active_faults().shared.insert(self.id);
     }
 
-    /// Reverses [`Strike::share_processes`], and drops the target processes that other faults have
-    /// claimed meanwhile.
-    pub(crate) fn unshare_processes(&mut self) {
+    /// Reverses [`Strike::allow_overlapping_faults`], and drops the target processes that other
+    /// faults have claimed meanwhile.
+    pub(crate) fn forbid_overlapping_faults(&mut self) {
         let mut active = self.run.active_faults();
         active.shared.remove(&self.id);
         self.impact
             .processes
-            .retain(|process| !active.is_claimed_by_other(process, self.id));
+            .retain(|process| !active.is_claimed_by_other_fault(process, self.id));
     }
 
     pub(crate) fn release_claim(&self) {

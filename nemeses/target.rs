@@ -250,7 +250,7 @@ impl Target {
             (target, _) => target,
         };
         target
-            .check_can_match(roster)
+            .check_enough_nodes(roster)
             .map_err(|why| Error::MatchesNothing {
                 target: text.to_owned(),
                 why,
@@ -259,18 +259,18 @@ impl Target {
     }
 
     /// Checks that the cluster has enough nodes for this target to ever match.
-    fn check_can_match(&self, roster: &Roster) -> Result<(), String> {
+    fn check_enough_nodes(&self, roster: &Roster) -> Result<(), String> {
         match self {
-            Target::Nodes(nodes) => nodes.check_can_match(roster),
+            Target::Nodes(nodes) => nodes.check_enough_nodes(roster),
             Target::Links {
                 links: LinkTarget::Shape(shape),
                 ..
-            } => shape.check_can_match(roster),
+            } => shape.check_enough_nodes(roster),
             Target::Links {
                 links: LinkTarget::Apart(nodes),
                 ..
             } => {
-                nodes.check_can_match(roster)?;
+                nodes.check_enough_nodes(roster)?;
                 if roster.role_nodes().next().is_some() {
                     return Ok(());
                 }
@@ -286,8 +286,8 @@ impl Target {
                 links: LinkTarget::Between(list),
                 ..
             } => list.iter().try_for_each(|between| {
-                between.from.check_can_match(roster)?;
-                between.to.check_can_match(roster)?;
+                between.from.check_enough_nodes(roster)?;
+                between.to.check_enough_nodes(roster)?;
                 match between.from {
                     NodeTarget::One | NodeTarget::Follower | NodeTarget::FollowerOf(_) => Ok(()),
                     NodeTarget::OfRole(..) if between.from.selects_one_node() => Ok(()),
@@ -334,7 +334,7 @@ impl NodeTarget {
         }
     }
 
-    fn check_can_match(&self, roster: &Roster) -> Result<(), String> {
+    fn check_enough_nodes(&self, roster: &Roster) -> Result<(), String> {
         match self {
             NodeTarget::Leader
             | NodeTarget::LeaderOf(_)
@@ -344,7 +344,7 @@ impl NodeTarget {
             NodeTarget::Follower | NodeTarget::FollowerOf(_) => require_servers(roster, 2),
             NodeTarget::Minority => require_servers(roster, 3),
             NodeTarget::OfRole(part, role) => {
-                part.check_can_match(&roster.restricted_to_role(role))
+                part.check_enough_nodes(&roster.restricted_to_role(role))
             }
             // Without clients, the holders are the replicas of an observed application.
             NodeTarget::Holder if roster.clients.is_empty() && roster.others.is_empty() => {
@@ -362,7 +362,7 @@ impl NodeTarget {
 }
 
 impl Shape {
-    fn check_can_match(self, roster: &Roster) -> Result<(), String> {
+    fn check_enough_nodes(self, roster: &Roster) -> Result<(), String> {
         let least = match self {
             Shape::Halves | Shape::Isolate | Shape::Partial | Shape::OneWay => 2,
             Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority => 3,
@@ -371,7 +371,7 @@ impl Shape {
     }
 
     /// Whether the shape splits the servers into two sides, to which clients can be restricted.
-    pub(crate) fn has_sides(self) -> bool {
+    pub(crate) fn splits_into_two_sides(self) -> bool {
         match self {
             Shape::Halves | Shape::Isolate | Shape::LeaderMinority => true,
             Shape::MajorityRing | Shape::Bridge | Shape::Partial | Shape::OneWay => false,
@@ -596,7 +596,7 @@ impl Roster {
 mod tests {
     use super::*;
 
-    fn roster() -> Roster {
+    fn sample_roster() -> Roster {
         let names = |list: &[&str]| list.iter().map(|&name| name.to_owned()).collect();
         Roster {
             servers: names(&["n1", "n2", "n3"]),
@@ -606,7 +606,7 @@ mod tests {
     }
 
     fn parse(text: &str, kind: TargetKind) -> Result<Target, Error> {
-        Target::parse(text, kind, "test", &roster())
+        Target::parse(text, kind, "test", &sample_roster())
     }
 
     #[test]

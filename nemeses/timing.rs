@@ -22,7 +22,7 @@ impl Timing {
     }
 
     /// The timeouts that a fault must outlast to be noticed, each with a description.
-    pub(crate) fn described_timeouts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    pub(crate) fn timeouts_with_descriptions(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let all = [
             ("after which a lease has expired", self.ttl_ns),
             (

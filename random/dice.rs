@@ -52,7 +52,7 @@ mod tests {
     use crate::Seed;
 
     #[test]
-    fn the_draws_of_a_seed_never_change() {
+    fn seeded_dice_match_golden_values() {
         let mut dice = Seed::new(7).dice("golden");
         let draws: Vec<u64> = (0..6).map(|_| dice.below(1000)).collect();
         assert_eq!(draws, [593, 403, 22, 54, 655, 874]);
@@ -60,14 +60,14 @@ mod tests {
     }
 
     #[test]
-    fn different_names_give_different_streams() {
+    fn differently_named_dice_give_different_numbers() {
         let draw = |name| Seed::new(7).dice(name).below(u64::MAX);
         assert_eq!(draw("a"), draw("a"));
         assert_ne!(draw("a"), draw("b"));
     }
 
     #[test]
-    fn draws_cover_exactly_the_range() {
+    fn random_integers_cover_exactly_the_range() {
         let mut dice = Seed::new(1).dice("range");
         let mut seen = [0; 5];
         for _ in 0..1000 {

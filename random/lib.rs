@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_streams_are_pinned() {
+    fn seeded_random_streams_match_golden_values() {
         let seed = Seed::new(7).named("lock").at(3);
         let mut random = seed.stream();
         let drawn: Vec<u64> = (0..4).map(|_| random.below(1_000_000)).collect();
@@ -186,7 +186,7 @@ mod tests {
     const GOLDEN_HEADS: [bool; 8] = [false, false, false, false, false, false, true, false];
 
     #[test]
-    fn component_seeds_are_pinned() {
+    fn component_seeds_match_golden_values() {
         assert_eq!(Seed::new(7).part("plan").number(), 0x324e_81eb_1e3f_8d02);
         assert_ne!(Seed::new(7).part("plan"), Seed::new(7).part("switch"));
         assert_ne!(Seed::new(7).part("plan"), Seed::new(8).part("plan"));

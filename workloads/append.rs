@@ -22,9 +22,9 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     params: PARAMS,
     validate: clients::validate,
     functions: |_| vec![(TXN, Meaning::Write)],
-    declaration: |_| transactions::declaration(),
+    declaration: |_| transactions::workload_declaration(),
     client_checks: Some(|| {
-        let steps = transactions::client_steps("append", 3, json!([]), json!([1, 2]));
+        let steps = transactions::client_test_steps("append", 3, json!([]), json!([1, 2]));
         let update = |number| call(TXN, json!([["append", 1, number]]));
         ClientChecks::new(steps, update).preparing_updates()
     }),

@@ -10,7 +10,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
 use crate::readers::final_reads;
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::transactions::{self, ISOLATION, RATE};
 use crate::workload::Setup;
 
@@ -28,7 +28,7 @@ const PARAMS: &[Param] = &[
     ISOLATION,
     Param {
         name: "accounts",
-        kind: int_kind(5, 2..=64),
+        kind: int_param_kind(5, 2..=64),
         about: "the number of accounts; fewer accounts cause more conflicts",
     },
 ];
@@ -62,12 +62,12 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     placement: clients::placement,
     vault: None,
     generator,
-    final_generator: Some(|_, setup| final_reads::on_all_servers(&[op(READ)], setup)),
+    final_generator: Some(|_, setup| final_reads::run_on_all_servers(&[op(READ)], setup)),
     recovery_probe: None,
 };
 
 fn client_checks() -> ClientChecks {
-    fn transfer(amount: u64) -> Request {
+    fn transfer_request(amount: u64) -> Request {
         call(
             TRANSFER,
             json!({"from": "a0", "to": "a1", "amount": amount}),
@@ -75,11 +75,11 @@ fn client_checks() -> ClientChecks {
     }
     let balances = json!({"a0": 17, "a1": 23, "a2": 20, "a3": 20, "a4": 20});
     let steps = vec![
-        transfer(3).by(2).succeeds("transfer"),
-        transfer(18).fails("an overdraft"),
+        transfer_request(3).by(2).succeeds("transfer"),
+        transfer_request(18).fails("an overdraft"),
         call(READ, Value::Null).returns("read", [balances]),
     ];
-    ClientChecks::new(steps, |_| transfer(1)).preparing_updates()
+    ClientChecks::new(steps, |_| transfer_request(1)).preparing_updates()
 }
 
 fn header_params(params: &Params) -> Map<String, Value> {

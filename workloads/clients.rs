@@ -4,18 +4,18 @@ use params::{Param, ParamKind, Params};
 
 use crate::error::Error;
 use crate::generator::Invocation;
-use crate::spec::int_kind;
+use crate::spec::int_param_kind;
 use crate::workload::{Placement, Setup};
 
 pub(crate) const CLIENTS: Param = Param {
     name: "clients",
-    kind: int_kind(3, 1..=100),
+    kind: int_param_kind(3, 1..=100),
     about: "client nodes, each with one client process; a suite raises the default so that every server and lock has enough",
 };
 
 pub(crate) const PROCESSES: Param = Param {
     name: "processes",
-    kind: int_kind(2, 1..=1_000),
+    kind: int_param_kind(2, 1..=1_000),
     about: "logical processes on each client node; a suite raises the default so that every server has enough",
 };
 
@@ -80,14 +80,14 @@ impl Route {
         }
     }
 
-    pub(crate) fn server(self, thread: usize) -> Option<usize> {
+    pub(crate) fn server_for_thread(self, thread: usize) -> Option<usize> {
         self.fixed.map(|servers| thread % servers)
     }
 
     /// A function that routes each invocation to the server of its thread.
     pub(crate) fn routing_fn(self) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
         move |op| Invocation {
-            server: self.server(op.thread),
+            server: self.server_for_thread(op.thread),
             ..op
         }
     }

@@ -9,8 +9,8 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
-use crate::readers::{final_reads, keep_reading};
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::readers::{final_reads, reserve_reader_threads};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 
 const ADD: &str = "add";
@@ -24,7 +24,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(50, 0..=100_000),
+        kind: int_param_kind(50, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
@@ -65,7 +65,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     placement: clients::placement,
     vault: None,
     generator,
-    final_generator: Some(|_, setup| final_reads::on_all_servers(&[op(READ)], setup)),
+    final_generator: Some(|_, setup| final_reads::run_on_all_servers(&[op(READ)], setup)),
     recovery_probe: None,
 };
 
@@ -91,7 +91,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         })
     });
     let ops = ops.map(Route::new(params, setup).routing_fn());
-    keep_reading(ops, (read_ratio > 0.0).then_some(READ), setup)
+    reserve_reader_threads(ops, (read_ratio > 0.0).then_some(READ), setup)
         .rate(params.int("rate"), seed)
         .boxed()
 }

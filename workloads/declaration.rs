@@ -89,7 +89,7 @@ impl Declaration {
 }
 
 /// The base declaration that all lease workloads extend.
-pub(crate) fn for_leases() -> Declaration {
+pub(crate) fn lease_workload_base() -> Declaration {
     Declaration::default()
         .occasional(Access::Write, &["acquire", "renew", "release"])
         .occasional(Access::Resource, &["get"])

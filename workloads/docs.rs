@@ -45,10 +45,10 @@ fn push_section(page: &mut String, workload: &dyn Workload, earlier: &[&dyn Work
         code_list(&functions),
         code_list(&workload.checkers(&params))
     ));
-    let details = details_and_params(workload);
+    let details = format_details_and_params(workload);
     match earlier
         .iter()
-        .find(|other| details_and_params(**other) == details)
+        .find(|other| format_details_and_params(**other) == details)
     {
         Some(other) => line(format!(
             "Its operations and parameters are those of [{0}](#{0}): `schism list workloads {0}`.",
@@ -58,7 +58,7 @@ fn push_section(page: &mut String, workload: &dyn Workload, earlier: &[&dyn Work
     }
 }
 
-fn details_and_params(workload: &dyn Workload) -> String {
+fn format_details_and_params(workload: &dyn Workload) -> String {
     let mut text = format!(
         "{}\n| parameter | default | type | description |\n|---|---|---|---|",
         workload.details()

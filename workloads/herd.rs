@@ -10,7 +10,7 @@ use crate::declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL};
 use crate::holder::{self, Holders};
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 
 const KEY_PREFIX: &str = "H";
@@ -19,12 +19,12 @@ const WAIT: &str = "wait";
 const PARAMS: &[Param] = &[
     Param {
         name: "clients",
-        kind: int_kind(4, 1..=100),
+        kind: int_param_kind(4, 1..=100),
         about: "client nodes, each with one client process",
     },
     Param {
         name: "processes",
-        kind: int_kind(25, 1..=64),
+        kind: int_param_kind(25, 1..=64),
         about: "candidates in each client process",
     },
     ROUTE_ANY,
@@ -35,7 +35,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "writes-per-hold",
-        kind: int_kind(40, 1..=1_000_000_000),
+        kind: int_param_kind(40, 1..=1_000_000_000),
         about: "mean number of writes, 50 ms apart, before a leader resigns",
     },
     TTL,
@@ -70,7 +70,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     validate: |params| holder::validate(&holder_params(params)),
     functions: |_| [holder::FUNCTIONS, &[(WAIT, Meaning::Other)]].concat(),
     declaration: |_| {
-        declaration::for_leases()
+        declaration::lease_workload_base()
             .steady(Access::Resource, &["put"])
             .occasional(Access::Read, &[WAIT])
             .tunable(&["processes", "writes-per-hold"])
@@ -85,7 +85,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     },
     header_params: |params| holder::header_params(&holder_params(params)),
     placement: clients::placement,
-    vault: Some(|params| holder::resource_config(&holder_params(params))),
+    vault: Some(|params| holder::protected_resource_config(&holder_params(params))),
     generator: |params, setup| Candidates::new(params, setup).boxed(),
     final_generator: Some(|params, _| {
         holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
@@ -96,7 +96,9 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
 };
 
 fn client_checks() -> ClientChecks {
-    use leases::{LONG_TTL_MS, check_grant, check_later_grant, release, renew};
+    use leases::{
+        LONG_TTL_MS, check_grant, check_grant_has_higher_token, release_request, renew_request,
+    };
     let enter = || {
         call(
             "acquire",
@@ -111,8 +113,8 @@ fn client_checks() -> ClientChecks {
         wait(100)
             .by(2)
             .returns("wait while the leader stays", [Value::Null]),
-        renew().check("renew", check_grant),
-        release().check("release", check_grant),
+        renew_request().check("renew", check_grant),
+        release_request().check("release", check_grant),
         wait(2000)
             .by(2)
             .check("the successor wakes up", |woken, results| {
@@ -123,7 +125,7 @@ fn client_checks() -> ClientChecks {
             .returns("the other candidate does not", [Value::Null]),
         enter()
             .by(2)
-            .check("the successor leads", check_later_grant),
+            .check("the successor leads", check_grant_has_higher_token),
     ])
 }
 
@@ -177,7 +179,7 @@ impl Generator for Candidates {
         };
         self.holders.update(&Update { outcome, ..*update });
         if outcome.is_completion() {
-            let queued = update.f == "acquire" && holder::is_refused_as_held(update);
+            let queued = update.f == "acquire" && holder::is_lock_busy_response(update);
             self.watching[update.thread] = queued || waited && update.value.is_null();
             if queued || waited {
                 self.holders.reschedule(update.thread, update.time);

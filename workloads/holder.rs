@@ -113,7 +113,7 @@ pub(crate) fn checkers(params: &Params) -> Vec<&'static str> {
 }
 
 /// The configuration of the protected resource.
-pub(crate) fn resource_config(params: &Params) -> Vault {
+pub(crate) fn protected_resource_config(params: &Params) -> Vault {
     Vault {
         fencing: params.text("holder") == "fenced",
     }
@@ -233,7 +233,7 @@ pub fn is_grant(result: &Value) -> bool {
 }
 
 /// Whether an `acquire` was refused because another client has the lock.
-pub(crate) fn is_refused_as_held(update: &Update<'_>) -> bool {
+pub(crate) fn is_lock_busy_response(update: &Update<'_>) -> bool {
     let code = update.error.and_then(|error| error.split(':').next());
     code == Some("held") || !is_grant(update.value)
 }
@@ -334,7 +334,11 @@ impl Holders {
             f: action.function_name(),
             key: holder.key.clone(),
             value,
-            server: self.config.route.server(thread).filter(|_| server),
+            server: self
+                .config
+                .route
+                .server_for_thread(thread)
+                .filter(|_| server),
         }
     }
 }

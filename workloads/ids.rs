@@ -10,7 +10,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Generator, op};
 use crate::random::Seed;
 use crate::readers::final_reads;
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 
 const GENERATE: &str = "generate";
@@ -21,7 +21,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(100, 0..=100_000),
+        kind: int_param_kind(100, 0..=100_000),
         about: "ids requested per second across all clients, at random intervals; 0 is unlimited",
     },
 ];
@@ -53,7 +53,9 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     placement: clients::placement,
     vault: None,
     generator,
-    final_generator: Some(|_, setup| final_reads::on_all_servers(&vec![op(GENERATE); 5], setup)),
+    final_generator: Some(|_, setup| {
+        final_reads::run_on_all_servers(&vec![op(GENERATE); 5], setup)
+    }),
     recovery_probe: None,
 };
 

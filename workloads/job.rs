@@ -81,7 +81,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         functions
     },
     declaration: |_| {
-        declaration::for_leases()
+        declaration::lease_workload_base()
             .steady(Access::Resource, &["run"])
             .tunable(&["every"])
     },
@@ -99,7 +99,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         header
     },
     placement: |params| clients::placement(&holder_params(params)),
-    vault: Some(|params| holder::resource_config(&holder_params(params))),
+    vault: Some(|params| holder::protected_resource_config(&holder_params(params))),
     generator: |params, setup| Schedulers::new(params, setup).boxed(),
     final_generator: Some(|_, _| each_ok([op("get").key(job_run_key(0))], 10, 500_000_000).boxed()),
     recovery_probe: Some(|params| {
@@ -136,7 +136,7 @@ impl Schedulers {
         }
     }
 
-    fn job_run_due_at(&self, time: u64) -> u64 {
+    fn job_run_number_due_at(&self, time: u64) -> u64 {
         match self.origin {
             // Firing 0 is never skipped, because the final read expects it.
             Some(origin) if !self.catches_up && self.pending > 0 => {
@@ -161,8 +161,11 @@ impl Generator for Schedulers {
             match self.firings[op.thread] {
                 Some(firing) => (op.f, op.value) = ("run", firing.into()),
                 None => {
-                    (op.f, op.key, op.value) =
-                        ("get", job_run_key(self.job_run_due_at(*at)), Value::Null)
+                    (op.f, op.key, op.value) = (
+                        "get",
+                        job_run_key(self.job_run_number_due_at(*at)),
+                        Value::Null,
+                    )
                 }
             }
         }
@@ -182,7 +185,7 @@ impl Generator for Schedulers {
                 self.schedule_next_job_run(update);
             }
             ("get", Outcome::Invoked) => {
-                self.firings[thread] = Some(self.job_run_due_at(update.time))
+                self.firings[thread] = Some(self.job_run_number_due_at(update.time))
             }
             ("get", Outcome::Ok) if update.value["v"].is_null() => {}
             ("get" | "run", Outcome::Ok) => {

@@ -19,7 +19,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     validate: holder::validate,
     functions: |_| holder::FUNCTIONS.to_vec(),
     declaration: |_| {
-        declaration::for_leases()
+        declaration::lease_workload_base()
             .steady(Access::Resource, &["put"])
             .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"])
     },
@@ -27,7 +27,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     checkers: holder::checkers,
     header_params: holder::header_params,
     placement: clients::placement,
-    vault: Some(holder::resource_config),
+    vault: Some(holder::protected_resource_config),
     generator: |params, setup| Holders::new(params, setup, KEY_PREFIX).boxed(),
     final_generator: Some(|params, _| holder::final_reads(params, KEY_PREFIX).boxed()),
     recovery_probe: Some(|params| holder::recovery_probe(params, KEY_PREFIX).boxed()),

@@ -16,7 +16,7 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_ok, op, phases};
 use crate::random::{Random, Seed};
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 use replay::Replay;
 
@@ -36,12 +36,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(50, 0..=100_000),
+        kind: int_param_kind(50, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
         name: "logs",
-        kind: int_kind(2, 1..=64),
+        kind: int_param_kind(2, 1..=64),
         about: "the number of logs",
     },
     Param {
@@ -68,7 +68,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     details: DETAILS,
     params: PARAMS,
     validate: clients::validate,
-    functions,
+    functions: client_functions,
     declaration: |_| {
         Declaration::default()
             .steady(Access::Write, &[SEND])
@@ -93,7 +93,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     recovery_probe: None,
 };
 
-fn functions(_: &Params) -> Vec<(&'static str, Meaning)> {
+fn client_functions(_: &Params) -> Vec<(&'static str, Meaning)> {
     vec![
         (SEND, Meaning::Add),
         (POLL, Meaning::Read),
@@ -102,7 +102,7 @@ fn functions(_: &Params) -> Vec<(&'static str, Meaning)> {
 }
 
 fn client_checks() -> ClientChecks {
-    fn send(message: u64) -> Request {
+    fn send_request(message: u64) -> Request {
         call(SEND, json!([[SEND, "log0", message]]))
     }
     fn sent_messages(results: &Results) -> [Value; 2] {
@@ -121,15 +121,15 @@ fn client_checks() -> ClientChecks {
     };
     let poll = || call(POLL, json!([[POLL, "log0", 0]]));
     let steps = vec![
-        send(7).by(2).succeeds("send"),
-        send(8).by(2).succeeds("send again"),
+        send_request(7).by(2).succeeds("send"),
+        send_request(8).by(2).succeeds("send again"),
         call(ASSIGN, Value::Null).succeeds("assign"),
         poll().check("poll from the start", polled_from(0)),
         poll()
             .check("poll from an offset", polled_from(1))
             .with_argument(|results| json!([[POLL, "log0", sent_messages(results)[1][0]]])),
     ];
-    ClientChecks::new(steps, send).preparing_updates()
+    ClientChecks::new(steps, send_request).preparing_updates()
 }
 
 fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
@@ -183,7 +183,7 @@ impl Positions {
     }
 
     /// Advances past the messages of a successful poll, and returns them if the position increased.
-    fn advance_past_poll<'a>(&mut self, update: &Update<'a>) -> Option<&'a [Value]> {
+    fn advance_past_polled_messages<'a>(&mut self, update: &Update<'a>) -> Option<&'a [Value]> {
         let (name, messages) = update.value[0][1].as_object()?.iter().next()?;
         let messages = messages.as_array()?;
         let next = messages.last()?[0].as_u64()?.saturating_add(1);
@@ -224,7 +224,7 @@ impl Generator for SendsAndPolls {
 
     fn update(&mut self, update: &Update<'_>) {
         if update.outcome == Outcome::Ok && update.f == POLL {
-            self.positions[update.thread].advance_past_poll(update);
+            self.positions[update.thread].advance_past_polled_messages(update);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 
 const ENQUEUE: &str = "enqueue";
@@ -26,7 +26,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(50, 0..=100_000),
+        kind: int_param_kind(50, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
@@ -56,7 +56,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     details: DETAILS,
     params: PARAMS,
     validate: clients::validate,
-    functions,
+    functions: client_functions,
     declaration: |params| {
         Declaration::default()
             .steady(Access::Write, &[ENQUEUE, DEQUEUE])
@@ -83,7 +83,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     recovery_probe: None,
 };
 
-fn functions(_: &Params) -> Vec<(&'static str, Meaning)> {
+fn client_functions(_: &Params) -> Vec<(&'static str, Meaning)> {
     vec![
         (ENQUEUE, Meaning::Add),
         (DEQUEUE, Meaning::Other),

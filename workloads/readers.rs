@@ -31,7 +31,7 @@ pub(crate) struct KeepReading<G, R> {
 /// Wraps a generator so that one thread per server stays free for reads. Operations must be routed
 /// already, and only writes may have an argument. `read` is the read function, or `None` if the
 /// workload must not read.
-pub(crate) fn keep_reading<G>(
+pub(crate) fn reserve_reader_threads<G>(
     inner: G,
     read: Option<&'static str>,
     setup: &Setup,

@@ -10,8 +10,8 @@ use crate::declaration::Declaration;
 use crate::error::Error;
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
-use crate::readers::{final_reads, keep_reading};
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::readers::{final_reads, reserve_reader_threads};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 
 const READ: &str = "read";
@@ -26,12 +26,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "keys",
-        kind: int_kind(5, 1..=10_000),
+        kind: int_param_kind(5, 1..=10_000),
         about: "registers; checked independently",
     },
     Param {
         name: "rate",
-        kind: int_kind(100, 0..=100_000),
+        kind: int_param_kind(100, 0..=100_000),
         about: "operations per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
@@ -91,8 +91,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     details: DETAILS,
     params: PARAMS,
     validate,
-    functions,
-    declaration,
+    functions: client_functions,
+    declaration: workload_declaration,
     client_checks: Some(client_checks),
     checkers: |_| {
         vec![
@@ -124,7 +124,7 @@ fn validate(params: &Params) -> Result<(), Error> {
     Ok(())
 }
 
-fn functions(params: &Params) -> Vec<(&'static str, Meaning)> {
+fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
     // The final reads are linearizable regardless of `read-kind`.
     let mut functions = vec![(READ, Meaning::Read), ("write", Meaning::Write)];
     if params.text("read-kind") != "linearizable" {
@@ -136,7 +136,7 @@ fn functions(params: &Params) -> Vec<(&'static str, Meaning)> {
     functions
 }
 
-fn declaration(params: &Params) -> Declaration {
+fn workload_declaration(params: &Params) -> Declaration {
     Declaration::default()
         .steady(Access::Write, &["write", "cas"])
         .steady(Access::Read, &[READ, READ_SERIALIZABLE])
@@ -207,7 +207,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         ReadKind::Linearizable => READ,
         ReadKind::Serializable | ReadKind::Both => READ_SERIALIZABLE,
     });
-    keep_reading(ops, read, setup)
+    reserve_reader_threads(ops, read, setup)
         .rate(params.int("rate"), seed)
         .boxed()
 }
@@ -318,7 +318,7 @@ impl Generator for RegisterOps {
                 f,
                 key: Value::from(drawn.key),
                 value,
-                server: self.route.server(thread),
+                server: self.route.server_for_thread(thread),
             },
         }
     }
@@ -356,12 +356,12 @@ mod tests {
 
     const S: u64 = 1_000_000_000;
 
-    fn params(given: Value) -> Params {
+    fn resolve_params(given: Value) -> Params {
         Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap()
     }
 
     fn simulate_register(given: Value) -> Trace {
-        let generator = WORKLOAD.generator(&params(given), &Setup::with_servers(3, 6, 7));
+        let generator = WORKLOAD.generator(&resolve_params(given), &Setup::with_servers(3, 6, 7));
         simulate(generator, 6, 100 * S, perfect(1_000_000))
     }
 
@@ -451,7 +451,7 @@ mod tests {
                 );
             }
             assert_eq!(
-                WORKLOAD.header_params(&params(given))["reads"],
+                WORKLOAD.header_params(&resolve_params(given))["reads"],
                 json!(reads)
             );
         }
@@ -467,7 +467,7 @@ mod tests {
             Completion::after(1_000_000, outcome)
         };
         let generator = WORKLOAD
-            .final_generator(&params(json!({})), &Setup::with_servers(3, 6, 7))
+            .final_generator(&resolve_params(json!({})), &Setup::with_servers(3, 6, 7))
             .unwrap();
         let trace = simulate(generator, 6, 100 * S, model);
         assert_eq!(trace.ended, crate::simulate::StopReason::Done);
@@ -487,10 +487,11 @@ mod tests {
             (json!({"clients": 100, "processes": 101}), "processes"),
             (json!({"read-ratio": 0.7, "cas-ratio": 0.4}), "cas-ratio"),
         ] {
-            let Error::Param { name: refused, .. } = WORKLOAD.validate(&params(given)).unwrap_err();
+            let Error::Param { name: refused, .. } =
+                WORKLOAD.validate(&resolve_params(given)).unwrap_err();
             assert_eq!(refused, name);
         }
-        let exact = params(json!({"read-ratio": 0.7, "cas-ratio": 0.3}));
+        let exact = resolve_params(json!({"read-ratio": 0.7, "cas-ratio": 0.3}));
         WORKLOAD.validate(&exact).unwrap();
     }
 }

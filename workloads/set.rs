@@ -12,7 +12,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op};
 use crate::random::Seed;
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 
 const ADD: &str = "add";
@@ -24,7 +24,7 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(50, 0..=100_000),
+        kind: int_param_kind(50, 0..=100_000),
         about: "elements added per second across all clients, at random intervals; 0 is unlimited",
     },
 ];

@@ -290,11 +290,11 @@ pub(crate) mod tests {
         latency: u64,
         generator: impl Generator + 'static,
     ) -> Vec<String> {
-        trace_with(threads, perfect(latency), generator)
+        trace_with_model(threads, perfect(latency), generator)
     }
 
     /// The invocations as `time thread function`, with completions decided by `model`.
-    pub(crate) fn trace_with(
+    pub(crate) fn trace_with_model(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,
         generator: impl Generator + 'static,
@@ -308,7 +308,7 @@ pub(crate) mod tests {
 
     /// The invocations as `time thread function value`, if every operation succeeds after
     /// `latency`.
-    pub(crate) fn trace_values(
+    pub(crate) fn trace_with_values(
         threads: usize,
         latency: u64,
         generator: impl Generator + 'static,
@@ -326,11 +326,11 @@ pub(crate) mod tests {
         latency: u64,
         generator: impl Generator + 'static,
     ) -> Vec<u64> {
-        invocation_times_with(threads, perfect(latency), generator)
+        invocation_times_with_model(threads, perfect(latency), generator)
     }
 
     /// The invocation times, with completions decided by `model`.
-    pub(crate) fn invocation_times_with(
+    pub(crate) fn invocation_times_with_model(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,
         generator: impl Generator + 'static,

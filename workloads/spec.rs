@@ -16,7 +16,7 @@ type Functions = Vec<(&'static str, Meaning)>;
 type BoxedGenerator = Box<dyn Generator>;
 
 /// The kind of an integer parameter with this default and range.
-pub(crate) const fn int_kind(default: u64, range: RangeInclusive<u64>) -> ParamKind {
+pub(crate) const fn int_param_kind(default: u64, range: RangeInclusive<u64>) -> ParamKind {
     ParamKind::Int {
         default,
         least: *range.start(),

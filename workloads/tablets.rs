@@ -16,7 +16,7 @@ use crate::holder::settings::{
 };
 use crate::holder::{self, Holders};
 use crate::random::{Random, Seed};
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::{HOLDER_KEY, Setup};
 use server::TabletServer;
 
@@ -28,13 +28,13 @@ const PARAMS: &[Param] = &[
     CLIENTS,
     Param {
         name: "processes",
-        kind: int_kind(5, 2..=64),
+        kind: int_param_kind(5, 2..=64),
         about: "threads in each client process: one candidate for master, and tablet servers; a single client gets a second candidate",
     },
     ROUTE_ANY,
     Param {
         name: "tablets",
-        kind: int_kind(100, 1..=100_000),
+        kind: int_param_kind(100, 1..=100_000),
         about: "tablets, each with its own lease",
     },
     Param {
@@ -100,7 +100,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     validate,
     functions: |_| holder::FUNCTIONS.to_vec(),
     declaration: |_| {
-        declaration::for_leases()
+        declaration::lease_workload_base()
             .steady(Access::Resource, &["put"])
             .steady(Access::Write, &["renew"])
             .tunable(&["processes", "tablets"])
@@ -119,7 +119,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         placement.processes_per_node += usize::from(placement.client_nodes == 1);
         placement
     },
-    vault: Some(|params| holder::resource_config(&holder_params(params))),
+    vault: Some(|params| holder::protected_resource_config(&holder_params(params))),
     generator: |params, setup| TabletCluster::new(params, setup).boxed(),
     final_generator: Some(|params, _| {
         holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
@@ -141,21 +141,26 @@ fn validate(params: &Params) -> Result<(), Error> {
 }
 
 fn client_checks() -> ClientChecks {
-    use leases::{acquire, check_grant, check_later_grant, release, renew};
+    use leases::{
+        acquire_request, check_grant, check_grant_has_higher_token, release_request, renew_request,
+    };
     leases::checks_from_steps(vec![
-        acquire().check("acquire", check_grant),
-        acquire()
+        acquire_request().check("acquire", check_grant),
+        acquire_request()
             .key("y")
             .check("acquire a second lock", check_grant),
-        renew().check("renew the first of two locks", check_grant),
-        release().check("release the first of two locks", check_grant),
-        renew()
+        renew_request().check("renew the first of two locks", check_grant),
+        release_request().check("release the first of two locks", check_grant),
+        renew_request()
             .key("y")
             .check("renew the remaining lock", check_grant),
-        acquire().by(2).key("y").fails("acquire a held lock"),
-        acquire()
+        acquire_request()
             .by(2)
-            .check("acquire a released lock", check_later_grant),
+            .key("y")
+            .fails("acquire a held lock"),
+        acquire_request()
+            .by(2)
+            .check("acquire a released lock", check_grant_has_higher_token),
     ])
 }
 
@@ -188,7 +193,7 @@ impl TabletCluster {
     fn new(params: &Params, setup: &Setup) -> TabletCluster {
         let masters = setup.threads.div_ceil(usize_param(params, "processes"));
         let server = |thread| {
-            let node = Route::new(params, setup).server(thread);
+            let node = Route::new(params, setup).server_for_thread(thread);
             TabletServer::new(
                 thread,
                 node,
@@ -216,8 +221,8 @@ impl TabletCluster {
     fn next_assignment(&self, now: u64) -> Assignment {
         let count = self.servers.len();
         let down = self.servers.iter().filter(|server| server.is_down(now));
-        let unserved =
-            (self.assignees.len()..self.tablets).chain(down.flat_map(TabletServer::assigned));
+        let unserved = (self.assignees.len()..self.tablets)
+            .chain(down.flat_map(TabletServer::assigned_tablets));
         let batch = self.tablets.div_ceil(count).min(BATCH_MAX);
         let mut tablets: Vec<usize> = unserved.take(batch).collect();
         if tablets.is_empty() {
@@ -268,7 +273,7 @@ impl Generator for TabletCluster {
             .servers
             .iter()
             .filter(|server| context.free.contains(server.thread));
-        let due = free.filter_map(|server| Some((server.next_due()?, server)));
+        let due = free.filter_map(|server| Some((server.next_due_operation()?, server)));
         match due.min_by_key(|&(due, _)| due) {
             Some(((at, tablet), server)) if at < until => {
                 self.proposed = server.thread;
@@ -315,7 +320,7 @@ mod tests {
 
     /// Simulates a correct lock service, and returns its grants of tablet leases as (time, thread,
     /// key). The server on thread 3 hangs after two seconds.
-    fn simulate_grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
+    fn simulate_lease_grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
         let params = Params::resolve(PARAMS, []).unwrap();
         let setup = Setup::with_servers(0, 15, 1);
         let (mut expiries, mut grants) = (BTreeMap::new(), Vec::new());
@@ -344,7 +349,7 @@ mod tests {
 
     #[test]
     fn all_tablets_are_leased_and_reassigned_from_a_hung_server() {
-        let grants = simulate_grants(Outcome::Ok);
+        let grants = simulate_lease_grants(Outcome::Ok);
         assert!(grants.iter().any(|grant| grant.1 == 3));
         assert!(grants.iter().any(|grant| grant.0 > 7 * SECOND));
         let owners: BTreeMap<_, _> = grants
@@ -357,6 +362,6 @@ mod tests {
 
     #[test]
     fn a_refused_assignment_has_no_effect() {
-        assert!(simulate_grants(Outcome::Fail).is_empty());
+        assert!(simulate_lease_grants(Outcome::Fail).is_empty());
     }
 }

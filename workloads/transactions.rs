@@ -15,7 +15,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, op};
 use crate::random::{Random, Seed};
 use crate::readers::{KeepReading, final_reads};
-use crate::spec::int_kind;
+use crate::spec::int_param_kind;
 use crate::workload::Setup;
 
 pub(crate) const TXN: &str = "txn";
@@ -36,7 +36,7 @@ pub(crate) const ISOLATION: Param = Param {
 
 pub(crate) const RATE: Param = Param {
     name: "rate",
-    kind: int_kind(200, 0..=100_000),
+    kind: int_param_kind(200, 0..=100_000),
     about: "operations per second across all clients, at random intervals; 0 is unlimited",
 };
 
@@ -48,26 +48,26 @@ pub(crate) const PARAMS: &[Param] = &[
     ISOLATION,
     Param {
         name: "keys",
-        kind: int_kind(4, 1..=64),
+        kind: int_param_kind(4, 1..=64),
         about: "keys in use at a time; fewer keys cause more conflicts",
     },
     Param {
         name: "writes-per-key",
-        kind: int_kind(32, 1..=10_000),
+        kind: int_param_kind(32, 1..=10_000),
         about: "writes attempted on each key before the keys are replaced",
     },
     Param {
         name: "max-length",
-        kind: int_kind(4, 1..=64),
+        kind: int_param_kind(4, 1..=64),
         about: "the maximum number of steps in a transaction that writes",
     },
 ];
 
-pub(crate) fn declaration() -> Declaration {
+pub(crate) fn workload_declaration() -> Declaration {
     Declaration::default()
         .steady(Access::Transaction, &[TXN])
         .reading(GROUP_READS)
-        .reading_members(member_reads)
+        .reading_members(departing_member_reads)
         .tunable(&["clients", "processes", "rate", "keys", "max-length"])
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn header_params(params: &Params, required: &[&str]) -> Map<String, V
 
 /// The `client-test` steps for transactions whose write micro-operation is named `write`. `key`
 /// must read as null or `empty` at first, and as `last` after writes of 1 and 2.
-pub(crate) fn client_steps(
+pub(crate) fn client_test_steps(
     write: &str,
     key: u64,
     empty: Value,
@@ -117,7 +117,7 @@ pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> 
     let size = params.int("keys");
     let read_group = move |op: &mut Invocation| {
         let first = op.value[0][1].as_u64().unwrap_or(0) / size * size;
-        op.value = read_micro_ops(first..first + size).into();
+        op.value = micro_ops_reading(first..first + size).into();
     };
     let routed = transactions.map(Route::new(params, setup).routing_fn());
     KeepReading::new(routed, has_write, read_group, setup)
@@ -147,17 +147,19 @@ pub(crate) fn final_reads(
 }
 
 /// Reads the oldest keys, and those of the latest committed write, on a departing member.
-fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
+fn departing_member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let committed = history.ops_of(&[TXN]).rev().filter(|txn| txn.is_ok());
     let latest = committed.map(|txn| txn.input().to_json()).find(has_write);
     let key = latest.and_then(|steps| steps[0][1].as_u64()).unwrap_or(0);
-    final_reads::on_departing_member([0, key].map(|key| read_group_txn(key, params.int("keys"))))
+    final_reads::on_departing_member(
+        [0, key].map(|key| txn_reading_key_group(key, params.int("keys"))),
+    )
 }
 
 /// A transaction that reads the group of `size` keys that contains `key`.
-fn read_group_txn(key: u64, size: u64) -> Op {
+fn txn_reading_key_group(key: u64, size: u64) -> Op {
     let first = key / size * size;
-    op(TXN).value(read_micro_ops(first..first + size))
+    op(TXN).value(micro_ops_reading(first..first + size))
 }
 
 #[derive(Debug, Clone)]
@@ -191,13 +193,13 @@ impl Generator for FinalReads {
             reads.update(update);
         } else if update.outcome.is_completion() {
             let keys = [0, update.value[0][1].as_u64().unwrap_or(0)];
-            let groups = keys.map(|key| read_group_txn(key, self.size));
-            self.reads = Some(final_reads::on_all_servers(&groups, &self.setup));
+            let groups = keys.map(|key| txn_reading_key_group(key, self.size));
+            self.reads = Some(final_reads::run_on_all_servers(&groups, &self.setup));
         }
     }
 }
 
-fn read_micro_ops(keys: Range<u64>) -> Vec<Value> {
+fn micro_ops_reading(keys: Range<u64>) -> Vec<Value> {
     keys.map(|key| json!([READ, key, null])).collect()
 }
 
@@ -217,7 +219,7 @@ struct Transactions {
 }
 
 impl Transactions {
-    fn keys(&self) -> Range<u64> {
+    fn current_key_range(&self) -> Range<u64> {
         self.first_key..self.first_key + self.writes.len() as u64
     }
 
@@ -228,7 +230,7 @@ impl Transactions {
     }
 
     fn replace_keys(&mut self) {
-        self.first_key = self.keys().end;
+        self.first_key = self.current_key_range().end;
         self.writes.fill(0);
     }
 
@@ -238,7 +240,7 @@ impl Transactions {
         }
         let is_read = self.has_committed && self.random.chance(GROUP_READS);
         let mut steps = if is_read || self.is_write_limit_reached() {
-            read_micro_ops(self.keys())
+            micro_ops_reading(self.current_key_range())
         } else {
             let length = 1 + self.random.below(self.max_length);
             (0..length)
@@ -269,7 +271,7 @@ impl Transactions {
         }
     }
 
-    fn is_group_read(&self, value: &Value) -> bool {
+    fn only_reads_current_keys(&self, value: &Value) -> bool {
         let reads_group =
             |step: &Value| step[0] == READ && step[1].as_u64() >= Some(self.first_key);
         value
@@ -290,7 +292,7 @@ impl Generator for Transactions {
     fn update(&mut self, update: &Update<'_>) {
         if update.outcome == Outcome::Ok {
             self.has_committed = true;
-            if self.is_write_limit_reached() && self.is_group_read(update.value) {
+            if self.is_write_limit_reached() && self.only_reads_current_keys(update.value) {
                 self.replace_keys();
             }
         }

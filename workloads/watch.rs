@@ -15,13 +15,13 @@ use crate::declaration::Declaration;
 use crate::error::Error;
 use crate::generator::{Generator, any, from_fn, op};
 use crate::random::Seed;
-use crate::spec::{WorkloadSpec, int_kind};
+use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 use end_marker::EndMarker;
 use protocol::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE};
 use watchers::Watchers;
 
-const fn interval_kind(default: &'static str) -> ParamKind {
+const fn interval_param_kind(default: &'static str) -> ParamKind {
     ParamKind::Duration {
         default,
         least: "0s",
@@ -35,12 +35,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int_kind(50, 0..=100_000),
+        kind: int_param_kind(50, 0..=100_000),
         about: "writes per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
         name: "keys",
-        kind: int_kind(5, 1..=100_000),
+        kind: int_param_kind(5, 1..=100_000),
         about: "number of keys; every watch covers all of them",
     },
     Param {
@@ -50,22 +50,22 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "reconnect-every",
-        kind: interval_kind("1s"),
+        kind: interval_param_kind("1s"),
         about: "mean time after which a watcher catches up and moves to the next server; with 0s it stays until its watch ends",
     },
     Param {
         name: "rewind",
-        kind: int_kind(0, 0..=1_000_000),
+        kind: int_param_kind(0, 0..=1_000_000),
         about: "a watch resumes up to this many revisions early",
     },
     Param {
         name: "skip",
-        kind: int_kind(0, 0..=1_000_000),
+        kind: int_param_kind(0, 0..=1_000_000),
         about: "a watch resumes up to this many revisions late, possibly in the future",
     },
     Param {
         name: "compact-every",
-        kind: interval_kind("0s"),
+        kind: interval_param_kind("0s"),
         about: "interval between compactions, each at the latest new delete or else the latest write; 0s disables them",
     },
     Param {
@@ -75,7 +75,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "extra-watches",
-        kind: int_kind(0, 0..=10_000),
+        kind: int_param_kind(0, 0..=10_000),
         about: "identical, unrecorded watches that compete with each watch for its connection",
     },
 ];
@@ -112,12 +112,15 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     details: DETAILS,
     params: PARAMS,
     validate,
-    functions,
-    declaration,
+    functions: client_functions,
+    declaration: workload_declaration,
     client_checks: Some(client_checks),
     checkers: |_| vec!["watch", "availability", "split-brain", "coverage"],
     header_params: |params| {
-        let required: Vec<&str> = functions(params).into_iter().map(|(f, _)| f).collect();
+        let required: Vec<&str> = client_functions(params)
+            .into_iter()
+            .map(|(f, _)| f)
+            .collect();
         Map::from_iter([("required".to_owned(), json!(required))])
     },
     placement: clients::placement,
@@ -140,7 +143,7 @@ fn validate(params: &Params) -> Result<(), Error> {
     clients::validate(params)
 }
 
-fn functions(params: &Params) -> Vec<(&'static str, Meaning)> {
+fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
     // Multiplexing is a function of its own, so that a client without it is refused before the run.
     let watch = match params.int("extra-watches") {
         0 => WATCH,
@@ -160,14 +163,14 @@ fn functions(params: &Params) -> Vec<(&'static str, Meaning)> {
     functions
 }
 
-fn declaration(_: &Params) -> Declaration {
+fn workload_declaration(_: &Params) -> Declaration {
     Declaration::default()
         .steady(Access::Write, &[WRITE])
         .steady(Access::Read, &[POLL])
         .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
         .occasional(Access::Write, &[COMPACT])
         .keys(Keys::Key)
-        .reading_members(departure::member_reads)
+        .reading_members(departure::departing_member_reads)
         .tunable(&[
             "clients",
             "processes",

@@ -23,9 +23,9 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     params: PARAMS,
     validate: clients::validate,
     functions: |_| vec![(TXN, Meaning::Write)],
-    declaration: |_| transactions::declaration(),
+    declaration: |_| transactions::workload_declaration(),
     client_checks: Some(|| {
-        let steps = transactions::client_steps("w", 4, Value::Null, json!(2));
+        let steps = transactions::client_test_steps("w", 4, Value::Null, json!(2));
         let update = |number| call(TXN, json!([["w", 2, number]]));
         ClientChecks::new(steps, update).preparing_updates()
     }),

@@ -26,7 +26,7 @@ pub(super) async fn invoke(
         "watch" => {
             let (body, _) = RequestLines::new([json!({ "from_revision": start_revision(op)? })]);
             let endpoint = &nodes.endpoints[nodes.route.choose(op.node)];
-            subscription.replace(endpoint.stream("/watch", body, timeout).await)
+            subscription.replace_stream(endpoint.post_streaming("/watch", body, timeout).await)
         }
         "poll" => {
             subscription

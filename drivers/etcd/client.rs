@@ -318,7 +318,7 @@ impl Members {
         let prefix = self.prefix_of_set(op);
         let range = RangeRequest {
             key: to_base64(&prefix),
-            range_end: Some(range_end(&prefix)),
+            range_end: Some(prefix_range_end(&prefix)),
             // Read a named member's local state, to compare members.
             serializable: op.node.is_some(),
         };
@@ -349,7 +349,7 @@ impl Members {
                 "the `key_prefix` of the handshake",
             ));
         }
-        let range = json!({ "key": to_base64(prefix), "range_end": range_end(prefix) });
+        let range = json!({ "key": to_base64(prefix), "range_end": prefix_range_end(prefix) });
         let response: DeleteResponse = self
             .request(op, "/v3/kv/deleterange", &range, timeout)
             .await?;
@@ -366,7 +366,7 @@ impl Members {
 }
 
 /// The encoded exclusive end of the key range with this prefix.
-fn range_end(prefix: &str) -> String {
+fn prefix_range_end(prefix: &str) -> String {
     let mut end = prefix.as_bytes().to_vec();
     *end.last_mut().expect("a prefix ends with a slash") += 1;
     to_base64(end)
@@ -404,7 +404,7 @@ impl Members {
         }
     }
 
-    pub(super) async fn status(
+    pub(super) async fn query_status(
         &mut self,
         op: &Op,
         timeout: &mut OpTimeout,
@@ -442,7 +442,7 @@ impl Members {
                 ..op.clone()
             };
             ids.insert(
-                self.status(&op, timeout).await?.header.member_id,
+                self.query_status(&op, timeout).await?.header.member_id,
                 name.clone(),
             );
         }

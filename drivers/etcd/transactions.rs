@@ -83,7 +83,11 @@ impl Client for Transactions {
 }
 
 impl Transactions {
-    pub(super) fn wrap(setup: &Setup, thread: u64, inner: Box<dyn Client>) -> Box<dyn Client> {
+    pub(super) fn wrap_client(
+        setup: &Setup,
+        thread: u64,
+        inner: Box<dyn Client>,
+    ) -> Box<dyn Client> {
         let param = |name: &str| setup.params.get(name).cloned().unwrap_or_default();
         let prefix = key_prefix(setup).unwrap_or_default();
         Box::new(Transactions {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{Endpoint, RESPONSE_BYTES_MAX, connection_lost, unreachable_failure};
+use super::{Endpoint, RESPONSE_BYTES_MAX, connection_lost_failure, unreachable_failure};
 use crate::client::{Failure, OpTimeout, TimedOut};
 
 /// A request body that ends when its sender is dropped.
@@ -68,8 +68,11 @@ impl ResponseLines {
                 .body
                 .frame()
                 .await
-                .ok_or_else(|| connection_lost(&"the stream ended"))?;
-            if let Some(data) = frame.map_err(|error| connection_lost(&error))?.data_ref() {
+                .ok_or_else(|| connection_lost_failure(&"the stream ended"))?;
+            if let Some(data) = frame
+                .map_err(|error| connection_lost_failure(&error))?
+                .data_ref()
+            {
                 self.buffer.extend_from_slice(data);
             }
         }
@@ -78,7 +81,7 @@ impl ResponseLines {
 
 impl Endpoint {
     /// Posts a stream and waits for the response headers.
-    pub(crate) async fn stream(
+    pub(crate) async fn post_streaming(
         &self,
         path: &'static str,
         body: RequestLines,
@@ -101,7 +104,7 @@ impl Endpoint {
             .wait(sender.send_request(request))
             .await
             .map_err(|TimedOut| Failure::indefinite("timeout"))?
-            .map_err(|error| connection_lost(&error))?;
+            .map_err(|error| connection_lost_failure(&error))?;
         match response.status().as_u16() {
             200 => Ok(ResponseLines {
                 body: response.into_body(),

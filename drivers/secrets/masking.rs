@@ -27,7 +27,7 @@ impl Mask {
     pub(super) fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
         let mut forms: Vec<String> = secrets
             .filter(|secret| !secret.is_empty())
-            .flat_map(encodings)
+            .flat_map(encoded_forms)
             .collect();
         // The longest first, because one secret may begin with another.
         forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
@@ -64,7 +64,7 @@ impl Mask {
             for found in self.pattern.find_iter(&buffer[..read]) {
                 let file = match &mut writable {
                     Some(file) => file,
-                    none => none.insert(open_without_hard_links(path)?),
+                    none => none.insert(open_unshared_for_writing(path)?),
                 };
                 file.write_all_at(&vec![b'*'; found.len()], from + found.start() as u64)?;
             }
@@ -79,7 +79,7 @@ impl Mask {
 
 /// Opens a file for writing. A read-only or hard-linked file is first replaced by a copy, because
 /// the other links may be the user's files.
-fn open_without_hard_links(path: &Path) -> io::Result<File> {
+fn open_unshared_for_writing(path: &Path) -> io::Result<File> {
     let metadata = fs::metadata(path)?;
     if metadata.nlink() == 1 && !metadata.permissions().readonly() {
         return File::options().write(true).open(path);
@@ -91,7 +91,7 @@ fn open_without_hard_links(path: &Path) -> io::Result<File> {
 }
 
 /// A secret's encodings: verbatim, hexadecimal, and Base64 at each of its three alignments.
-fn encodings(secret: &str) -> Vec<String> {
+fn encoded_forms(secret: &str) -> Vec<String> {
     let hex: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     let mut forms = vec![secret.to_owned(), hex.to_uppercase(), hex];
     for before in 0..3 {

@@ -63,23 +63,23 @@ mod tests {
     use super::super::tests::parse_definition;
     use super::*;
 
-    fn system_with_keys(keys: &str) -> System {
+    fn system_with_extra_toml(keys: &str) -> System {
         parse_definition(&format!("start = 'db'\n{keys}")).unwrap()
     }
 
     #[test]
     fn functions_come_from_the_key_or_from_a_built_in_program() {
-        assert_eq!(system_with_keys("client = 'c'").functions(), None);
-        let declared = system_with_keys("client = 'c'\nfunctions = ['acquire']");
+        assert_eq!(system_with_extra_toml("client = 'c'").functions(), None);
+        let declared = system_with_extra_toml("client = 'c'\nfunctions = ['acquire']");
         assert!(declared.supports(["acquire", "put"], true));
         assert!(!declared.supports(["acquire", "put"], false));
-        let built_in = system_with_keys("client = '{{schism}} client conclave'");
+        let built_in = system_with_extra_toml("client = '{{schism}} client conclave'");
         assert!(built_in.supports(["generate"], false) && !built_in.supports(["txn"], false));
     }
 
     #[test]
     fn declared_functions_must_match_the_handshake() {
-        let system = system_with_keys("client = 'c'\nfunctions = ['write', 'read']");
+        let system = system_with_extra_toml("client = 'c'\nfunctions = ['write', 'read']");
         let check = |can: &[&str]| {
             system.check_functions(&ClientHello {
                 client: "c".to_owned(),

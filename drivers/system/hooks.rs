@@ -10,7 +10,7 @@ use super::schema::Placement;
 pub use super::schema::{CustomFault, DeclaredEffect, EventSource, Hook, Membership, Setup};
 pub use super::time_zone::TimeZone;
 use crate::server::Server;
-use crate::template::{BUILT_IN, TemplateContext, variable};
+use crate::template::{BUILT_IN, TemplateContext, variable_name_of};
 
 /// The node and cluster for which a hook is rendered.
 #[derive(Debug, Clone, Copy)]
@@ -81,7 +81,7 @@ impl System {
             )
     }
 
-    pub(super) fn hooks_on(&self, node: &str) -> impl Iterator<Item = &Hook> {
+    pub(super) fn hooks_for_node(&self, node: &str) -> impl Iterator<Item = &Hook> {
         self.lifecycle_hooks()
             .filter(move |(_, on)| self.is_on(on, node))
             .map(|(hook, _)| hook)
@@ -196,7 +196,7 @@ impl System {
                 let mut taken = others
                     .chain(BUILT_IN.iter().copied())
                     .chain(RESERVED_PARAMS);
-                if taken.any(|other| variable(other) == variable(param)) {
+                if taken.any(|other| variable_name_of(other) == variable_name_of(param)) {
                     return Err(at(
                         name.span(),
                         format!("the parameter name `{param}` is taken: rename it"),

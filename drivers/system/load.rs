@@ -51,7 +51,7 @@ impl System {
         let mut raw: RawDefinition = toml::from_str(&source)
             .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
         let at = |span, message: String| SpecError::at(path, &source, span, message);
-        let services = services::take_services(name, &mut raw, &at)?;
+        let services = services::take_service_definitions(name, &mut raw, &at)?;
         let layout = layout::Layout::take_from(&mut raw);
         let client = match raw.client {
             Some(client) => client,

@@ -11,7 +11,7 @@ use toml::Spanned;
 use super::System;
 use super::hooks::HookContext;
 use crate::server::{Server, Service};
-use crate::template::{self, variable};
+use crate::template::{self, variable_name_of};
 
 // Spelled as in templates; `system.toml` may use hyphens or underscores.
 const ELECTION_TIMEOUT: &str = "election_timeout";
@@ -63,11 +63,12 @@ pub(super) fn parse_defaults(
         }
         validate_harness_param(name, &plain).map_err(|message| (value.span(), message))?;
         let mut others = defaults.iter().map(|(other, _)| other);
-        if let Some(other) = others.find(|other| variable(other) == variable(name)) {
+        if let Some(other) = others.find(|other| variable_name_of(other) == variable_name_of(name))
+        {
             let message = format!("`{name}` and `{other}` are the same parameter: remove one");
             return Err((key.span(), message));
         }
-        if variable(name) == EXPIRY_FACTOR {
+        if variable_name_of(name) == EXPIRY_FACTOR {
             // A default of 2 must not restrict suites to whole numbers.
             plain = plain.as_f64().into();
         }
@@ -79,7 +80,7 @@ pub(super) fn parse_defaults(
 /// Validates the value of a parameter that the harness itself reads.
 fn validate_harness_param(name: &str, value: &Value) -> Result<(), String> {
     let is_factor = |factor| (1.0..=EXPIRY_FACTOR_MAX).contains(&factor);
-    let expected = match variable(name).as_str() {
+    let expected = match variable_name_of(name).as_str() {
         ELECTION_TIMEOUT if duration_ns(value).is_none_or(|ns| ns == 0) => {
             "a duration above zero, such as \"1s\"".to_owned()
         }
@@ -99,7 +100,7 @@ fn duration_ns(value: &Value) -> Option<u64> {
 fn find_param<'a>(params: &'a Params, variable_name: &str) -> Option<&'a Value> {
     let found = params
         .iter()
-        .find(|(name, _)| variable(name) == variable_name);
+        .find(|(name, _)| variable_name_of(name) == variable_name);
     found.map(|(_, value)| value)
 }
 
@@ -143,7 +144,7 @@ impl System {
         for server in cluster.iter().chain(&self.sample_deployment().nodes) {
             services.extend(self.services(server, &cluster, params, "schism")?);
             let context = HookContext::sample(server, &cluster);
-            for hook in self.hooks_on(&server.name) {
+            for hook in self.hooks_for_node(&server.name) {
                 lines.push(self.render(hook, context, params)?);
             }
         }
@@ -176,7 +177,7 @@ impl System {
     pub fn warnings(&self, nodes: usize, params: &Params) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, value) in params.iter() {
-            let variable = variable(name);
+            let variable = variable_name_of(name);
             if self.is_expanded_by_shell(nodes, params, name, value) {
                 warnings.push(format!(
                     "parameter `{name}` has shell metacharacters and is not quoted in {}: write \
@@ -266,7 +267,7 @@ mod tests {
         ))
     }
 
-    fn set_and_validate(system: &System, name: &str, value: Value) -> Result<Params, String> {
+    fn set_param_and_validate(system: &System, name: &str, value: Value) -> Result<Params, String> {
         let params = system.params([(name.to_owned(), value)]).unwrap();
         system.validate(3, &params).map_err(|error| error.message)?;
         system.warnings(3, &params).pop().map_or(Ok(params), Err)
@@ -281,9 +282,9 @@ mod tests {
         let plain = system_with_params("").unwrap();
         assert_eq!(slack(&plain, plain.defaults()), (1.0, 0));
         let system = system_with_params("lock_delay = '15s'\nlease-expiry-factor = 2").unwrap();
-        let params = set_and_validate(&system, "lease-expiry-factor", json!(1.5)).unwrap();
+        let params = set_param_and_validate(&system, "lease-expiry-factor", json!(1.5)).unwrap();
         assert_eq!(slack(&system, &params), (1.5, 15_000_000_000));
-        assert!(set_and_validate(&system, "lease-expiry-factor", json!(0.5)).is_err());
+        assert!(set_param_and_validate(&system, "lease-expiry-factor", json!(0.5)).is_err());
         let consul = crate::find("consul").unwrap();
         assert_eq!(slack(&consul, consul.defaults()), (2.0, 1_000_000));
     }
@@ -307,15 +308,15 @@ mod tests {
     #[test]
     fn changing_a_parameter_that_nothing_reads_gets_a_warning() {
         let system = system_with_params("unused = 1\nport = 1\nrare = 1").unwrap();
-        assert!(set_and_validate(&system, "unused", json!(1)).is_ok());
-        assert!(set_and_validate(&system, "rare", json!(2)).is_ok());
+        assert!(set_param_and_validate(&system, "unused", json!(1)).is_ok());
+        assert!(set_param_and_validate(&system, "rare", json!(2)).is_ok());
         for (name, expected) in [("unused", "`{{unused}}`"), ("port", "built-in")] {
-            let error = set_and_validate(&system, name, json!(2)).unwrap_err();
+            let error = set_param_and_validate(&system, name, json!(2)).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
         let system =
             parse_definition("client = 'c {{name}}'\nstart = 'db'\nparams.name = 'a'").unwrap();
-        assert!(set_and_validate(&system, "name", json!("b")).is_ok());
+        assert!(set_param_and_validate(&system, "name", json!("b")).is_ok());
     }
 
     #[test]
@@ -323,7 +324,7 @@ mod tests {
         for system in crate::SYSTEMS.iter() {
             for (name, _) in system.defaults().iter() {
                 assert!(
-                    system.uses_parameter(&variable(name)),
+                    system.uses_parameter(&variable_name_of(name)),
                     "{}: {name}",
                     system.name()
                 );
@@ -342,7 +343,8 @@ mod tests {
             ("redis-sentinel", "wait", json!(3)),
             ("zookeeper", "election-timeout", json!("400ms")),
         ] {
-            let error = set_and_validate(&crate::find(system).unwrap(), name, value).unwrap_err();
+            let error =
+                set_param_and_validate(&crate::find(system).unwrap(), name, value).unwrap_err();
             assert!(error.contains(name), "{system}: {error}");
         }
     }

@@ -28,7 +28,7 @@ impl System {
 }
 
 /// Takes `[services]`, or the keys that define a single service named after the system.
-pub(super) fn take_services(
+pub(super) fn take_service_definitions(
     system: &str,
     raw: &mut RawDefinition,
     at: ErrorAt<'_>,

@@ -226,7 +226,9 @@ impl Nemesis {
                 }
                 let program = text_param_or_empty(params, &COMMAND);
                 if !program.is_empty() {
-                    here = self.program_selectors(node, here, program).await?;
+                    here = self
+                        .selectors_for_running_program(node, here, program)
+                        .await?;
                 }
                 processes.extend(here.into_iter().map(|process| (node.clone(), process)));
             }
@@ -236,7 +238,7 @@ impl Nemesis {
     }
 
     /// The selectors `service/program` of the services on a node that are running `program`.
-    async fn program_selectors(
+    async fn selectors_for_running_program(
         &self,
         node: &str,
         services: Vec<String>,

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use crate::clock_jumps::{
-    self, DIRECTION, EVERY, OFFSET, ahead_ns, describe_offset, is_within_tolerance,
+    self, DIRECTION, EVERY, OFFSET, configured_offset_ns, describe_offset, is_within_tolerance,
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
@@ -41,10 +41,10 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Nodes {
         check: clock_jumps::check_strobe_interval,
         effect: |params| Effect::ClockMoved {
-            ahead_ns: ahead_ns(params),
+            ahead_ns: configured_offset_ns(params),
         },
         arm: |strike| {
-            let ahead_ns = ahead_ns(strike.params());
+            let ahead_ns = configured_offset_ns(strike.params());
             Box::new(ClockInjection {
                 jump_ns: ahead_ns,
                 offset_ns: ahead_ns,
@@ -73,7 +73,7 @@ impl Injection for ClockInjection {
     }
 
     async fn verify(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let read = self.strike.processes().iter().map(async |(node, process)| {
             let read = installed.clocks(node, process).await;
             self.check_service_skewed(node, process, read)
@@ -85,7 +85,7 @@ impl Injection for ClockInjection {
     /// Alternates between skewed and true time, if `every` is set.
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
         let mut last_ns = self.strike.now();
-        while clock_jumps::wait_for_jump(&self.strike, &mut last_ns, until_ns).await {
+        while clock_jumps::wait_for_next_clock_jump(&self.strike, &mut last_ns, until_ns).await {
             self.offset_ns = self.jump_ns - self.offset_ns;
             self.skew().await?;
         }
@@ -93,10 +93,10 @@ impl Injection for ClockInjection {
     }
 
     async fn heal(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let healed = self.strike.processes().iter().map(async |(node, process)| {
             let healed = installed.unskew(node, process).await;
-            check_reading(node, process, healed, |_| Ok(()))
+            check_clock_reading(node, process, healed, |_| Ok(()))
         });
         let healed = join_all(healed).await;
         combine_results(healed, |done| {
@@ -105,10 +105,10 @@ impl Injection for ClockInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let read = self.strike.processes().iter().map(async |(node, process)| {
             let read = installed.clocks(node, process).await;
-            check_reading(node, process, read, check_restored)
+            check_clock_reading(node, process, read, check_restored)
         });
         let read = join_all(read).await;
         combine_results(read, |done| {
@@ -120,7 +120,7 @@ impl Injection for ClockInjection {
 impl ClockInjection {
     /// Applies the current offset to all target processes.
     async fn skew(&self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let moved = self.strike.processes().iter().map(async |(node, process)| {
             let moved = installed.skew(node, process, self.offset_ns).await;
             self.check_service_skewed(node, process, moved.map(Some))
@@ -135,7 +135,7 @@ impl ClockInjection {
         process: &str,
         evidence: Result<Option<ClockEvidence>, ClusterError>,
     ) -> Result<Value, String> {
-        let facts = check_reading(node, process, evidence, |clock| self.check_skewed(clock))?;
+        let facts = check_clock_reading(node, process, evidence, |clock| self.check_skewed(clock))?;
         match facts["states"].as_array().is_some_and(Vec::is_empty) {
             true => Err(format!("{process} on {node}: no process is running")),
             false => Ok(facts),
@@ -179,7 +179,7 @@ fn check_restored(clock: &ProcessClock) -> Result<(), String> {
 
 /// Checks each process clock of one service and returns the readings, or describes the first
 /// mismatch. A service that is not running has no readings.
-fn check_reading(
+fn check_clock_reading(
     node: &str,
     process: &str,
     evidence: Result<Option<ClockEvidence>, ClusterError>,

@@ -67,7 +67,7 @@ impl Injection for PartitionInjection {
     }
 
     async fn verify(&mut self) -> Proof {
-        self.hold.verify_state(ExpectedState::Cut).await
+        self.hold.verify_link_state(ExpectedState::Cut).await
     }
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
@@ -104,7 +104,7 @@ impl Injection for PartitionInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.hold.verify_state(ExpectedState::Healed).await
+        self.hold.verify_link_state(ExpectedState::Healed).await
     }
 }
 
@@ -119,8 +119,8 @@ impl PartitionInjection {
         };
         let proof = match change {
             Err(failure) => Err(failure),
-            Ok(_) if up => self.hold.verify_state(ExpectedState::Healed).await,
-            Ok(_) => self.hold.verify_state(ExpectedState::Cut).await,
+            Ok(_) if up => self.hold.verify_link_state(ExpectedState::Healed).await,
+            Ok(_) => self.hold.verify_link_state(ExpectedState::Cut).await,
         };
         self.strike().record_step(step, &proof);
         proof

@@ -54,7 +54,7 @@ impl Injection for FreezeInjection {
     async fn install(&mut self) -> Proof {
         loop {
             let paused = self.pause().await?;
-            let Some(step) = self.resume_duration_until_write().await else {
+            let Some(step) = self.run_time_until_next_write().await else {
                 return Ok(paused);
             };
             self.heal().await?;
@@ -84,7 +84,7 @@ impl Injection for FreezeInjection {
     }
 
     async fn heal(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let thawed = self.strike.processes().iter().map(async |(node, process)| {
             let thawed = installed.thaw(node, process).await;
             let thawed = thawed.map_err(|error| format!("{process} on {node}: {error}"))?;
@@ -118,7 +118,7 @@ impl Injection for FreezeInjection {
 
 impl FreezeInjection {
     async fn pause(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let frozen = self.strike.processes().iter().map(async |(node, process)| {
             let frozen = installed.freeze(node, process).await;
             let frozen = frozen.map_err(|error| format!("{process} on {node}: {error}"))?;
@@ -140,7 +140,7 @@ impl FreezeInjection {
 
     /// How long to resume a paused lock holder so that it reaches its next write; `None` if it can
     /// stay paused or there are several targets.
-    async fn resume_duration_until_write(&self) -> Option<Duration> {
+    async fn run_time_until_next_write(&self) -> Option<Duration> {
         let nodes = self.strike.nodes();
         let node = nodes.first().filter(|_| nodes.len() == 1)?;
         self.strike.targets.advance_pause(node).await
@@ -150,7 +150,7 @@ impl FreezeInjection {
         &self,
         check: impl Fn(&[ProcessState]) -> Result<&'static str, String>,
     ) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let mut seen = Vec::new();
         let mut word = "";
         for (node, process) in self.strike.processes() {

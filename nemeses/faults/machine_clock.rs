@@ -10,7 +10,8 @@ use params::{Param, ParamKind};
 use serde_json::{Value, json};
 
 use crate::clock_jumps::{
-    self, DIRECTION, EVERY, ahead_ns, describe_offset, is_within_tolerance, signed_by_direction,
+    self, DIRECTION, EVERY, configured_offset_ns, describe_offset, is_within_tolerance,
+    signed_by_direction,
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
@@ -78,10 +79,10 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
             Err(why.to_owned())
         },
         effect: |params| Effect::MachineClockMoved {
-            ahead_ns: ahead_ns(params),
+            ahead_ns: configured_offset_ns(params),
         },
         arm: |strike| {
-            let (params, jump_ns) = (strike.params(), ahead_ns(strike.params()));
+            let (params, jump_ns) = (strike.params(), configured_offset_ns(strike.params()));
             Box::new(MachineClockInjection {
                 jump_ns,
                 offset_ns: jump_ns,
@@ -115,11 +116,11 @@ impl Injection for MachineClockInjection {
     }
 
     async fn verify(&mut self) -> Proof {
-        let access = &self.strike.installed().access;
+        let access = &self.strike.cluster_changes().access;
         let nodes = self.strike.nodes();
         let read = nodes.iter().map(async |node| {
             let read = access.machine_clock(node).await;
-            check_reading(node, read, |reading| self.check_skewed(node, reading))
+            check_clock_reading(node, read, |reading| self.check_skewed(node, reading))
         });
         let read = join_all(read).await;
         combine_results(read, |done| self.describe_skew(done))
@@ -127,7 +128,7 @@ impl Injection for MachineClockInjection {
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
         let mut last_ns = self.strike.now();
-        while clock_jumps::wait_for_jump(&self.strike, &mut last_ns, until_ns).await {
+        while clock_jumps::wait_for_next_clock_jump(&self.strike, &mut last_ns, until_ns).await {
             self.offset_ns = self.jump_ns - self.offset_ns;
             self.set_clocks().await?;
         }
@@ -135,11 +136,11 @@ impl Injection for MachineClockInjection {
     }
 
     async fn heal(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let nodes = self.strike.nodes();
         let healed = nodes.iter().map(async |node| {
             let healed = installed.heal_machine_clock(node).await;
-            check_reading(node, healed, |_| Ok(()))
+            check_clock_reading(node, healed, |_| Ok(()))
         });
         let healed = join_all(healed).await;
         combine_results(healed, |done| {
@@ -148,11 +149,11 @@ impl Injection for MachineClockInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        let access = &self.strike.installed().access;
+        let access = &self.strike.cluster_changes().access;
         let nodes = self.strike.nodes();
         let read = nodes.iter().map(async |node| {
             let read = access.machine_clock(node).await;
-            check_reading(node, read, check_restored)
+            check_clock_reading(node, read, check_restored)
         });
         let read = join_all(read).await;
         combine_results(read, |done| {
@@ -164,7 +165,7 @@ impl Injection for MachineClockInjection {
 impl MachineClockInjection {
     /// Applies the current offset and drift to all target hosts.
     async fn set_clocks(&mut self) -> Proof {
-        let installed = self.strike.installed();
+        let installed = self.strike.cluster_changes();
         let nodes = self.strike.nodes();
         let (ahead_ns, fast_ppm) = (self.offset_ns, self.fast_ppm);
         let set = nodes
@@ -178,7 +179,7 @@ impl MachineClockInjection {
         }
         let set = nodes.iter().zip(set);
         let set = set.map(|(node, reading)| {
-            check_reading(node, reading, |reading| self.check_skewed(node, reading))
+            check_clock_reading(node, reading, |reading| self.check_skewed(node, reading))
         });
         combine_results(set, |done| self.describe_skew(done))
     }
@@ -229,7 +230,7 @@ fn describe_hosts(done: &[Value]) -> String {
 }
 
 /// Checks a host clock and returns the reading, or describes the mismatch.
-fn check_reading(
+fn check_clock_reading(
     node: &str,
     reading: Result<ClockReading, ClusterError>,
     check: impl Fn(&ClockReading) -> Result<(), String>,

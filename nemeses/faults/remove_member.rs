@@ -17,6 +17,6 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Gradual {
         effect: Effect::Degraded { exits: &[] },
         overhead: |_| membership::CHANGE_OVERHEAD,
-        arm: |strike| membership::injection(strike, &[Change::Remove]),
+        arm: |strike| membership::new_injection(strike, &[Change::Remove]),
     },
 };

@@ -21,6 +21,6 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Gradual {
         effect: Effect::Degraded { exits: &[] },
         overhead: |_| 2 * membership::CHANGE_OVERHEAD,
-        arm: |strike| membership::injection(strike, &[Change::Remove, Change::Add]),
+        arm: |strike| membership::new_injection(strike, &[Change::Remove, Change::Add]),
     },
 };

@@ -51,7 +51,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
                 every if every >= EVERY_MIN => Some(every),
                 _ => return Err(format!("`every` must be 0s or at least {EVERY_MIN:?}")),
             };
-            let ports = links::ports(params)?;
+            let ports = links::parse_port_param(params)?;
             Ok(Action::Reset(Reset { ports, every }))
         },
     },

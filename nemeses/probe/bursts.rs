@@ -10,7 +10,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    ARRIVAL_TIMEOUT, Link, is_link_unimpaired, link_name, note_masked_links, pluralize, uncut_links,
+    ARRIVAL_TIMEOUT, Link, append_masked_link_count, is_link_unimpaired, link_name, pluralize,
+    uncut_links,
 };
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{ClusterChanges, LinkSnapshot};
@@ -35,7 +36,7 @@ pub(crate) enum Symptom {
 }
 
 /// Verifies that probes are duplicated, reordered or rate-limited on all links that are not cut.
-pub(super) async fn probe_symptom(
+pub(super) async fn verify_symptom_on_links(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -63,11 +64,12 @@ pub(super) async fn probe_symptom(
         return Ok(Err(Evidence::new(says, facts)));
     }
     let says = format!("probes arrived {what} on {}", pluralize(open.len(), "link"));
-    Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
+    Ok(append_masked_link_count(open.len(), links.len(), &says)
+        .map(|says| Evidence::new(says, facts)))
 }
 
 /// Verifies that the policy `absent` has no effect, on the links that no other fault affects.
-pub(super) async fn probe_unaffected(
+pub(super) async fn verify_links_unaffected(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -139,11 +141,11 @@ impl<'a> Prober<'a> {
             let extent = |arrivals: &[ProbeArrival]| match symptom {
                 Symptom::Duplicated => Some(count_duplicates(arrivals)).filter(|&n| n > 0),
                 Symptom::Reordered => Some(count_inversions(arrivals)).filter(|&n| n > 0),
-                Symptom::Paced(limit) => self.rate_if_within_limit(limit, &burst, arrivals),
+                Symptom::Paced(limit) => self.bit_rate_if_within_limit(limit, &burst, arrivals),
             };
             // A rate is measured over the whole burst.
             let enough = |arrivals: &[ProbeArrival]| limit.is_none() && extent(arrivals).is_some();
-            if let Some(extent) = extent(&self.send_and_collect(burst, enough).await?) {
+            if let Some(extent) = extent(&self.send_burst_and_collect(burst, enough).await?) {
                 return Ok(Some(extent));
             }
         }
@@ -155,13 +157,13 @@ impl<'a> Prober<'a> {
         for _ in 0..TRIES {
             let burst = self.new_burst(limit);
             let is_free = if let Some(limit) = limit {
-                let arrivals = self.send_and_collect(burst, |_| false).await?;
+                let arrivals = self.send_burst_and_collect(burst, |_| false).await?;
                 arrivals.len() >= burst.count.min(PROBES) as usize
                     && self
-                        .rate_if_within_limit(limit, &burst, &arrivals)
+                        .bit_rate_if_within_limit(limit, &burst, &arrivals)
                         .is_none()
             } else if absent.delay.is_zero() {
-                let arrivals = self.send_and_collect(burst, |_| false).await?;
+                let arrivals = self.send_burst_and_collect(burst, |_| false).await?;
                 arrivals
                     .iter()
                     .map(|probe| probe.sequence)
@@ -190,7 +192,7 @@ impl<'a> Prober<'a> {
             ..single()
         };
         access.send_burst(from, to, delayed).await?;
-        let direct = self.send_and_collect(single(), |_| false).await?;
+        let direct = self.send_burst_and_collect(single(), |_| false).await?;
         let delayed = access.probe_arrivals(to, delayed.nonce).await?;
         Ok(direct
             .first()
@@ -217,7 +219,7 @@ impl<'a> Prober<'a> {
 
     /// Sends a burst, and collects arrivals until all have arrived, `enough` is satisfied, or the
     /// timeout expires.
-    async fn send_and_collect(
+    async fn send_burst_and_collect(
         &self,
         burst: ProbeBurst,
         enough: impl Fn(&[ProbeArrival]) -> bool,
@@ -238,7 +240,7 @@ impl<'a> Prober<'a> {
 
     /// The measured rate of a burst in bits per second; `None` if it exceeds the limit. Each half
     /// is measured separately, so that a single host stall does not look like a limit.
-    fn rate_if_within_limit(
+    fn bit_rate_if_within_limit(
         &self,
         limit: u64,
         burst: &ProbeBurst,

@@ -51,7 +51,7 @@ fn measure_throughput(name: &str, generator: Box<dyn Generator>, threads: usize,
     );
 }
 
-fn register_mix(seed: Seed) -> Box<dyn Generator> {
+fn register_op_generator(seed: Seed) -> Box<dyn Generator> {
     let reads = op("read").key(1).repeat();
     let mut next = 0_u64;
     let writes = from_fn(move |_| {
@@ -77,9 +77,14 @@ fn workload_generator(name: &str, given: Value, threads: usize) -> Box<dyn Gener
 
 fn main() {
     let seed = Seed::new(7);
-    let rated = register_mix(seed).rate(1_000_000, seed).boxed();
+    let rated = register_op_generator(seed).rate(1_000_000, seed).boxed();
     measure_throughput("mix of register operations at a rate", rated, 100, 0);
-    measure_throughput("mix of register operations", register_mix(seed), 100, 10);
+    measure_throughput(
+        "mix of register operations",
+        register_op_generator(seed),
+        100,
+        10,
+    );
     let any = workloads::generator::any([
         op("read").repeat().rate(500_000, seed.at(0)).boxed(),
         op("write").repeat().rate(500_000, seed.at(1)).boxed(),

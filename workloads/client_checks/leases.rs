@@ -10,15 +10,15 @@ pub(crate) const LONG_TTL_MS: u64 = 20_000;
 const SHORT_TTL_MS: u64 = 2_000;
 
 /// An `acquire` request with a TTL that outlasts the checks.
-pub(crate) fn acquire() -> Request {
+pub(crate) fn acquire_request() -> Request {
     call("acquire", json!({ "ttl_ms": LONG_TTL_MS }))
 }
 
-pub(crate) fn renew() -> Request {
+pub(crate) fn renew_request() -> Request {
     call("renew", json!({ "ttl_ms": LONG_TTL_MS }))
 }
 
-pub(crate) fn release() -> Request {
+pub(crate) fn release_request() -> Request {
     call("release", Value::Null)
 }
 
@@ -29,7 +29,10 @@ pub(crate) fn check_grant(result: &Value, _: &Results) -> Result<(), String> {
 
 /// Checks that the result is a grant whose fencing token, if it has one, exceeds that of the step
 /// `acquire`.
-pub(crate) fn check_later_grant(result: &Value, results: &Results) -> Result<(), String> {
+pub(crate) fn check_grant_has_higher_token(
+    result: &Value,
+    results: &Results,
+) -> Result<(), String> {
     check_grant(result, results)?;
     match (
         results.of("acquire")["token"].as_i64(),
@@ -54,15 +57,15 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
         ttl_ms: SHORT_TTL_MS,
     };
     checks_from_steps(vec![
-        acquire().check("acquire", check_grant),
-        acquire().by(2).fails("acquire a held lock"),
-        renew().check("renew", check_grant),
-        release().check("release", check_grant),
-        acquire()
+        acquire_request().check("acquire", check_grant),
+        acquire_request().by(2).fails("acquire a held lock"),
+        renew_request().check("renew", check_grant),
+        release_request().check("release", check_grant),
+        acquire_request()
             .by(2)
-            .check("acquire a released lock", check_later_grant),
+            .check("acquire a released lock", check_grant_has_higher_token),
         short_ttl_acquire().by(3).key("y").check(SHORT, check_grant),
-        (acquire().by(4).key("y"))
+        (acquire_request().by(4).key("y"))
             .check("an unrenewed lease expires", check_grant)
             .repeated(expiry),
     ])

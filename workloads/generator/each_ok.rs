@@ -84,7 +84,7 @@ impl Generator for EachOk {
 mod tests {
     use super::*;
     use crate::generator::op;
-    use crate::simulate::tests::{cycling_outcomes, trace_with};
+    use crate::simulate::tests::{cycling_outcomes, trace_with_model};
 
     #[test]
     fn each_operation_is_retried_until_ok_or_out_of_attempts() {
@@ -102,7 +102,7 @@ mod tests {
             ],
         );
         assert_eq!(
-            trace_with(2, model, generator),
+            trace_with_model(2, model, generator),
             ["0 0 a", "0 1 b", "10 0 c", "110 1 a", "120 0 c"]
         );
     }
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn zero_tries_generate_no_operations() {
         assert!(
-            trace_with(
+            trace_with_model(
                 1,
                 cycling_outcomes(10, &[Outcome::Ok]),
                 each_ok([op("a")], 0, 1)

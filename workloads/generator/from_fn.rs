@@ -69,7 +69,7 @@ where
 mod tests {
     use super::*;
     use crate::generator::op;
-    use crate::simulate::tests::trace_values;
+    use crate::simulate::tests::trace_with_values;
 
     #[test]
     fn the_function_is_called_once_per_operation_until_none() {
@@ -81,7 +81,7 @@ mod tests {
         // Delay the operations, so that the generator is polled repeatedly.
         .delay(10);
         assert_eq!(
-            trace_values(1, 25, generator),
+            trace_with_values(1, 25, generator),
             ["0 0 add 1", "25 0 add 2", "50 0 add 3"]
         );
     }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::clients::{self, CLIENTS, ROUTE_ANY, usize_param};
 use crate::error::Error;
-use crate::spec::int_kind;
+use crate::spec::int_param_kind;
 
 pub(crate) const TTL: Param = Param {
     name: "ttl",
@@ -66,7 +66,7 @@ pub(crate) const PARAMS: &[Param] = &[
     CLIENTS,
     Param {
         name: "processes",
-        kind: int_kind(1, 1..=1_000),
+        kind: int_param_kind(1, 1..=1_000),
         about: "holders in each client process; with more than one they are paused together",
     },
     ROUTE_ANY,
@@ -84,12 +84,12 @@ pub(crate) const PARAMS: &[Param] = &[
     },
     Param {
         name: "keys",
-        kind: int_kind(1, 1..=10_000),
+        kind: int_param_kind(1, 1..=10_000),
         about: "locks or elections; the clients are divided among them",
     },
     Param {
         name: "writes-per-hold",
-        kind: int_kind(200, 1..=1_000_000_000),
+        kind: int_param_kind(200, 1..=1_000_000_000),
         about: "mean number of writes before a release",
     },
     HANDOVERS,

@@ -10,13 +10,13 @@ const MS: u64 = 1_000_000;
 const S: u64 = 1_000_000_000;
 const TTL: u64 = 3 * S;
 
-fn params(given: Value) -> Params {
+fn resolve_params(given: Value) -> Params {
     Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap()
 }
 
-fn holders(given: Value, threads: usize, seed: u64) -> Holders {
+fn new_holders(given: Value, threads: usize, seed: u64) -> Holders {
     let setup = Setup::with_servers(3, threads, seed);
-    Holders::new(&params(given), &setup, "L")
+    Holders::new(&resolve_params(given), &setup, "L")
 }
 
 /// A simulated lease lock and its protected resource. The thread that holds the lock when the pause
@@ -48,7 +48,7 @@ impl LockService {
         }
     }
 
-    fn complete_with_pause(&mut self, now: u64, op: &Invocation) -> Completion {
+    fn respond_with_holder_frozen(&mut self, now: u64, op: &Invocation) -> Completion {
         let (from, until) = self.freeze;
         if (from..until).contains(&now) {
             let holder = self.lease.map(|(thread, ..)| thread);
@@ -117,8 +117,8 @@ fn fencing_token(event: &Event) -> Option<u64> {
 }
 
 fn simulate_holders(given: Value, mut service: LockService, end: u64) -> Trace {
-    simulate(holders(given, 3, 7), 3, end, move |now, op| {
-        service.complete_with_pause(now, op)
+    simulate(new_holders(given, 3, 7), 3, end, move |now, op| {
+        service.respond_with_holder_frozen(now, op)
     })
 }
 
@@ -207,8 +207,8 @@ fn nearly_every_paused_naive_holder_makes_a_stale_write() {
             timeout,
             ..LockService::new(false, (from, from + 5 * S + seed * 7 * MS))
         };
-        let trace = simulate(holders(json!({}), 3, seed), 3, 30 * S, |now, op| {
-            service.complete_with_pause(now, op)
+        let trace = simulate(new_holders(json!({}), 3, seed), 3, 30 * S, |now, op| {
+            service.respond_with_holder_frozen(now, op)
         });
         frozen += u32::from(service.frozen.is_some());
         caught += u32::from(count_stale_writes(&trace).0 > 0);
@@ -227,7 +227,7 @@ fn a_paused_fenced_holder_stops_after_one_rejected_write() {
 #[test]
 fn every_second_resumed_holder_releases_without_a_renewal() {
     let mut puts = 0;
-    let generator = holders(json!({"get-ratio": 0.0}), 1, 7);
+    let generator = new_holders(json!({"get-ratio": 0.0}), 1, 7);
     let trace = simulate(generator, 1, 30 * S, |_, op| {
         puts += u32::from(op.f == "put");
         match op.f {
@@ -245,7 +245,7 @@ fn every_second_resumed_holder_releases_without_a_renewal() {
 
 #[test]
 fn a_lease_lost_event_applies_only_to_the_matching_key_and_token() {
-    let mut generator = holders(json!({}), 1, 1);
+    let mut generator = new_holders(json!({}), 1, 1);
     let mut context = Context::new(1);
     context.time = S;
     let acquire = generator.next(&context);
@@ -284,7 +284,7 @@ fn a_lease_lost_event_applies_only_to_the_matching_key_and_token() {
 
 #[test]
 fn an_indeterminate_acquire_is_retried_without_writes() {
-    let generator = holders(json!({"get-ratio": 0.0}), 2, 1);
+    let generator = new_holders(json!({"get-ratio": 0.0}), 2, 1);
     let trace = simulate(generator, 2, 20 * S, crashing(S));
     assert!(trace.invocations().count() > 20);
     assert!(trace.invocations().all(|event| event.f == "acquire"));
@@ -294,8 +294,8 @@ fn an_indeterminate_acquire_is_retried_without_writes() {
 fn keys_and_servers_are_divided_among_the_threads() {
     let given = json!({"keys": 2, "clients": 4, "route": "fixed", "ttl": "1s"});
     let mut services = [(); 2].map(|()| LockService::new(true, (0, 0)));
-    let trace = simulate(holders(given, 4, 1), 4, 30 * S, move |now, op| {
-        services[op.thread % 2].complete_with_pause(now, op)
+    let trace = simulate(new_holders(given, 4, 1), 4, 30 * S, move |now, op| {
+        services[op.thread % 2].respond_with_holder_frozen(now, op)
     });
     for event in trace.invocations() {
         assert_eq!(event.key, format!("L{}", event.thread % 2));
@@ -311,24 +311,27 @@ fn inconsistent_parameters_are_rejected() {
         (json!({"clients": 100, "processes": 1000}), "processes"),
         (json!({"renew-every": "3s"}), "renew-every"),
     ] {
-        let Error::Param { name: refused, .. } = validate(&params(given)).unwrap_err();
+        let Error::Param { name: refused, .. } = validate(&resolve_params(given)).unwrap_err();
         assert_eq!(refused, name);
     }
-    validate(&params(json!({"keys": 4, "clients": 2, "processes": 2}))).unwrap();
+    validate(&resolve_params(
+        json!({"keys": 4, "clients": 2, "processes": 2}),
+    ))
+    .unwrap();
 }
 
 #[test]
 fn header_checkers_and_fencing_follow_the_parameters() {
-    let header = header_params(&params(json!({"ttl": "4s", "holder": "deadline"})));
+    let header = header_params(&resolve_params(json!({"ttl": "4s", "holder": "deadline"})));
     assert_eq!(header["ttl_ms"], 4000);
     assert_eq!(header["holder"], "deadline");
     assert_eq!(header["check-to-write-pause"], "0ms");
     assert_eq!(header["drift_ms"], 500);
-    let with = |holder| checkers(&params(json!({"holder": holder})));
+    let with = |holder| checkers(&resolve_params(json!({"holder": holder})));
     assert!(with("deadline").contains(&"loss-notice"));
     assert!(!with("naive").contains(&"loss-notice"));
-    assert!(resource_config(&params(json!({"holder": "fenced"}))).fencing);
-    assert!(!resource_config(&params(json!({"holder": "naive"}))).fencing);
+    assert!(protected_resource_config(&resolve_params(json!({"holder": "fenced"}))).fencing);
+    assert!(!protected_resource_config(&resolve_params(json!({"holder": "naive"}))).fencing);
 }
 
 /// A simulated service that replies randomly, including with each error that a client may return.
@@ -357,7 +360,7 @@ proptest! {
     #[test]
     fn holders_write_only_with_a_token_that_they_believe_valid(seed: u64, threads in 1_usize..5) {
         let trace = simulate(
-            holders(json!({"writes-per-hold": 20}), threads, seed),
+            new_holders(json!({"writes-per-hold": 20}), threads, seed),
             threads,
             60 * S,
             random_replies(seed),
@@ -398,7 +401,7 @@ proptest! {
 #[test]
 fn a_holder_reacquires_the_lock_after_its_client_exits() {
     for (event, expected) in [("event", "put"), (CLIENT_EXITED, "acquire")] {
-        let mut driver = crate::Driver::new(holders(json!({}), 1, 7).boxed(), 1);
+        let mut driver = crate::Driver::new(new_holders(json!({}), 1, 7).boxed(), 1);
         assert!(matches!(driver.step(S), crate::Step::Invoke(_)));
         for (f, outcome) in [("acquire", Outcome::Ok), (event, Outcome::Unasked)] {
             driver.report(&Update {

@@ -121,7 +121,7 @@ impl Generator for Replay {
             self.is_assigned = true;
             return;
         }
-        let is_done = if let Some(messages) = self.positions.advance_past_poll(update) {
+        let is_done = if let Some(messages) = self.positions.advance_past_polled_messages(update) {
             self.saw_marker |= messages.iter().any(|message| message[1] == END_MARKER);
             self.misses = 0;
             match end {
@@ -154,7 +154,7 @@ mod tests {
     use crate::generator::Invocation;
     use crate::simulate::{Completion, StopReason, simulate};
 
-    fn params() -> Params {
+    fn single_log_params() -> Params {
         Params::resolve(super::super::PARAMS, [("logs".to_owned(), json!(1))]).unwrap()
     }
 
@@ -177,11 +177,11 @@ mod tests {
     fn the_final_consumers_wait_for_the_end_marker() {
         let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
         assert_eq!(
-            polled_offsets(Replay::on_any_server(&params()), batches.clone()),
+            polled_offsets(Replay::on_any_server(&single_log_params()), batches.clone()),
             [0, 5, 5, 7]
         );
         assert_eq!(
-            polled_offsets(Replay::on_server(2, 1, &params()), batches),
+            polled_offsets(Replay::on_server(2, 1, &single_log_params()), batches),
             [0, 5, 5]
         );
     }
@@ -189,7 +189,12 @@ mod tests {
     #[test]
     fn a_consumer_does_not_poll_until_it_is_assigned() {
         let refuse = |_: u64, _: &Invocation| Completion::after(1_000, Outcome::Fail);
-        let trace = simulate(Replay::on_any_server(&params()), 2, 60_000_000_000, refuse);
+        let trace = simulate(
+            Replay::on_any_server(&single_log_params()),
+            2,
+            60_000_000_000,
+            refuse,
+        );
         let calls: Vec<&str> = trace.invocations().map(|op| op.f).collect();
         assert_eq!(calls, [ASSIGN; 20]);
     }
@@ -197,7 +202,7 @@ mod tests {
     #[test]
     fn the_final_consumer_gives_up_on_an_empty_log() {
         assert_eq!(
-            polled_offsets(Replay::on_any_server(&params()), Vec::new()),
+            polled_offsets(Replay::on_any_server(&single_log_params()), Vec::new()),
             [0; 20]
         );
     }

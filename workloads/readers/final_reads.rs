@@ -8,7 +8,7 @@ pub(crate) const ATTEMPTS: u64 = 3;
 pub(crate) const PAUSE_NS: u64 = 200_000_000;
 
 /// Performs each operation through any server, and then through every server.
-pub(crate) fn on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
+pub(crate) fn run_on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
     let servers = 0..setup.servers.len();
     let each = servers.flat_map(|server| ops.iter().map(move |op| op.clone().on_server(server)));
     each_ok(ops.to_vec(), 20, 500_000_000)

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::generator::{Invocation, Outcome, Update};
-use crate::holder::{CLIENT_EXITED, is_loss, is_refused_as_held};
+use crate::holder::{CLIENT_EXITED, is_lock_busy_response, is_loss};
 
 /// The leases and schedule of one tablet server. Times are in nanoseconds.
 #[derive(Debug, Clone, Default)]
@@ -49,7 +49,7 @@ impl TabletServer {
         }
     }
 
-    pub(super) fn assigned(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn assigned_tablets(&self) -> impl Iterator<Item = usize> {
         self.assigned.iter().copied()
     }
 
@@ -83,7 +83,7 @@ impl TabletServer {
     }
 
     /// The time and tablet of the next operation.
-    pub(super) fn next_due(&self) -> Option<(u64, usize)> {
+    pub(super) fn next_due_operation(&self) -> Option<(u64, usize)> {
         let &(at, tablet) = self.queue.first()?;
         Some((at.max(self.resume_at), tablet))
     }
@@ -107,7 +107,7 @@ impl TabletServer {
     }
 
     pub(super) fn accept(&mut self) {
-        self.open = self.next_due().map(|(_, tablet)| tablet);
+        self.open = self.next_due_operation().map(|(_, tablet)| tablet);
     }
 
     /// Handles an event of the server's thread. Returns the tablet if another server holds its
@@ -134,7 +134,7 @@ impl TabletServer {
             Outcome::Ok | Outcome::Fail | Outcome::Info => {
                 let tablet = self.open.take()?;
                 self.on_completion(tablet, update);
-                return is_refused_as_held(update).then_some(tablet);
+                return is_lock_busy_response(update).then_some(tablet);
             }
         }
         None
@@ -142,7 +142,7 @@ impl TabletServer {
 
     fn on_completion(&mut self, tablet: usize, update: &Update<'_>) {
         let is_lost = update.error.is_some_and(is_loss);
-        if is_lost || is_refused_as_held(update) || update.outcome == Outcome::Ok {
+        if is_lost || is_lock_busy_response(update) || update.outcome == Outcome::Ok {
             self.unanswered_since = None;
         } else {
             self.resume_at = update.time + self.backoff;
@@ -154,7 +154,7 @@ impl TabletServer {
         } else if (is_lost && self.tokens.contains_key(&tablet)) || self.lost.contains(&tablet) {
             self.lost.insert(tablet);
             0
-        } else if is_refused_as_held(update) {
+        } else if is_lock_busy_response(update) {
             self.backoff.max(self.ttl / 30)
         } else if update.outcome == Outcome::Ok {
             if update.f == "acquire" {

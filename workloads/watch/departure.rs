@@ -8,7 +8,7 @@ use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 
 /// Watches from the first acknowledged revision until the latest one arrives.
-pub(super) fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
+pub(super) fn departing_member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let revisions = || {
         let writes = history.ops_of(&[WRITE]);
         writes.filter_map(|write| write.output()?.get("revision")?.as_u64())

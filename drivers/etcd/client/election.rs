@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{LeasedKeys, range_end};
+use super::{LeasedKeys, prefix_range_end};
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::etcd::gateway::{Header, PutRequest, PutResponse, int_from_string, to_base64};
 use crate::http::stream::{RequestLines, ResponseLines};
@@ -53,11 +53,11 @@ impl Elections {
         }
     }
 
-    fn prefix(&self, op: &Op) -> String {
+    fn election_key_prefix(&self, op: &Op) -> String {
         self.keys.members.prefixed_key(self.keys.prefix, op) + "/"
     }
 
-    async fn renew_or_enqueue(
+    async fn renew_or_create_candidacy(
         &mut self,
         op: &Op,
         ttl: Duration,
@@ -71,7 +71,7 @@ impl Elections {
         }
         let lease = self.keys.grant_lease(op, ttl, timeout).await?;
         let put = PutRequest {
-            key: to_base64(format!("{}{:x}", self.prefix(op), lease.id)),
+            key: to_base64(format!("{}{:x}", self.election_key_prefix(op), lease.id)),
             value: to_base64(self.keys.thread.to_string()),
             lease: lease.id.to_string(),
         };
@@ -138,8 +138,8 @@ impl Leases for Elections {
         ttl: Duration,
         timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
-        let entry = self.renew_or_enqueue(op, ttl, timeout).await?;
-        let prefix = self.prefix(op);
+        let entry = self.renew_or_create_candidacy(op, ttl, timeout).await?;
+        let prefix = self.election_key_prefix(op);
         let order = if op.value["watch"] == "leader" {
             "ASCEND"
         } else {
@@ -147,7 +147,7 @@ impl Leases for Elections {
         };
         let range = json!({
             "key": to_base64(&prefix),
-            "range_end": range_end(&prefix),
+            "range_end": prefix_range_end(&prefix),
             "max_create_revision": entry.token.to_string(),
             "sort_target": "CREATE",
             "sort_order": order,
@@ -172,7 +172,7 @@ impl Leases for Elections {
         let candidate = Candidate {
             entry,
             watched: ahead.create_revision,
-            responses: endpoint.stream("/v3/watch", body, timeout).await?,
+            responses: endpoint.post_streaming("/v3/watch", body, timeout).await?,
             _requests: requests,
         };
         self.waiting.insert(op.key_or(DEFAULT_KEY), candidate);

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Members, decode_value, range_end};
+use super::{Members, decode_value, prefix_range_end};
 use crate::client::{Failure, Op, OpTimeout};
 use crate::etcd::gateway::{
     DeleteRequest, DeleteResponse, Done, Header, from_base64, int_from_string, to_base64,
@@ -76,7 +76,7 @@ impl WatchClient {
     ) -> Result<Value, Failure> {
         let create = json!({ "create_request": {
             "key": to_base64(prefix),
-            "range_end": range_end(prefix),
+            "range_end": prefix_range_end(prefix),
             "start_revision": start_revision(op)?.to_string(),
             "prev_kv": true,
             "progress_notify": true,
@@ -86,7 +86,7 @@ impl WatchClient {
         self.requests = Some(requests);
         let endpoint = &self.members.endpoints[self.members.route.choose(op.node)];
         self.subscription
-            .replace(endpoint.stream("/v3/watch", body, timeout).await)
+            .replace_stream(endpoint.post_streaming("/v3/watch", body, timeout).await)
     }
 
     async fn compact(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
@@ -197,7 +197,7 @@ fn translate_event(event: &Event, prefix: &str) -> Result<Value, Failure> {
 mod tests {
     use super::*;
 
-    fn translate(mut result: Value) -> Result<Option<Value>, Failure> {
+    fn parse_watch_result(mut result: Value) -> Result<Option<Value>, Failure> {
         result["header"] = json!({"revision": "9"});
         parse_watch_line(json!({ "result": result }).to_string().as_bytes(), "watch/")
     }
@@ -214,9 +214,9 @@ mod tests {
                 Some(json!({"oldest": 7})),
             ),
         ] {
-            assert_eq!(translate(result), Ok(expected));
+            assert_eq!(parse_watch_result(result), Ok(expected));
         }
-        assert!(translate(json!({"canceled": true})).is_err());
+        assert!(parse_watch_result(json!({"canceled": true})).is_err());
         assert!(parse_watch_line(br#"{"error":{"code":14,"message":"closing"}}"#, "").is_err());
     }
 
@@ -233,6 +233,9 @@ mod tests {
             {"revision": 2, "key": "k", "type": "put", "value": 5, "create": true},
             {"revision": 3, "key": "k", "type": "delete", "prev": 5},
         ]});
-        assert_eq!(translate(json!({ "events": events })), Ok(Some(expected)));
+        assert_eq!(
+            parse_watch_result(json!({ "events": events })),
+            Ok(Some(expected))
+        );
     }
 }

@@ -99,7 +99,7 @@ impl FakeCluster {
         })
     }
 
-    pub fn misbehave(&self, change: impl FnOnce(&mut Misbehavior)) {
+    pub fn set_misbehavior(&self, change: impl FnOnce(&mut Misbehavior)) {
         change(&mut self.state.lock().unwrap().misbehavior);
     }
 
@@ -117,7 +117,7 @@ impl FakeCluster {
     }
 
     /// The cut links of every matrix that was applied, in order.
-    pub fn cuts(&self) -> Vec<Vec<String>> {
+    pub fn cut_link_history(&self) -> Vec<Vec<String>> {
         let matrices = &self.state.lock().unwrap().matrices;
         matrices.iter().map(|m| self.cut_links(m)).collect()
     }

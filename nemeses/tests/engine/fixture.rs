@@ -90,12 +90,15 @@ impl Fixture {
         }
     }
 
-    pub fn entries(&self) -> Vec<Entry> {
-        self.ledger.entries()
+    pub fn ledger_entries(&self) -> Vec<Entry> {
+        self.ledger.ledger_entries()
     }
 
-    pub fn steps(&self, id: u64) -> Vec<(Step, bool)> {
-        let entries = self.entries().into_iter().filter(|e| e.id == Some(id));
+    pub fn ledger_steps(&self, id: u64) -> Vec<(Step, bool)> {
+        let entries = self
+            .ledger_entries()
+            .into_iter()
+            .filter(|e| e.id == Some(id));
         entries.map(|e| (e.step, e.ok)).collect()
     }
 
@@ -119,7 +122,10 @@ impl Fixture {
 
     pub fn assert_restored(&self) {
         use nemeses::ClusterAccess;
-        assert_eq!(self.cluster.cuts().pop().unwrap_or_default(), [""; 0]);
+        assert_eq!(
+            self.cluster.cut_link_history().pop().unwrap_or_default(),
+            [""; 0]
+        );
         for node in self.cluster.nodes() {
             assert_eq!(self.cluster.process_state(&node), Some('S'), "{node}");
             assert_eq!(self.cluster.clock_offset(&node), None, "{node}");

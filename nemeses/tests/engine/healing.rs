@@ -28,7 +28,7 @@ async fn clocks_are_restored_when_the_run_is_cancelled() {
 #[tokio::test(start_paused = true)]
 async fn a_service_still_shutting_down_is_restarted_when_the_run_is_cancelled() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| misbehavior.term_ignored = true);
+    cluster.set_misbehavior(|misbehavior| misbehavior.term_ignored = true);
     let fixture = Fixture::new(&cluster, [simple_fault("1s", "restart", "n2", "60s")]);
     fixture.cancel_after(3).await;
     assert!(fixture.nemesis.heal_all().await.is_empty());
@@ -48,9 +48,9 @@ async fn overlapping_partitions_are_merged_and_healed_independently() {
     assert_verified_and_healed(&finished);
     let all = ["n1>n2", "n2>n1", "n2>n3", "n3>n2"];
     let second = ["n1>n2", "n2>n3", "n3>n2"];
-    assert_eq!(cluster.cuts(), [&all[..2], &all, &second, &[]]);
+    assert_eq!(cluster.cut_link_history(), [&all[..2], &all, &second, &[]]);
     let healed = fixture
-        .entries()
+        .ledger_entries()
         .into_iter()
         .find(|entry| (entry.id, entry.step) == (Some(1), Step::VerifiedHealed));
     let says = healed.unwrap().says;
@@ -136,7 +136,7 @@ async fn failed_heals_are_reported() {
     let fixture = Fixture::new(&cluster, faults);
     let breaks = async {
         sleep(Duration::from_secs(2)).await;
-        cluster.misbehave(|misbehavior| {
+        cluster.set_misbehavior(|misbehavior| {
             (misbehavior.thaw_fails, misbehavior.apply_fails) = (true, true)
         });
     };
@@ -152,7 +152,7 @@ async fn failed_heals_are_reported() {
         "{:?}",
         finished.outcomes
     );
-    cluster.misbehave(|misbehavior| {
+    cluster.set_misbehavior(|misbehavior| {
         (misbehavior.thaw_fails, misbehavior.apply_fails) = (false, false)
     });
     assert!(fixture.nemesis.heal_all().await.is_empty());

@@ -19,7 +19,7 @@ const FAULTS: [(&str, &str); 6] = [
 
 async fn inject_link_fault(fault: &str, port: &str, defect: fn(&mut Misbehavior)) -> FaultOutcome {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(defect);
+    cluster.set_misbehavior(defect);
     let fault = raw_fault("1s", fault, "n1-n2", "4s", json!({ "port": port }));
     let mut finished = Fixture::new(&cluster, [fault]).run().await;
     finished.outcomes.remove(0)

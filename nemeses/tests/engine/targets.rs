@@ -28,7 +28,7 @@ async fn an_unresolved_target_times_out_with_a_reason() {
     let missed = outcome(&finished, 1);
     assert_unverified(missed, "no client is known to hold the lock");
     assert!(missed.healed);
-    assert!(fixture.steps(1).contains(&(Step::NotLanded, false)));
+    assert!(fixture.ledger_steps(1).contains(&(Step::NotLanded, false)));
     assert_eq!(
         fixture.events()[..2],
         ["1 begin holder true false", "1 end holder true false"]
@@ -74,7 +74,7 @@ async fn faults_on_the_same_process_run_sequentially() {
         cluster.calls(),
         ["freeze n2", "thaw n2", "kill n2", "restart n2"]
     );
-    assert_eq!(fixture.steps(2)[1], (Step::Postponed, true));
+    assert_eq!(fixture.ledger_steps(2)[1], (Step::Postponed, true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +90,7 @@ async fn faults_that_would_exceed_max_harmed_are_postponed() {
     assert_verified_and_healed(&finished);
     let events = fixture.events();
     assert!(events.iter().all(|event| event.contains("true true")));
-    assert!((2..=3).any(|id| fixture.steps(id).contains(&(Step::Postponed, true))));
+    assert!((2..=3).any(|id| fixture.ledger_steps(id).contains(&(Step::Postponed, true))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -35,7 +35,7 @@ async fn each_fault_records_every_lifecycle_step() {
         let cluster = FakeCluster::new(3, 1);
         let fixture = Fixture::new(&cluster, [simple_fault("5s", fault, target, "4s")]);
         let finished = fixture.run().await;
-        assert_eq!(fixture.steps(1), LIFECYCLE, "{fault}");
+        assert_eq!(fixture.ledger_steps(1), LIFECYCLE, "{fault}");
         let outcome = outcome(&finished, 1);
         assert!(outcome.landed && outcome.healed, "{outcome:?}");
         assert_eq!(outcome.resolved, resolved);
@@ -56,7 +56,7 @@ async fn each_fault_records_every_lifecycle_step() {
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_leaks_probes_is_unverified() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| {
+    cluster.set_misbehavior(|misbehavior| {
         misbehavior.leaks.insert((0, 2));
     });
     let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1-n3", "4s")]);
@@ -68,13 +68,13 @@ async fn a_partition_that_leaks_probes_is_unverified() {
         fixture.events(),
         ["1 begin n1-n3 true false", "1 end n1-n3 true false"]
     );
-    assert!(fixture.steps(1).contains(&(Step::Verified, false)));
+    assert!(fixture.ledger_steps(1).contains(&(Step::Verified, false)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn latency_without_a_measured_delay_is_unverified() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| {
+    cluster.set_misbehavior(|misbehavior| {
         misbehavior.no_delay = true;
         misbehavior.leaks.insert((0, 1));
     });
@@ -91,7 +91,7 @@ async fn latency_without_a_measured_delay_is_unverified() {
 #[tokio::test(start_paused = true)]
 async fn a_partition_is_unverified_if_the_control_link_fails() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| misbehavior.drops_everything = true);
+    cluster.set_misbehavior(|misbehavior| misbehavior.drops_everything = true);
     let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1>n3", "4s")]);
     let finished = fixture.run().await;
     let outcome = outcome(&finished, 1);
@@ -102,7 +102,7 @@ async fn a_partition_is_unverified_if_the_control_link_fails() {
 #[tokio::test(start_paused = true)]
 async fn freeze_and_kill_are_unverified_if_the_processes_keep_running() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| {
+    cluster.set_misbehavior(|misbehavior| {
         (misbehavior.freeze_ignored, misbehavior.kill_ignored) = (true, true)
     });
     let faults = vec![
@@ -122,7 +122,7 @@ async fn freeze_and_kill_are_unverified_if_the_processes_keep_running() {
 #[tokio::test(start_paused = true)]
 async fn restart_is_unverified_if_sigterm_is_ignored() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| misbehavior.term_ignored = true);
+    cluster.set_misbehavior(|misbehavior| misbehavior.term_ignored = true);
     let fixture = Fixture::new(&cluster, [simple_fault("1s", "restart", "n2", "1s")]);
     let finished = fixture.run().await;
     let outcome = outcome(&finished, 1);
@@ -138,7 +138,7 @@ async fn restart_is_unverified_if_sigterm_is_ignored() {
 #[tokio::test(start_paused = true)]
 async fn clock_verification_detects_a_wrong_or_unrestored_offset() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| misbehavior.clock_error_ns = 5_000_000);
+    cluster.set_misbehavior(|misbehavior| misbehavior.clock_error_ns = 5_000_000);
     let back = json!({ "offset": "500ms", "direction": "back" });
     let fixture = Fixture::new(
         &cluster,
@@ -149,8 +149,9 @@ async fn clock_verification_detects_a_wrong_or_unrestored_offset() {
     assert!(outcome(&finished, 1).healed);
     fixture.assert_restored();
 
-    cluster
-        .misbehave(|misbehavior| (misbehavior.clock_error_ns, misbehavior.clock_stays) = (0, true));
+    cluster.set_misbehavior(|misbehavior| {
+        (misbehavior.clock_error_ns, misbehavior.clock_stays) = (0, true)
+    });
     let fixture = Fixture::new(&cluster, [raw_fault("1s", "clock", "n2", "1s", back)]);
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed && !outcome(&finished, 1).healed);
@@ -170,7 +171,7 @@ async fn a_clock_strobes_at_the_configured_interval() {
         cluster.calls(),
         [skew, "skew n3 0", skew, "skew n3 0", "unskew n3"]
     );
-    assert_eq!(fixture.steps(1), LIFECYCLE);
+    assert_eq!(fixture.ledger_steps(1), LIFECYCLE);
     fixture.assert_restored();
 }
 
@@ -190,11 +191,11 @@ async fn host_clock_drift_is_verified_only_at_the_requested_rate() {
     let calls = ["set n1 0 -5000", "set n2 0 -5000", "right n1", "right n2"];
     assert_eq!(cluster.calls(), calls);
 
-    cluster.misbehave(|misbehavior| misbehavior.drift_ignored = true);
+    cluster.set_misbehavior(|misbehavior| misbehavior.drift_ignored = true);
     let steady = run(&cluster).await;
     assert!(!steady.landed && steady.healed, "{steady:?}");
     // Another program, such as NTP, has set the clock.
-    cluster.misbehave(|misbehavior| {
+    cluster.set_misbehavior(|misbehavior| {
         (misbehavior.drift_ignored, misbehavior.clock_error_ns) = (false, 5_000_000)
     });
     assert!(!run(&cluster).await.landed);
@@ -215,7 +216,7 @@ async fn a_host_clock_strobes_and_an_unrestored_offset_is_reported() {
     );
     fixture.assert_restored();
 
-    cluster.misbehave(|misbehavior| misbehavior.clock_stays = true);
+    cluster.set_misbehavior(|misbehavior| misbehavior.clock_stays = true);
     let stepped = simple_fault("1s", "machine-clock", "n3", "1s");
     let finished = Fixture::new(&cluster, [stepped]).run().await;
     assert!(!outcome(&finished, 1).healed);
@@ -240,11 +241,11 @@ async fn a_begin_event_records_the_installation_time() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_installation_is_unverified_and_cleaned_up() {
     let cluster = FakeCluster::new(3, 0);
-    cluster.misbehave(|misbehavior| misbehavior.apply_fails = true);
+    cluster.set_misbehavior(|misbehavior| misbehavior.apply_fails = true);
     let fixture = Fixture::new(&cluster, [simple_fault("1s", "cut", "n1-n3", "2s")]);
     let repairs = async {
         sleep(Duration::from_millis(1001)).await;
-        cluster.misbehave(|misbehavior| misbehavior.apply_fails = false);
+        cluster.set_misbehavior(|misbehavior| misbehavior.apply_fails = false);
     };
     let (finished, ()) = tokio::join!(fixture.run(), repairs);
     assert!(!outcome(&finished, 1).landed);
@@ -266,7 +267,7 @@ async fn each_flap_is_recorded_and_verified() {
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed && outcome(&finished, 1).healed);
     let flaps: Vec<Entry> = fixture
-        .entries()
+        .ledger_entries()
         .into_iter()
         .filter(|entry| matches!(entry.step, Step::FlapUp | Step::FlapDown))
         .collect();
@@ -286,7 +287,7 @@ async fn each_flap_is_recorded_and_verified() {
         ]
     );
     assert!(flaps.iter().all(|entry| entry.ok));
-    assert_eq!(cluster.cuts().len(), 6);
+    assert_eq!(cluster.cut_link_history().len(), 6);
     assert_eq!(fixture.events().len(), 2);
 }
 
@@ -299,11 +300,11 @@ async fn one_failed_flap_makes_the_fault_unverified() {
     );
     let leaks = async {
         sleep(Duration::from_millis(3500)).await;
-        cluster.misbehave(|misbehavior| {
+        cluster.set_misbehavior(|misbehavior| {
             misbehavior.leaks.insert((1, 0));
         });
         sleep(Duration::from_secs(1)).await;
-        cluster.misbehave(|misbehavior| misbehavior.leaks.clear());
+        cluster.set_misbehavior(|misbehavior| misbehavior.leaks.clear());
     };
     let (finished, ()) = tokio::join!(fixture.run(), leaks);
     let outcome = outcome(&finished, 1);

@@ -272,7 +272,7 @@ async fn a_flapping_link_is_cut_and_restored_repeatedly() {
     let finished = fixture.run().await;
     testbed::assert_verified_and_healed(&finished);
     let flaps = fixture
-        .entries()
+        .ledger_entries()
         .into_iter()
         .filter(|entry| entry.step == Step::FlapUp)
         .count();

@@ -280,14 +280,14 @@ impl Fixture<'_> {
         tokio::join!(self.run_until(stop), inspect)
     }
 
-    pub fn entries(&self) -> Vec<Entry> {
-        self.ledger.entries()
+    pub fn ledger_entries(&self) -> Vec<Entry> {
+        self.ledger.ledger_entries()
     }
 
     /// Prints how long the steps of each fault took.
     pub fn print_step_durations(&self, what: &str) {
         let mut last = BTreeMap::new();
-        for entry in self.entries() {
+        for entry in self.ledger_entries() {
             let before = last.insert(entry.id, entry.t);
             let steps = [
                 Step::Installed,

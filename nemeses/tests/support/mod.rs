@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
 impl SharedBuffer {
-    pub fn entries(&self) -> Vec<Entry> {
+    pub fn ledger_entries(&self) -> Vec<Entry> {
         read_ledger(std::str::from_utf8(&self.0.lock().unwrap()).unwrap()).unwrap()
     }
 }

@@ -3,7 +3,9 @@
 use super::*;
 use crate::generator::{Outcome, any, op, sleep};
 use crate::simulate::Completion;
-use crate::simulate::tests::{invocation_times, invocation_times_with, trace, trace_with};
+use crate::simulate::tests::{
+    invocation_times, invocation_times_with_model, trace, trace_with_model,
+};
 
 #[test]
 fn a_limit_counts_operations() {
@@ -58,7 +60,7 @@ fn an_outage_is_not_followed_by_a_burst() {
         Completion::after(after, Outcome::Ok)
     };
     let generator = op("a").repeat().delay(5 * MS).limit(6);
-    let begun: Vec<u64> = invocation_times_with(1, outage, generator)
+    let begun: Vec<u64> = invocation_times_with_model(1, outage, generator)
         .iter()
         .map(|ns| ns / MS)
         .collect();
@@ -159,7 +161,7 @@ fn uneven_latency(_: u64, op: &Invocation) -> Completion {
 fn a_sequence_does_not_wait_for_open_operations() {
     let generator = sequence([op("a").repeat().limit(3).boxed(), op("b").boxed()]);
     assert_eq!(
-        trace_with(2, uneven_latency, generator),
+        trace_with_model(2, uneven_latency, generator),
         ["0 0 a", "0 1 a", "10 0 a", "20 0 b"]
     );
 }
@@ -172,7 +174,7 @@ fn a_phase_waits_until_all_threads_are_free() {
         op("c").boxed(),
     ]);
     assert_eq!(
-        trace_with(2, uneven_latency, generator),
+        trace_with_model(2, uneven_latency, generator),
         ["0 0 a", "0 1 a", "10 0 a", "50 1 b", "50 0 b", "100 1 c"]
     );
 }
@@ -181,7 +183,7 @@ fn a_phase_waits_until_all_threads_are_free() {
 fn then_waits_until_all_threads_are_free() {
     let generator = op("a").repeat().limit(2).then(op("b"));
     assert_eq!(
-        trace_with(2, uneven_latency, generator),
+        trace_with_model(2, uneven_latency, generator),
         ["0 0 a", "0 1 a", "50 0 b"]
     );
 }
@@ -198,7 +200,7 @@ fn a_restricted_phase_waits_only_for_its_own_threads() {
             .boxed(),
     ]);
     assert_eq!(
-        trace_with(2, uneven_latency, generator),
+        trace_with_model(2, uneven_latency, generator),
         ["0 0 a", "0 1 long", "10 0 b"]
     );
 }
