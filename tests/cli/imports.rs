@@ -74,7 +74,7 @@ const CASES: &[Case] = &[
          {:type :ok, :f :acquire, :process 1, :value {:client \"c2\" :uid \"u3\" :fence 4}}",
         &[],
         1,
-        "not larger",
+        "a fencing token no",
     ),
     (
         "kafka.edn",

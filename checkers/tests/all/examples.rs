@@ -58,9 +58,10 @@ fn every_checker_is_compared_with_an_oracle() {
             format!("\n    \"{name}\",\n"),
         ];
         assert!(
-            own.contains("oracle::agrees") || calls.iter().any(|call| oracles.contains(call)),
+            own.contains("oracle::assert_agrees")
+                || calls.iter().any(|call| oracles.contains(call)),
             "{name} has no oracle: implement its definition naively in the tests of its \
-             file and call `oracle::agrees`, as unique_ids.rs does"
+             file and call `oracle::assert_agrees`, as unique_ids.rs does"
         );
     }
 }

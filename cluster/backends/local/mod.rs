@@ -177,7 +177,7 @@ pub(super) fn into_async_socket(socket: StdUnixStream) -> Result<UnixStream, Err
         socket.set_nonblocking(true)?;
         UnixStream::from_std(socket)
     };
-    adopt_inherited_fd(socket).map_err(Error::io("adopt a channel"))
+    adopt(socket).map_err(Error::io("adopt a channel"))
 }
 
 /// Spawns the sandbox from a dedicated thread, which then waits for it.
