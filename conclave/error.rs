@@ -56,7 +56,7 @@ pub enum Error {
 
 impl Error {
     /// Returns a `map_err` closure that adds the action and path to an I/O error.
-    pub(crate) fn map_file_error<'a>(
+    pub(crate) fn file_error_mapper<'a>(
         action: &'static str,
         path: impl Into<PathBuf> + 'a,
     ) -> impl FnOnce(io::Error) -> Error + 'a {
@@ -77,7 +77,7 @@ impl Error {
     }
 
     /// Returns a `map_err` closure for a thread or runtime that cannot be started.
-    pub(crate) fn map_start_error(what: &'static str) -> impl Fn(io::Error) -> Error {
+    pub(crate) fn start_error_mapper(what: &'static str) -> impl Fn(io::Error) -> Error {
         move |source| Error::Start { what, source }
     }
 }

@@ -48,7 +48,7 @@ impl FrameFile {
             .create(true)
             .truncate(true)
             .open(path);
-        let file = file.map_err(Error::map_file_error("create", path))?;
+        let file = file.map_err(Error::file_error_mapper("create", path))?;
         let path = path.to_owned();
         Ok(FrameFile {
             file,
@@ -71,10 +71,10 @@ impl FrameFile {
         mut each: impl FnMut(&[u8]) -> Result<(), Error>,
     ) -> Result<(FrameFile, u64), Error> {
         let file = OpenOptions::new().read(true).write(true).open(path);
-        let mut file = file.map_err(Error::map_file_error("open", path))?;
+        let mut file = file.map_err(Error::file_error_mapper("open", path))?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)
-            .map_err(Error::map_file_error("read", path))?;
+            .map_err(Error::file_error_mapper("read", path))?;
         let (mut at, mut sequence) = (0, 0);
         while let Some(frame) = parse_frame(&bytes[at..]).filter(|f| f.sequence == sequence) {
             each(frame.payload)?;
@@ -95,12 +95,12 @@ impl FrameFile {
                 });
             }
             file.set_len(at as u64)
-                .map_err(Error::map_file_error("truncate", path))?;
+                .map_err(Error::file_error_mapper("truncate", path))?;
             file.sync_all()
-                .map_err(Error::map_file_error("sync", path))?;
+                .map_err(Error::file_error_mapper("sync", path))?;
         }
         file.seek(SeekFrom::Start(at as u64))
-            .map_err(Error::map_file_error("seek in", path))?;
+            .map_err(Error::file_error_mapper("seek in", path))?;
         let (path, length) = (path.to_owned(), at as u64);
         let file = FrameFile {
             file,
@@ -118,11 +118,11 @@ impl FrameFile {
         encode_frame(&mut self.buffer, self.sequence, payload);
         self.file
             .write_all(&self.buffer)
-            .map_err(Error::map_file_error("write", &self.path))?;
+            .map_err(Error::file_error_mapper("write", &self.path))?;
         if self.sync == Sync::Always {
             self.file
                 .sync_data()
-                .map_err(Error::map_file_error("sync", &self.path))?;
+                .map_err(Error::file_error_mapper("sync", &self.path))?;
         }
         self.sequence += 1;
         self.length += self.buffer.len() as u64;
@@ -135,7 +135,7 @@ impl FrameFile {
 
     /// Deletes the file.
     pub fn discard(self) -> Result<(), Error> {
-        fs::remove_file(&self.path).map_err(Error::map_file_error("remove", &self.path))
+        fs::remove_file(&self.path).map_err(Error::file_error_mapper("remove", &self.path))
     }
 
     /// The length of the file in bytes.
@@ -149,7 +149,7 @@ pub fn read_single(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(Error::map_file_error("read", path)(e)),
+        Err(e) => return Err(Error::file_error_mapper("read", path)(e)),
     };
     match parse_frame(&bytes) {
         Some(frame) if HEADER + frame.payload.len() == bytes.len() => {
@@ -164,7 +164,7 @@ pub fn read_single(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 
 /// Durably renames `file` to `path`.
 pub fn replace(mut file: FrameFile, path: &Path) -> Result<FrameFile, Error> {
-    fs::rename(&file.path, path).map_err(Error::map_file_error("rename to", path))?;
+    fs::rename(&file.path, path).map_err(Error::file_error_mapper("rename to", path))?;
     if file.sync == Sync::Always {
         sync_directory(path.parent().unwrap_or(Path::new(".")))?;
     }
@@ -174,21 +174,21 @@ pub fn replace(mut file: FrameFile, path: &Path) -> Result<FrameFile, Error> {
 
 /// Creates a directory and locks it against other processes until the returned file is closed.
 pub fn lock_directory(directory: &Path) -> Result<File, Error> {
-    fs::create_dir_all(directory).map_err(Error::map_file_error("create", directory))?;
+    fs::create_dir_all(directory).map_err(Error::file_error_mapper("create", directory))?;
     let path = directory.join("lock");
-    let file = File::create(&path).map_err(Error::map_file_error("create", &path))?;
+    let file = File::create(&path).map_err(Error::file_error_mapper("create", &path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(Error::InUse(directory.to_owned())),
-        Err(TryLockError::Error(source)) => Err(Error::map_file_error("lock", path)(source)),
+        Err(TryLockError::Error(source)) => Err(Error::file_error_mapper("lock", path)(source)),
     }
 }
 
 fn sync_directory(path: &Path) -> Result<(), Error> {
-    let directory = File::open(path).map_err(Error::map_file_error("open", path))?;
+    let directory = File::open(path).map_err(Error::file_error_mapper("open", path))?;
     directory
         .sync_all()
-        .map_err(Error::map_file_error("sync", path))
+        .map_err(Error::file_error_mapper("sync", path))
 }
 
 struct Frame<'a> {

@@ -165,7 +165,7 @@ impl Node {
                     }
                 }
             }
-            self.process_pending_work()?;
+            self.drive_raft_until_idle()?;
         }
     }
 
@@ -280,7 +280,7 @@ impl Node {
 
     /// Completes the work that the last inputs caused: requests read indexes, then persists, sends,
     /// applies and responds until Raft is idle.
-    fn process_pending_work(&mut self) -> Result<(), Error> {
+    fn drive_raft_until_idle(&mut self) -> Result<(), Error> {
         self.reset_on_leadership_change();
         if self.raft.may_read() && self.reads.wants_to_ask() {
             self.reads.asked(self.raft.ask_whether_leading());
@@ -407,7 +407,7 @@ impl Node {
         let thread = std::thread::Builder::new().name("snapshot".to_owned());
         thread
             .spawn(write)
-            .map_err(Error::map_start_error("snapshot thread"))?;
+            .map_err(Error::start_error_mapper("snapshot thread"))?;
         self.staging = true;
         Ok(())
     }
@@ -448,7 +448,7 @@ fn parse_command(entry: &Entry, directory: &Path) -> Result<Command, Error> {
 
 fn encode_snapshot(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
     let path = directory.join("snapshot");
-    serde_json::to_vec(machine).map_err(|e| Error::map_file_error("encode", path)(e.into()))
+    serde_json::to_vec(machine).map_err(|e| Error::file_error_mapper("encode", path)(e.into()))
 }
 
 fn decode_snapshot(snapshot: &Snapshot, directory: &Path) -> Result<Machine, Error> {

@@ -116,19 +116,19 @@ impl Routes {
     }
 
     async fn read_register(&self, request: GetRequest) -> Result<Answer, Failure> {
-        self.confirm_read(!request.serializable).await?;
+        self.await_read_barrier(!request.serializable).await?;
         ok(&self.handle.look(|machine| machine.get(&request.key)))
     }
 
     async fn read_holder(&self, request: HolderRequest) -> Result<Answer, Failure> {
-        self.confirm_read(!request.serializable).await?;
+        self.await_read_barrier(!request.serializable).await?;
         ok(&HolderResponse {
             holder: self.handle.look(|machine| machine.holder(&request.key)),
         })
     }
 
     async fn read_set(&self, request: SetReadRequest) -> Result<Answer, Failure> {
-        self.confirm_read(!request.local).await?;
+        self.await_read_barrier(!request.local).await?;
         ok(&self.handle.look(|machine| SetReadResponse {
             values: machine.set(&request.key),
             applied: machine.applied(),
@@ -146,7 +146,7 @@ impl Routes {
     }
 
     /// If `linearizable`, waits until this node has applied every acknowledged write.
-    async fn confirm_read(&self, linearizable: bool) -> Result<(), Failure> {
+    async fn await_read_barrier(&self, linearizable: bool) -> Result<(), Failure> {
         if linearizable {
             let confirmed = self.handle.confirm().await;
             confirmed.map_err(|refusal| self.refusal_response(refusal))?;

@@ -215,7 +215,7 @@ fn spawn_node(
     node: Node,
     inputs: mpsc::UnboundedReceiver<Input>,
 ) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
-    let start_error = Error::map_start_error("raft thread");
+    let start_error = Error::start_error_mapper("raft thread");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();

@@ -216,13 +216,13 @@ fn read_snapshot(path: &Path) -> Result<Option<Snapshot>, Error> {
 
 /// Removes the temporary files that a crash left behind.
 fn remove_temporary_files(directory: &Path) -> Result<(), Error> {
-    for file in fs::read_dir(directory).map_err(Error::map_file_error("read", directory))? {
+    for file in fs::read_dir(directory).map_err(Error::file_error_mapper("read", directory))? {
         let path = file
-            .map_err(Error::map_file_error("read", directory))?
+            .map_err(Error::file_error_mapper("read", directory))?
             .path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if name == "log.new" || name.starts_with("snapshot.") {
-            fs::remove_file(&path).map_err(Error::map_file_error("remove", &path))?;
+            fs::remove_file(&path).map_err(Error::file_error_mapper("remove", &path))?;
         }
     }
     Ok(())
@@ -312,7 +312,7 @@ mod tests {
         Snapshot { last, data }
     }
 
-    fn open(directory: &Path) -> RecoveredState {
+    fn open_disk(directory: &Path) -> RecoveredState {
         Disk::open(directory, Switches::default()).unwrap()
     }
 
@@ -374,7 +374,7 @@ mod tests {
             steps in prop::collection::vec(any_step(), 1..5),
         ) {
             let directory = tempfile::tempdir().unwrap();
-            let mut opened = open(directory.path());
+            let mut opened = open_disk(directory.path());
             let path = directory.path().join("log");
             let length = || fs::metadata(&path).unwrap().len() as usize;
             let mut states = vec![(length(), indexes_and_terms(&opened.log), opened.hard)];
@@ -396,7 +396,7 @@ mod tests {
             }
             for cut in states[0].0..=length() {
                 let copy = copy_truncated(directory.path(), "log", cut);
-                let found = open(copy.path());
+                let found = open_disk(copy.path());
                 let (_, entries, hard) = states.iter().rfind(|(end, ..)| *end <= cut).unwrap();
                 prop_assert_eq!(&indexes_and_terms(&found.log), entries);
                 prop_assert_eq!(&found.hard, hard);
@@ -406,8 +406,8 @@ mod tests {
 
     /// Writes 5,000 entries and takes a snapshot at 4,500. Returns the log file before compaction,
     /// and the state after it.
-    fn write_and_compact(directory: &Path) -> (Vec<u8>, RecoveredState) {
-        let mut opened = open(directory);
+    fn write_and_compact_log(directory: &Path) -> (Vec<u8>, RecoveredState) {
+        let mut opened = open_disk(directory);
         let entries: Vec<_> = (1..=5000).map(|index| entry(index, 1)).collect();
         opened.append(&entries, Some(hard_state(1, 3, 4800)));
         let before = fs::read(directory.join("log")).unwrap();
@@ -421,12 +421,12 @@ mod tests {
     #[test]
     fn compaction_keeps_a_tail_and_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
-        let (before, mut opened) = write_and_compact(directory.path());
+        let (before, mut opened) = write_and_compact_log(directory.path());
         assert!(fs::metadata(directory.path().join("log")).unwrap().len() < before.len() as u64);
         opened.append(&[entry(5001, 2)], None);
         let expected = (opened.log.clone(), opened.hard);
         drop(opened);
-        let opened = open(directory.path());
+        let opened = open_disk(directory.path());
         assert_eq!((opened.log.clone(), opened.hard), expected);
         assert_eq!(opened.log.start().index, 2500);
         assert_eq!(opened.snapshot.unwrap().last.index, 4500);
@@ -435,13 +435,13 @@ mod tests {
     #[test]
     fn a_crash_between_snapshot_and_log_rename_loses_no_entry() {
         let directory = tempfile::tempdir().unwrap();
-        let (before, opened) = write_and_compact(directory.path());
+        let (before, opened) = write_and_compact_log(directory.path());
         drop(opened);
         // Simulate a crash after the snapshot's rename but before the log's.
         fs::write(directory.path().join("log"), before).unwrap();
         fs::write(directory.path().join("log.new"), "half of a lo").unwrap();
         fs::write(directory.path().join("snapshot.4700"), "half of a snaps").unwrap();
-        let opened = open(directory.path());
+        let opened = open_disk(directory.path());
         assert_eq!(opened.log.last().index, 5000);
         assert_eq!(opened.hard, hard_state(1, 3, 4800));
         assert_eq!(opened.disk.snapshot_index(), 4500);
@@ -452,7 +452,7 @@ mod tests {
     #[test]
     fn an_installed_snapshot_replaces_the_log() {
         let directory = tempfile::tempdir().unwrap();
-        let mut opened = open(directory.path());
+        let mut opened = open_disk(directory.path());
         opened.append(&[entry(1, 1), entry(2, 1)], Some(hard_state(1, 0, 1)));
         let before = fs::read(directory.path().join("log")).unwrap();
         let from_leader = snapshot(50, 3);
@@ -462,7 +462,7 @@ mod tests {
             .unwrap();
         opened.disk.append(&[entry(51, 3)], None).unwrap();
         drop(opened);
-        let opened = open(directory.path());
+        let opened = open_disk(directory.path());
         assert_eq!(
             (indexes_and_terms(&opened.log), opened.hard),
             (vec![(51, 3)], hard_state(3, 0, 50))
@@ -470,7 +470,7 @@ mod tests {
         drop(opened);
         // Simulate a crash before the log was replaced; the snapshot covers the old log.
         fs::write(directory.path().join("log"), before).unwrap();
-        let opened = open(directory.path());
+        let opened = open_disk(directory.path());
         assert_eq!(
             (indexes_and_terms(&opened.log), opened.hard),
             (vec![], hard_state(1, 0, 50))
@@ -481,7 +481,7 @@ mod tests {
     #[test]
     fn a_damaged_snapshot_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        drop(write_and_compact(directory.path()));
+        drop(write_and_compact_log(directory.path()));
         let path = directory.path().join("snapshot");
         let mut bytes = fs::read(&path).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
@@ -493,7 +493,7 @@ mod tests {
     #[test]
     fn a_locked_directory_cannot_be_opened() {
         let directory = tempfile::tempdir().unwrap();
-        let _first = open(directory.path());
+        let _first = open_disk(directory.path());
         let second = Disk::open(directory.path(), Switches::default());
         assert!(matches!(second, Err(Error::InUse(_))), "{second:?}");
     }
@@ -501,7 +501,7 @@ mod tests {
     #[test]
     fn bug_flags_drop_the_vote_and_disable_syncs() {
         let directory = tempfile::tempdir().unwrap();
-        open(directory.path()).append(&[entry(1, 7)], Some(hard_state(7, 2, 1)));
+        open_disk(directory.path()).append(&[entry(1, 7)], Some(hard_state(7, 2, 1)));
         let switches = Switches {
             forget_vote: true,
             no_fsync: true,
@@ -514,6 +514,6 @@ mod tests {
         );
         assert_eq!(opened.disk.sync(), Sync::Never);
         drop(opened);
-        assert_eq!(open(directory.path()).hard, hard_state(7, 2, 1));
+        assert_eq!(open_disk(directory.path()).hard, hard_state(7, 2, 1));
     }
 }

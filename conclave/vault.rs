@@ -154,7 +154,7 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
         let thread = std::thread::Builder::new().name("keeper".to_owned());
         let started = thread
             .spawn(move || result_sender.send(process_requests(contents, file, request_receiver)));
-        started.map_err(Error::map_start_error("keeper thread"))?;
+        started.map_err(Error::start_error_mapper("keeper thread"))?;
         tokio::select! {
             result = stopped => result.unwrap_or(Err(Error::Died("keeper"))),
             () = web::serve(listener, Routes { requests }) => Ok(()),
@@ -170,7 +170,7 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
 pub fn accepted(directory: &Path) -> Result<Vec<VaultEntry>, Error> {
     let path = directory.join(FILE);
     path.metadata()
-        .map_err(Error::map_file_error("open", &path))?;
+        .map_err(Error::file_error_mapper("open", &path))?;
     let (contents, ..) = recover_state(directory, VaultSwitches::default())?;
     Ok(contents.accepted)
 }

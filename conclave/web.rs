@@ -144,7 +144,7 @@ const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn single_thread_runtime() -> Result<tokio::runtime::Runtime, Error> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build();
-    runtime.map_err(Error::map_start_error("runtime"))
+    runtime.map_err(Error::start_error_mapper("runtime"))
 }
 
 /// Binds an address.

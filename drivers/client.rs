@@ -279,7 +279,7 @@ impl Setup {
     }
 
     #[cfg(test)]
-    pub(crate) fn sample(workload: &str, nodes: u8) -> Setup {
+    pub(crate) fn for_test(workload: &str, nodes: u8) -> Setup {
         let nodes = (1..=nodes).map(|at| Node {
             name: format!("n{at}"),
             addr: ([10, 9, 0, at], 7100).into(),
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_waiting_consumes_the_timeout() {
+    async fn op_timeout_counts_only_time_spent_waiting() {
         let mut op_timeout = OpTimeout::new(Duration::from_secs(2));
         tokio::time::sleep(Duration::from_secs(60)).await;
         let wait = tokio::time::sleep(Duration::from_millis(1_500));

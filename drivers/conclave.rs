@@ -64,7 +64,7 @@ impl Client for Conclave {
         if let Some(subscription) = &mut self.watch
             && op.f != "status"
         {
-            return watch::invoke(&mut self.nodes, subscription, op, timeout).await;
+            return watch::invoke_watch_op(&mut self.nodes, subscription, op, timeout).await;
         }
         match &*op.f {
             "acquire" | "renew" | "release" => {

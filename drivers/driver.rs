@@ -168,7 +168,7 @@ async fn dispatch_requests(
         return Err(Error::Client(problem.to_owned()));
     };
     let handshake = program.greet(*hello, outbox).await?;
-    outbox.push(&Reply::Hello(handshake.hello.clone()));
+    outbox.enqueue_reply(&Reply::Hello(handshake.hello.clone()));
     let mut workers: HashMap<u64, mpsc::UnboundedSender<Op>> = HashMap::new();
     while let Some(line) = read_line(&mut input, &mut buffer).await? {
         let invoke = match Request::parse(line).map_err(Error::Protocol)? {

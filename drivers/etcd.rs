@@ -16,7 +16,7 @@ use crate::leases::Leaseholder;
 use crate::protocol::DELETE_PREFIX;
 use client::election::Elections;
 use client::watch::WatchClient;
-use client::{LeasedKeys, Members, key_prefix};
+use client::{LeasedKeys, MemberConnections, key_prefix};
 
 pub(crate) use gateway::ERRORS;
 use transactions::Transactions;
@@ -61,7 +61,7 @@ struct Etcd {
     elections: Option<Elections>,
     watch: Option<WatchClient>,
     held: Leaseholder,
-    members: Members,
+    members: MemberConnections,
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
     ids: BTreeMap<u64, String>,
@@ -114,7 +114,7 @@ impl Etcd {
             "leader" => "election",
             _ => "lock",
         };
-        let members = || Members::new(setup, thread);
+        let members = || MemberConnections::new(setup, thread);
         Etcd {
             leases: LeasedKeys::new(members(), prefix, thread),
             elections: (setup.workload == "herd")
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn status_maps_the_leader_id_to_a_node_name() {
-        let setup = Setup::sample("register", 3);
+        let setup = Setup::for_test("register", 3);
         let id = member_id_and_name(&setup.nodes[1]).0;
         let etcd = Etcd::new(&setup, 0);
         let result_for = |leader: &str| {

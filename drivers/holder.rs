@@ -79,7 +79,7 @@ impl Greet for Holders {
             return Ok(Handshake {
                 hello: client_hello,
                 nodes,
-                client: Box::new(move |_| Box::new(Relay::new(&system, &names))),
+                client: Box::new(move |_| Box::new(ForwardingClient::new(&system, &names))),
             });
         }
         let addr = hello.vault.as_ref().map(|vault| vault.addr.clone());
@@ -108,8 +108,8 @@ impl Greet for Holders {
             nodes,
             client: Box::new(move |_| {
                 Box::new(Holder {
-                    system: Relay::new(&system, &names),
-                    resource: Relay::new(&resource, &names),
+                    system: ForwardingClient::new(&system, &names),
+                    resource: ForwardingClient::new(&resource, &names),
                     outbox: Rc::clone(&outbox),
                     safeguard,
                     pause,
@@ -152,15 +152,15 @@ fn forward_events(role: &'static str, child: &Rc<Child>, mut events: Events, out
 
 /// Forwards operations unchanged to a client program.
 #[derive(Debug)]
-struct Relay {
+struct ForwardingClient {
     child: Rc<Child>,
     nodes: Vec<String>,
     served_by: ServedBy,
 }
 
-impl Relay {
-    fn new(child: &Rc<Child>, nodes: &[String]) -> Relay {
-        Relay {
+impl ForwardingClient {
+    fn new(child: &Rc<Child>, nodes: &[String]) -> ForwardingClient {
+        ForwardingClient {
             child: Rc::clone(child),
             nodes: nodes.to_vec(),
             served_by: ServedBy::default(),
@@ -186,7 +186,7 @@ impl Relay {
 }
 
 #[async_trait(?Send)]
-impl Client for Relay {
+impl Client for ForwardingClient {
     async fn invoke(&mut self, op: &Op, _: &mut OpTimeout) -> Result<Value, Failure> {
         self.request(op, &op.f, &op.value).await
     }
@@ -228,8 +228,8 @@ struct HeldLease {
 
 #[derive(Debug)]
 struct Holder {
-    system: Relay,
-    resource: Relay,
+    system: ForwardingClient,
+    resource: ForwardingClient,
     outbox: Rc<Outbox>,
     safeguard: Safeguard,
     pause: Duration,
@@ -250,7 +250,9 @@ impl Holder {
         if granted == Value::Bool(false) {
             return Ok(granted);
         }
-        let ttl = ttl_of(&granted).or(ttl_of(&op.value)).unwrap_or(FOREVER);
+        let ttl = parse_ttl_field(&granted)
+            .or(parse_ttl_field(&op.value))
+            .unwrap_or(FOREVER);
         self.lost.remove(&op.key_or(DEFAULT_KEY));
         self.held.insert(
             op.key_or(DEFAULT_KEY),
@@ -269,7 +271,7 @@ impl Holder {
         let renewed = self.system.request(op, &op.f, &op.value).await;
         match (&renewed, self.held.get_mut(&key)) {
             (Ok(reply), Some(held)) => {
-                held.ttl = ttl_of(reply).unwrap_or(held.ttl);
+                held.ttl = parse_ttl_field(reply).unwrap_or(held.ttl);
                 held.deadline = sent + held.ttl.min(FOREVER);
             }
             (Err(failure), _) if is_not_held_error(failure) => self.mark_lease_lost(op, key),
@@ -359,7 +361,7 @@ impl Holder {
     }
 }
 
-fn ttl_of(value: &Value) -> Option<Duration> {
+fn parse_ttl_field(value: &Value) -> Option<Duration> {
     value.get("ttl_ms")?.as_u64().map(Duration::from_millis)
 }
 

@@ -25,25 +25,25 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn push(&self, reply: &Reply<'_>) {
+    pub(crate) fn enqueue_reply(&self, reply: &Reply<'_>) {
         reply.write(&mut self.lines.borrow_mut());
         self.filled.notify_one();
     }
 
     pub(crate) fn respond(&self, id: u64, result: Result<Value, Failure>, served_by: &ServedBy) {
-        self.push(&match result {
+        self.enqueue_reply(&match result {
             Ok(value) => Reply::Ok { id, value },
             Err(Failure::Definite(error)) => Reply::Fail { id, error },
             Err(Failure::Indefinite(error)) => Reply::Info { id, error },
         });
-        served_by.append_to_last_line(&mut self.lines.borrow_mut());
+        served_by.add_to_last_response(&mut self.lines.borrow_mut());
         self.in_flight.set(self.in_flight.get() - 1);
         self.completed.notify_one();
     }
 
     /// Queues an unsolicited event.
     pub fn event(&self, event: ClientEvent<'_>) {
-        self.push(&Reply::Event(event));
+        self.enqueue_reply(&Reply::Event(event));
     }
 
     /// Writes queued lines until the outbox is closed and empty.

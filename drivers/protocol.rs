@@ -523,7 +523,7 @@ impl Reply<'_> {
 
 impl ServedBy {
     /// Adds `node` and `group` to the last line of `out`, which must be a response.
-    pub(crate) fn append_to_last_line(&self, out: &mut Vec<u8>) {
+    pub(crate) fn add_to_last_response(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         for (key, name) in [(",\"node\":", &self.node), (",\"group\":", &self.group)] {
             if let Some(name) = name {

@@ -193,7 +193,11 @@ impl Secrets {
     }
 
     /// Fails if a file's content contains a secret.
-    pub(crate) fn check_absent_from(&self, file: &str, content: &[u8]) -> Result<(), SecretError> {
+    pub(crate) fn check_no_secret_in_file(
+        &self,
+        file: &str,
+        content: &[u8],
+    ) -> Result<(), SecretError> {
         let held =
             |(_, secret): &&(String, String)| memmem::find(content, secret.as_bytes()).is_some();
         match self.masked_variables().find(held) {
@@ -225,7 +229,7 @@ mod tests {
     use super::masking::READ_BYTES;
     use super::*;
 
-    async fn fetch(lines: &[(&str, &str)]) -> Result<Secrets, SecretError> {
+    async fn fetch_secrets(lines: &[(&str, &str)]) -> Result<Secrets, SecretError> {
         let lines = lines
             .iter()
             .map(|&(name, line)| (name.to_owned(), line.to_owned()));
@@ -234,7 +238,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_fetched_secret_is_masked_in_text_and_files() {
-        let secrets = fetch(&[("api-key", "echo 'a \"long\" secret'")])
+        let secrets = fetch_secrets(&[("api-key", "echo 'a \"long\" secret'")])
             .await
             .unwrap();
         let variable = ("API_KEY".to_owned(), "a \"long\" secret".to_owned());
@@ -272,7 +276,9 @@ mod tests {
 
     #[tokio::test]
     async fn secrets_are_masked_in_basic_auth_and_urls() {
-        let secrets = fetch(&[("key", "echo 'p\u{e4}ss w/rd'")]).await.unwrap();
+        let secrets = fetch_secrets(&[("key", "echo 'p\u{e4}ss w/rd'")])
+            .await
+            .unwrap();
         for user in ["a", "ab", "abc"] {
             let text = STANDARD_NO_PAD.encode(format!("{user}:p\u{e4}ss w/rd"));
             let hidden = secrets.hide(format!("Basic {text}"));
@@ -289,7 +295,10 @@ mod tests {
             ("echo test", "fewer than 8 characters"),
             ("printf '\\377'", "invalid UTF-8"),
         ] {
-            let error = fetch(&[("key", line)]).await.unwrap_err().to_string();
+            let error = fetch_secrets(&[("key", line)])
+                .await
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -16,7 +16,7 @@ pub struct Server {
 
 impl Server {
     /// A fictitious server, for validating templates.
-    pub(crate) fn sample(number: usize) -> Server {
+    pub(crate) fn placeholder(number: usize) -> Server {
         let last = u8::try_from(number).unwrap_or(u8::MAX);
         Server {
             name: format!("n{number}"),

@@ -187,7 +187,7 @@ impl System {
 
     /// A node's parameters with its join count incremented, for joining the running cluster.
     pub fn params_after_join(params: &Params) -> Params {
-        let joins = template::membership_join_count(params) + 1;
+        let joins = template::node_join_count(params) + 1;
         params.merged(&Params::from_iter([(
             template::JOINS.to_owned(),
             joins.into(),
@@ -216,7 +216,7 @@ impl System {
             let dir = dir.unwrap_or(Path::new("."));
             let secrets = Secrets::fetch(&self.secret_lines, &self.environment_lines, dir).await?;
             for (file, content) in self.folder.files() {
-                secrets.check_absent_from(&file.display().to_string(), content)?;
+                secrets.check_no_secret_in_file(&file.display().to_string(), content)?;
             }
             // A client may read a generated secret as it loads, also when it is only probed.
             Ok(secrets.with_variables(
@@ -266,13 +266,13 @@ impl System {
         };
         let mut files = Vec::new();
         for (path, text) in &self.files {
-            let content = self.render_text(text, context, params)?;
+            let content = self.render_template(text, context, params)?;
             files.push((path.clone(), content.into_bytes()));
         }
         let services = self.services_on(&server.name).map(|(name, service)| {
             Ok(Service {
                 name: name.to_owned(),
-                script: self.render_text(&service.start, context, params)?,
+                script: self.render_template(&service.start, context, params)?,
                 // All files must exist before the first service starts.
                 files: std::mem::take(&mut files),
             })
@@ -312,10 +312,10 @@ impl System {
             ports: &self.layout.ports,
             schism,
         };
-        self.render_text(line, context, params)
+        self.render_template(line, context, params)
     }
 
-    fn render_text(
+    fn render_template(
         &self,
         text: &Spanned<String>,
         context: TemplateContext<'_>,
@@ -388,7 +388,7 @@ user = "root"
     fn client_and_start_are_the_only_required_keys() {
         let system = parse_definition("client = \"c\"\nstart = \"exec db\"").unwrap();
         assert_eq!((system.port(), system.about()), (0, String::new()));
-        let node = Server::sample(1);
+        let node = Server::placeholder(1);
         let services = system.services(&node, std::slice::from_ref(&node), system.defaults(), "s");
         let services = services.unwrap();
         assert_eq!(
@@ -402,7 +402,7 @@ user = "root"
     fn templates_are_rendered_for_each_node() {
         let system = parse_definition(GOOD).unwrap();
         assert_eq!(system.about(), "A small one. In two lines.");
-        let cluster: Vec<Server> = (1..=3).map(Server::sample).collect();
+        let cluster: Vec<Server> = (1..=3).map(Server::placeholder).collect();
         let params = system.params([("user".to_owned(), "me".into())]).unwrap();
         let services = system
             .services(&cluster[1], &cluster, &params, "s")
@@ -421,7 +421,7 @@ user = "root"
     }
 
     #[test]
-    fn definition_errors_have_their_line() {
+    fn definition_errors_report_their_line() {
         for (from, to, line, expected) in [
             ("port = 7", "prot = 7", 5, "unknown field `prot`"),
             ("{{name}}", "{{nmae}}", 8, "unknown name"),

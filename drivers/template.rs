@@ -64,7 +64,7 @@ pub(crate) fn render(
             .collect::<Vec<_>>()
             .join(" ")
     });
-    names.extend(base_variables(context, params));
+    names.extend(context_and_param_variables(context, params));
     environment.set_formatter(|out, state, value| match value.kind() {
         // Lowercase, as in configuration files and shells; Jinja would write `True`.
         ValueKind::Bool => write!(out, "{}", value.is_true()).map_err(minijinja::Error::from),
@@ -112,7 +112,7 @@ pub(crate) const BUILT_IN: &[&str] = &[
 /// as `joins` and `joining`, and not in `params`.
 pub(crate) const JOINS: &str = "schism.joins";
 
-pub(crate) fn membership_join_count(params: &Params) -> u64 {
+pub(crate) fn node_join_count(params: &Params) -> u64 {
     let count = params.iter().find(|(name, _)| *name == JOINS);
     count.and_then(|(_, count)| count.as_u64()).unwrap_or(0)
 }
@@ -131,7 +131,10 @@ pub(crate) fn reads_parameter(text: &str, variable: &str) -> bool {
     })
 }
 
-fn base_variables(context: TemplateContext<'_>, params: &Params) -> BTreeMap<String, Value> {
+fn context_and_param_variables(
+    context: TemplateContext<'_>,
+    params: &Params,
+) -> BTreeMap<String, Value> {
     let all: BTreeMap<String, Value> = params
         .iter()
         .filter(|(name, _)| *name != JOINS)
@@ -150,7 +153,7 @@ fn base_variables(context: TemplateContext<'_>, params: &Params) -> BTreeMap<Str
     let Some(server) = context.server else {
         return names;
     };
-    let joins = membership_join_count(params);
+    let joins = node_join_count(params);
     names.entry("joins".to_owned()).or_insert(joins.into());
     names
         .entry("joining".to_owned())
@@ -248,7 +251,7 @@ mod tests {
     use serde_json::json;
 
     fn render_for_sample_cluster(text: &str) -> Result<String, TemplateError> {
-        let cluster: Vec<Server> = (1..=3).map(Server::sample).collect();
+        let cluster: Vec<Server> = (1..=3).map(Server::placeholder).collect();
         let params = json!({"election-timeout": "1500ms", "no-fsync": true, "user": "root"});
         let params: Params = params.as_object().unwrap().clone().into_iter().collect();
         let context = TemplateContext {

@@ -129,7 +129,7 @@ impl Params {
     /// # Panics
     /// If no such parameter is declared with this type, which is a programming error.
     pub fn bool(&self, name: &str) -> bool {
-        self.get(name)
+        self.declared_value(name)
             .as_bool()
             .unwrap_or_else(|| panic_wrong_type(name, "a boolean"))
     }
@@ -139,7 +139,7 @@ impl Params {
     /// # Panics
     /// If no such parameter is declared with this type.
     pub fn int(&self, name: &str) -> u64 {
-        self.get(name)
+        self.declared_value(name)
             .as_u64()
             .unwrap_or_else(|| panic_wrong_type(name, "an integer"))
     }
@@ -149,7 +149,7 @@ impl Params {
     /// # Panics
     /// If no such parameter is declared with this type.
     pub fn ratio(&self, name: &str) -> f64 {
-        self.get(name)
+        self.declared_value(name)
             .as_f64()
             .unwrap_or_else(|| panic_wrong_type(name, "a ratio"))
     }
@@ -176,12 +176,12 @@ impl Params {
     /// # Panics
     /// If no such parameter is declared with this type.
     pub fn text(&self, name: &str) -> &str {
-        self.get(name)
+        self.declared_value(name)
             .as_str()
             .unwrap_or_else(|| panic_wrong_type(name, "a string"))
     }
 
-    fn get(&self, name: &str) -> &Value {
+    fn declared_value(&self, name: &str) -> &Value {
         self.0
             .get(name)
             .unwrap_or_else(|| panic!("parameter `{name}` is not declared"))
@@ -315,14 +315,14 @@ mod tests {
         },
     ];
 
-    fn resolve(given: Value) -> Result<Params, Error> {
+    fn resolve_test_params(given: Value) -> Result<Params, Error> {
         let given = given.as_object().unwrap().clone();
         Params::resolve(DECLARED, given)
     }
 
     #[test]
     fn omitted_parameters_get_their_defaults() {
-        let params = resolve(json!({"holder": "fenced", "keys": 7})).unwrap();
+        let params = resolve_test_params(json!({"holder": "fenced", "keys": 7})).unwrap();
         assert_eq!(params.duration_ms("ttl"), 3000);
         assert_eq!(params.text("holder"), "fenced");
         assert_eq!(params.int("keys"), 7);
@@ -368,7 +368,7 @@ mod tests {
             (json!({"keys": 10}), "from 1 to 9, found 10"),
             (json!({"prevote": "yes"}), "true or false"),
         ] {
-            let error = resolve(given.clone())
+            let error = resolve_test_params(given.clone())
                 .expect_err(&given.to_string())
                 .to_string();
             assert!(error.contains(expected), "{error}");

@@ -104,7 +104,7 @@ impl fmt::Display for Case {
         if let Some(holder) = self.workload_param("holder").as_str() {
             write!(f, "/{holder}")?;
         }
-        if self.testbed().is_real() {
+        if self.testbed().is_third_party() {
             write!(f, " on {}", self.testbed().name)?;
         }
         for bug in self.seeded_bugs() {

@@ -92,7 +92,7 @@ impl Runner {
             };
             report.stale_write = truth.find_stale_write().is_some();
             report.known_crash = oracle::known_crash_issue_url(case, &reported);
-            report.findings = oracle::judge(case, &reported, &truth);
+            report.findings = oracle::find_discrepancies(case, &reported, &truth);
         }
         Ok(())
     }

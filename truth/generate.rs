@@ -77,7 +77,7 @@ fn is_key_never_generated(path: &str) -> bool {
 }
 
 /// Generates the suite for a seed.
-pub fn case(seed: u64) -> Case {
+pub fn generate_case(seed: u64) -> Case {
     let dice = |part| Seed::new(seed).dice(part);
     let mut case = Case {
         seed,
@@ -85,7 +85,7 @@ pub fn case(seed: u64) -> Case {
         files: Vec::new(),
     };
     let only_fault = draw_testbed(&mut dice("testbed"), &mut case);
-    if !case.testbed().is_real() {
+    if !case.testbed().is_third_party() {
         draw_conclave_params(&mut dice("system"), &mut case);
     }
     draw_protected_resource(&mut dice("resource"), &mut case);
@@ -267,21 +267,21 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     let find = |name| checkers::find(name).expect("workloads name registered checkers");
     let mut names = case.asserted_checkers();
     // Asserting or configuring a checker that cannot decide is inconclusive by design.
-    let is_real = case.testbed().is_real();
-    names.retain(|name| !(is_real && is_optional_checker(name)));
+    let is_third_party = case.testbed().is_third_party();
+    names.retain(|name| !(is_third_party && is_optional_checker(name)));
     if dice.chance_percent(30) {
         let main = names[0];
         names.retain(|name| *name == main || dice.chance_percent(40));
         // These apply to every run of conclave, whether or not the workload lists them.
         for extra in ["split-brain", "election-churn"] {
-            if !is_real && !names.contains(&extra) && dice.chance_percent(25) {
+            if !is_third_party && !names.contains(&extra) && dice.chance_percent(25) {
                 names.push(extra);
             }
         }
         let spell = |&name| dice.one_of(&[&[name], find(name).aliases()].concat());
         case.cell["asserts"] = names.iter().map(spell).collect();
     }
-    if is_real {
+    if is_third_party {
         return;
     }
     let (workload, params) = case.workload();
@@ -292,7 +292,7 @@ fn draw_assertions(dice: &mut Dice, case: &mut Case) {
         case.cell["checker-params"][bound] = 2000.into();
     }
     for param in names.iter().flat_map(|name| find(name).params()) {
-        if let Some(value) = values::safe_checker_param_value(param.name)
+        if let Some(value) = values::passing_checker_param_value(param.name)
             && dice.chance_percent(4)
         {
             case.cell["checker-params"][param.name] = value;

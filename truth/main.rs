@@ -79,7 +79,7 @@ async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Cas
         }
     }
     let (mut cases, mut left_out) = (Vec::new(), Vec::new());
-    let all = (u64::from(options.from)..).map(generate::case);
+    let all = (u64::from(options.from)..).map(generate::generate_case);
     for case in all.filter(|case| case.is_correct_system() || !options.correct_only) {
         match missing.contains(&case.testbed()) {
             true => left_out.push(case),
@@ -115,7 +115,7 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let mut reports = Vec::new();
     while let Some(report) = running.next().await {
         println!("[{}/{}] {report}", reports.len() + 1, options.count);
-        if !(options.keep || options.dry_run || report.needs_attention()) {
+        if !(options.keep || options.dry_run || report.is_inconclusive_or_has_findings()) {
             fs::remove_dir_all(&report.dir)?;
         }
         reports.push(report);
@@ -127,5 +127,7 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
         strict: options.strict,
     };
     print!("\n{summary}");
-    Ok(ExitCode::from(u8::from(!summary.failures().is_empty())))
+    Ok(ExitCode::from(u8::from(
+        !summary.failure_reasons().is_empty(),
+    )))
 }

@@ -89,7 +89,11 @@ pub fn finding_for_error_exit(exit: i32) -> Option<FindingKind> {
 }
 
 /// Compares a run's reported results with its suite and the ground truth.
-pub fn judge(case: &Case, reported: &ReportedResults, truth: &GroundTruth) -> Vec<Finding> {
+pub fn find_discrepancies(
+    case: &Case,
+    reported: &ReportedResults,
+    truth: &GroundTruth,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     if reported.exit == 0 {
         if case.asserted_checkers().contains(&"stale-writes") {
@@ -99,7 +103,11 @@ pub fn judge(case: &Case, reported: &ReportedResults, truth: &GroundTruth) -> Ve
                     .map(|write| (FindingKind::MissedStaleWrite, write)),
             );
         }
-        findings.extend(faults::judge(case, reported, &truth.timeline));
+        findings.extend(faults::find_fault_deviations(
+            case,
+            reported,
+            &truth.timeline,
+        ));
         findings.extend(
             case.asserted_checkers()
                 .into_iter()

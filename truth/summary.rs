@@ -28,7 +28,7 @@ pub struct Report {
 
 impl Report {
     /// Whether the case is inconclusive or has a finding, so that its directory is kept.
-    pub fn needs_attention(&self) -> bool {
+    pub fn is_inconclusive_or_has_findings(&self) -> bool {
         self.exit == Some(3) || !self.findings.is_empty()
     }
 
@@ -69,7 +69,7 @@ pub struct Summary {
 
 impl Summary {
     /// Why the campaign fails; empty if it passes.
-    pub fn failures(&self) -> Vec<String> {
+    pub fn failure_reasons(&self) -> Vec<String> {
         let mut failures = Vec::new();
         if self.count_reports(|report| matches!(report.exit, Some(0 | 1))) == 0 {
             failures.push("no suite passed or found a violation".to_owned());
@@ -172,7 +172,7 @@ impl fmt::Display for Summary {
         for warning in self.format_findings(|(kind, _)| !self.strict && !kind.is_definite_bug()) {
             writeln!(f, "warning: {warning}")?;
         }
-        self.failures()
+        self.failure_reasons()
             .iter()
             .try_for_each(|failure| writeln!(f, "FAILED: {failure}"))
     }
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
     use crate::oracle::finding_for_error_exit;
 
-    fn summary(exits: &[i32]) -> Summary {
+    fn summary_with_exit_codes(exits: &[i32]) -> Summary {
         let reports = (0..).zip(exits).map(|(seed, &exit)| Report {
             case: Case {
                 seed,
@@ -246,22 +246,26 @@ mod tests {
 
     #[test]
     fn a_slow_host_fails_only_a_strict_campaign() {
-        let mut summary = summary(&[0, 3, 4]);
-        assert!(summary.failures().is_empty());
+        let mut summary = summary_with_exit_codes(&[0, 3, 4]);
+        assert!(summary.failure_reasons().is_empty());
         summary.strict = true;
-        assert_eq!(summary.failures().len(), 2);
+        assert_eq!(summary.failure_reasons().len(), 2);
     }
 
     #[test]
     fn a_usage_error_a_panic_or_no_verdict_fails_the_campaign() {
         for exits in [[0, 2], [0, 101], [3, 4]] {
-            assert_eq!(summary(&exits).failures().len(), 1, "{exits:?}");
+            assert_eq!(
+                summary_with_exit_codes(&exits).failure_reasons().len(),
+                1,
+                "{exits:?}"
+            );
         }
     }
 
     #[test]
     fn false_positives_and_skipped_suites_are_listed() {
-        let mut summary = summary(&[0, 1]);
+        let mut summary = summary_with_exit_codes(&[0, 1]);
         let finding = (FindingKind::FalsePositive, "crash".to_owned());
         summary.reports[1].findings.push(finding);
         summary.left_out.push(Case {
@@ -281,7 +285,7 @@ mod tests {
 
     #[test]
     fn reasons_are_grouped_and_failures_come_last() {
-        let text = summary(&[2, 3, 0, 3, 4]).to_string();
+        let text = summary_with_exit_codes(&[2, 3, 0, 3, 4]).to_string();
         assert!(text.contains("2 of 5 correct-system suites are inconclusive (40.0%)"));
         assert!(
             text.contains("2  # did not recover. Seeds: [1, 3]"),

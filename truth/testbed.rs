@@ -66,7 +66,7 @@ impl Testbed {
         }
     }
 
-    pub fn is_real(&self) -> bool {
+    pub fn is_third_party(&self) -> bool {
         self != CONCLAVE
     }
 

@@ -25,7 +25,7 @@ pub enum Condition {
 
 impl Condition {
     /// The conditions of a link with this policy.
-    pub fn of_link(policy: LinkPolicy) -> impl Iterator<Item = Condition> {
+    pub fn from_link_policy(policy: LinkPolicy) -> impl Iterator<Item = Condition> {
         let all = [
             policy.drop.then_some(Condition::Partitioned),
             (!policy.delay.is_zero()).then_some(Condition::Delayed),
@@ -39,11 +39,11 @@ impl Condition {
 }
 
 /// A node (`n1`) or directed link (`n1>n2`), paired with a fault condition.
-pub type Subject = (String, Condition);
+pub type TargetCondition = (String, Condition);
 
 /// The start and end of each fault period, by node or link, in milliseconds since the workload
 /// began.
-pub type Timeline = BTreeMap<Subject, Vec<(u64, u64)>>;
+pub type Timeline = BTreeMap<TargetCondition, Vec<(u64, u64)>>;
 
 /// Reads a journal. `zero_ns` is the wall-clock time at which the workload began.
 pub fn parse(journal: &str, zero_ns: i64) -> serde_json::Result<Timeline> {
@@ -70,7 +70,7 @@ pub fn parse(journal: &str, zero_ns: i64) -> serde_json::Result<Timeline> {
     Ok(timeline)
 }
 
-fn apply_change(faulty: &mut BTreeSet<Subject>, change: Change) {
+fn apply_change(faulty: &mut BTreeSet<TargetCondition>, change: Change) {
     match change {
         Change::Service {
             node,
@@ -88,8 +88,9 @@ fn apply_change(faulty: &mut BTreeSet<Subject>, change: Change) {
             faulty.retain(|(_, condition)| matches!(condition, Condition::Service(_)));
             for (from, to, policy) in links {
                 let link = format!("{from}>{to}");
-                faulty
-                    .extend(Condition::of_link(policy).map(|condition| (link.clone(), condition)));
+                faulty.extend(
+                    Condition::from_link_policy(policy).map(|condition| (link.clone(), condition)),
+                );
             }
         }
         _ => {}

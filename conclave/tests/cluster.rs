@@ -17,7 +17,7 @@ async fn a_cluster_elects_a_leader_and_serves_requests() {
     let put = cluster
         .call(leader, "/kv/put", json!({"key": "a", "value": 1}))
         .await;
-    let revision = put.int("revision");
+    let revision = put.int_field("revision");
     let get = cluster.call(leader, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(get.ok(), &json!({"value": 1, "revision": revision}));
     let cas = json!({"key": "a", "old": 1, "new": {"b": [2]}});
@@ -214,7 +214,7 @@ async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     let behind = cluster.other_nodes(leader)[0];
     cluster.nodes[behind].kill();
     let key = |writer, n| format!("{writer} {}", n % 7);
-    cluster.put_many(leader, 8, 400, key).await;
+    cluster.put_concurrently(leader, 8, 400, key).await;
     cluster.nodes[behind].start();
     let converged = cluster.wait_until_converged().await;
     assert_eq!(converged["kv"].as_object().unwrap().len(), 56);

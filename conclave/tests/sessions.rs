@@ -18,9 +18,12 @@ async fn a_session_expires_soon_after_its_ttl() {
     let requested = Instant::now();
     let first = cluster.open_session(1000).await;
     let token = cluster.acquire("L", first).await;
-    let token = token.int("token");
+    let token = token.int_field("token");
     let renewed = Instant::now();
-    cluster.session_call("/session/renew", first).await.ok();
+    cluster
+        .send_session_request("/session/renew", first)
+        .await
+        .ok();
     assert!(
         requested.elapsed() < ttl,
         "this machine is too slow for the test"
@@ -34,7 +37,7 @@ async fn a_session_expires_soon_after_its_ttl() {
                 assert_eq!(reply.body["holder"]["token"], token);
                 None
             }
-            _ => Some(reply.int("token")),
+            _ => Some(reply.int_field("token")),
         }
     })
     .await;
@@ -42,7 +45,7 @@ async fn a_session_expires_soon_after_its_ttl() {
     assert!(lived >= ttl, "it lived for {lived:?} only");
     assert!(lived < ttl + SLACK, "it lived for {lived:?}");
     assert!(granted > token);
-    let late = cluster.session_call("/session/renew", first).await;
+    let late = cluster.send_session_request("/session/renew", first).await;
     assert_eq!((late.status, late.error()), (404, "no-session"));
     let release = json!({"key": "L", "session": first, "token": token});
     let release = cluster.call_leader("/lock/release", release).await;
@@ -54,20 +57,30 @@ async fn tokens_increase_and_sessions_survive_across_leader_changes() {
     let mut cluster = Cluster::start(3, &[]).await;
     let keeper = cluster.open_session(10_000).await;
     let held = cluster.acquire("kept", keeper).await;
-    let held = held.int("token");
+    let held = held.int_field("token");
     let mut last = held;
     for round in 0..3 {
         let session = cluster.open_session(60_000).await;
-        let token = cluster.acquire("L", session).await.int("token");
+        let token = cluster.acquire("L", session).await.int_field("token");
         assert!(token > last, "token {token} after {last}");
         last = token;
         // The session that holds the lock gets the same token again.
-        assert_eq!(cluster.acquire("L", session).await.int("token"), token);
+        assert_eq!(
+            cluster.acquire("L", session).await.int_field("token"),
+            token
+        );
         let leader = cluster.await_leader().await;
         cluster.fail_over(leader).await;
-        cluster.session_call("/session/renew", keeper).await.ok();
+        cluster
+            .send_session_request("/session/renew", keeper)
+            .await
+            .ok();
         let release = match round % 2 {
-            0 => cluster.session_call("/session/close", session).await,
+            0 => {
+                cluster
+                    .send_session_request("/session/close", session)
+                    .await
+            }
             _ => {
                 let release = json!({"key": "L", "session": session, "token": token});
                 cluster.call_leader("/lock/release", release).await
@@ -85,7 +98,7 @@ async fn tokens_increase_and_sessions_survive_across_leader_changes() {
 }
 
 #[tokio::test]
-async fn observers_see_the_campaign_value() {
+async fn election_observers_see_the_winners_value() {
     let cluster = Cluster::start(1, &[]).await;
     let (first, second) = (
         cluster.open_session(60_000).await,
@@ -95,7 +108,7 @@ async fn observers_see_the_campaign_value() {
     let won = cluster
         .call_leader("/leader/campaign", campaign(first, "a"))
         .await;
-    let token = won.int("token");
+    let token = won.int_field("token");
     let lost = cluster
         .call_leader("/leader/campaign", campaign(second, "b"))
         .await;

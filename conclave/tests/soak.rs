@@ -54,7 +54,7 @@ impl Client {
         reply
     }
 
-    async fn call_for_body(&mut self, path: &str, body: Value) -> Option<Value> {
+    async fn call_for_ok_body(&mut self, path: &str, body: Value) -> Option<Value> {
         self.call(path, body)
             .await
             .filter(Reply::is_ok)
@@ -65,7 +65,10 @@ impl Client {
 async fn increment_counter(mut client: Client, history: Arc<History>) {
     while !history.stop.load(SeqCst) {
         let floor = history.counter.load(SeqCst);
-        let Some(read) = client.call_for_body("/kv/get", json!({"key": "c"})).await else {
+        let Some(read) = client
+            .call_for_ok_body("/kv/get", json!({"key": "c"}))
+            .await
+        else {
             continue;
         };
         let value = read["value"].as_u64().unwrap_or(0);
@@ -77,7 +80,7 @@ async fn increment_counter(mut client: Client, history: Arc<History>) {
             value.into()
         };
         let cas = json!({"key": "c", "old": old, "new": value + 1});
-        if client.call_for_body("/kv/cas", cas).await.is_some() {
+        if client.call_for_ok_body("/kv/cas", cas).await.is_some() {
             history.counter.fetch_max(value + 1, SeqCst);
             history.counted.lock().unwrap().push(value + 1);
         }
@@ -89,13 +92,13 @@ async fn add_elements_and_generate_ids(mut client: Client, history: Arc<History>
     while !history.stop.load(SeqCst) {
         v += 1;
         if client
-            .call_for_body("/set/add", json!({"key": "s", "v": v}))
+            .call_for_ok_body("/set/add", json!({"key": "s", "v": v}))
             .await
             .is_some()
         {
             history.added.lock().unwrap().push(v);
         }
-        if let Some(id) = client.call_for_body("/ids/generate", json!({})).await {
+        if let Some(id) = client.call_for_ok_body("/ids/generate", json!({})).await {
             history.ids.lock().unwrap().push(id["id"].as_u64().unwrap());
         }
     }
@@ -111,7 +114,7 @@ async fn acquire_and_release_repeatedly(
     'session: while !history.stop.load(SeqCst) {
         let mut renewed = Instant::now();
         let opened = client
-            .call_for_body("/session/open", json!({"ttl_ms": ttl_ms}))
+            .call_for_ok_body("/session/open", json!({"ttl_ms": ttl_ms}))
             .await;
         let Some(session) = opened.and_then(|opened| opened["session"].as_u64()) else {
             continue;
@@ -121,7 +124,7 @@ async fn acquire_and_release_repeatedly(
             if held.is_none() {
                 let floor = history.token.load(SeqCst);
                 let acquire = json!({"key": "L", "session": session});
-                if let Some(granted) = client.call_for_body("/lock/acquire", acquire).await {
+                if let Some(granted) = client.call_for_ok_body("/lock/acquire", acquire).await {
                     let token = granted["token"].as_u64().unwrap();
                     assert!(token > floor, "token {token} after {floor}");
                     history.token.fetch_max(token, SeqCst);

@@ -91,10 +91,10 @@ async fn count_elections_under_a_partial_partition() {
         for flapping in [false, true] {
             let cluster = Cluster::start(3, flags).await;
             let leader = cluster.await_leader().await;
-            let cut = cluster.other_nodes(leader)[0];
-            let links = [(leader, cut), (cut, leader)];
+            let partitioned = cluster.other_nodes(leader)[0];
+            let links = [(leader, partitioned), (partitioned, leader)];
 
-            let before = cluster.term(cut).await;
+            let before = cluster.term(partitioned).await;
             let (begin, mut changes, mut last) = (Instant::now(), 0, leader);
             let (mut writes, mut gap, mut written) = (0, Duration::ZERO, Instant::now());
             while begin.elapsed() < Duration::from_secs(24) {
@@ -116,7 +116,7 @@ async fn count_elections_under_a_partial_partition() {
                 }
                 sleep(Duration::from_millis(20)).await;
             }
-            let terms = cluster.term(cut).await - before;
+            let terms = cluster.term(partitioned).await - before;
             let kind = if flapping { "flapping" } else { "steady" };
             eprintln!(
                 "{flags:?} {kind}: +{terms} terms, {changes} changes of leader, longest gap {gap:?}"

@@ -30,15 +30,15 @@ use tokio::time::{Instant, sleep, timeout};
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A program under test, killed when it is dropped.
-pub struct Program {
+pub struct ServerProcess {
     arguments: Vec<String>,
     log: PathBuf,
     child: Option<Child>,
 }
 
-impl Program {
-    fn new(log: PathBuf, arguments: Vec<String>) -> Program {
-        Program {
+impl ServerProcess {
+    fn new(log: PathBuf, arguments: Vec<String>) -> ServerProcess {
+        ServerProcess {
             arguments,
             log,
             child: None,
@@ -104,7 +104,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {
@@ -156,7 +156,7 @@ impl Reply {
     }
 
     /// An integer field of the body; panics unless the status is 200.
-    pub fn int(&self, field: &str) -> u64 {
+    pub fn int_field(&self, field: &str) -> u64 {
         self.ok()[field].as_u64().unwrap()
     }
 
@@ -244,7 +244,7 @@ fn unique_loopback_address(directory: &TempDir) -> Ipv4Addr {
 
 /// A cluster of nodes n1, n2, ..., which methods identify by zero-based index.
 pub struct Cluster {
-    pub nodes: Vec<Program>,
+    pub nodes: Vec<ServerProcess>,
     pub clients: Vec<String>,
     links: BTreeMap<(usize, usize), LinkProxy>,
     directory: TempDir,
@@ -286,11 +286,11 @@ impl Cluster {
             cluster.nodes.push(program);
         }
         drop(reserved);
-        cluster.nodes.iter_mut().for_each(Program::start);
+        cluster.nodes.iter_mut().for_each(ServerProcess::start);
         cluster
     }
 
-    fn node_program(&self, at: usize, peers: &[String], flags: &[&str]) -> Program {
+    fn node_program(&self, at: usize, peers: &[String], flags: &[&str]) -> ServerProcess {
         let list = |addresses: &[String]| {
             let members = (1..)
                 .zip(addresses)
@@ -303,7 +303,7 @@ impl Cluster {
         arguments.extend(["--data-dir".into(), data, "--peers".into(), list(peers)]);
         arguments.extend(["--clients".into(), list(&self.clients)]);
         arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
-        Program::new(self.directory.path().join(format!("{name}.log")), arguments)
+        ServerProcess::new(self.directory.path().join(format!("{name}.log")), arguments)
     }
 
     pub fn data_dir(&self, node: usize) -> PathBuf {
@@ -315,18 +315,18 @@ impl Cluster {
     }
 
     /// Partitions a node from all others in both directions, or heals the partition.
-    pub fn isolate(&self, node: usize, cut: bool) {
+    pub fn isolate(&self, node: usize, is_blocked: bool) {
         for ((from, to), link) in &self.links {
             if *from == node || *to == node {
-                link.open.send_replace(!cut);
+                link.open.send_replace(!is_blocked);
             }
         }
     }
 
     /// Partitions or heals the given directed links.
-    pub fn set_links_blocked(&self, links: &[(usize, usize)], cut: bool) {
+    pub fn set_links_blocked(&self, links: &[(usize, usize)], is_blocked: bool) {
         for link in links {
-            self.links[link].open.send_replace(!cut);
+            self.links[link].open.send_replace(!is_blocked);
         }
     }
 
@@ -361,7 +361,7 @@ impl Cluster {
     }
 
     /// Has `writers` concurrent clients write `0..count` to a node, under `key(writer, value)`.
-    pub async fn put_many(
+    pub async fn put_concurrently(
         &self,
         node: usize,
         writers: u64,
@@ -389,7 +389,7 @@ impl Cluster {
     }
 
     /// Writes a register on one node; panics unless that succeeds.
-    pub async fn put_on(&self, node: usize, key: &str, value: &str) {
+    pub async fn put_on_node(&self, node: usize, key: &str, value: &str) {
         let put = json!({"key": key, "value": value});
         self.call(node, "/kv/put", put).await.ok();
     }
@@ -400,11 +400,13 @@ impl Cluster {
 
     pub async fn open_session(&self, ttl_ms: u64) -> u64 {
         let open = json!({"ttl_ms": ttl_ms});
-        self.call_leader("/session/open", open).await.int("session")
+        self.call_leader("/session/open", open)
+            .await
+            .int_field("session")
     }
 
     /// Sends a request about a session to the leader.
-    pub async fn session_call(&self, path: &str, session: u64) -> Reply {
+    pub async fn send_session_request(&self, path: &str, session: u64) -> Reply {
         self.call_leader(path, json!({"session": session})).await
     }
 
@@ -486,24 +488,24 @@ impl Cluster {
     }
 }
 
-pub struct Vault {
-    pub program: Program,
+pub struct VaultServer {
+    pub program: ServerProcess,
     pub address: String,
     _directory: TempDir,
 }
 
-impl Vault {
-    pub async fn start(flags: &[&str]) -> Vault {
+impl VaultServer {
+    pub async fn start(flags: &[&str]) -> VaultServer {
         let directory = tempfile::tempdir().unwrap();
         let (listener, address) = reserve_port(unique_loopback_address(&directory));
         let data = directory.path().join("data").to_string_lossy().into_owned();
         let mut arguments: Vec<String> = vec!["vault".into(), "--listen".into(), address.clone()];
         arguments.extend(["--data-dir".into(), data]);
         arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
-        let mut program = Program::new(directory.path().join("vault.log"), arguments);
+        let mut program = ServerProcess::new(directory.path().join("vault.log"), arguments);
         drop(listener);
         program.start();
-        let vault = Vault {
+        let vault = VaultServer {
             program,
             address,
             _directory: directory,

@@ -19,7 +19,7 @@ async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
     let old = cluster.await_leader().await;
     cluster.isolate(old, true);
     let new = cluster.await_leader_among(&cluster.other_nodes(old)).await;
-    cluster.put_on(new, "a", "new").await;
+    cluster.put_on_node(new, "a", "new").await;
     let read = cluster.call(old, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(read.ok()["value"], "old");
     // Without check-quorum the old leader never steps down.
@@ -30,11 +30,11 @@ async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
 async fn writes_acknowledged_before_commit_are_lost_on_failover() {
     let cluster = Cluster::start(3, &["--ack-before-commit"]).await;
     let old = cluster.await_leader().await;
-    cluster.put_on(old, "a", "kept").await;
+    cluster.put_on_node(old, "a", "kept").await;
     // Without faults a read sees what was acknowledged.
     assert_eq!(cluster.get("a").await, "kept");
     cluster.isolate(old, true);
-    cluster.put_on(old, "a", "lost").await;
+    cluster.put_on_node(old, "a", "lost").await;
     cluster.await_leader_among(&cluster.other_nodes(old)).await;
     cluster.isolate(old, false);
     assert_eq!(
@@ -44,7 +44,7 @@ async fn writes_acknowledged_before_commit_are_lost_on_failover() {
 }
 
 #[tokio::test]
-async fn a_forgotten_vote_gives_a_term_two_leaders() {
+async fn an_unpersisted_vote_allows_two_leaders_in_one_term() {
     let mut cluster = Cluster::start(3, &["--forget-vote"]).await;
     let mut leaders: BTreeMap<u64, usize> = BTreeMap::new();
     let twice = loop {
@@ -71,9 +71,9 @@ async fn unreplicated_tokens_and_ids_restart_with_each_leader() {
         let session = cluster.open_session(60_000).await;
         for n in 0..3 {
             let granted = cluster.acquire(&format!("{key}{n}"), session).await;
-            tokens.push(granted.int("token"));
+            tokens.push(granted.int_field("token"));
             let generated = cluster.call_leader("/ids/generate", json!({})).await;
-            ids.push(generated.int("id"));
+            ids.push(generated.int_field("id"));
         }
         cluster.fail_over(leader).await;
     }
@@ -103,13 +103,13 @@ async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
     let cluster = Cluster::start(3, &["--no-prevote"]).await;
     let leader = cluster.await_leader().await;
     let term = cluster.term(leader).await;
-    let cut = cluster.other_nodes(leader)[0];
-    cluster.isolate(cut, true);
+    let partitioned = cluster.other_nodes(leader)[0];
+    cluster.isolate(partitioned, true);
     poll_until("the isolated node's term increases", async || {
-        (cluster.status(cut).await?["term"].as_u64()? > term + 1).then_some(())
+        (cluster.status(partitioned).await?["term"].as_u64()? > term + 1).then_some(())
     })
     .await;
-    cluster.isolate(cut, false);
+    cluster.isolate(partitioned, false);
     poll_until("the old leader adopts that term", async || {
         (cluster.status(leader).await?["term"].as_u64()? > term + 1).then_some(())
     })

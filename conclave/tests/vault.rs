@@ -1,11 +1,11 @@
 //! Tests the protected resource's token checks, operation order and durability.
 
-use crate::support::Vault;
+use crate::support::VaultServer;
 use serde_json::json;
 
 #[tokio::test]
 async fn stale_tokens_are_rejected_even_after_a_crash() {
-    let mut vault = Vault::start(&[]).await;
+    let mut vault = VaultServer::start(&[]).await;
     let put = |v, token| json!({"key": "a", "v": v, "token": token});
     for (v, seq) in [("one", 1), ("two", 2)] {
         let ack = vault.call("/put", put(v, 33)).await;
@@ -39,7 +39,7 @@ async fn stale_tokens_are_rejected_even_after_a_crash() {
 
 #[tokio::test]
 async fn without_fencing_stale_tokens_are_accepted() {
-    let vault = Vault::start(&["--no-fencing"]).await;
+    let vault = VaultServer::start(&["--no-fencing"]).await;
     for (seq, token) in [(1, 34), (2, 33)] {
         let put = json!({"key": "a", "v": token, "token": token});
         assert_eq!(vault.call("/put", put).await.ok()["seq"], seq);
@@ -49,7 +49,7 @@ async fn without_fencing_stale_tokens_are_accepted() {
 
 #[tokio::test]
 async fn an_insert_never_replaces_a_value() {
-    let vault = Vault::start(&[]).await;
+    let vault = VaultServer::start(&[]).await;
     let row = |v| json!({"key": "a", "v": v, "token": 1});
     assert_eq!(vault.call("/insert", row(0)).await.ok()["seq"], 1);
     assert_eq!(vault.call("/insert", row(1)).await.error(), "duplicate");

@@ -58,7 +58,7 @@ async fn a_resumed_watch_misses_no_event() {
             let value = json!(round * 100 + n);
             let put = json!({"key": "a", "value": value});
             let put = cluster.call_leader("/kv/put", put).await;
-            written.push((put.int("revision"), value));
+            written.push((put.int_field("revision"), value));
             cluster.put("b", n).await;
         }
         // Kill the watched node, and resume the watch on another.
@@ -85,7 +85,9 @@ async fn a_resumed_watch_misses_no_event() {
 async fn a_watch_from_a_compacted_revision_reports_the_oldest_one() {
     let cluster = Cluster::start(1, &[]).await;
     let leader = cluster.await_leader().await;
-    cluster.put_many(leader, 16, 700, |_, _| "a".into()).await;
+    cluster
+        .put_concurrently(leader, 16, 700, |_, _| "a".into())
+        .await;
     let mut watch = Watch::open(cluster.address(leader), Some(1)).await;
     match watch.next().await {
         Some(WatchLine::Compacted { oldest, .. }) => assert!(oldest > 1000),

@@ -8,7 +8,7 @@ use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
 
-pub(super) async fn invoke(
+pub(super) async fn invoke_watch_op(
     nodes: &mut Connections,
     subscription: &mut Subscription,
     op: &Op,

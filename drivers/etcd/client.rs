@@ -28,7 +28,7 @@ use crate::protocol::{DELETE_PREFIX, KEY_PREFIX};
 
 /// The connections of one worker to the members.
 #[derive(Debug)]
-pub(super) struct Members {
+pub(super) struct MemberConnections {
     endpoints: Vec<Endpoint>,
     route: Route,
     /// The prefix of every key; empty unless the test is attached to an existing cluster.
@@ -40,10 +40,10 @@ pub(super) fn key_prefix(setup: &Setup) -> Option<&str> {
     setup.params.get(KEY_PREFIX)?.as_str()
 }
 
-impl Members {
-    pub(super) fn new(setup: &Setup, thread: u64) -> Members {
+impl MemberConnections {
+    pub(super) fn new(setup: &Setup, thread: u64) -> MemberConnections {
         let endpoints = setup.nodes.iter().map(|node| Endpoint::new(node.addr));
-        Members {
+        MemberConnections {
             endpoints: endpoints.collect(),
             route: Route::new(setup.nodes.len(), thread),
             key_prefix: key_prefix(setup).unwrap_or_default().to_owned(),
@@ -87,7 +87,7 @@ impl Members {
         Ok(written.header.revision)
     }
 
-    async fn txn(
+    async fn send_txn(
         &mut self,
         op: &Op,
         compare: Compare,
@@ -106,13 +106,13 @@ impl Members {
 /// creation revision, which increases across all keys.
 #[derive(Debug)]
 pub(super) struct LeasedKeys {
-    members: Members,
+    members: MemberConnections,
     prefix: &'static str,
     thread: u64,
 }
 
 impl LeasedKeys {
-    pub(super) fn new(members: Members, prefix: &'static str, thread: u64) -> LeasedKeys {
+    pub(super) fn new(members: MemberConnections, prefix: &'static str, thread: u64) -> LeasedKeys {
         LeasedKeys {
             members,
             prefix,
@@ -161,7 +161,7 @@ impl Leases for LeasedKeys {
             value: to_base64(self.thread.to_string()),
             lease: lease.id.to_string(),
         });
-        let taken = self.members.txn(op, free, take, timeout).await?;
+        let taken = self.members.send_txn(op, free, take, timeout).await?;
         if !taken.succeeded {
             return Err(Failure::definite("held"));
         }
@@ -210,7 +210,7 @@ impl Leases for LeasedKeys {
 
 /// The operations on registers, sets and ids. Values are stored as JSON text, and null as an absent
 /// key.
-impl Members {
+impl MemberConnections {
     async fn read(
         &mut self,
         op: &Op,
@@ -252,7 +252,7 @@ impl Members {
         Ok(op.value.clone())
     }
 
-    async fn cas(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn invoke_cas(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let Some([old, new]) = op.value.as_array().map(Vec::as_slice) else {
             return Err(Failure::bad_argument(op, "[old, new]"));
         };
@@ -300,7 +300,7 @@ impl Members {
         } else {
             Operation::RequestPut(put_request(key, new))
         };
-        let changed = self.txn(op, compare, change, timeout).await?;
+        let changed = self.send_txn(op, compare, change, timeout).await?;
         if !changed.succeeded {
             return Err(Failure::definite("mismatch"));
         }
@@ -385,7 +385,7 @@ pub(super) fn decode_value(value: &str) -> Result<Value, Failure> {
     value.ok_or_else(|| Failure::definite("bad-answer: cannot decode the stored value"))
 }
 
-impl Members {
+impl MemberConnections {
     pub(super) async fn invoke(
         &mut self,
         op: &Op,
@@ -395,7 +395,7 @@ impl Members {
             "read" => self.read(op, false, timeout).await,
             "read-serializable" => self.read(op, true, timeout).await,
             "write" => self.write(op, timeout).await,
-            "cas" => self.cas(op, timeout).await,
+            "cas" => self.invoke_cas(op, timeout).await,
             "add" => self.add_to_set(op, timeout).await,
             "final-read" => self.final_read(op, timeout).await,
             DELETE_PREFIX => self.delete_prefix(op, timeout).await,

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::client::{Members, decode_value, key_prefix};
+use super::client::{MemberConnections, decode_value, key_prefix};
 use super::gateway::{TxnResponse, to_base64};
 use crate::client::{Client, Failure, Op, OpTimeout, Setup};
 
@@ -30,7 +30,7 @@ struct Entry {
     is_written: bool,
 }
 
-type Entries = BTreeMap<String, Entry>;
+type TxnEntries = BTreeMap<String, Entry>;
 
 #[derive(Deserialize)]
 struct Transfer {
@@ -57,7 +57,7 @@ enum MicroOp {
 /// Adds the transactional functions to a client.
 pub(super) struct Transactions {
     inner: Box<dyn Client>,
-    members: Members,
+    members: MemberConnections,
     prefix: String,
     isolation: Isolation,
     /// The account names; empty unless the workload is `bank`.
@@ -92,7 +92,7 @@ impl Transactions {
         let prefix = key_prefix(setup).unwrap_or_default();
         Box::new(Transactions {
             inner,
-            members: Members::new(setup, thread),
+            members: MemberConnections::new(setup, thread),
             prefix: format!("{prefix}{}/", setup.workload),
             isolation: match param("txn_isolation").as_str() {
                 Some("read-committed") => Isolation::ReadCommitted,
@@ -154,12 +154,12 @@ impl Transactions {
         op: &Op,
         names: &[String],
         timeout: &mut OpTimeout,
-    ) -> Result<Entries, Failure> {
+    ) -> Result<TxnEntries, Failure> {
         let per_request = match self.isolation {
             Isolation::ReadCommitted => 1,
             _ => names.len().max(1),
         };
-        let mut entries = Entries::new();
+        let mut entries = TxnEntries::new();
         for names in names.chunks(per_request) {
             let range = |name: &String| json!({"request_range": {"key": self.encoded_key(name)}});
             let request = json!({"success": names.iter().map(range).collect::<Value>()});
@@ -185,7 +185,7 @@ impl Transactions {
     async fn commit(
         &mut self,
         op: &Op,
-        entries: &Entries,
+        entries: &TxnEntries,
         timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
         let (mut compares, mut puts) = (Vec::new(), Vec::new());

@@ -27,7 +27,7 @@ pub struct HookContext<'a> {
 
 impl<'a> HookContext<'a> {
     /// A context for validating templates before there is a cluster.
-    pub(super) fn sample(server: &'a Server, members: &'a [Server]) -> HookContext<'a> {
+    pub(super) fn placeholder(server: &'a Server, members: &'a [Server]) -> HookContext<'a> {
         HookContext {
             server,
             members,
@@ -109,7 +109,7 @@ impl System {
             ports: &self.layout.ports,
             schism: context.schism,
         };
-        self.render_text(&hook.0, context, params)
+        self.render_template(&hook.0, context, params)
     }
 
     /// Renders the commands of a user-defined fault for sample nodes.
@@ -122,8 +122,8 @@ impl System {
         nodes: usize,
         params: &Params,
     ) -> Result<(), SpecError> {
-        let members: Vec<Server> = (1..=nodes.max(1)).map(Server::sample).collect();
-        let context = HookContext::sample(&members[0], &members);
+        let members: Vec<Server> = (1..=nodes.max(1)).map(Server::placeholder).collect();
+        let context = HookContext::placeholder(&members[0], &members);
         fault
             .hooks()
             .try_for_each(|hook| self.render(hook, context, params).map(drop))
@@ -224,8 +224,8 @@ impl System {
             );
             return Err(error.help("add `data = \"DIRECTORY\"` at the top of the file"));
         }
-        let members: Vec<Server> = (1..=3).map(Server::sample).collect();
-        let mut context = HookContext::sample(&members[0], &members);
+        let members: Vec<Server> = (1..=3).map(Server::placeholder).collect();
+        let mut context = HookContext::placeholder(&members[0], &members);
         self.render(&hooks.list, context, &self.defaults)?;
         context.member = members.last();
         hooks

@@ -23,7 +23,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn take_from(raw: &mut RawDefinition) -> Layout {
+    pub(super) fn take_from_definition(raw: &mut RawDefinition) -> Layout {
         let ports = match raw.port.take() {
             Some(Shorthand::Scalar(port)) => vec![port],
             Some(Shorthand::Full(ports)) if !ports.is_empty() => ports,
@@ -136,7 +136,7 @@ services.db = { start = "db", on = "db" }
     fn nodes_have_their_own_ports_start_order_and_host_names() {
         let system = parse_definition(SYSTEM).unwrap();
         assert_eq!(system.default_nodes(), Some(2));
-        let servers = [1, 2].map(Server::sample);
+        let servers = [1, 2].map(Server::placeholder);
         let services = system
             .services(&servers[1], &servers, system.defaults(), "")
             .unwrap();
@@ -149,7 +149,7 @@ services.db = { start = "db", on = "db" }
     }
 
     #[test]
-    fn unknown_names_are_refused() {
+    fn invalid_node_names_and_counts_are_refused() {
         for (from, to, message) in [
             (r#""db", "n2""#, r#""bd""#, "unknown node or role `bd`"),
             (r#"store = "db""#, r#"store = "n0""#, "unknown node `n0`"),

@@ -52,7 +52,7 @@ impl System {
             .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
         let at = |span, message: String| SpecError::at(path, &source, span, message);
         let services = services::take_service_definitions(name, &mut raw, &at)?;
-        let layout = layout::Layout::take_from(&mut raw);
+        let layout = layout::Layout::take_from_definition(&mut raw);
         let client = match raw.client {
             Some(client) => client,
             None if raw.events.is_some() => Spanned::new(0..0, NO_CLIENT.to_owned()),
@@ -106,7 +106,7 @@ impl System {
             roles,
             setup: raw
                 .setup
-                .map(|setup| Shorthand::expand(setup, Setup::from_script)),
+                .map(|setup| Shorthand::expand_to_full_form(setup, Setup::from_script)),
             events: raw.events,
             deployment: OnceLock::new(),
             generated: OnceLock::new(),

@@ -69,7 +69,7 @@ pub(super) fn parse_defaults(
             return Err((key.span(), message));
         }
         if variable_name_of(name) == EXPIRY_FACTOR {
-            // A default of 2 must not restrict suites to whole numbers.
+            // A default of 2 must not restrict suites to integers.
             plain = plain.as_f64().into();
         }
         defaults.push((name.clone(), plain));
@@ -138,12 +138,12 @@ impl System {
         nodes: usize,
         params: &Params,
     ) -> Result<(Vec<Service>, Vec<String>), SpecError> {
-        let cluster: Vec<Server> = (1..=nodes).map(Server::sample).collect();
+        let cluster: Vec<Server> = (1..=nodes).map(Server::placeholder).collect();
         let mut services = Vec::new();
         let mut lines = Vec::from_iter(self.version_line(params, "schism")?);
         for server in cluster.iter().chain(&self.sample_deployment().nodes) {
             services.extend(self.services(server, &cluster, params, "schism")?);
-            let context = HookContext::sample(server, &cluster);
+            let context = HookContext::placeholder(server, &cluster);
             for hook in self.hooks_for_node(&server.name) {
                 lines.push(self.render(hook, context, params)?);
             }

@@ -169,10 +169,10 @@ follow = "audit.log"
         let scripts = |name: &str| {
             let node = Server {
                 name: name.to_owned(),
-                ..Server::sample(1)
+                ..Server::placeholder(1)
             };
             let services = system
-                .services(&node, &[Server::sample(1)], system.defaults(), "s")
+                .services(&node, &[Server::placeholder(1)], system.defaults(), "s")
                 .unwrap();
             services
                 .into_iter()

@@ -38,7 +38,7 @@ pub(super) fn take_service_definitions(
         .map(|(name, service)| {
             (
                 name,
-                Shorthand::expand(service, ServiceDefinition::from_script),
+                Shorthand::expand_to_full_form(service, ServiceDefinition::from_script),
             )
         })
         .collect();

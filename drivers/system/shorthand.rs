@@ -17,7 +17,10 @@ pub(super) enum Shorthand<S, T> {
 }
 
 impl<S, T> Shorthand<S, T> {
-    pub(super) fn expand(written: Spanned<Self>, full: impl FnOnce(Spanned<S>) -> T) -> T {
+    pub(super) fn expand_to_full_form(
+        written: Spanned<Self>,
+        full: impl FnOnce(Spanned<S>) -> T,
+    ) -> T {
         let span = written.span();
         match written.into_inner() {
             Shorthand::Scalar(scalar) => full(Spanned::new(span, scalar)),

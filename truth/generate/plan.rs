@@ -30,8 +30,8 @@ const SHORT_RUN_MS: u64 = 14_000;
 const LONG_RUN_MS: u64 = 26_000;
 const NS_PER_MS: u64 = 1_000_000;
 
-/// The cluster for which faults are planned.
-struct Cluster {
+/// Plans faults for the cluster of one case.
+struct FaultPlanner {
     roster: Roster,
     timing: Timing,
     max_harmed: Option<usize>,
@@ -57,15 +57,15 @@ struct Schedule {
 /// Adds `faults` or `random-faults` to the cell, and usually `time-limit`. If `only` is set, no
 /// other fault is used.
 pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
-    let mut cluster = Cluster::from_case(case);
+    let mut planner = FaultPlanner::from_case(case);
     // Raft survives the loss of one follower's data while the other servers are up to date.
     let damaging: Vec<_> = super::injectable_faults()
         .filter(|fault| fault.damages_data())
         .collect();
-    let may_damage = cluster.is_conclave && cluster.roster.servers.len() >= 3;
+    let may_damage = planner.is_conclave && planner.roster.servers.len() >= 3;
     let damage = dice.pick(&damaging).copied();
     if let Some(fault) = only.or(damage.filter(|_| may_damage && dice.chance_percent(8))) {
-        (cluster.faults, cluster.is_single) = (vec![fault], true);
+        (planner.faults, planner.is_single) = (vec![fault], true);
         if fault.requirements().contains(&Requirement::Spare) && dice.chance_percent(30) {
             case.cell["spares"] = 2.into();
         }
@@ -73,25 +73,25 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
     let default_limit = dice.chance_percent(12);
     let mut schedule = Schedule::default();
     let limit_ms =
-        if !cluster.is_single && cluster.roster.servers.len() >= 3 && dice.chance_percent(18) {
-            case.cell["random-faults"] = draw_random_faults(dice, &cluster);
+        if !planner.is_single && planner.roster.servers.len() >= 3 && dice.chance_percent(18) {
+            case.cell["random-faults"] = draw_random_faults(dice, &planner);
             // The first random fault lasts up to three times the system's longest timeout.
             let drawn = array_or_empty(&case.cell["random-faults"]["faults"])
                 .iter()
                 .filter_map(|name| nemeses::find(str_or_empty(name)));
             let slow_ms = drawn.filter(|fault| fault.is_gradual()).count() as u64 * SHORT_RUN_MS;
             let needed_ms =
-                slow_ms + 2000 + 3 * cluster.longest_timeout_ms() + cluster.recovery_ms();
+                slow_ms + 2000 + 3 * planner.longest_timeout_ms() + planner.recovery_ms();
             Some(needed_ms.max(dice.between(9, 12) * 1000)).filter(|&ms| ms <= SHORT_RUN_MS)
-        } else if !cluster.is_single && dice.chance_percent(6) {
+        } else if !planner.is_single && dice.chance_percent(6) {
             Some(dice.between(6, 8) * 1000)
         } else {
-            let room_ms = if default_limit {
+            let available_ms = if default_limit {
                 LONG_RUN_MS
             } else {
                 SHORT_RUN_MS
             };
-            schedule = cluster.draw_schedule(dice, room_ms);
+            schedule = planner.draw_schedule(dice, available_ms);
             case.cell["faults"] = schedule.written.clone().into();
             if let Some(first) = case.cell["faults"][0].as_object_mut() {
                 // The first fault begins at 2 s by default.
@@ -105,7 +105,7 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
             // is not generated for correct systems, whose inconclusive rate is measured.
             match last_ms.filter(|_| !case.is_correct_system() && dice.chance_percent(8)) {
                 Some(at_ms) => Some((at_ms + schedule.end_ms).div_ceil(2)),
-                None => Some((schedule.end_ms + cluster.recovery_ms()).max(6000)),
+                None => Some((schedule.end_ms + planner.recovery_ms()).max(6000)),
             }
         };
     let Some(limit_ms) = limit_ms.filter(|_| !default_limit) else {
@@ -122,8 +122,8 @@ pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fa
     }
 }
 
-fn draw_random_faults(dice: &mut Dice, cluster: &Cluster) -> Value {
-    let faults = dice.shuffled(&cluster.faults);
+fn draw_random_faults(dice: &mut Dice, planner: &FaultPlanner) -> Value {
+    let faults = dice.shuffled(&planner.faults);
     let count = dice.between(1, 4) as usize;
     let names: Vec<&str> = faults
         .iter()
@@ -140,8 +140,8 @@ fn draw_random_faults(dice: &mut Dice, cluster: &Cluster) -> Value {
     table
 }
 
-impl Cluster {
-    fn from_case(case: &Case) -> Cluster {
+impl FaultPlanner {
+    fn from_case(case: &Case) -> FaultPlanner {
         let (workload, params) = case.workload();
         let names = |prefix, count| (1..=count).map(|n| format!("{prefix}{n}")).collect();
         let (testbed, has_leases) = (case.testbed(), case.has_protected_resource());
@@ -155,7 +155,7 @@ impl Cluster {
         });
         // A correct system assumes that synced data survives.
         faults.retain(|fault| !fault.damages_data() || !case.seeded_bugs().is_empty());
-        Cluster {
+        FaultPlanner {
             roster: Roster {
                 servers: names("n", case.cell["nodes"].as_u64().unwrap_or(3)),
                 clients: names("c", workload.placement(&params).client_nodes as u64),
@@ -173,7 +173,7 @@ impl Cluster {
             max_harmed: case.cell["max-harmed"].as_u64().map(|max| max as usize),
             faults,
             pause_holder_percent: if case.is_correct_system() { 25 } else { 55 },
-            is_conclave: !testbed.is_real(),
+            is_conclave: !testbed.is_third_party(),
             is_single: false,
         }
     }
@@ -191,12 +191,12 @@ impl Cluster {
         self.longest_timeout_ms() + 2000
     }
 
-    fn draw_schedule(&self, dice: &mut Dice, room_ms: u64) -> Schedule {
+    fn draw_schedule(&self, dice: &mut Dice, available_ms: u64) -> Schedule {
         let mut schedule = Schedule::default();
         let mut previous: Option<(u64, Effect)> = None;
         for _ in 0..dice.one_of(&[1, 1, 2, 2, 3]) {
             let (mut written, planned) =
-                dice.draw_until_valid(|dice| self.draw_fault(dice, room_ms));
+                dice.draw_until_valid(|dice| self.draw_fault(dice, available_ms));
             let for_ms = planned.for_ns.map(|ns| ns / NS_PER_MS);
             let at_ms = match previous {
                 // etcd refuses membership changes during its first five seconds.
@@ -219,7 +219,7 @@ impl Cluster {
                 Some(_) => schedule.end_ms + self.longest_timeout_ms() + dice.between(0, 2) * 500,
             };
             let end_ms = at_ms + planned.overhead_ns() / NS_PER_MS + for_ms.unwrap_or(1000);
-            if previous.is_some() && end_ms + self.recovery_ms() > room_ms {
+            if previous.is_some() && end_ms + self.recovery_ms() > available_ms {
                 continue;
             }
             written["at"] = format_duration(at_ms);
@@ -264,7 +264,7 @@ impl Cluster {
             && !next.needs_holder(&self.roster)
     }
 
-    /// Draws a fault and its target; `None` stands for the default target.
+    /// Draws a fault and its target; `None` means the default target.
     fn draw_fault_and_target(&self, dice: &mut Dice) -> (&'static dyn Fault, Option<&'static str>) {
         if self.is_single {
             let fault = self.faults[0];
@@ -301,7 +301,7 @@ impl Cluster {
 
     /// Draws one fault, and returns its suite entry and its resolved form; `None` if it is invalid
     /// for this cluster.
-    fn draw_fault(&self, dice: &mut Dice, room_ms: u64) -> Option<(Value, PlannedFault)> {
+    fn draw_fault(&self, dice: &mut Dice, available_ms: u64) -> Option<(Value, PlannedFault)> {
         let (fault, target) = self.draw_fault_and_target(dice);
         let mut written = json!({"at": "0s", "fault": fault.name()});
         if let Some(target) = target {
@@ -332,7 +332,7 @@ impl Cluster {
             0..7 => {}
             7..9 => written["for"] = "end".into(),
             9..11 => written["for"] = format_duration(dice.one_of(&[1, 200, 500])),
-            11..14 if room_ms > SHORT_RUN_MS => {
+            11..14 if available_ms > SHORT_RUN_MS => {
                 written["for"] = format_duration(dice.between(12, 21) * 1000)
             }
             11..17 if target == Some("holder") => {

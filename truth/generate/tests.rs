@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::*;
 use crate::case::{parse_duration_ms, str_or_empty};
 
-static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(case).collect());
+static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(generate_case).collect());
 
 /// Every key of `docs/suites.md` and every parameter of the registries, as a dotted path.
 fn documented_keys() -> BTreeSet<String> {
@@ -163,8 +163,8 @@ fn correct_system_suites_cover_every_workload_and_fault_and_are_short() {
 }
 
 #[test]
-fn a_seed_gives_the_same_suite_again() {
+fn the_same_seed_generates_the_same_suite() {
     for seed in 0..50 {
-        assert_eq!(case(seed), CASES[seed as usize]);
+        assert_eq!(generate_case(seed), CASES[seed as usize]);
     }
 }

@@ -85,7 +85,7 @@ pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value 
 
 /// A value that correct conclave satisfies, for the checker parameters that suites set. Other
 /// parameters describe imported histories, or are set by the harness.
-pub fn safe_checker_param_value(name: &str) -> Option<Value> {
+pub fn passing_checker_param_value(name: &str) -> Option<Value> {
     Some(match name {
         "availability_bound_ms" | "slack_ms" => json!(6000),
         "leaderless_bound_ms" | "overlapping_leaders_bound_ms" => json!(60_000),

@@ -32,8 +32,9 @@ pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Resul
     let server = servers.find(|node| !is_target(node)).map(str::to_owned);
     let order = match &case.pair.defect {
         Defect::RefuseKind(kind) => Some(Instruction::Refuse(RefusalTarget::Kind(kind.clone()))),
-        Defect::RefuseKey => (requests.find_map(|request| profile.key(&request).cloned()))
-            .map(|key| Instruction::Refuse(RefusalTarget::Key(key))),
+        Defect::RefuseKey => (requests
+            .find_map(|request| profile.operation_key(&request).cloned()))
+        .map(|key| Instruction::Refuse(RefusalTarget::Key(key))),
         Defect::RefuseGroup => (requests.find_map(|request| profile.shard_group(&request)))
             .map(|group| Instruction::Refuse(RefusalTarget::Group(group.to_owned()))),
         Defect::RefuseServer => {

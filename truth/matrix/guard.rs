@@ -10,7 +10,7 @@ use nemeses::FAULTS;
 use params::Params;
 use workloads::{WORKLOADS, Workload};
 
-use crate::pairs::{Matrix, Pair, matrix_row_of};
+use crate::pairs::{DefectFaultPair, Matrix, matrix_row_of};
 use crate::testbed::Testbed;
 
 /// Default checkers that no injected defect can violate, each with the reason.
@@ -66,10 +66,13 @@ fn find_uncovered_registry_entries(ci: &ci::Coverage, matrix: &Matrix) -> Vec<St
     let excluded = matrix.exclusions.iter().map(|exclusion| &exclusion.id);
     let rows: BTreeSet<&str> = pairs.chain(excluded).map(|id| matrix_row_of(id)).collect();
     let runnable: BTreeSet<&str> = (matrix.pairs.iter())
-        .filter(|pair| Testbed::of(pair).is_ok())
+        .filter(|pair| Testbed::for_pair(pair).is_ok())
         .map(|pair| matrix_row_of(&pair.id))
         .collect();
-    let properties = matrix.pairs.iter().flat_map(Pair::expected_violations);
+    let properties = matrix
+        .pairs
+        .iter()
+        .flat_map(DefectFaultPair::expected_violations);
     let properties: BTreeSet<&str> = properties.collect();
     let mut omissions = Vec::new();
     let mut require = |kind: &str, name: &str, requirements: &[(&str, bool)]| {
@@ -124,8 +127,10 @@ fn find_uncovered_registry_entries(ci: &ci::Coverage, matrix: &Matrix) -> Vec<St
 
 #[test]
 fn every_registry_entry_is_declared_and_tested() {
-    let omissions =
-        find_uncovered_registry_entries(&ci::Coverage::of(ci::CELLS), &Matrix::generate());
+    let omissions = find_uncovered_registry_entries(
+        &ci::Coverage::from_ci_cells(ci::CELLS),
+        &Matrix::generate(),
+    );
     let help = "see \"Registry entries\" in CONTRIBUTING.md";
     assert!(omissions.is_empty(), "{}\n{help}", omissions.join("\n"));
 }
@@ -133,7 +138,7 @@ fn every_registry_entry_is_declared_and_tested() {
 #[test]
 fn a_removed_ci_cell_and_a_removed_matrix_row_are_reported() {
     let lines = ci::CELLS.lines().filter(|line| !line.contains("zookeeper"));
-    let ci = ci::Coverage::of(&lines.collect::<Vec<_>>().join("\n"));
+    let ci = ci::Coverage::from_ci_cells(&lines.collect::<Vec<_>>().join("\n"));
     let mut matrix = Matrix::generate();
     matrix
         .pairs

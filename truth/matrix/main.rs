@@ -27,7 +27,7 @@ use clap::{Parser, Subcommand};
 use futures_util::{StreamExt, stream};
 
 use error::Result;
-use pairs::{Matrix, Pair};
+use pairs::{DefectFaultPair, Matrix};
 use run::{Case, Runner};
 use summary::Summary;
 
@@ -74,7 +74,7 @@ enum Command {
 async fn main() -> ExitCode {
     let options = Options::parse();
     let result = match &options.command {
-        Some(Command::Saboteur { dir }) => saboteur::serve(dir).await,
+        Some(Command::Saboteur { dir }) => saboteur::run_client_proxy(dir).await,
         None => run_campaign(&options).await,
     };
     result.unwrap_or_else(|error| {
@@ -86,9 +86,9 @@ async fn main() -> ExitCode {
 async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let mut matrix = Matrix::generate();
     if options.sample {
-        matrix = matrix.sample();
+        matrix = matrix.into_ci_sample();
     }
-    matrix.select(&options.patterns)?;
+    matrix.retain_matching(&options.patterns)?;
     if options.list {
         print!("{matrix}");
         return Ok(ExitCode::SUCCESS);
@@ -111,7 +111,7 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
     while let Some(report) = running.next().await {
         let (number, seconds) = (reports.len() + 1, report.took.as_secs());
         println!("[{number}/{}] {report}, {seconds} s", cases.len());
-        if !options.keep && report.is_expected() {
+        if !options.keep && report.has_expected_grade() {
             fs::remove_dir_all(&report.dir)?;
         }
         reports.push(report);
@@ -123,7 +123,9 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
         is_sample: options.sample,
     };
     print!("\n{summary}");
-    Ok(ExitCode::from(u8::from(!summary.failures().is_empty())))
+    Ok(ExitCode::from(u8::from(
+        !summary.failure_reasons().is_empty(),
+    )))
 }
 
 fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
@@ -136,11 +138,11 @@ fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
 
 /// The defect runs and their shared control runs. They are shuffled, because concurrent runs of a
 /// busy workload would starve each other of CPU.
-fn shuffled_cases(pairs: &[Pair]) -> Result<Vec<Case>> {
+fn shuffled_cases(pairs: &[DefectFaultPair]) -> Result<Vec<Case>> {
     let mut twins = BTreeMap::new();
     let mut cases = Vec::new();
     for pair in pairs {
-        let case = Case::of(pair)?;
+        let case = Case::for_pair(pair)?;
         let twin = case.control_case();
         twins.insert(twin.id.clone(), twin);
         cases.push(case);

@@ -68,14 +68,14 @@ pub struct Request {
 }
 
 /// Writes a JSON file atomically.
-pub fn write(path: &Path, content: &impl Serialize) -> io::Result<()> {
+pub fn write_json_atomically(path: &Path, content: &impl Serialize) -> io::Result<()> {
     let partial = path.with_extension("partial");
     fs::write(&partial, serde_json::to_vec(content)?)?;
     fs::rename(partial, path)
 }
 
 /// Reads a JSON file; `None` if it does not exist.
-pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+pub fn read_json_if_exists<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -84,7 +84,7 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 }
 
 /// Records that the defect had an effect.
-pub fn record_effect(dir: &Path, effect: &str) -> io::Result<()> {
+pub fn record_defect_effect(dir: &Path, effect: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     let mut file = options.append(true).create(true).open(dir.join(FIRED))?;
     // One write, so that the lines of several saboteurs do not interleave.
@@ -92,7 +92,7 @@ pub fn record_effect(dir: &Path, effect: &str) -> io::Result<()> {
 }
 
 /// The first effect of the defect, if it had any.
-pub fn first_effect(dir: &Path) -> Option<String> {
+pub fn first_defect_effect(dir: &Path) -> Option<String> {
     let effects = fs::read_to_string(dir.join(FIRED)).ok()?;
     effects.lines().next().map(str::to_owned)
 }

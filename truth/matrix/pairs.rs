@@ -11,7 +11,7 @@ use nemeses::{Effect, FAULTS, Fault, Requirement};
 use params::Params;
 
 use crate::error::Result;
-use crate::profile::{Profile, Traffic};
+use crate::profile::{Traffic, WorkloadProfile};
 
 /// The fault that is combined with every workload. Every testbed survives it, whereas a paused etcd
 /// leader revokes live leases when it resumes.
@@ -52,7 +52,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    fn all_for(profile: &Profile) -> impl Iterator<Item = Defect> + use<> {
+    fn all_for_workload(profile: &WorkloadProfile) -> impl Iterator<Item = Defect> + use<> {
         let refusals = profile
             .operation_kinds()
             .into_iter()
@@ -76,14 +76,18 @@ impl Defect {
     }
 
     /// Why a workload cannot observe the defect, if its declarations imply that.
-    fn unobservable_reason(&self, profile: &Profile, traffic: &Traffic) -> Option<&'static str> {
+    fn unobservable_reason(
+        &self,
+        profile: &WorkloadProfile,
+        traffic: &Traffic,
+    ) -> Option<&'static str> {
         let has_watches =
-            (profile.functions()).any(|(f, _)| profile.reply_without_notification(f).is_some());
+            (profile.functions()).any(|(f, _)| profile.reply_if_no_notification(f).is_some());
         let only_locks = profile.functions().all(|(f, meaning)| {
             matches!(
                 meaning,
                 Meaning::Acquire | Meaning::Renew | Meaning::Release
-            ) || profile.reply_without_notification(f).is_some()
+            ) || profile.reply_if_no_notification(f).is_some()
         });
         Some(match self {
             Defect::RefuseKey if !traffic.has_keys => "it has no key that lasts for a whole run",
@@ -93,7 +97,9 @@ impl Defect {
             _ if self.affects_one_server() && !traffic.has_servers => {
                 "its operations address no server: the client chooses one"
             }
-            Defect::FrozenServer if !profile.has_access(Access::Read) => "it has no reads",
+            Defect::FrozenServer if !profile.has_function_with_access(Access::Read) => {
+                "it has no reads"
+            }
             Defect::DuplicateWrites if only_locks => {
                 "repeating an operation on one's own lock changes nothing"
             }
@@ -129,10 +135,10 @@ pub enum DefectStart {
 
 /// A defect in a run of one workload with one fault.
 #[derive(Clone)]
-pub struct Pair {
+pub struct DefectFaultPair {
     /// `WORKLOAD/DEFECT` or `FAULT/DEFECT`.
     pub id: String,
-    pub profile: Profile,
+    pub profile: WorkloadProfile,
     pub fault: &'static dyn Fault,
     pub defect: Defect,
 }
@@ -142,7 +148,7 @@ fn default_effect(fault: &dyn Fault) -> Effect {
     fault.effect(&params.expect("the defaults are valid"))
 }
 
-impl Pair {
+impl DefectFaultPair {
     /// When the defect starts. That is during the fault, where a checker is most likely to excuse
     /// it wrongly, unless the defect needs a running process, a reachable server or an open watch,
     /// or the fault legitimately explains it.
@@ -209,7 +215,7 @@ pub struct Exclusion {
 
 #[derive(Default)]
 pub struct Matrix {
-    pub pairs: Vec<Pair>,
+    pub pairs: Vec<DefectFaultPair>,
     pub exclusions: Vec<Exclusion>,
 }
 
@@ -217,12 +223,16 @@ impl Matrix {
     pub fn generate() -> Matrix {
         let mut matrix = Matrix::default();
         let usual_fault = nemeses::find(USUAL_FAULT).expect("it is registered");
-        for profile in workloads::WORKLOADS.iter().copied().map(Profile::of) {
+        for profile in workloads::WORKLOADS
+            .iter()
+            .copied()
+            .map(WorkloadProfile::for_workload)
+        {
             let traffic = profile
                 .functions()
                 .next()
                 .map(|_| profile.simulate_traffic());
-            for defect in Defect::all_for(&profile) {
+            for defect in Defect::all_for_workload(&profile) {
                 let reason = match &traffic {
                     Some(traffic) => defect.unobservable_reason(&profile, traffic),
                     None => Some("it has no client for the saboteur to wrap"),
@@ -230,7 +240,9 @@ impl Matrix {
                 matrix.add_pair_or_exclusion(profile.name(), &profile, usual_fault, defect, reason);
             }
         }
-        let profile = Profile::of(workloads::find(USUAL_WORKLOAD).expect("it is registered"));
+        let profile = WorkloadProfile::for_workload(
+            workloads::find(USUAL_WORKLOAD).expect("it is registered"),
+        );
         for &fault in FAULTS {
             let needs_machines = fault.stops_agent()
                 || matches!(default_effect(fault), Effect::MachineClockMoved { .. });
@@ -246,7 +258,7 @@ impl Matrix {
     fn add_pair_or_exclusion(
         &mut self,
         row: &str,
-        profile: &Profile,
+        profile: &WorkloadProfile,
         fault: &'static dyn Fault,
         defect: Defect,
         derived_reason: Option<&'static str>,
@@ -255,7 +267,7 @@ impl Matrix {
         let written = UNOBSERVABLE.iter().find(|(other, _)| *other == id);
         match derived_reason.or(written.map(|(_, reason)| *reason)) {
             Some(reason) => self.exclusions.push(Exclusion { id, reason }),
-            None => self.pairs.push(Pair {
+            None => self.pairs.push(DefectFaultPair {
                 id,
                 profile: profile.clone(),
                 fault,
@@ -265,11 +277,11 @@ impl Matrix {
     }
 
     /// A sample with one defect per workload, chosen to cover all defects evenly.
-    pub fn sample(self) -> Matrix {
+    pub fn into_ci_sample(self) -> Matrix {
         let mut candidates = self.pairs;
-        candidates.retain(Pair::is_in_workload_row);
-        let mut pairs: Vec<Pair> = Vec::new();
-        let count = |pairs: &[Pair], defect: Discriminant<Defect>| {
+        candidates.retain(DefectFaultPair::is_in_workload_row);
+        let mut pairs: Vec<DefectFaultPair> = Vec::new();
+        let count = |pairs: &[DefectFaultPair], defect: Discriminant<Defect>| {
             let all = pairs.iter().map(|pair| discriminant(&pair.defect));
             all.filter(|other| *other == defect).count()
         };
@@ -289,7 +301,7 @@ impl Matrix {
     }
 
     /// Keeps the pairs whose id or defect starts with one of the patterns; all if there are none.
-    pub fn select(&mut self, patterns: &[String]) -> Result<()> {
+    pub fn retain_matching(&mut self, patterns: &[String]) -> Result<()> {
         let matches = |id: &str, pattern: &str| format!("/{id}").contains(&format!("/{pattern}"));
         for pattern in patterns {
             if !self.pairs.iter().any(|pair| matches(&pair.id, pattern)) {
@@ -366,15 +378,21 @@ mod tests {
             let pairs = matrix.pairs.iter();
             pairs.map(|pair| discriminant(&pair.defect)).collect()
         };
-        let sample = Matrix::generate().sample();
+        let sample = Matrix::generate().into_ci_sample();
         assert_eq!(defects(sample), defects(Matrix::generate()));
     }
 
     #[test]
     fn a_pattern_that_matches_no_pair_is_an_error() {
         let mut matrix = Matrix::generate();
-        assert!(matrix.select(&["set/silent-watches".to_owned()]).is_err());
-        matrix.select(&["silent-watches".to_owned()]).unwrap();
+        assert!(
+            matrix
+                .retain_matching(&["set/silent-watches".to_owned()])
+                .is_err()
+        );
+        matrix
+            .retain_matching(&["silent-watches".to_owned()])
+            .unwrap();
         let ids: Vec<&str> = matrix.pairs.iter().map(|pair| &*pair.id).collect();
         assert_eq!(ids, ["herd/silent-watches", "watch/silent-watches"]);
     }

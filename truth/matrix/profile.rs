@@ -18,7 +18,7 @@ const SIMULATED_NS: u64 = 2_000_000_000;
 const SIMULATED_LATENCY_NS: u64 = 1_000_000;
 
 #[derive(Clone)]
-pub struct Profile {
+pub struct WorkloadProfile {
     workload: &'static dyn Workload,
     settings: Map<String, Value>,
     params: Params,
@@ -35,8 +35,8 @@ pub struct Traffic {
     pub spans_groups: bool,
 }
 
-impl Profile {
-    pub fn of(workload: &'static dyn Workload) -> Profile {
+impl WorkloadProfile {
+    pub fn for_workload(workload: &'static dyn Workload) -> WorkloadProfile {
         let settings = settings_that_enable_fencing(workload);
         let params = Params::resolve(workload.params(), settings.clone());
         let params = params.expect("the settings are declared choices");
@@ -46,7 +46,7 @@ impl Profile {
             let declared = operations.functions.get(*f);
             declared.is_some_and(|operation| operation.access != Access::Resource)
         });
-        Profile {
+        WorkloadProfile {
             workload,
             settings,
             params,
@@ -74,7 +74,7 @@ impl Profile {
     }
 
     /// Whether a client function has this access, alone or in a transaction.
-    pub fn has_access(&self, access: Access) -> bool {
+    pub fn has_function_with_access(&self, access: Access) -> bool {
         let mut all = self
             .functions()
             .filter_map(|(f, _)| self.function_access(f));
@@ -93,7 +93,7 @@ impl Profile {
     }
 
     /// The kind of an operation: its function, and for a transaction whether it writes.
-    pub fn kind(&self, request: &Request) -> String {
+    pub fn operation_kind(&self, request: &Request) -> String {
         self.operation_kind_of(&request.f, self.is_write(request))
     }
 
@@ -114,7 +114,7 @@ impl Profile {
     }
 
     /// The key of an operation, if the workload tracks availability per key.
-    pub fn key<'r>(&self, request: &'r Request) -> Option<&'r Value> {
+    pub fn operation_key<'r>(&self, request: &'r Request) -> Option<&'r Value> {
         let key = match self.operations.keys {
             Keys::Key => &request.key,
             Keys::FirstStep => &request.value[0][1],
@@ -126,13 +126,13 @@ impl Profile {
     /// The group of an operation, by its key or else by the value that it writes.
     pub fn shard_group(&self, request: &Request) -> Option<&'static str> {
         let written = (self.is_write(request)).then_some(&request.value);
-        let text = self.key(request).or(written)?.to_string();
+        let text = self.operation_key(request).or(written)?.to_string();
         Some(GROUPS[text.bytes().map(usize::from).sum::<usize>() % GROUPS.len()])
     }
 
     /// The reply that a notification-waiting function gives when no notification arrives; `None`
     /// for other functions.
-    pub fn reply_without_notification(&self, f: &str) -> Option<Value> {
+    pub fn reply_if_no_notification(&self, f: &str) -> Option<Value> {
         // With the meaning `Read`, `poll` fetches stored messages instead.
         match self.functions().find(|(name, _)| *name == f)? {
             ("poll", Meaning::Other) => Some(json!({"x": "fail", "error": "empty"})),
@@ -152,7 +152,9 @@ impl Profile {
             .filter_map(|one| self.shard_group(one))
             .collect();
         Traffic {
-            has_keys: requests.iter().any(|request| self.key(request).is_some()),
+            has_keys: requests
+                .iter()
+                .any(|request| self.operation_key(request).is_some()),
             has_servers: trace.invocations().any(|event| event.server.is_some()),
             spans_groups: groups.len() > 1,
         }
@@ -168,7 +170,7 @@ impl Profile {
         };
         let mut reads = Vec::new();
         for request in self.client_requests(&self.simulate(generator)) {
-            if self.reads_state(&request) && !reads.contains(&request) {
+            if self.is_data_read(&request) && !reads.contains(&request) {
                 reads.push(request);
             }
         }
@@ -176,7 +178,7 @@ impl Profile {
     }
 
     /// Whether an operation returns stored data and changes none.
-    pub fn reads_state(&self, request: &Request) -> bool {
+    pub fn is_data_read(&self, request: &Request) -> bool {
         let is_data = |(f, meaning)| f == request.f && meaning != Meaning::Other;
         !self.is_write(request) && self.functions().any(is_data)
     }

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::aim;
 use crate::error::Result;
 use crate::order::{self, ORDER, SETUP, Setup};
-use crate::pairs::{Defect, DefectStart, Pair};
+use crate::pairs::{Defect, DefectFaultPair, DefectStart};
 use crate::summary::Report;
 use crate::testbed::Testbed;
 
@@ -34,17 +34,17 @@ const CELL: &str = "cell";
 #[derive(Clone)]
 pub struct Case {
     pub id: String,
-    pub pair: Pair,
+    pub pair: DefectFaultPair,
     pub testbed: &'static Testbed,
     pub is_twin: bool,
 }
 
 impl Case {
-    pub fn of(pair: &Pair) -> Result<Case> {
+    pub fn for_pair(pair: &DefectFaultPair) -> Result<Case> {
         Ok(Case {
             id: pair.id.clone(),
             pair: pair.clone(),
-            testbed: Testbed::of(pair)?,
+            testbed: Testbed::for_pair(pair)?,
             is_twin: false,
         })
     }
@@ -111,7 +111,7 @@ impl Runner {
             Err(error) = inject_defect(case, dir), if !case.is_twin => return Err(error),
         };
         report.exit = Some(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
-        report.effect = order::first_effect(dir);
+        report.effect = order::first_defect_effect(dir);
         let result = run_dir(dir).map(|run| report::results::read_result(&run));
         let Some(result) = result.transpose()?.flatten() else {
             let output = fs::read_to_string(dir.join("run.txt"))?;
@@ -136,7 +136,7 @@ impl Runner {
             workload: case.pair.profile.name().to_owned(),
             is_sharded: case.is_sharded(),
         };
-        order::write(&dir.join(SETUP), &setup)?;
+        order::write_json_atomically(&dir.join(SETUP), &setup)?;
 
         let path = dir.join(name).join("system.toml");
         let mut definition: toml::Table = fs::read_to_string(&path)?.parse()?;
@@ -186,7 +186,7 @@ async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
     }
     let history = history::read_path(&run.join("history.jsonl"))?.history;
     let target = fault.resolved.unwrap_or_default();
-    order::write(
+    order::write_json_atomically(
         &dir.join(ORDER),
         &aim::defect_instruction(case, &history, &target)?,
     )?;

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::error::Result;
 use crate::order::{self, Instruction, ORDER, SETUP, Setup};
-use crate::profile::Profile;
+use crate::profile::WorkloadProfile;
 use proxy::{Output, Proxy};
 
 /// How often the order file is read.
@@ -27,10 +27,11 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Relays the client protocol between standard input and output and the wrapped client, until that
 /// exits. `dir` is the directory of the run.
-pub async fn serve(dir: &Path) -> Result<ExitCode> {
-    let setup: Setup = order::read(&dir.join(SETUP))?.ok_or("the setup file is missing")?;
+pub async fn run_client_proxy(dir: &Path) -> Result<ExitCode> {
+    let setup: Setup =
+        order::read_json_if_exists(&dir.join(SETUP))?.ok_or("the setup file is missing")?;
     let workload = workloads::find(&setup.workload).ok_or("unknown workload")?;
-    let mut proxy = Proxy::new(Profile::of(workload), setup.is_sharded);
+    let mut proxy = Proxy::new(WorkloadProfile::for_workload(workload), setup.is_sharded);
     #[expect(clippy::disallowed_methods, reason = "starts the wrapped client")]
     let mut client = tokio::process::Command::new("/bin/sh")
         .args(["-c", &setup.client])
@@ -60,9 +61,9 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
                 Some(line) => proxy.handle_reply(serde_json::from_str(&line)?),
                 None => break,
             },
-            _ = poll.tick() => match order::read(&dir.join(ORDER))? {
+            _ = poll.tick() => match order::read_json_if_exists(&dir.join(ORDER))? {
                 Some(Instruction::Crash { node, services }) if !has_fired => {
-                    Vec::from_iter(crash::abort(&node, &services).map(Output::Effect))
+                    Vec::from_iter(crash::abort_service_process(&node, &services).map(Output::Effect))
                 }
                 order => {
                     proxy.set_instruction(order);
@@ -81,7 +82,7 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
                 Output::Effect(_) if has_fired => {}
                 Output::Effect(effect) => {
                     has_fired = true;
-                    order::record_effect(dir, &effect)?;
+                    order::record_defect_effect(dir, &effect)?;
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Judges each run and the matrix as a whole.
+//! Grades each run, and decides whether the matrix passes.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -74,7 +74,7 @@ impl Report {
         }
     }
 
-    pub fn is_expected(&self) -> bool {
+    pub fn has_expected_grade(&self) -> bool {
         matches!(self.grade(), Grade::TwinPassed | Grade::Detected)
     }
 
@@ -122,7 +122,7 @@ impl Summary {
     }
 
     /// Why the matrix fails; empty if it passes.
-    pub fn failures(&self) -> Vec<String> {
+    pub fn failure_reasons(&self) -> Vec<String> {
         let failed = self.reports.iter().filter(|one| one.grade().is_failure());
         let mut failures: Vec<String> = failed.map(Report::to_string).collect();
         let (detected, defect_run_count) = (
@@ -146,7 +146,7 @@ impl fmt::Display for Summary {
         let mut wrong: Vec<&Report> = self
             .reports
             .iter()
-            .filter(|one| !one.is_expected())
+            .filter(|one| !one.has_expected_grade())
             .collect();
         wrong.sort_by_key(|report| report.grade().is_failure());
         if !wrong.is_empty() {
@@ -174,7 +174,7 @@ impl fmt::Display for Summary {
         let passed = self.count_with_grade(Grade::TwinPassed);
         let twins = passed + self.count_with_grade(Grade::TwinFailed);
         writeln!(f, "twins that passed: {passed} of {twins}")?;
-        for failure in self.failures() {
+        for failure in self.failure_reasons() {
             writeln!(f, "FAILED: {failure}")?;
         }
         Ok(())
@@ -203,7 +203,7 @@ mod tests {
             exclusions: Vec::new(),
             is_sample: false,
         };
-        summary.failures().is_empty()
+        summary.failure_reasons().is_empty()
     }
 
     #[test]

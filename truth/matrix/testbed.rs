@@ -6,7 +6,7 @@ use nemeses::Requirement;
 use systems::System;
 
 use crate::error::Result;
-use crate::pairs::Pair;
+use crate::pairs::DefectFaultPair;
 
 /// A built-in system that survives the faults of the matrix.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ expires = 2036-12-31
 
 impl Testbed {
     /// The first testbed that meets a pair's requirements.
-    pub fn of(pair: &Pair) -> Result<&'static Testbed> {
+    pub fn for_pair(pair: &DefectFaultPair) -> Result<&'static Testbed> {
         let found = TESTBEDS.iter().find(|testbed| testbed.supports_pair(pair));
         let hint = "add one to `TESTBEDS` in truth/matrix/testbed.rs";
         Ok(found.ok_or_else(|| format!("no system supports {}; {hint}", pair.id))?)
@@ -81,7 +81,7 @@ impl Testbed {
         systems::find(self.name).expect("testbeds are built in")
     }
 
-    fn supports_pair(&self, pair: &Pair) -> bool {
+    fn supports_pair(&self, pair: &DefectFaultPair) -> bool {
         let system = self.system();
         let is_met = |requirement: &Requirement| match requirement {
             Requirement::DataDir => system.data_dir().is_some(),

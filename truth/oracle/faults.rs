@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{Finding, FindingKind, ReportedResults};
 use crate::case::{Case, array_or_empty, parse_duration_ms, str_or_empty, table_entries};
-use crate::timeline::{Condition, NEVER, Subject, Timeline};
+use crate::timeline::{Condition, NEVER, TargetCondition, Timeline};
 
 /// The error allowed in aligning the journal with the clock of the run.
 const TOLERANCE_MS: u64 = 200;
@@ -21,7 +21,7 @@ const OVERRUN_MS: u64 = 3000;
 
 /// The affected nodes or links and the period that the journal must show for one fault.
 struct ExpectedFault {
-    subjects: Vec<Subject>,
+    subjects: Vec<TargetCondition>,
     begin_ms: u64,
     end_ms: u64,
     /// Whether the fault has a duration, rather than lasting until the workload stops.
@@ -31,7 +31,11 @@ struct ExpectedFault {
 }
 
 /// Compares the planned faults with the journal, and returns at most one finding per fault.
-pub fn judge(case: &Case, reported: &ReportedResults, timeline: &Timeline) -> Vec<Finding> {
+pub fn find_fault_deviations(
+    case: &Case,
+    reported: &ReportedResults,
+    timeline: &Timeline,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut faults = Vec::new();
     for (id, planned) in (1..).zip(array_or_empty(&reported.plan["faults"])) {
@@ -178,7 +182,7 @@ fn expected_condition(planned: &Value) -> Option<Condition> {
         Effect::Ended { .. } => Some(Condition::Service(ServiceState::Killed)),
         Effect::ClockMoved { .. } => Some(Condition::Service(ServiceState::Skewed)),
         Effect::Cut => Some(Condition::Partitioned),
-        Effect::Impaired(policy) => Condition::of_link(policy).next(),
+        Effect::Impaired(policy) => Condition::from_link_policy(policy).next(),
         Effect::MachineClockMoved { .. }
         | Effect::Degraded { .. }
         | Effect::Outage

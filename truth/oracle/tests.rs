@@ -7,15 +7,15 @@ use serde_json::{from_value, json};
 use super::*;
 use crate::timeline::{Condition, NEVER};
 
-struct Run {
+struct RunFixture {
     case: Case,
     reported: ReportedResults,
     truth: GroundTruth,
 }
 
-impl Run {
+impl RunFixture {
     /// A passing 10 s run in which a fenced holder is paused from 2 s to 6 s.
-    fn passing() -> Run {
+    fn passing() -> RunFixture {
         let cell = json!({
             "workload": "lock",
             "workload-params": {"holder": "fenced"},
@@ -48,50 +48,50 @@ impl Run {
             accepted: Vec::new(),
             timeline: Timeline::new(),
         };
-        let mut run = Run {
+        let mut run = RunFixture {
             case,
             reported,
             truth,
         };
         run.set_pause_periods(&[(2005, 6020)]);
-        run.accept_write("L0", 1)
-            .accept_write("L0", 3)
-            .accept_write("L1", 2)
-            .accept_write("L0", 3);
+        run.add_accepted_write("L0", 1)
+            .add_accepted_write("L0", 3)
+            .add_accepted_write("L1", 2)
+            .add_accepted_write("L0", 3);
         run.assert_findings(&[]);
         run
     }
 
-    fn set(&mut self, key: &str, value: Value) -> &mut Run {
+    fn set_cell_key(&mut self, key: &str, value: Value) -> &mut RunFixture {
         self.case.cell[key] = value.clone();
         self.reported.plan[key] = value;
         self
     }
 
-    fn accept_write(&mut self, key: &str, token: u64) -> &mut Run {
+    fn add_accepted_write(&mut self, key: &str, token: u64) -> &mut RunFixture {
         let seq = self.truth.accepted.len() + 1;
         let entry = json!({"seq": seq, "op": "put", "key": key, "token": token});
         self.truth.accepted.push(from_value(entry).unwrap());
         self
     }
 
-    fn set_periods(
+    fn set_fault_periods(
         &mut self,
         victim: &str,
         condition: Condition,
         periods: &[(u64, u64)],
-    ) -> &mut Run {
+    ) -> &mut RunFixture {
         self.truth
             .timeline
             .insert((victim.to_owned(), condition), periods.to_vec());
         self
     }
 
-    fn set_pause_periods(&mut self, periods: &[(u64, u64)]) -> &mut Run {
-        self.set_periods("c1", Condition::Service(ServiceState::Paused), periods)
+    fn set_pause_periods(&mut self, periods: &[(u64, u64)]) -> &mut RunFixture {
+        self.set_fault_periods("c1", Condition::Service(ServiceState::Paused), periods)
     }
 
-    fn set_exit(&mut self, exit: i32) -> &mut Run {
+    fn set_exit_code(&mut self, exit: i32) -> &mut RunFixture {
         (self.reported.exit, self.reported.check_exit) = (exit, exit);
         self
     }
@@ -104,14 +104,14 @@ impl Run {
             .unwrap()
     }
 
-    fn mark_violated(&mut self, name: &str) -> &mut Run {
+    fn mark_violated(&mut self, name: &str) -> &mut RunFixture {
         self.property(name).checked.verdict = Verdict::Invalid;
-        self.set_exit(1)
+        self.set_exit_code(1)
     }
 
     #[track_caller]
     fn assert_findings(&self, expected: &[FindingKind]) {
-        let findings = judge(&self.case, &self.reported, &self.truth);
+        let findings = find_discrepancies(&self.case, &self.reported, &self.truth);
         let kinds: Vec<FindingKind> = findings.iter().map(|(kind, _)| *kind).collect();
         assert_eq!(kinds, expected, "{findings:?}");
     }
@@ -119,36 +119,36 @@ impl Run {
 
 #[test]
 fn an_accepted_stale_write_must_not_pass_where_it_is_asserted() {
-    let mut run = Run::passing();
-    run.accept_write("L0", 1)
+    let mut run = RunFixture::passing();
+    run.add_accepted_write("L0", 1)
         .assert_findings(&[FindingKind::MissedStaleWrite]);
-    run.set("asserts", json!(["fencing"]))
+    run.set_cell_key("asserts", json!(["fencing"]))
         .assert_findings(&[FindingKind::MissedStaleWrite]);
-    run.set_exit(3).assert_findings(&[]);
-    run.set_exit(0)
-        .set("asserts", json!(["crash"]))
+    run.set_exit_code(3).assert_findings(&[]);
+    run.set_exit_code(0)
+        .set_cell_key("asserts", json!(["crash"]))
         .assert_findings(&[]);
 }
 
 #[test]
 fn correct_conclave_with_fenced_holders_must_not_exit_1() {
-    let mut run = Run::passing();
-    run.set_exit(1)
+    let mut run = RunFixture::passing();
+    run.set_exit_code(1)
         .assert_findings(&[FindingKind::FalsePositive]);
-    run.accept_write("L0", 1)
+    run.add_accepted_write("L0", 1)
         .mark_violated("stale-writes")
         .assert_findings(&[FindingKind::FalsePositive]);
-    run.set("system-params", json!({"token-from-stale-state": true}))
+    run.set_cell_key("system-params", json!({"token-from-stale-state": true}))
         .assert_findings(&[]);
 }
 
 #[test]
 fn disabled_fencing_excuses_only_a_real_stale_write() {
-    let mut run = Run::passing();
-    run.set("resource-params", json!({"fencing": false}));
+    let mut run = RunFixture::passing();
+    run.set_cell_key("resource-params", json!({"fencing": false}));
     run.mark_violated("stale-writes")
         .assert_findings(&[FindingKind::FalsePositive]);
-    run.accept_write("L0", 1).assert_findings(&[]);
+    run.add_accepted_write("L0", 1).assert_findings(&[]);
     run.mark_violated("split-brain")
         .assert_findings(&[FindingKind::FalsePositive]);
 }
@@ -162,19 +162,19 @@ fn a_fault_must_last_as_planned_in_the_journal() {
         &[(2005, 3000), (4000, 6020)],
         &[(2005, NEVER)],
     ] {
-        let mut run = Run::passing();
+        let mut run = RunFixture::passing();
         run.set_pause_periods(periods)
             .assert_findings(&[FindingKind::FaultNotAsPlanned]);
-        run.set_exit(3).assert_findings(&[]);
+        run.set_exit_code(3).assert_findings(&[]);
     }
-    Run::passing()
+    RunFixture::passing()
         .set_pause_periods(&[(2005, 10_000)])
         .assert_findings(&[FindingKind::FaultTiming]);
 }
 
 #[test]
 fn a_fault_duration_counts_from_its_actual_start() {
-    let mut run = Run::passing();
+    let mut run = RunFixture::passing();
     run.reported.faults[0].begin_ms = Some(4000);
     run.set_pause_periods(&[(4000, 8000)]).assert_findings(&[]);
     run.set_pause_periods(&[(4000, 6000)])
@@ -193,43 +193,44 @@ fn a_permanent_fault_must_last_until_the_time_limit() {
         json!({"at": "2s", "fault": "kill", "for": "end"}),
         json!({"at": "2s", "fault": "kill", "params": {"restart": false}}),
     ] {
-        let mut run = Run::passing();
-        run.set("faults", json!([fault]));
-        run.set_periods("c1", killed, &[(2005, 2022)])
+        let mut run = RunFixture::passing();
+        run.set_cell_key("faults", json!([fault]));
+        run.set_fault_periods("c1", killed, &[(2005, 2022)])
             .assert_findings(&[FindingKind::FaultNotAsPlanned]);
-        run.set_periods("c1", killed, &[(2005, 10_001)])
+        run.set_fault_periods("c1", killed, &[(2005, 10_001)])
             .assert_findings(&[]);
-        run.set_periods("c1", killed, &[(2005, NEVER)])
+        run.set_fault_periods("c1", killed, &[(2005, NEVER)])
             .assert_findings(&[]);
     }
 }
 
 #[test]
 fn a_flapping_partition_must_keep_flapping_in_both_directions() {
-    let mut run = Run::passing();
+    let mut run = RunFixture::passing();
     let fault = json!({
         "at": "2s", "fault": "cut", "target": "flapping n1-n2", "for": "6s",
         "params": {"down": "1s", "up": "1s"},
     });
-    run.set("faults", json!([fault])).reported.faults[0].resolved = "n1-n2".to_owned();
+    run.set_cell_key("faults", json!([fault])).reported.faults[0].resolved = "n1-n2".to_owned();
     let cut = Condition::Partitioned;
     let flaps = [(2000, 3000), (4000, 5000), (6000, 7000)];
-    run.set_periods("n1>n2", cut, &flaps)
+    run.set_fault_periods("n1>n2", cut, &flaps)
         .assert_findings(&[FindingKind::FaultNotAsPlanned]);
-    run.set_periods("n2>n1", cut, &flaps[..1])
+    run.set_fault_periods("n2>n1", cut, &flaps[..1])
         .assert_findings(&[FindingKind::FaultTiming]);
-    run.set_periods("n2>n1", cut, &flaps).assert_findings(&[]);
+    run.set_fault_periods("n2>n1", cut, &flaps)
+        .assert_findings(&[]);
 }
 
 #[test]
 fn every_asserted_checker_must_have_run() {
-    Run::passing()
-        .set("asserts", json!(["bank"]))
+    RunFixture::passing()
+        .set_cell_key("asserts", json!(["bank"]))
         .assert_findings(&[FindingKind::CheckerNotRun]);
-    Run::passing()
-        .set("checker-params", json!({"max_terms": 3}))
+    RunFixture::passing()
+        .set_cell_key("checker-params", json!({"max_terms": 3}))
         .assert_findings(&[FindingKind::CheckerNotRun]);
-    let mut run = Run::passing();
+    let mut run = RunFixture::passing();
     run.property("crash").asserted = false;
     run.property("split-brain").checked.verdict =
         Verdict::Unknown(Reason::NotApplicable("no terms".into()));
@@ -238,7 +239,7 @@ fn every_asserted_checker_must_have_run() {
 
 #[test]
 fn the_plan_must_agree_with_the_suite() {
-    let mut run = Run::passing();
+    let mut run = RunFixture::passing();
     run.case.cell["time-limit"] = "10000ms".into();
     run.reported.plan["workload-params"]["ttl"] = "3s".into();
     run.assert_findings(&[]);
@@ -249,15 +250,15 @@ fn the_plan_must_agree_with_the_suite() {
 }
 
 #[test]
-fn check_must_give_the_exit_code_of_the_run() {
-    let mut run = Run::passing();
+fn schism_check_must_reproduce_the_exit_code_of_the_run() {
+    let mut run = RunFixture::passing();
     run.reported.exit = 3;
     run.assert_findings(&[FindingKind::CheckDisagrees]);
 }
 
 #[test]
-fn a_time_limit_may_cut_a_fault_short_only_if_that_is_reported() {
-    let mut run = Run::passing();
+fn a_fault_shortened_by_the_time_limit_must_be_reported() {
+    let mut run = RunFixture::passing();
     run.case.cell["time-limit"] = "6s".into();
     run.case.cell["faults"][0]["for"] = "9s".into();
     run.reported.plan = run.case.cell.clone();

@@ -32,7 +32,7 @@ struct Candidate {
 }
 
 #[derive(Deserialize)]
-struct Entries {
+struct CandidatesResponse {
     header: Header,
     #[serde(default)]
     kvs: Vec<Entry>,
@@ -154,7 +154,8 @@ impl Leases for Elections {
             "limit": "2",
         });
         let members = &mut self.keys.members;
-        let found: Entries = members.request(op, "/v3/kv/range", &range, timeout).await?;
+        let found: CandidatesResponse =
+            members.request(op, "/v3/kv/range", &range, timeout).await?;
         if found.kvs.is_empty() {
             return Err(Failure::definite("no-session"));
         }

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Members, decode_value, prefix_range_end};
+use super::{MemberConnections, decode_value, prefix_range_end};
 use crate::client::{Failure, Op, OpTimeout};
 use crate::etcd::gateway::{
     DeleteRequest, DeleteResponse, Done, Header, from_base64, int_from_string, to_base64,
@@ -16,14 +16,14 @@ use crate::watch::{Subscription, start_revision};
 const KIND: &str = "watch";
 
 pub(in crate::etcd) struct WatchClient {
-    members: Members,
+    members: MemberConnections,
     subscription: Subscription,
     /// Sends further requests on the stream of the latest watch.
     requests: Option<mpsc::UnboundedSender<Value>>,
 }
 
 impl WatchClient {
-    pub(in crate::etcd) fn new(members: Members) -> WatchClient {
+    pub(in crate::etcd) fn new(members: MemberConnections) -> WatchClient {
         WatchClient {
             members,
             subscription: Subscription::default(),

@@ -25,7 +25,7 @@ pub struct Coverage {
 impl Coverage {
     /// Collects the registry entries used by `cells`, the end-to-end test suites and the matrix
     /// sample.
-    pub fn of(cells: &str) -> Coverage {
+    pub fn from_ci_cells(cells: &str) -> Coverage {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut coverage = Coverage::default();
         let lines = cells.lines().filter(|line| !line.starts_with('#'));
@@ -41,7 +41,7 @@ impl Coverage {
     }
 
     fn add_matrix_sample(&mut self) {
-        for pair in Matrix::generate().sample().pairs {
+        for pair in Matrix::generate().into_ci_sample().pairs {
             self.workloads.insert(pair.profile.name());
             self.checkers.extend(pair.profile.checkers());
             self.faults.insert(pair.fault.name());

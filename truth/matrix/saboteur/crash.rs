@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 /// If this node is `node`, aborts the first running service and returns a description.
 ///
 /// It uses SIGABRT because the Rust runtime ignores the first SIGSEGV that another process sends.
-pub fn abort(node: &str, services: &[String]) -> Option<String> {
+pub fn abort_service_process(node: &str, services: &[String]) -> Option<String> {
     let dir = PathBuf::from(std::env::var_os("NODE_DIR")?);
     if !dir.ends_with(node) {
         return None;

@@ -9,25 +9,25 @@ use crate::order::Request;
 /// Recorded successful writes, used as templates for forging the acknowledgements of dropped
 /// writes.
 #[derive(Debug, Default)]
-pub struct Examples {
+pub struct WriteExamples {
     /// The functions that have returned their argument.
     echoing: BTreeSet<String>,
-    /// The latest argument and result, by [`request_shape`].
+    /// The latest argument and result, by [`request_group_key`].
     latest: BTreeMap<(String, bool), (Value, Value)>,
 }
 
 /// Groups requests by function and by whether the argument is null, which often means a delete.
-fn request_shape(request: &Request) -> (String, bool) {
+fn request_group_key(request: &Request) -> (String, bool) {
     (request.f.clone(), request.value.is_null())
 }
 
-impl Examples {
-    pub fn record(&mut self, request: &Request, result: &Value) {
+impl WriteExamples {
+    pub fn record_write(&mut self, request: &Request, result: &Value) {
         if !result.is_null() && *result == request.value {
             self.echoing.insert(request.f.clone());
         }
         let example = (request.value.clone(), result.clone());
-        self.latest.insert(request_shape(request), example);
+        self.latest.insert(request_group_key(request), example);
     }
 
     /// Forges the result of a dropped write. `None` without an example, or if the write also reads.
@@ -35,7 +35,7 @@ impl Examples {
         if self.echoing.contains(&request.f) {
             return (!has_read_placeholders(&request.value)).then(|| request.value.clone());
         }
-        let (argument, result) = self.latest.get(&request_shape(request))?;
+        let (argument, result) = self.latest.get(&request_group_key(request))?;
         let replacements: Vec<_> = scalars(argument).zip(scalars(&request.value)).collect();
         Some(replace_scalars(result, &replacements))
     }

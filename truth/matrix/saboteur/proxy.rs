@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
-use super::forge::{self, Examples};
+use super::forge::{self, WriteExamples};
 use crate::order::{Instruction, RefusalTarget, Request};
-use crate::profile::{GROUPS, Profile};
+use crate::profile::{GROUPS, WorkloadProfile};
 
 const NOW: Duration = Duration::ZERO;
 /// The latency of a forged reply.
@@ -40,13 +40,13 @@ enum RequestPurpose {
 }
 
 pub struct Proxy {
-    profile: Profile,
+    profile: WorkloadProfile,
     is_sharded: bool,
-    order: Option<Instruction>,
+    instruction: Option<Instruction>,
     /// The invocations that await the client's response, by id.
     pending: BTreeMap<u64, (RequestPurpose, Value)>,
     next_own_id: u64,
-    examples: Examples,
+    examples: WriteExamples,
     /// The server that each thread addressed last, which also serves its watch.
     servers: BTreeMap<u64, String>,
     /// The threads whose last operation waited for notifications.
@@ -66,19 +66,19 @@ fn thread_of(invoke: &Value) -> u64 {
     thread.or(invoke["process"].as_u64()).unwrap_or(0)
 }
 
-fn is_operation(message: &Value) -> bool {
+fn is_workload_invoke(message: &Value) -> bool {
     message["x"] == "invoke" && message["f"] != "status"
 }
 
 impl Proxy {
-    pub fn new(profile: Profile, is_sharded: bool) -> Proxy {
+    pub fn new(profile: WorkloadProfile, is_sharded: bool) -> Proxy {
         Proxy {
             profile,
             is_sharded,
-            order: None,
+            instruction: None,
             pending: BTreeMap::new(),
             next_own_id: FIRST_OWN_ID,
-            examples: Examples::default(),
+            examples: WriteExamples::default(),
             servers: BTreeMap::new(),
             watching: BTreeSet::new(),
             silenced: BTreeSet::new(),
@@ -87,19 +87,19 @@ impl Proxy {
     }
 
     /// Starts, continues or ends a defect.
-    pub fn set_instruction(&mut self, order: Option<Instruction>) {
-        if order == Some(Instruction::Silence) && self.order.is_none() {
+    pub fn set_instruction(&mut self, instruction: Option<Instruction>) {
+        if instruction == Some(Instruction::Silence) && self.instruction.is_none() {
             self.silenced = self.watching.clone();
         }
-        self.order = order;
+        self.instruction = instruction;
     }
 
     /// Handles a message from the harness.
     pub fn handle_request(&mut self, message: Value) -> Vec<Output> {
         let mut outputs = Vec::new();
-        if is_operation(&message) {
+        if is_workload_invoke(&message) {
             let request = request_of(&message);
-            self.record_thread_server_and_watch(&message, &request);
+            self.track_thread_state(&message, &request);
             if let Some((mut reply, delay, effect)) =
                 self.forge_reply_if_blocked(&message, &request)
             {
@@ -107,7 +107,7 @@ impl Proxy {
                 self.add_shard_group_to_reply(&request, &mut reply);
                 return vec![Output::Effect(effect), Output::ToHarness(reply, delay)];
             }
-            outputs = self.take_snapshot(&message);
+            outputs = self.request_stale_snapshot(&message);
         }
         if let Some(id) = message["id"].as_u64() {
             self.pending
@@ -125,7 +125,7 @@ impl Proxy {
         };
         let request = request_of(&invoke);
         match purpose {
-            RequestPurpose::Relay if is_operation(&invoke) => {
+            RequestPurpose::Relay if is_workload_invoke(&invoke) => {
                 self.add_shard_group_to_reply(&request, &mut reply);
                 self.forward_reply(&invoke, &request, reply)
             }
@@ -147,16 +147,12 @@ impl Proxy {
         }
     }
 
-    fn record_thread_server_and_watch(&mut self, invoke: &Value, request: &Request) {
+    fn track_thread_state(&mut self, invoke: &Value, request: &Request) {
         let thread = thread_of(invoke);
         if let Some(node) = invoke["node"].as_str() {
             self.servers.insert(thread, node.to_owned());
         }
-        if self
-            .profile
-            .reply_without_notification(&request.f)
-            .is_some()
-        {
+        if self.profile.reply_if_no_notification(&request.f).is_some() {
             self.watching.insert(thread);
         } else {
             self.watching.remove(&thread);
@@ -176,7 +172,7 @@ impl Proxy {
         request: &Request,
     ) -> Option<(Value, Duration, String)> {
         let f = &request.f;
-        match self.order.as_ref()? {
+        match self.instruction.as_ref()? {
             Instruction::Refuse(victim) if self.matches_refusal_target(victim, invoke, request) => {
                 let reply = json!({"x": "fail", "error": "unavailable: refused by the saboteur"});
                 Some((reply, LATENCY, format!("refused `{f}`")))
@@ -202,17 +198,17 @@ impl Proxy {
         request: &Request,
     ) -> bool {
         match victim {
-            RefusalTarget::Kind(kind) => self.profile.kind(request) == *kind,
-            RefusalTarget::Key(key) => self.profile.key(request) == Some(key),
+            RefusalTarget::Kind(kind) => self.profile.operation_kind(request) == *kind,
+            RefusalTarget::Key(key) => self.profile.operation_key(request) == Some(key),
             RefusalTarget::Group(group) => self.profile.shard_group(request) == Some(group),
             RefusalTarget::Server(server) => self.is_addressed_to(invoke, server),
         }
     }
 
     /// Reads the state of a frozen server, once, on the thread of the next operation.
-    fn take_snapshot(&mut self, next: &Value) -> Vec<Output> {
+    fn request_stale_snapshot(&mut self, next: &Value) -> Vec<Output> {
         let (Some(Instruction::Freeze { server, reads }), None) =
-            (self.order.clone(), &self.snapshot)
+            (self.instruction.clone(), &self.snapshot)
         else {
             return Vec::new();
         };
@@ -248,7 +244,7 @@ impl Proxy {
         request: &Request,
         mut reply: Value,
     ) -> Vec<Output> {
-        let frozen = match &self.order {
+        let frozen = match &self.instruction {
             Some(Instruction::Freeze { server, reads }) if self.is_addressed_to(invoke, server) => {
                 Some(reads.contains(request))
             }
@@ -256,7 +252,7 @@ impl Proxy {
         };
         let is_ok = reply["x"] == "ok";
         let mut outputs = Vec::new();
-        if let Some(mut silent) = self.profile.reply_without_notification(&request.f)
+        if let Some(mut silent) = self.profile.reply_if_no_notification(&request.f)
             && (frozen.is_some() || self.silenced.contains(&thread_of(invoke)))
         {
             if is_ok && !reply["value"].is_null() {
@@ -267,8 +263,8 @@ impl Proxy {
             return outputs;
         }
         if is_ok && self.profile.is_write(request) {
-            self.examples.record(request, &reply["value"]);
-            if self.order == Some(Instruction::Duplicate) {
+            self.examples.record_write(request, &reply["value"]);
+            if self.instruction == Some(Instruction::Duplicate) {
                 outputs.push(self.send_proxy_request(
                     RequestPurpose::Repetition,
                     invoke.clone(),
@@ -277,7 +273,7 @@ impl Proxy {
             }
         } else if let Some(is_in_snapshot) = frozen
             && is_ok
-            && self.profile.reads_state(request)
+            && self.profile.is_data_read(request)
         {
             let stale = match is_in_snapshot {
                 true => self.get_or_insert_snapshot_result(request, &reply["value"]),

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::proxy::{Output, Proxy};
 use crate::order::{Instruction, RefusalTarget, Request};
-use crate::profile::Profile;
+use crate::profile::WorkloadProfile;
 
-fn profile(workload: &str) -> Profile {
-    Profile::of(workloads::find(workload).unwrap())
+fn profile(workload: &str) -> WorkloadProfile {
+    WorkloadProfile::for_workload(workloads::find(workload).unwrap())
 }
 
 #[derive(Debug, Default)]
@@ -117,7 +117,7 @@ fn only_writes_are_applied_twice() {
 }
 
 #[test]
-fn only_the_frozen_server_returns_its_old_state() {
+fn only_the_targeted_server_returns_stale_state() {
     let mut proxy = Proxy::new(profile("set"), false);
     proxy.set_instruction(Some(Instruction::Freeze {
         server: "n2".to_owned(),
