@@ -6,7 +6,7 @@ use history::{Event, Header, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
 use crate::Random;
-use crate::registers::{generate, register_load};
+use crate::registers::{generate_history, register_load};
 
 const EVENTS: u64 = 1_000_000;
 
@@ -78,7 +78,7 @@ const HISTORIES: &[Case] = &[
     ("lock, one key", lock_history, LOCKS),
     (
         "unique writes, 1000 keys",
-        || generate(register_load(EVENTS / 2, 20, 1_000, None)),
+        || generate_history(register_load(EVENTS / 2, 20, 1_000, None)),
         REGISTERS,
     ),
     ("stale reads, one key", || stale_read_history(1), WEAK),
@@ -121,7 +121,7 @@ const HISTORIES: &[Case] = &[
     ),
     (
         "registers, 3 final reads",
-        final_read_history,
+        register_with_final_reads,
         &["lost-writes", "convergence"],
     ),
     ("ids", || unique_id_history("generate"), &["unique-ids"]),
@@ -137,17 +137,17 @@ const HISTORIES: &[Case] = &[
 ];
 
 /// Builds a history whose events are one microsecond apart.
-struct Builder {
+struct TimedHistoryBuilder {
     builder: HistoryBuilder,
     time: u64,
     random: Random,
 }
 
-impl Builder {
-    fn new(workload: &str, params: Value) -> Builder {
+impl TimedHistoryBuilder {
+    fn new(workload: &str, params: Value) -> TimedHistoryBuilder {
         let mut header = Header::new(workload, &[]);
         header.params = params.as_object().cloned().unwrap_or_default();
-        Builder {
+        TimedHistoryBuilder {
             builder: HistoryBuilder::new(header),
             time: 0,
             random: Random(7),
@@ -200,7 +200,7 @@ impl Builder {
 }
 
 fn lock_history() -> History {
-    let mut builder = Builder::new("lock", json!({"ttl_ms": 1000, "bound_ms": 5000}));
+    let mut builder = TimedHistoryBuilder::new("lock", json!({"ttl_ms": 1000, "bound_ms": 5000}));
     for round in 0..EVENTS / 12 {
         let (key, process, token) = (Some(0), round % 97, round + 1);
         let ttl = || json!({"ttl_ms": 1000});
@@ -219,7 +219,7 @@ fn lock_history() -> History {
 /// Twenty clients of a service that orders all writes and serves reads from lagging replicas, with
 /// monotonic reads and read-your-writes.
 fn stale_read_history(keys: u64) -> History {
-    let mut builder = Builder::new("register", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("register", Value::Null);
     let mut written: Vec<Vec<(u64, u64)>> = vec![Vec::new(); keys as usize];
     let mut seen = [0u64; 20];
     let mut log = 0;
@@ -247,7 +247,7 @@ fn stale_read_history(keys: u64) -> History {
 
 /// 500 inserts for each key, with a full read of the key after every 50.
 fn set_insert_history() -> History {
-    let mut builder = Builder::new("set", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
         let key = Some(value / 500);
         builder.push_ok_op(value % 50, "insert", key, json!(value), json!(value));
@@ -260,7 +260,7 @@ fn set_insert_history() -> History {
 }
 
 fn set_history() -> History {
-    let mut builder = Builder::new("set", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
         builder.push_ok_op(value % 50, "add", None, json!(value), json!(value));
     }
@@ -272,7 +272,7 @@ fn set_history() -> History {
 }
 
 fn queue_history(keys: u64) -> History {
-    let mut builder = Builder::new("queue", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("queue", Value::Null);
     for value in 0..EVENTS / 4 {
         let key = Some(value % keys);
         builder.push_ok_op(1, "enqueue", key, json!(value), json!(value));
@@ -282,7 +282,7 @@ fn queue_history(keys: u64) -> History {
 }
 
 fn counter_history(keys: u64) -> History {
-    let mut builder = Builder::new("counter", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("counter", Value::Null);
     for round in 0..EVENTS / 4 {
         let key = Some(round % keys);
         builder.push_ok_op(1, "add", key, json!(1), json!(1));
@@ -293,7 +293,7 @@ fn counter_history(keys: u64) -> History {
 
 /// Increments of eight counters, each followed by a read of two of them.
 fn increasing_counter_history() -> History {
-    let mut builder = Builder::new("counters", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("counters", Value::Null);
     let mut counters = [0u64; 8];
     for round in 0..EVENTS / 4 {
         let (one, other) = (round as usize % 8, round as usize * 3 % 8);
@@ -309,7 +309,7 @@ fn increasing_counter_history() -> History {
 
 /// Messages sent to `logs` logs. Three consumers poll each log after every ten messages.
 fn message_log_history(logs: u64) -> History {
-    let mut builder = Builder::new("log", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("log", Value::Null);
     let rounds = EVENTS / (2 * 13 * logs);
     for round in 0..rounds {
         for log in 0..logs {
@@ -330,7 +330,7 @@ fn message_log_history(logs: u64) -> History {
 }
 
 fn bank_history() -> History {
-    let mut builder = Builder::new("bank", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("bank", Value::Null);
     let mut balances = [10u64; 8];
     for round in 0..EVENTS / 4 {
         let (from, to) = (round as usize % 8, round as usize * 3 % 8);
@@ -349,7 +349,7 @@ fn bank_history() -> History {
 
 /// Groups of three keys. Each key is written once, and the group is read after each write.
 fn long_fork_history() -> History {
-    let mut builder = Builder::new("txn", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("txn", Value::Null);
     for round in 0..EVENTS / 4 {
         let (group, done) = (round / 3 * 3, round % 3);
         let write = json!([["w", round, 1]]);
@@ -366,7 +366,7 @@ fn long_fork_history() -> History {
 
 /// A million log scans of three nodes. One event in a hundred is a kill, and one its exit.
 fn exit_and_log_history() -> History {
-    let mut builder = Builder::new("register", json!({"log_must_not": ["panicked"]}));
+    let mut builder = TimedHistoryBuilder::new("register", json!({"log_must_not": ["panicked"]}));
     for round in 0..EVENTS {
         let node = ["n1", "n2", "n3"][round as usize % 3];
         match round % 100 {
@@ -388,8 +388,8 @@ fn exit_and_log_history() -> History {
     builder.finish()
 }
 
-fn final_read_history() -> History {
-    let mut builder = Builder::new("register", Value::Null);
+fn register_with_final_reads() -> History {
+    let mut builder = TimedHistoryBuilder::new("register", Value::Null);
     let keys = 1_000;
     let rounds = EVENTS / 2 / keys;
     for value in 0..rounds * keys {
@@ -406,7 +406,7 @@ fn final_read_history() -> History {
 }
 
 fn unique_id_history(f: &str) -> History {
-    let mut builder = Builder::new("ids", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("ids", Value::Null);
     for id in 0..EVENTS / 2 {
         builder.push_ok_op(id % 50, f, Some(id % 7), json!(id), json!(id));
     }
@@ -414,7 +414,7 @@ fn unique_id_history(f: &str) -> History {
 }
 
 fn scheduled_job_history() -> History {
-    let mut builder = Builder::new("job", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("job", Value::Null);
     for id in 0..EVENTS / 2 {
         builder.push_ok_op(id % 50, "run", Some(id % 7), json!(id / 7), json!(id / 7));
     }
@@ -422,7 +422,7 @@ fn scheduled_job_history() -> History {
 }
 
 fn failover_history() -> History {
-    let mut builder = Builder::new("herd", Value::Null);
+    let mut builder = TimedHistoryBuilder::new("herd", Value::Null);
     for token in 0..EVENTS / 4 {
         for (process, f) in [(token, "acquire"), (token + 1, "wait")] {
             let grant = json!({ "token": token });
@@ -434,7 +434,7 @@ fn failover_history() -> History {
 
 fn watch_history() -> History {
     let committed: Value = (0..EVENTS / 10).collect();
-    let mut builder = Builder::new("watch", json!({"committed_revisions": committed}));
+    let mut builder = TimedHistoryBuilder::new("watch", json!({"committed_revisions": committed}));
     for revision in 0..EVENTS / 10 {
         for watcher in 0..10 {
             let event = json!({"revision": revision});
@@ -445,7 +445,8 @@ fn watch_history() -> History {
 }
 
 fn leader_poll_history() -> History {
-    let mut builder = Builder::new("register", json!({"max_terms": 10, "bound_ms": 100_000}));
+    let mut builder =
+        TimedHistoryBuilder::new("register", json!({"max_terms": 10, "bound_ms": 100_000}));
     builder.push_ok_op(1, "write", Some(0), json!(1), json!(1));
     for poll in 0..EVENTS {
         let (node, term) = (["n1", "n2", "n3"][poll as usize % 3], poll / 300_000);

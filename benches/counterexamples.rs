@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use benches::{Benchmark, Table};
 
 use crate::objects;
-use crate::registers::{self, DataType, Load};
+use crate::registers::{self, DataType, RegisterLoad};
 
 /// Benchmark name, model and load.
-const REGISTERS: &[(&str, &str, Load)] = &[
+const REGISTERS: &[(&str, &str, RegisterLoad)] = &[
     (
         "counterexample: register, one key, 5 values",
         "register",
@@ -36,14 +36,14 @@ const OBJECTS: &[&str] = &["fenced-mutex", "fifo-queue", "semaphore, 5 permits"]
 pub fn run_benchmarks(table: &mut Table) {
     for &(name, model, load) in table.selected(REGISTERS, |row| row.0) {
         let load = load.with_a_stale_read();
-        measure_counterexample(table, name, model, registers::generate(load));
+        measure_counterexample(table, name, model, registers::generate_history(load));
     }
     for &(name, make, _) in objects::ROWS {
         let title = format!("counterexample: {name}");
         if OBJECTS.contains(&name) && table.is_selected(&title) {
             let generated = make();
             let model = generated.header.workload.clone();
-            measure_counterexample(table, &title, &model, with_violation(&generated, name));
+            measure_counterexample(table, &title, &model, copy_with_violation(&generated, name));
         }
     }
 }
@@ -63,7 +63,7 @@ fn measure_counterexample(table: &mut Table, name: &str, model: &str, mut histor
 }
 
 /// Copies a history, and inserts a violation near its end.
-fn with_violation(history: &History, name: &str) -> History {
+fn copy_with_violation(history: &History, name: &str) -> History {
     let mut builder = HistoryBuilder::new(history.header.clone());
     let mut push = |event: &Event| builder.push(event).expect("a consistent history");
     for event in history.events() {

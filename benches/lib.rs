@@ -207,7 +207,7 @@ impl Table {
     pub fn row(&mut self, benchmark: Benchmark<'_>, cost: Cost, outcome: &dyn Display) {
         let passes = cost.ms * self.bytes_per_ms / benchmark.data_bytes as f64;
         let bytes_per_op = (benchmark.held_bytes + cost.peak_bytes) as f64 / benchmark.ops as f64;
-        let limits = benchmark_limits(benchmark.name);
+        let limits = time_and_memory_limits(benchmark.name);
         let [passes_max, bytes_max] = limits.unwrap_or_default();
         println!(
             "{:<58} {:>8} {:>8.1} {passes:>7.0} {passes_max:>7} {bytes_per_op:>8.0} {bytes_max:>7}  {outcome}",
@@ -247,7 +247,7 @@ impl Table {
 }
 
 /// The budget of a benchmark: passes, and bytes per operation.
-fn benchmark_limits(name: &str) -> Option<[f64; 2]> {
+fn time_and_memory_limits(name: &str) -> Option<[f64; 2]> {
     LIMITS.lines().find_map(|line| {
         let mut columns = line.splitn(3, '\t');
         let limits = [columns.next()?, columns.next()?].map(str::parse);

@@ -110,31 +110,35 @@ pub fn run_benchmarks(table: &mut Table) {
     }
 }
 
-/// A simulated object. `next_op` chooses a client's next operation; `apply` returns an operation's
+/// A simulated object. `next_op` chooses a client's next operation; `apply_op` returns its
 /// result, or `None` if it must wait.
-trait Object {
+trait SimulatedObject {
     fn next_op(&mut self, client: usize, random: &mut Random) -> Option<(&'static str, Value)>;
-    fn apply(&mut self, client: usize, f: &str, input: &Value) -> Option<Value>;
+    fn apply_op(&mut self, client: usize, f: &str, input: &Value) -> Option<Value>;
 }
 
 /// A pending operation: function, argument, and result once it has taken effect.
 type Pending = (&'static str, Value, Option<Value>);
 
 /// Simulates concurrent clients. An operation takes effect at its invocation or completion, at
-/// random, or blocks until it can. The functions in `last` are called at the end.
-fn simulate_history(header: Header, object: impl Object, last: &[&'static str]) -> History {
-    simulate_lossy_history(0, header, object, last)
+/// random, or blocks until it can. The functions in `final_ops` are called at the end.
+fn simulate_history(
+    header: Header,
+    object: impl SimulatedObject,
+    final_ops: &[&'static str],
+) -> History {
+    simulate_lossy_history(0, header, object, final_ops)
 }
 
-/// Like [`simulate_history`], but loses one response in `every`, whether or not the operation
-/// took effect.
+/// Like [`simulate_history`], but loses one response in `loss_period`, whether or not the
+/// operation took effect.
 fn simulate_lossy_history(
-    every: usize,
+    loss_period: usize,
     mut header: Header,
-    mut object: impl Object,
-    last: &[&'static str],
+    mut object: impl SimulatedObject,
+    final_ops: &[&'static str],
 ) -> History {
-    if every > 0 {
+    if loss_period > 0 {
         header.params.insert("threads".to_owned(), json!(THREADS));
     }
     let mut builder = HistoryBuilder::new(header);
@@ -154,7 +158,7 @@ fn simulate_lossy_history(
             .expect("a consistent history");
     };
     let mut invoked = 0;
-    while invoked < OPS - last.len() {
+    while invoked < OPS - final_ops.len() {
         let client = random.index(CLIENTS);
         match &mut open[client] {
             None => {
@@ -164,24 +168,24 @@ fn simulate_lossy_history(
                 invoked += 1;
                 push(client, Kind::Invoke, f, input.clone());
                 let early = random.index(2) == 0;
-                let output = early.then(|| object.apply(client, f, &input)).flatten();
+                let output = early.then(|| object.apply_op(client, f, &input)).flatten();
                 open[client] = Some((f, input, output));
             }
-            Some((f, ..)) if every > 0 && random.index(every) == 0 => {
+            Some((f, ..)) if loss_period > 0 && random.index(loss_period) == 0 => {
                 push(client, Kind::Info, f, Value::Null);
                 open[client] = None;
             }
             Some((f, input, output)) => {
-                if let Some(output) = output.take().or_else(|| object.apply(client, f, input)) {
+                if let Some(output) = output.take().or_else(|| object.apply_op(client, f, input)) {
                     push(client, Kind::Ok, f, output);
                     open[client] = None;
                 }
             }
         }
     }
-    for f in last {
+    for f in final_ops {
         push(CLIENTS, Kind::Invoke, f, Value::Null);
-        let output = object.apply(CLIENTS, f, &Value::Null).expect("a read");
+        let output = object.apply_op(CLIENTS, f, &Value::Null).expect("a read");
         push(CLIENTS, Kind::Ok, f, output);
     }
     builder.finish()
@@ -203,7 +207,7 @@ fn lock_history(model: &'static str, permits: usize) -> History {
     lossy_lock_history(0, model, permits)
 }
 
-fn lossy_lock_history(every: usize, model: &'static str, permits: usize) -> History {
+fn lossy_lock_history(loss_period: usize, model: &'static str, permits: usize) -> History {
     let lock = Lock {
         model,
         permits,
@@ -212,7 +216,7 @@ fn lossy_lock_history(every: usize, model: &'static str, permits: usize) -> Hist
     };
     let mut header = model_header(model);
     header.params.insert("permits".to_owned(), json!(permits));
-    simulate_lossy_history(every, header, lock, &[])
+    simulate_lossy_history(loss_period, header, lock, &[])
 }
 
 impl Lock {
@@ -225,7 +229,7 @@ impl Lock {
     }
 }
 
-impl Object for Lock {
+impl SimulatedObject for Lock {
     fn next_op(&mut self, client: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         let holds = self.holders.contains(&client);
         let again = self.model == "reentrant-mutex" && self.can_acquire(client);
@@ -237,7 +241,7 @@ impl Object for Lock {
         Some((f, Value::Null))
     }
 
-    fn apply(&mut self, client: usize, f: &str, _: &Value) -> Option<Value> {
+    fn apply_op(&mut self, client: usize, f: &str, _: &Value) -> Option<Value> {
         if f == "release" {
             let at = self.holders.iter().position(|&holder| holder == client)?;
             self.holders.remove(at);
@@ -264,7 +268,7 @@ fn queue_history(ordered: bool) -> History {
     lossy_queue_history(0, ordered)
 }
 
-fn lossy_queue_history(every: usize, ordered: bool) -> History {
+fn lossy_queue_history(loss_period: usize, ordered: bool) -> History {
     let model = if ordered {
         "fifo-queue"
     } else {
@@ -275,10 +279,10 @@ fn lossy_queue_history(every: usize, ordered: bool) -> History {
         elements: VecDeque::new(),
         next: 0,
     };
-    simulate_lossy_history(every, model_header(model), queue, &[])
+    simulate_lossy_history(loss_period, model_header(model), queue, &[])
 }
 
-impl Object for Queue {
+impl SimulatedObject for Queue {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         if random.index(2) == 0 {
             self.next += 1;
@@ -287,7 +291,7 @@ impl Object for Queue {
         Some(("dequeue", Value::Null))
     }
 
-    fn apply(&mut self, client: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply_op(&mut self, client: usize, f: &str, input: &Value) -> Option<Value> {
         if f == "enqueue" {
             self.elements.push_back(input.as_u64()?);
             return Some(Value::Null);
@@ -313,7 +317,7 @@ fn collection_history(
     model: &str,
     functions: &'static [&'static str],
     values: Option<usize>,
-    last: &[&'static str],
+    final_ops: &[&'static str],
 ) -> History {
     let numbers = IntegerCollection {
         elements: vec![0; values.unwrap_or(0)],
@@ -321,7 +325,7 @@ fn collection_history(
         functions,
         values,
     };
-    simulate_history(model_header(model), numbers, last)
+    simulate_history(model_header(model), numbers, final_ops)
 }
 
 fn set_with_final_reads() -> History {
@@ -336,7 +340,7 @@ fn append_log_history() -> History {
     collection_history("append-log", &["append"], None, &["read"; 3])
 }
 
-impl Object for IntegerCollection {
+impl SimulatedObject for IntegerCollection {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         self.next += 1;
         let f = self.functions[random.index(self.functions.len())];
@@ -344,7 +348,7 @@ impl Object for IntegerCollection {
         Some((f, json!(value.unwrap_or(self.next))))
     }
 
-    fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply_op(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
         let value = input.as_u64();
         match (f, self.values) {
             ("read", _) => return Some(json!(self.elements)),
@@ -362,7 +366,7 @@ fn counter_history() -> History {
     simulate_history(model_header("counter"), SimulatedCounter(0), &[])
 }
 
-impl Object for SimulatedCounter {
+impl SimulatedObject for SimulatedCounter {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         Some(match random.index(3) {
             0 => ("read", Value::Null),
@@ -370,7 +374,7 @@ impl Object for SimulatedCounter {
         })
     }
 
-    fn apply(&mut self, _: usize, f: &str, _: &Value) -> Option<Value> {
+    fn apply_op(&mut self, _: usize, f: &str, _: &Value) -> Option<Value> {
         if f == "read" {
             return Some(json!(self.0));
         }
@@ -390,7 +394,7 @@ fn versioned_register_history() -> History {
     )
 }
 
-impl Object for SimulatedRegister {
+impl SimulatedObject for SimulatedRegister {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         Some(match random.index(3) {
             0 => ("read", Value::Null),
@@ -399,7 +403,7 @@ impl Object for SimulatedRegister {
         })
     }
 
-    fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply_op(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
         match f {
             "read" => return Some(json!({"value": self.0, "revision": self.1})),
             "cas" if input[0] != self.0 => return None,
@@ -418,7 +422,7 @@ fn etcd_history() -> History {
     simulate_history(model_header("etcd"), SimulatedEtcd(vec![None; 100], 1), &[])
 }
 
-impl Object for SimulatedEtcd {
+impl SimulatedObject for SimulatedEtcd {
     fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         let key = random.index(self.0.len());
         Some(match random.index(3) {
@@ -427,7 +431,7 @@ impl Object for SimulatedEtcd {
         })
     }
 
-    fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply_op(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
         let key = input["key"].as_str()?;
         let held = &mut self.0[key.parse::<usize>().ok()?];
         if f == "get" {

@@ -32,20 +32,20 @@ const KV_WHOLE: &[(&str, &str)] = &[
 
 /// Runs the benchmarks on public histories.
 pub fn run_benchmarks(table: &mut Table) {
-    let root = histories_dir();
+    let root = public_histories_dir();
     if table.is_selected(ETCD) {
         let logs = read_histories(&root.join("porcupine/jepsen"), "log");
-        measure_model::<Register>(table, ETCD, &logs);
-        measure_baseline(table, &logs);
+        measure_linearizability_check::<Register>(table, ETCD, &logs);
+        measure_todc_baseline(table, &logs);
     }
     for &(name, file) in table.selected(KV, |row| row.0) {
         let log = read_histories(&root.join("porcupine/kv").join(file), "edn");
-        measure_model::<Kv>(table, name, &log);
+        measure_linearizability_check::<Kv>(table, name, &log);
     }
     for &(name, file) in table.selected(KV_WHOLE, |row| row.0) {
         let log = read_histories(&root.join("porcupine/kv").join(file), "edn");
         let log: Vec<History> = log.iter().map(move_keys_into_values).collect();
-        measure_model::<WholeMap>(table, name, &log);
+        measure_linearizability_check::<WholeMap>(table, name, &log);
     }
     if table.is_selected(KNOSSOS) {
         let mut histories = read_histories(&root.join("knossos"), "edn");
@@ -53,12 +53,12 @@ pub fn run_benchmarks(table: &mut Table) {
             let params = &mut history.header.params;
             params.insert("nil_reads".to_owned(), "unknown".into());
         }
-        measure_model::<Register>(table, KNOSSOS, &histories);
+        measure_linearizability_check::<Register>(table, KNOSSOS, &histories);
     }
 }
 
 /// `$SCHISM_HISTORIES`, or the public histories in the repository.
-fn histories_dir() -> PathBuf {
+fn public_histories_dir() -> PathBuf {
     let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../checkers/tests/public");
     std::env::var_os("SCHISM_HISTORIES").map_or(bundled, PathBuf::from)
 }
@@ -88,7 +88,7 @@ fn read_histories(path: &Path, format: &str) -> Vec<History> {
 }
 
 /// Benchmarks `todc-utils` on register histories.
-fn measure_baseline(table: &mut Table, histories: &[History]) {
+fn measure_todc_baseline(table: &mut Table, histories: &[History]) {
     let actions: Vec<_> = histories.iter().map(baseline::register_actions).collect();
     let (cost, valid) = measure(1, || {
         actions
@@ -104,7 +104,7 @@ fn measure_baseline(table: &mut Table, histories: &[History]) {
 }
 
 /// Checks each history separately, and prints the total cost.
-fn measure_model<M: Model>(table: &mut Table, name: &str, histories: &[History]) {
+fn measure_linearizability_check<M: Model>(table: &mut Table, name: &str, histories: &[History]) {
     if histories.is_empty() {
         println!("{name}: skipped, histories not found");
         return;

@@ -33,7 +33,7 @@ type Case = (&'static str, fn() -> Vec<u8>);
 
 const FORMATS: &[Case] = &[
     ("reading history.jsonl, lock", || {
-        generate_jsonl(acquire_events)
+        generate_jsonl(lock_acquire_event_pair)
     }),
     ("reading edn, list-append", || generate_list_append(false)),
     ("reading json, list-append", || generate_list_append(true)),
@@ -53,18 +53,23 @@ fn generate_jsonl(op: fn(u64) -> (Event, Event)) -> Vec<u8> {
     writer.into_inner().expect("memory")
 }
 
-fn op_events(i: u64, f: &str, input: Value, output: Value) -> (Event, Event) {
-    let event = |time, kind, value| Event::new(time, Process::Number(i % 20), kind, f, value);
-    let begin = 1_000_000 + i * 12_345;
+fn invoke_and_ok_events(op_index: u64, f: &str, input: Value, output: Value) -> (Event, Event) {
+    let event =
+        |time, kind, value| Event::new(time, Process::Number(op_index % 20), kind, f, value);
+    let begin = 1_000_000 + op_index * 12_345;
     (
         event(begin, Kind::Invoke, input),
         event(begin + 6_789, Kind::Ok, output),
     )
 }
 
-fn acquire_events(i: u64) -> (Event, Event) {
-    let (invoke, complete) =
-        op_events(i, "acquire", json!({"ttl_ms": 10_000}), json!({"token": i}));
+fn lock_acquire_event_pair(op_index: u64) -> (Event, Event) {
+    let (invoke, complete) = invoke_and_ok_events(
+        op_index,
+        "acquire",
+        json!({"ttl_ms": 10_000}),
+        json!({"token": op_index}),
+    );
     (invoke.with_key("L"), complete.with_key("L").with_node("n1"))
 }
 

@@ -22,7 +22,7 @@ pub enum DataType {
 
 /// The parameters of a generated history.
 #[derive(Clone, Copy)]
-pub struct Load {
+pub struct RegisterLoad {
     data_type: DataType,
     ops: u64,
     clients: u64,
@@ -35,10 +35,10 @@ pub struct Load {
     stale: bool,
 }
 
-impl Load {
+impl RegisterLoad {
     /// Adds a stale read near the end.
-    pub const fn with_a_stale_read(self) -> Load {
-        Load {
+    pub const fn with_a_stale_read(self) -> RegisterLoad {
+        RegisterLoad {
             stale: true,
             ..self
         }
@@ -46,8 +46,8 @@ impl Load {
 }
 
 /// Registers with reads and writes, and cas if the values repeat.
-pub const fn register_load(ops: u64, clients: u64, keys: u64, values: Option<u64>) -> Load {
-    Load {
+pub const fn register_load(ops: u64, clients: u64, keys: u64, values: Option<u64>) -> RegisterLoad {
+    RegisterLoad {
         data_type: DataType::Register,
         ops,
         clients,
@@ -58,14 +58,14 @@ pub const fn register_load(ops: u64, clients: u64, keys: u64, values: Option<u64
     }
 }
 
-pub const fn many_keys_load(data_type: DataType, values: Option<u64>) -> Load {
-    Load {
+pub const fn many_keys_load(data_type: DataType, values: Option<u64>) -> RegisterLoad {
+    RegisterLoad {
         data_type,
         ..register_load(300_000, 20, 1_000, values)
     }
 }
 
-const ROWS: &[(&str, Load)] = &[
+const ROWS: &[(&str, RegisterLoad)] = &[
     // A quarter of the operations are failed cas operations, which the checker drops.
     (
         "register, one key, 5 values, 10 clients",
@@ -81,7 +81,7 @@ const ROWS: &[(&str, Load)] = &[
     ),
     (
         "register, one key, 5 values, 1,000 crashed writes",
-        Load {
+        RegisterLoad {
             crashes: 1_000,
             ..register_load(10_000, 10, 1, Some(5))
         },
@@ -99,7 +99,7 @@ const ON_TWO_CORES: &str = "register, 1,000 keys, 5 values";
 /// Runs the register benchmarks.
 pub fn run_benchmarks(table: &mut Table) {
     for &(name, load) in table.selected(ROWS, |row| row.0) {
-        let history = generate(load);
+        let history = generate_history(load);
         let check = match load.data_type {
             DataType::Register => is_linearizable::<Register>,
             DataType::Log => is_linearizable::<Kv>,
@@ -122,7 +122,7 @@ type Open = (&'static str, u64, Value, Option<Value>);
 
 /// Simulates a linearizable register with closed-loop clients. Each operation takes effect at its
 /// invocation or completion, at random.
-pub fn generate(load: Load) -> History {
+pub fn generate_history(load: RegisterLoad) -> History {
     let mut builder = HistoryBuilder::new(Header::new("register", &[]));
     let mut random = Random(7);
     let mut below = move |limit: u64| random.below(limit);

@@ -27,7 +27,7 @@ pub struct HashedText {
 }
 
 impl HashedText {
-    fn of(text: Arc<str>) -> HashedText {
+    fn new(text: Arc<str>) -> HashedText {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         HashedText {
             hash: hasher.hash_one(&text),
@@ -95,8 +95,8 @@ impl Model for WholeMap {
         let before = at.map_or("", |at| &*state[at].1.text);
         let after = match op {
             MapOp::Get(..) => return (before == &**text).then(|| state.clone()),
-            MapOp::Put(..) => HashedText::of(text.clone()),
-            MapOp::Append(..) => HashedText::of([before, &**text].concat().into()),
+            MapOp::Put(..) => HashedText::new(text.clone()),
+            MapOp::Append(..) => HashedText::new([before, &**text].concat().into()),
         };
         let mut state = state.clone();
         match at {

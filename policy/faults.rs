@@ -38,10 +38,10 @@ pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// Describes the faults that were healed too early to take effect, or that did not affect the
 /// system.
-pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |fault: &FaultObligation| {
         let lasted =
-            duration_ns_if_cut_short(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
+            duration_ns_if_ended_early(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
         Some(format!(
             "fault {} ({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
             fault.id,
@@ -58,7 +58,7 @@ pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// Notes on the faults that ended early with the workload, and on tolerated faults that did not
 /// affect the system.
-pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let blind_spots = contact::find_faults_without_effect(evidence)
         .blind_spots
         .into_iter();
@@ -68,7 +68,7 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
             "fault {} ({}) was cut short when the workload stopped: it lasted {} of {}",
             fault.id,
             fault.label,
-            format_ns(duration_ns_if_cut_short(evidence, fault)?),
+            format_ns(duration_ns_if_ended_early(evidence, fault)?),
             format_ns(fault.for_ns?),
         ))
     };
@@ -78,7 +78,7 @@ pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// How long a verified fault had lasted when the workload stopped; `None` if it lasted as long as
 /// planned.
-fn duration_ns_if_cut_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
+fn duration_ns_if_ended_early(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
     let injection = evidence
         .injection(fault)
         .filter(|injection| injection.verified)?;

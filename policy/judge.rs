@@ -75,14 +75,16 @@ pub fn judge(
         });
         waive_inapplicable_assertions(history, evidence.as_ref(), &mut properties, &mut coverage);
         if let Some(evidence) = &evidence {
-            coverage.notes.extend(faults::coverage_notes(evidence));
+            coverage
+                .notes
+                .extend(faults::notes_on_short_or_ineffective_faults(evidence));
             coverage = crate::member_reads::add_blind_spots(history, coverage);
             let idle = progress::describe_faults_without_requests(evidence).into_iter();
             coverage = idle.fold(coverage, Checked::blind_spot);
             mark_coverage_insufficient(&mut coverage, unmet_obligations(evidence, &properties));
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
-            harness.extend(client_crash_stage(history, &properties));
+            harness.extend(client_crashes_as_harness_failure(history, &properties));
         }
     }
     // A check of `coverage` alone may pass.
@@ -141,16 +143,16 @@ fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<St
     let mut unmet_obligations = faults::describe_missed_faults(evidence);
     // A violation proves that the run exercised the system enough.
     if !properties.iter().any(Property::is_red) {
-        unmet_obligations.extend(faults::ineffective_faults(evidence));
+        unmet_obligations.extend(faults::describe_ineffective_faults(evidence));
         unmet_obligations.extend(scenario::unmet_obligations(evidence));
-        unmet_obligations.extend(progress::describe_if_no_fault_had_requests(evidence));
+        unmet_obligations.extend(progress::unmet_request_obligation(evidence));
         unmet_obligations.extend(crate::member_reads::unmet_obligations(evidence));
     }
     // A crashed process cannot recover, and its crash is already reported.
     if !has_crash_violation(properties) {
         unmet_obligations.extend(crate::healing::describe_refused_heals(evidence));
         unmet_obligations.extend(recovery::unmet_obligations(evidence));
-        unmet_obligations.extend(progress::describe_stalls(evidence, properties));
+        unmet_obligations.extend(progress::describe_workload_stalls(evidence, properties));
     }
     unmet_obligations
 }
@@ -173,7 +175,7 @@ fn mark_coverage_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) 
 
 /// Reports crashed client programs as a harness failure, unless the cell explicitly asserts
 /// `crash`.
-fn client_crash_stage(history: &History, properties: &[Property]) -> Option<Stage> {
+fn client_crashes_as_harness_failure(history: &History, properties: &[Property]) -> Option<Stage> {
     if has_crash_violation(properties) && !has_default_asserts(history) {
         return None;
     }
@@ -224,7 +226,7 @@ mod tests {
         }
     }
 
-    fn outcome_for(
+    fn decide_outcome_from_verdicts(
         expect: &str,
         verdicts: [Verdict; 2],
         coverage: Verdict,
@@ -280,7 +282,11 @@ mod tests {
             ),
         ] {
             let case = format!("{expect}: {verdicts:?}, coverage {coverage:?}");
-            assert_eq!(outcome_for(expect, verdicts, coverage), wanted, "{case}");
+            assert_eq!(
+                decide_outcome_from_verdicts(expect, verdicts, coverage),
+                wanted,
+                "{case}"
+            );
         }
         // Nothing was asserted.
         let nothing = decide_outcome(

@@ -8,13 +8,13 @@ use crate::evidence::Evidence;
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let history = evidence.history;
-    let missed =
-        missed_reads(history).filter(|read| excuse_for_missed_read(history, read).is_none());
+    let missed = incomplete_member_reads(history)
+        .filter(|read| reason_to_tolerate_incomplete_read(history, read).is_none());
     missed
         .map(|read| {
             format!(
                 "{}: see its logs, or raise `settle`",
-                describe_missed_read(&read)
+                describe_incomplete_read(&read)
             )
         })
         .collect()
@@ -22,22 +22,26 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// Notes a coverage blind spot for each removed server that could not be expected to serve a read.
 pub(crate) fn add_blind_spots(history: &History, coverage: Checked) -> Checked {
-    missed_reads(history).fold(coverage, |coverage, read| {
-        match excuse_for_missed_read(history, &read) {
-            Some(why) => {
-                coverage.blind_spot(format!("{}, because {why}", describe_missed_read(&read)))
-            }
+    incomplete_member_reads(history).fold(coverage, |coverage, read| {
+        match reason_to_tolerate_incomplete_read(history, &read) {
+            Some(why) => coverage.blind_spot(format!(
+                "{}, because {why}",
+                describe_incomplete_read(&read)
+            )),
             None => coverage,
         }
     })
 }
 
-fn missed_reads(history: &History) -> impl Iterator<Item = MemberRead<'_>> {
+fn incomplete_member_reads(history: &History) -> impl Iterator<Item = MemberRead<'_>> {
     let all = MemberRead::all(history).into_iter();
     all.filter(|read| !read.is_complete || read.ops().last().is_none_or(|op| !op.is_ok()))
 }
 
-fn excuse_for_missed_read(history: &History, read: &MemberRead<'_>) -> Option<&'static str> {
+fn reason_to_tolerate_incomplete_read(
+    history: &History,
+    read: &MemberRead<'_>,
+) -> Option<&'static str> {
     if read.is_disturbed {
         return Some("another fault was under way");
     }
@@ -58,7 +62,7 @@ fn excuse_for_missed_read(history: &History, read: &MemberRead<'_>) -> Option<&'
         .then_some("not every server of this system answers reads")
 }
 
-fn describe_missed_read(read: &MemberRead<'_>) -> String {
+fn describe_incomplete_read(read: &MemberRead<'_>) -> String {
     format!(
         "{} was not read up to date before its removal at {}",
         read.node,

@@ -11,7 +11,7 @@ use crate::{FaultObligation, Scenario};
 /// The header parameter that lists the nodes with an event source.
 pub const EVENT_SOURCES: &str = "sources";
 
-pub(crate) fn is_observed_run(history: &History) -> bool {
+pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
     // Earlier releases did not record the sources.
     let header = &history.header;
     header.params.contains_key(EVENT_SOURCES) || header.rules() < 2 && header.workload == "observed"
@@ -48,7 +48,7 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     vec![reason.to_owned()]
 }
 
-fn is_write_or_job_run(event: EventRef<'_>) -> bool {
+fn is_write_or_job_execution(event: EventRef<'_>) -> bool {
     event.meaning() == Meaning::Guarded || event.f() == "run"
 }
 
@@ -56,15 +56,15 @@ fn client_node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'
     evidence.client_node(evidence.thread_of(event)?)
 }
 
-/// The `begin` event of a fault, if its effect on processes is `programs`, such as `frozen`.
-fn fault_begin_event_if_effect_is<'h>(
+/// The `begin` event of a fault, if its effect on processes is `process_state`, such as `frozen`.
+fn begin_event_of_process_fault<'h>(
     evidence: &Evidence<'h>,
     fault: &FaultObligation,
-    programs: &str,
+    process_state: &str,
 ) -> Option<EventRef<'h>> {
     let mut faults = evidence.faults.iter();
     let recorded = faults.find(|recorded| recorded.id() == Some(fault.id))?;
-    (recorded.text("programs") == Some(programs)).then_some(recorded.begin)
+    (recorded.text("programs") == Some(process_state)).then_some(recorded.begin)
 }
 
 /// Finds a deposed lock holder whose own event log ends while it holds the lock, so that stale
@@ -74,7 +74,7 @@ fn find_silent_deposed_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let sources = params.get(EVENT_SOURCES)?.as_array()?;
     let faults = evidence.obligations.faults.iter();
     let mut survived =
-        faults.filter(|fault| fault_begin_event_if_effect_is(evidence, fault, "ended").is_none());
+        faults.filter(|fault| begin_event_of_process_fault(evidence, fault, "ended").is_none());
     survived.find_map(|fault| {
         let injection = evidence.injection(fault)?;
         let last_work = last_work_before_failover(evidence, &injection)?;
@@ -115,14 +115,14 @@ fn all_pauses_missed_write_window(evidence: &Evidence<'_>) -> bool {
     };
     if history.header.rules() < 2
         || !has(|event| event.meaning() == Meaning::Renew)
-        || !has(is_write_or_job_run)
+        || !has(is_write_or_job_execution)
     {
         return false;
     }
     let faults = evidence.obligations.faults.iter();
     let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
     let in_window = takeovers.filter_map(|fault| {
-        let paused = fault_begin_event_if_effect_is(evidence, fault, "frozen")?;
+        let paused = begin_event_of_process_fault(evidence, fault, "frozen")?;
         let last_work = last_work_before_failover(evidence, &evidence.injection(fault)?)?;
         let node = client_node_of(evidence, last_work)?;
         let own = history
@@ -145,7 +145,7 @@ fn pause_precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -
         {
             break;
         }
-        if is_write_or_job_run(op.invoke) {
+        if is_write_or_job_execution(op.invoke) {
             let is_refused = op.outcome() == Outcome::Fail
                 && op.completion.is_some_and(|end| end.time() >= paused_ns);
             if op.start() >= paused_ns || is_refused {
@@ -165,7 +165,9 @@ fn pause_precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -
 /// The application's successful writes and job runs, or its lock grants if it has neither.
 fn application_work_events(history: &History) -> Vec<EventRef<'_>> {
     let ok = || history.events().filter(|event| event.kind() == Kind::Ok);
-    let work: Vec<_> = ok().filter(|&event| is_write_or_job_run(event)).collect();
+    let work: Vec<_> = ok()
+        .filter(|&event| is_write_or_job_execution(event))
+        .collect();
     if work.is_empty() {
         return ok()
             .filter(|event| event.meaning() == Meaning::Acquire)

@@ -15,7 +15,10 @@ const NAMED_MAX: usize = 2;
 
 /// Describes the parts of the workload that stalled after the faults, unless a violation explains
 /// the stall.
-pub(crate) fn describe_stalls(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
+pub(crate) fn describe_workload_stalls(
+    evidence: &Evidence<'_>,
+    properties: &[Property],
+) -> Option<String> {
     let history = evidence.history;
     let mut stalls = progress::stalls(history, Window::of(history)?);
     let violated = || properties.iter().filter(|property| property.is_violated());
@@ -37,7 +40,9 @@ pub(crate) fn describe_stalls(evidence: &Evidence<'_>, properties: &[Property]) 
 
 /// The faults that lasted long enough for the system to react and left it a majority, each with
 /// whether a request was sent in its second half.
-fn faults_with_second_half_activity<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
+fn long_faults_with_late_request_flag<'h>(
+    evidence: &Evidence<'h>,
+) -> Vec<(RecordedFault<'h>, bool)> {
     let history = evidence.history;
     if Operations::of(&history.header).is_none_or(|declared| declared.functions.is_empty()) {
         return Vec::new();
@@ -62,8 +67,8 @@ fn faults_with_second_half_activity<'h>(evidence: &Evidence<'h>) -> Vec<(Recorde
 }
 
 /// Describes the unmet obligation if no fault had a request in its second half.
-pub(crate) fn describe_if_no_fault_had_requests(evidence: &Evidence<'_>) -> Option<String> {
-    let faults = faults_with_second_half_activity(evidence);
+pub(crate) fn unmet_request_obligation(evidence: &Evidence<'_>) -> Option<String> {
+    let faults = long_faults_with_late_request_flag(evidence);
     let (first, _) = faults
         .first()
         .filter(|_| !faults.iter().any(|fault| fault.1))?;
@@ -77,7 +82,7 @@ pub(crate) fn describe_if_no_fault_had_requests(evidence: &Evidence<'_>) -> Opti
 
 /// Describes the faults with no request in their second half, provided that another fault had one.
 pub(crate) fn describe_faults_without_requests(evidence: &Evidence<'_>) -> Vec<String> {
-    let faults = faults_with_second_half_activity(evidence);
+    let faults = long_faults_with_late_request_flag(evidence);
     let is_any_tested = faults.iter().any(|fault| fault.1);
     let idle = faults.iter().filter(|fault| is_any_tested && !fault.1);
     idle.map(|(fault, _)| describe_missing_requests(fault))
@@ -133,8 +138,8 @@ mod tests {
         let history = builder.finish();
         let evidence = Evidence::read(&history).unwrap().unwrap();
         [
-            describe_if_no_fault_had_requests(&evidence),
-            describe_stalls(&evidence, &[]),
+            unmet_request_obligation(&evidence),
+            describe_workload_stalls(&evidence, &[]),
         ]
     }
 

@@ -67,7 +67,7 @@ fn final_period_start_ns(evidence: &Evidence<'_>) -> u64 {
 
 fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
     let since_ns = final_period_start_ns(evidence);
-    if crate::observed::is_observed_run(evidence.history) {
+    if crate::observed::is_run_of_observed_application(evidence.history) {
         return crate::observed::application_progressed_since(evidence.history, since_ns);
     }
     let has_locks = evidence.history.meanings().contains(&Meaning::Acquire);
@@ -111,7 +111,7 @@ fn describe_update_outage(evidence: &Evidence<'_>) -> Option<String> {
 }
 
 /// When a fault last restarted the programs of each node.
-fn last_restarts<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
+fn last_restart_ns_by_node<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
     let mut restarts = BTreeMap::new();
     for fault in &evidence.faults {
         if let (Some(end), Some("ended")) = (fault.end, fault.text("programs")) {
@@ -137,7 +137,7 @@ fn describe_unresponsive_clients(evidence: &Evidence<'_>) -> Vec<String> {
         last_ops.extend(evidence.thread_of(op.invoke).map(|thread| (thread, op)));
     }
     // A restart includes a handshake, which counts as a reply.
-    let restarts = last_restarts(evidence);
+    let restarts = last_restart_ns_by_node(evidence);
     let mut replies: BTreeMap<&str, bool> = BTreeMap::new();
     for (thread, op) in last_ops {
         if let Some(client) = evidence.client_node(thread) {

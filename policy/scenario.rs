@@ -8,7 +8,7 @@ use crate::Scenario;
 use crate::evidence::{Evidence, Injection};
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
-    if crate::observed::is_observed_run(evidence.history) {
+    if crate::observed::is_run_of_observed_application(evidence.history) {
         return crate::observed::unmet_obligations(evidence);
     }
     let mut unmet = Vec::new();

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_needs_every_tablet_and_a_second_master() {
+    fn a_pass_needs_every_tablet_granted_and_a_master_handover() {
         assert_eq!(
             unmet_obligation_after_grants(&["M0", "T0", "T1", "M0"]),
             None

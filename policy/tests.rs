@@ -175,7 +175,7 @@ fn every_fault_must_be_injected_and_verified() {
 }
 
 #[test]
-fn a_fault_that_is_cut_short_is_reported_and_must_have_taken_effect() {
+fn a_fault_that_ends_early_is_reported_and_must_have_taken_effect() {
     assert!(assert_passes(|run| run.end_fault_early(2000))[0].contains("lasted 8s of 40s"));
     assert_inconclusive("needs 30s to take effect", |run| {
         run.end_fault_early(30_000)

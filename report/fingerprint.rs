@@ -150,7 +150,7 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn custom_fingerprints_use_the_whole_message_except_in_old_histories() {
+    fn custom_fingerprints_use_the_full_message_except_in_old_histories() {
         let (_, mut history) = fixtures::stale_write_run();
         for (rules, message, expected) in [
             (2, "order 7 was late", "ours:order:was-late"),

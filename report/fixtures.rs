@@ -211,7 +211,7 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         }
     });
     let history = script.finish();
-    let mut run = base_result(cell, "lock", &history);
+    let mut run = base_run_result(cell, "lock", &history);
     run.faults = vec![FaultOutcome {
         id: 1,
         fault: "freeze".to_owned(),
@@ -301,7 +301,7 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
         _ => Some((Some("n5"), 9)),
     });
     let history = script.finish();
-    let mut run = base_result(cell, "register", &history);
+    let mut run = base_run_result(cell, "register", &history);
     run.faults = faults
         .iter()
         .map(|&(id, f, target, from, to)| FaultOutcome {
@@ -323,13 +323,13 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
 /// A run in which a server did not start.
 pub fn harness_failure_run() -> (RunResult, History) {
     let history = HistoryBuilder::new(Header::new("register", &[])).finish();
-    let mut run = base_result("register/kill", "register", &history);
+    let mut run = base_run_result("register/kill", "register", &history);
     let why = "n2: conclave was not ready after 10 s\nlast lines of its log:\n  \
                listening on 10.9.0.2:2379\n  error: data directory is locked by process 71";
     run.harness = vec![
-        stage("cluster", 412, None),
-        stage("system", 10_000, Some(why)),
-        stage("teardown", 35, None),
+        harness_stage("cluster", 412, None),
+        harness_stage("system", 10_000, Some(why)),
+        harness_stage("teardown", 35, None),
     ];
     run_checkers(&mut run, &history, &[], &[]);
     (run, history)
@@ -357,7 +357,7 @@ fn run_checkers(run: &mut RunResult, history: &History, asserted: &[&str], other
     set_outcome(run);
 }
 
-fn stage(name: &str, took_ms: u64, error: Option<&str>) -> Stage {
+fn harness_stage(name: &str, took_ms: u64, error: Option<&str>) -> Stage {
     Stage {
         name: name.to_owned(),
         took_ms,
@@ -408,12 +408,12 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
         script.push(event(from + took, kind));
     }
     let history = script.finish();
-    let mut run = base_result("big/one", "register", &history);
+    let mut run = base_run_result("big/one", "register", &history);
     run.faults = faults;
     (run, history)
 }
 
-fn base_result(cell: &str, workload: &str, history: &History) -> RunResult {
+fn base_run_result(cell: &str, workload: &str, history: &History) -> RunResult {
     let node = |name: &str, role: &str, host: usize| NodeInfo {
         name: name.to_owned(),
         role: role.to_owned(),
@@ -458,7 +458,9 @@ fn base_result(cell: &str, workload: &str, history: &History) -> RunResult {
         sentence: String::new(),
         properties: Vec::new(),
         coverage: Checked::unknown(Reason::Coverage("nobody looked".to_owned())),
-        harness: stages.map(|(name, ms)| stage(name, ms, None)).to_vec(),
+        harness: stages
+            .map(|(name, ms)| harness_stage(name, ms, None))
+            .to_vec(),
         faults: Vec::new(),
         nodes,
         environment: BTreeMap::from([

@@ -21,7 +21,7 @@ use crate::label::Label;
 use crate::logs::{self, Logs};
 use crate::result::{Outcome, Property, RunResult};
 use crate::samples::Samples;
-use crate::story::Story;
+use crate::story::CounterexampleView;
 use crate::text;
 use crate::timeline::Timeline;
 use crate::trends::{NIGHTS_SHOWN, Trends};
@@ -39,7 +39,7 @@ struct Page<'a> {
     history: &'a History,
     timeline: Timeline,
     samples: Samples,
-    stories: Vec<(&'a Property, Story)>,
+    stories: Vec<(&'a Property, CounterexampleView)>,
     /// The times at which asserted properties were violated, in ns and in order.
     violations: Vec<u64>,
     /// The run's directory, if its files are available.
@@ -52,12 +52,12 @@ struct Page<'a> {
 /// directory, the report includes its logs and the trend of earlier suite runs.
 pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String {
     let timeline = Timeline::of(run, history);
-    let mut stories: Vec<(&Property, Story)> = run
+    let mut stories: Vec<(&Property, CounterexampleView)> = run
         .properties
         .iter()
         .filter_map(|property| {
             let counterexample = property.checked.counterexample.as_ref()?;
-            let story = Story::of(counterexample, history, Some(&timeline));
+            let story = CounterexampleView::of(counterexample, history, Some(&timeline));
             Some((property, story))
         })
         .collect();
@@ -84,7 +84,11 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
 }
 
 /// Times at which asserted properties were violated.
-fn violation_times(run: &RunResult, history: &History, stories: &[(&Property, Story)]) -> Vec<u64> {
+fn violation_times(
+    run: &RunResult,
+    history: &History,
+    stories: &[(&Property, CounterexampleView)],
+) -> Vec<u64> {
     let asserted = stories.iter().filter(|(property, _)| property.asserted);
     let moments = asserted.filter_map(|(_, story)| violation_time(run, history, story));
     let mut times: Vec<u64> = moments.collect();
@@ -95,7 +99,7 @@ fn violation_times(run: &RunResult, history: &History, stories: &[(&Property, St
 
 /// The time of a violation. Logs are scanned at the end of a run, so a log match is dated by its
 /// line's timestamp.
-fn violation_time(run: &RunResult, history: &History, story: &Story) -> Option<u64> {
+fn violation_time(run: &RunResult, history: &History, story: &CounterexampleView) -> Option<u64> {
     let breaking = story.rows.iter().find(|row| row.is_violation)?;
     let event = history.event(breaking.event?);
     if !event.is_observer() || event.f() != "log" {

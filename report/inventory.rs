@@ -42,7 +42,7 @@ pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
     let runs: BTreeSet<PathBuf> = cells
         .flat_map(|cell| roots.iter().map(move |root| root.join(cell)))
         .collect();
-    let mut current: Option<(&Path, RunFiles)> = None;
+    let mut current: Option<(&Path, GeneratedRunFiles)> = None;
     files.iter().all(|file| {
         let Some(run) = file
             .ancestors()
@@ -52,22 +52,23 @@ pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
             return is_listed_in(file, SUITE_RUN_FILES);
         };
         current.take_if(|(other, _)| *other != run);
-        let (_, own) = current.get_or_insert_with(|| (run, RunFiles::of(dir.join(run))));
+        let (_, own) =
+            current.get_or_insert_with(|| (run, GeneratedRunFiles::read_inventory(dir.join(run))));
         file.strip_prefix(run).is_ok_and(|file| own.contains(file))
     })
 }
 
-struct RunFiles {
+struct GeneratedRunFiles {
     dir: PathBuf,
     /// The recorded file list; `None` for a run that was killed or made by schism 0.1.
     recorded: Option<BTreeSet<PathBuf>>,
 }
 
-impl RunFiles {
-    fn of(dir: PathBuf) -> RunFiles {
+impl GeneratedRunFiles {
+    fn read_inventory(dir: PathBuf) -> GeneratedRunFiles {
         let text = read_file(&dir.join(INVENTORY)).ok().flatten();
         let recorded = text.map(|text| serde_json::from_slice(&text).unwrap_or_default());
-        RunFiles { dir, recorded }
+        GeneratedRunFiles { dir, recorded }
     }
 
     fn contains(&self, file: &Path) -> bool {

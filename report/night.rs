@@ -231,14 +231,14 @@ pub struct Night {
 impl Night {
     /// Reads the directory of a suite run; `None` if it has neither a plan nor a result.
     pub fn read(dir: &Path) -> Option<Night> {
-        Night::read_with(dir, |dir, runs, skipped| {
+        Night::read_with_run_finder(dir, |dir, runs, skipped| {
             find_runs(dir, &mut Vec::new(), runs, skipped);
         })
     }
 
     /// Like [`Night::read`], but reads the results of one cell only.
     pub fn read_cell(dir: &Path, cell: &str) -> Option<Night> {
-        let night = Night::read_with(dir, |dir, runs, skipped| {
+        let night = Night::read_with_run_finder(dir, |dir, runs, skipped| {
             match read_run(&dir.join(cell), cell) {
                 Ok(result) => runs.extend(result.map(|result| Run {
                     dir: cell.to_owned(),
@@ -253,7 +253,7 @@ impl Night {
         })
     }
 
-    fn read_with(
+    fn read_with_run_finder(
         dir: &Path,
         find: impl Fn(&Path, &mut Vec<Run>, &mut Vec<String>),
     ) -> Option<Night> {

@@ -8,7 +8,7 @@
 //!     night.json                            the planned cells
 //!     index.html, summary.md                human-readable summaries
 //!     summary.json, junit.xml, metrics.prom machine-readable summaries
-//! results/<suite>/latest                    a link to the newest whole run
+//! results/<suite>/latest                    a link to the newest complete run
 //! ```
 
 use std::fs;

@@ -140,7 +140,7 @@ impl Samples {
                 samples.points.push(point);
             }
             if let Some(moment) = moment {
-                near.add_if_near(point, moment);
+                near.add_if_near_time(point, moment);
             }
         }
         if total > POINTS_MAX {
@@ -328,7 +328,7 @@ struct NearbyPoints {
 }
 
 impl NearbyPoints {
-    fn add_if_near(&mut self, point: Point, moment: u64) {
+    fn add_if_near_time(&mut self, point: Point, moment: u64) {
         const HALF: usize = POINTS_MAX / 2;
         if point.at.abs_diff(moment) > NEAR {
         } else if point.at > moment {

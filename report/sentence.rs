@@ -38,7 +38,7 @@ pub fn describe_evidence(run: &RunResult) -> String {
 }
 
 /// A short form of [`describe_evidence`]: `48,210 ok, 3/3 faults, 5 leader changes`.
-pub fn brief_evidence(run: &RunResult) -> String {
+pub fn describe_evidence_briefly(run: &RunResult) -> String {
     let ok = counts::successful_operations(&run.coverage)
         .map_or_else(|| "?".to_owned(), text::format_thousands);
     let landed = run.faults.iter().filter(|fault| fault.landed).count();

@@ -16,11 +16,11 @@ const ROWS_MAX: usize = 10;
 const INVOKED: &str = "invoked";
 
 /// A counterexample as a table.
-pub struct Story {
+pub struct CounterexampleView {
     /// The violation in one sentence.
     pub summary: String,
     /// The rows, in order of time.
-    pub rows: Vec<StoryRow>,
+    pub rows: Vec<CounterexampleRow>,
     /// How many of the checker's events are omitted.
     pub left_out: usize,
     /// The time of the violating event, in ns.
@@ -29,7 +29,7 @@ pub struct Story {
 
 /// One event of a counterexample.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoryRow {
+pub struct CounterexampleRow {
     /// The event's index in the history; `None` for a fault that was added as context.
     pub event: Option<usize>,
     /// The event's time, in ns.
@@ -50,14 +50,14 @@ pub struct StoryRow {
     pub is_violation: bool,
 }
 
-impl Story {
+impl CounterexampleView {
     /// Builds the table for a counterexample. A timeline adds leaders and faults.
     pub fn of(
         counterexample: &Counterexample,
         history: &History,
         timeline: Option<&Timeline>,
-    ) -> Story {
-        let mut rows: Vec<StoryRow> = Vec::new();
+    ) -> CounterexampleView {
+        let mut rows: Vec<CounterexampleRow> = Vec::new();
         let events: Vec<usize> = counterexample.rows.iter().map(|row| row.event).collect();
         for row in &counterexample.rows {
             if row.event >= history.len() {
@@ -79,7 +79,7 @@ impl Story {
         if let Some(timeline) = timeline {
             insert_fault_rows(&mut rows, history, timeline);
         }
-        Story {
+        CounterexampleView {
             summary: text::capitalised(&counterexample.summary),
             rows,
             left_out,
@@ -88,7 +88,7 @@ impl Story {
     }
 
     /// Describes a lock counterexample in full sentences; `None` if no lock is involved.
-    pub fn prose(&self, history: &History) -> Option<String> {
+    pub fn explain_in_prose(&self, history: &History) -> Option<String> {
         let events = || {
             self.rows
                 .iter()
@@ -131,14 +131,14 @@ impl Story {
                     Some(event) => format!("event {event:>6}"),
                     None => format!("{:>8} s", text::format_seconds(row.at)),
                 };
-                format!("{mark} {at}  {}", row.text())
+                format!("{mark} {at}  {}", row.format_line())
             })
             .collect()
     }
 }
 
-impl StoryRow {
-    fn text(&self) -> String {
+impl CounterexampleRow {
+    fn format_line(&self) -> String {
         // A transaction's note already names the actor.
         if self.operation == text::TRANSACTION && !self.note.is_empty() {
             return self.note.clone();
@@ -160,7 +160,7 @@ fn event_row(
     note: &str,
     completion_follows: bool,
     timeline: Option<&Timeline>,
-) -> StoryRow {
+) -> CounterexampleRow {
     let result = match (event.kind(), event.partner()) {
         (Kind::Invoke, _) if completion_follows => INVOKED.to_owned(),
         (Kind::Invoke, Some(done)) => {
@@ -176,7 +176,7 @@ fn event_row(
         .node()
         .or_else(|| event.partner().and_then(EventRef::node));
     let seen = timeline.filter(|_| !event.is_nemesis() && !event.is_observer());
-    StoryRow {
+    CounterexampleRow {
         event: Some(event.index()),
         at: event.time(),
         actor: text::describe_actor(history, event),
@@ -185,12 +185,12 @@ fn event_row(
         leader: seen
             .map(|timeline| {
                 timeline
-                    .leader_seen(node, event.time())
+                    .leader_seen_by_node(node, event.time())
                     .unwrap_or_else(|| "unknown".to_owned())
             })
             .unwrap_or_default(),
         fault: timeline
-            .map(|timeline| timeline.faults_at(event.time()))
+            .map(|timeline| timeline.describe_faults_at(event.time()))
             .unwrap_or_default(),
         // A checker's note on a fault only repeats the operation column.
         note: if event.is_nemesis() && note.starts_with("fault: ") {
@@ -260,7 +260,7 @@ fn describe_lock_event(history: &History, event: EventRef<'_>) -> String {
 
 /// Drops middle rows down to the limit, and returns how many. The violating row is near the end, so
 /// it stays.
-fn drop_middle_rows(rows: &mut Vec<StoryRow>) -> usize {
+fn drop_middle_rows(rows: &mut Vec<CounterexampleRow>) -> usize {
     let left_out = rows.len().saturating_sub(ROWS_MAX);
     if left_out > 0 {
         let head = ROWS_MAX / 3;
@@ -270,7 +270,7 @@ fn drop_middle_rows(rows: &mut Vec<StoryRow>) -> usize {
 }
 
 /// Adds rows for faults that began or ended between the first and last row, up to the row limit.
-fn insert_fault_rows(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) {
+fn insert_fault_rows(rows: &mut Vec<CounterexampleRow>, history: &History, timeline: &Timeline) {
     let (Some(first), Some(last)) = (
         rows.first().map(|row| row.at),
         rows.last().map(|row| row.at),
@@ -300,7 +300,7 @@ fn insert_fault_rows(rows: &mut Vec<StoryRow>, history: &History, timeline: &Tim
             if rows.len() >= ROWS_MAX || at < first || at > last || is_listed {
                 continue;
             }
-            rows.push(StoryRow {
+            rows.push(CounterexampleRow {
                 event: None,
                 at,
                 actor: "harness".to_owned(),

@@ -13,7 +13,7 @@ use textwrap::core::display_width;
 use crate::counts;
 use crate::label::Label;
 use crate::result::{Exit, Outcome, RunResult};
-use crate::story::Story;
+use crate::story::CounterexampleView;
 use crate::{Cell, sentence, text};
 use checkers::Count;
 
@@ -129,7 +129,10 @@ pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
             others.push(Cell { run, dir });
             continue;
         }
-        let (id, evidence) = (text::printable(&run.cell), sentence::brief_evidence(run));
+        let (id, evidence) = (
+            text::printable(&run.cell),
+            sentence::describe_evidence_briefly(run),
+        );
         out.push_str(&format!("{}  {id}: {evidence}\n", outcome_label(run)));
         for caveat in caveat_lines(run) {
             out.push_str(&wrap_indented(&text::printable(&caveat), width));
@@ -254,7 +257,7 @@ fn describe_evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     if run.outcome != Outcome::Passed {
         lines.push(text::truncate_long(&run.sentence));
     }
-    lines.push(sentence::brief_evidence(run));
+    lines.push(sentence::describe_evidence_briefly(run));
     lines.extend(main_assertion_counts(run));
     lines.extend(caveat_lines(run));
     if with_dir {
@@ -289,12 +292,12 @@ fn main_assertion_counts(run: &RunResult) -> Option<String> {
     let first = asserted.clone().next()?;
     let decided = asserted.find(|property| property.checked.verdict == Verdict::Invalid);
     let property = decided.unwrap_or(first);
-    let counts = truncate_counts(&property.checked.counts);
+    let counts = format_leading_counts(&property.checked.counts);
     (!counts.is_empty()).then(|| format!("{}: {counts}", property.name))
 }
 
 /// Formats as many leading counts as fit in [`COUNTS_CHARS_MAX`].
-fn truncate_counts(counts: &[Count]) -> String {
+fn format_leading_counts(counts: &[Count]) -> String {
     let fits = |number: &usize| {
         *number == 1 || counts::format_all(&counts[..*number]).len() <= COUNTS_CHARS_MAX
     };
@@ -327,7 +330,7 @@ pub fn properties(rows: &[(&str, bool, &Checked)], width: usize) -> String {
 /// A checker's finding, counts, notes and parameters, one per line.
 fn checker_details(checked: &Checked) -> String {
     let notes = checked.notes.iter().map(|note| text::truncate_long(note));
-    let lines: Vec<String> = finding_summary(checked)
+    let lines: Vec<String> = counterexample_or_unknown_reason(checked)
         .into_iter()
         .chain([counts::format_all(&checked.counts)])
         .chain(notes)
@@ -338,7 +341,7 @@ fn checker_details(checked: &Checked) -> String {
 }
 
 /// The counterexample's summary, or the reason for an unknown verdict.
-fn finding_summary(checked: &Checked) -> Option<String> {
+fn counterexample_or_unknown_reason(checked: &Checked) -> Option<String> {
     match (&checked.counterexample, &checked.verdict) {
         (Some(counterexample), _) => Some(text::truncate_long(&counterexample.summary)),
         (None, Verdict::Unknown(reason)) => Some(text::truncate_long(&reason.to_string())),
@@ -358,7 +361,7 @@ fn verdict_label(checked: &Checked, asserted: bool) -> String {
 
 /// Renders a counterexample: its summary and at most ten events.
 pub fn story(counterexample: &Counterexample, history: &History) -> String {
-    let story = Story::of(counterexample, history, None);
+    let story = CounterexampleView::of(counterexample, history, None);
     let mut out = format!("{}\n", text::printable(&story.summary));
     for (line, row) in story.lines().iter().zip(&story.rows) {
         let line = text::printable(line);

@@ -14,15 +14,15 @@ use history::{History, Meaning};
 
 use crate::result::RunResult;
 
-pub use bands::Band;
-pub use leaders::{Gap, Leadership, describe_gaps};
+pub use bands::FaultBand;
+pub use leaders::{LeaderGap, Leadership, describe_gaps};
 
 /// The faults, leaders and lock holders of a run over time.
 pub struct Timeline {
     /// The end of the time axis, ns since the run began.
     pub end: u64,
     /// The injected faults, sorted by start time.
-    pub bands: Vec<Band>,
+    pub bands: Vec<FaultBand>,
     /// One lane for each server, in the order of the nodes.
     pub servers: Vec<Lane>,
     /// One lane for each client and lock that was held.
@@ -32,7 +32,7 @@ pub struct Timeline {
     /// The observed leaderships, in time order.
     pub leaderships: Vec<Leadership>,
     /// The gaps between leaderships.
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<LeaderGap>,
     /// The typical interval between two polls of a node, in ns; 0 if no node was polled.
     pub sampling: u64,
     views: Vec<leaders::ReportedLeaders>,
@@ -102,7 +102,7 @@ impl State {
     ];
 
     /// The state's name, for the legend and for screen readers.
-    pub fn word(self) -> &'static str {
+    pub fn display_name(self) -> &'static str {
         match self {
             State::Unseen => "not observed",
             State::Follower => "follower",
@@ -122,7 +122,11 @@ impl Timeline {
     /// Computes the timeline from a run and its history.
     pub fn of(run: &RunResult, history: &History) -> Timeline {
         let bands = bands::fault_bands(run, history);
-        let faults_end = bands.iter().map(Band::last_known).max().unwrap_or(0);
+        let faults_end = bands
+            .iter()
+            .map(FaultBand::end_or_begin_ns)
+            .max()
+            .unwrap_or(0);
         let end = history.end().max(faults_end).max(1);
         // The meaning of each function, by id.
         let meanings: Vec<Meaning> = history
@@ -159,10 +163,10 @@ impl Timeline {
 
     /// The leader that a node last reported before this time or, without a node, the latest leader:
     /// `n1 / term 4`.
-    pub fn leader_seen(&self, node: Option<&str>, time: u64) -> Option<String> {
+    pub fn leader_seen_by_node(&self, node: Option<&str>, time: u64) -> Option<String> {
         let by_node = node.and_then(|node| self.views.iter().find(|views| views.node == node));
         if let Some(views) = by_node {
-            return views.at(time);
+            return views.leader_at(time);
         }
         let mut leaderships = self.leaderships.iter();
         let latest = leaderships.rfind(|leadership| leadership.first <= time);
@@ -170,7 +174,7 @@ impl Timeline {
     }
 
     /// The faults that were active at a time, or had just been healed: `#1 freeze c2`.
-    pub fn faults_at(&self, time: u64) -> String {
+    pub fn describe_faults_at(&self, time: u64) -> String {
         let parts: Vec<String> = self
             .bands
             .iter()
@@ -178,7 +182,7 @@ impl Timeline {
                 if band.end.is_none_or(|end| end > time) && band.overlaps(time, time) {
                     return Some(band.name());
                 }
-                band.healed_just_before(time)
+                band.describe_if_recently_healed(time)
             })
             .collect();
         parts.join("; ")

@@ -62,7 +62,7 @@ impl Trends {
     /// Reads the latest suite runs from a suite's results directory.
     pub fn read(suite: &Path, nights_max: usize) -> Trends {
         let is_whole = |night: &Night| night.planned.shard.is_none();
-        Trends::read_with(suite, nights_max, Night::read, is_whole)
+        Trends::read_matching_suite_runs(suite, nights_max, Night::read, is_whole)
     }
 
     /// Reads a run's cell from the latest suite runs, including its own. Empty unless `dir` is the
@@ -75,7 +75,7 @@ impl Trends {
             return Trends::default();
         }
         let read = |dir: &Path| Night::read_cell(dir, &run.cell);
-        let mut trends = Trends::read_with(suite, nights_max, read, |_| true);
+        let mut trends = Trends::read_matching_suite_runs(suite, nights_max, read, |_| true);
         // Add the run itself, whose report is written before its result.
         let mut nights = trends.nights.iter_mut();
         if let Some(own) = nights.find(|own| night.ends_with(&own.name)) {
@@ -88,7 +88,7 @@ impl Trends {
         trends
     }
 
-    fn read_with(
+    fn read_matching_suite_runs(
         suite: &Path,
         nights_max: usize,
         read: impl Fn(&Path) -> Option<Night>,
@@ -224,7 +224,7 @@ pub(crate) fn suite_run_and_suite_dirs(run: &Path) -> Option<(&Path, &Path)> {
 
 /// The date in a suite run's name: `2026-12-18` for `20261218T031500Z-3vc94ss6`. Other names are
 /// returned unchanged.
-pub(crate) fn date_of(night: &str) -> String {
+pub(crate) fn date_of_suite_run(night: &str) -> String {
     match is_night(night) {
         true => format!("{}-{}-{}", &night[..4], &night[4..6], &night[6..8]),
         false => night.to_owned(),
@@ -299,7 +299,7 @@ pub(crate) fn render_outcome_grid(trends: &Trends, up: &str, own: &str) -> Marku
                 } }
                 tbody { @for seen in &seen { tr {
                     th scope="row" { (seen.cell) br; small { code { (seen.fingerprint) } } }
-                    td { a href=(link(seen.first.night, "index.html")) { (date_of(seen.first.night)) } }
+                    td { a href=(link(seen.first.night, "index.html")) { (date_of_suite_run(seen.first.night)) } }
                     td.any { (seen.change()) }
                     td { (seen.rate) }
                 } } }

@@ -26,7 +26,7 @@ struct MeasuredEffect {
 }
 
 /// A verified fault, and its measured effect on the system.
-struct FaultContact<'a> {
+struct MeasuredFault<'a> {
     fault: &'a FaultObligation,
     name: &'a str,
     is_random: bool,
@@ -35,7 +35,7 @@ struct FaultContact<'a> {
 
 /// Descriptions of the faults that did not affect the system.
 #[derive(Default)]
-pub(crate) struct MissedTargets {
+pub(crate) struct IneffectiveFaults {
     pub(crate) unmet: Vec<String>,
     pub(crate) blind_spots: Vec<String>,
 }
@@ -43,15 +43,15 @@ pub(crate) struct MissedTargets {
 /// Finds the faults that did not affect the system. Each is an unmet obligation, unless the suite
 /// did not cause the miss or another fault compensates: one of the same kind or, in a random plan,
 /// any other.
-pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> MissedTargets {
+pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> IneffectiveFaults {
     let all = measured_fault_effects(evidence);
-    let mut gaps = MissedTargets::default();
+    let mut gaps = IneffectiveFaults::default();
     let mut tolerated: BTreeMap<&str, Vec<&FaultObligation>> = BTreeMap::new();
     for one in &all {
         let (fault, Some(gap)) = (one.fault, &one.touched.gap) else {
             continue;
         };
-        let covers_case = |other: &FaultContact<'_>| {
+        let covers_case = |other: &MeasuredFault<'_>| {
             let is_alike = (other.name, &other.touched.unit) == (one.name, &one.touched.unit);
             other.touched.remedy.is_none()
                 && (one.is_random
@@ -77,7 +77,7 @@ pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> MissedTarge
     gaps
 }
 
-fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
+fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<MeasuredFault<'a>> {
     let params = &evidence.history.header.params;
     let random = params.get(Obligations::RANDOM_FAULTS);
     let random = random.and_then(|ids| ids.as_array());
@@ -87,7 +87,7 @@ fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a
         let fault = planned.find(|fault| Some(fault.id) == recorded.id())?;
         let touched = recorded.end?.value().get("touched").map(ValueRef::to_json);
         let touched = touched.and_then(|touched| serde_json::from_value(touched).ok());
-        Some(FaultContact {
+        Some(MeasuredFault {
             fault,
             name: recorded.begin.f(),
             is_random: random.is_some_and(|ids| ids.contains(&fault.id.into())),

@@ -10,7 +10,7 @@ use crate::evidence::Evidence;
 /// Whether the servers' leader reports are the only evidence of availability in this run.
 pub(super) fn has_only_leader_reports(history: &History) -> bool {
     Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty())
-        && !crate::observed::is_observed_run(history)
+        && !crate::observed::is_run_of_observed_application(history)
 }
 
 /// Describes the unmet obligation. `since_ns` starts the final period of the run, after the last

@@ -151,7 +151,10 @@ impl Page<'_> {
         match (newest.first.night == self.suite_run_name(), &newest.before) {
             (true, None) => None,
             (true, Some(_)) => Some("new".to_owned()),
-            (false, _) => Some(format!("since {}", trends::date_of(newest.first.night))),
+            (false, _) => Some(format!(
+                "since {}",
+                trends::date_of_suite_run(newest.first.night)
+            )),
         }
     }
 
@@ -185,7 +188,7 @@ impl Page<'_> {
     fn trend_summary(&self, seen: &ViolationTrend<'_>) -> Markup {
         html! {
             @if seen.first.night == self.suite_run_name() { b { "new" } " in this suite run"  }
-            @else { "first seen " a href=[self.report_link_in_suite_run(seen.first.night)] { (trends::date_of(seen.first.night)) } }
+            @else { "first seen " a href=[self.report_link_in_suite_run(seen.first.night)] { (trends::date_of_suite_run(seen.first.night)) } }
             ": " (seen.rate)
             br;
             small { code { (seen.fingerprint) } "; changes at first occurrence: " (seen.change()) }
@@ -193,15 +196,15 @@ impl Page<'_> {
     }
 
     /// The cell's outcome symbol in a suite run, linked to its report.
-    fn outcome_link(&self, night: &Night) -> Markup {
-        let day = night.planned.started.format("%Y-%m-%d %H:%M");
-        let is_own = night.name == self.suite_run_name();
+    fn outcome_link(&self, suite_run: &Night) -> Markup {
+        let day = suite_run.planned.started.format("%Y-%m-%d %H:%M");
+        let is_own = suite_run.name == self.suite_run_name();
         html! {
-            @match night.runs.first() {
+            @match suite_run.runs.first() {
                 None => span.v.none title={ (day) ": not run" } { "·" },
                 Some(run) => {
                     @let label = Label::of(&run.result);
-                    a.v.(label.style) href=[self.report_link_in_suite_run(&night.name)] title={ (day) ": " (label.words) }
+                    a.v.(label.style) href=[self.report_link_in_suite_run(&suite_run.name)] title={ (day) ": " (label.words) }
                         aria-current=[is_own.then_some("page")] { (label.sign) }
                 },
             }

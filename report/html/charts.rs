@@ -6,7 +6,7 @@ use super::Page;
 use crate::plot::{self, Axis};
 use crate::samples::Samples;
 use crate::text;
-use crate::timeline::{Band, State};
+use crate::timeline::{FaultBand, State};
 
 /// With more faults than this, the legend lists fault kinds instead of single faults.
 const FAULTS_NAMED_MAX: usize = 9;
@@ -114,12 +114,12 @@ impl Page<'_> {
     }
 }
 
-fn band_label(band: &Band) -> String {
+fn band_label(band: &FaultBand) -> String {
     let landed = if band.landed { "" } else { ", not verified" };
     format!("{} {}{landed}", band.name(), band.time_range())
 }
 
-fn count_by_kind(bands: &[Band]) -> Vec<(&str, usize)> {
+fn count_by_kind(bands: &[FaultBand]) -> Vec<(&str, usize)> {
     let mut kinds: Vec<(&str, usize)> = Vec::new();
     for band in bands {
         match kinds.iter_mut().find(|(fault, _)| *fault == band.fault) {
@@ -139,7 +139,7 @@ fn state_legend(state: State) -> Markup {
                     rect fill="url(#hatch)" x="0.5" y="0.5" width="15" height="11" {}
                 }
             }
-            (state.word())
+            (state.display_name())
         }
     }
 }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::Page;
 use crate::counts;
 use crate::result::{Known, Property};
-use crate::story::{Story, StoryRow};
+use crate::story::{CounterexampleRow, CounterexampleView};
 use crate::text;
 
 /// At most this many counterexamples are shown; `result.json` has all.
@@ -31,13 +31,13 @@ impl Page<'_> {
         }
     }
 
-    fn render_counterexample(&self, property: &Property, story: &Story) -> Markup {
+    fn render_counterexample(&self, property: &Property, story: &CounterexampleView) -> Markup {
         html! {
             p { b { (text::truncate_long(&story.summary)) } }
-            @if let Some(promise) = guarantee_of(&property.name) {
+            @if let Some(promise) = checker_guarantee(&property.name) {
                 p.muted { "Guarantee: " (promise) }
             }
-            @if let Some(prose) = story.prose(self.history) {
+            @if let Some(prose) = story.explain_in_prose(self.history) {
                 p.story { (prose) }
             }
             div.scroll {
@@ -77,7 +77,7 @@ impl Page<'_> {
     }
 }
 
-fn counterexample_row(row: &StoryRow) -> Markup {
+fn counterexample_row(row: &CounterexampleRow) -> Markup {
     let class = match (row.is_violation, row.event) {
         (true, _) => "bad",
         (false, None) => "context",
@@ -101,7 +101,7 @@ fn property_row(property: &Property) -> Markup {
     html! {
         tr {
             th scope="row" { (property.name) }
-            td { (guarantee_of(&property.name).unwrap_or("unknown")) }
+            td { (checker_guarantee(&property.name).unwrap_or("unknown")) }
             td data-l="asserted" { @if property.asserted { "yes" } @else { "no" } }
             td {
                 (verdict_label(&property.checked, property.asserted))
@@ -141,6 +141,6 @@ fn issue_link(known: &Known) -> Markup {
     html! { @if is_web { a href=(known.issue) { (known.issue) } } @else { (known.issue) } }
 }
 
-fn guarantee_of(name: &str) -> Option<&'static str> {
+fn checker_guarantee(name: &str) -> Option<&'static str> {
     checkers::find(name).map(checkers::Checker::promise)
 }

@@ -7,7 +7,7 @@ use super::evidence::verdict_label;
 use crate::counts::FormatCount;
 use crate::result::{FaultOutcome, NodeInfo};
 use crate::text;
-use crate::timeline::{Band, Gap, describe_gaps};
+use crate::timeline::{FaultBand, LeaderGap, describe_gaps};
 use checkers::Count;
 
 /// Tables are truncated to this many rows; the run's files have the rest.
@@ -280,7 +280,7 @@ fn format_errors(reasons: &[(String, u64)]) -> String {
     formatted.join(", ")
 }
 
-fn leader_gap_row(gap: &Gap, bound: Option<u64>) -> Markup {
+fn leader_gap_row(gap: &LeaderGap, bound: Option<u64>) -> Markup {
     let length = gap.end - gap.begin;
     html! {
         tr {
@@ -307,7 +307,7 @@ fn leader_gap_row(gap: &Gap, bound: Option<u64>) -> Markup {
     }
 }
 
-fn fault_row(fault: &FaultOutcome, bands: &[Band]) -> Markup {
+fn fault_row(fault: &FaultOutcome, bands: &[FaultBand]) -> Markup {
     let band = bands
         .iter()
         .find(|band| band.id == fault.id && fault.begin_ms.is_some());
@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn a_final_leaderless_gap_exceeds_the_bound_only_if_longer() {
-        let gaps = [Gap {
+        let gaps = [LeaderGap {
             from: "n1".to_owned(),
             to: None,
             begin: 0,

@@ -17,17 +17,17 @@ pub struct Comparison<'a> {
     group: &'a str,
     pub(super) columns: Vec<&'a str>,
     left_out: usize,
-    pub(super) rows: Vec<Row<'a>>,
+    pub(super) rows: Vec<CountRow<'a>>,
 }
 
-pub(super) struct Row<'a> {
+pub(super) struct CountRow<'a> {
     property: &'a str,
     /// The count of the first cell that has it; it supplies the row's title.
     pub(super) count: Count,
     pub(super) numbers: Vec<Option<Count>>,
 }
 
-impl Row<'_> {
+impl CountRow<'_> {
     pub(super) fn has_differing_values(&self) -> bool {
         self.numbers.windows(2).any(|pair| pair[0] != pair[1])
     }
@@ -64,7 +64,7 @@ pub fn render_markdown(comparison: &Comparison<'_>) -> String {
 }
 
 pub fn render_html(comparison: &Comparison<'_>) -> Markup {
-    let (first, rest): (Vec<&Row<'_>>, Vec<&Row<'_>>) = comparison
+    let (first, rest): (Vec<&CountRow<'_>>, Vec<&CountRow<'_>>) = comparison
         .rows
         .iter()
         .partition(|row| row.is_nonzero_property_count());
@@ -83,7 +83,7 @@ pub fn render_html(comparison: &Comparison<'_>) -> Markup {
     }
 }
 
-fn counts_table(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
+fn counts_table(comparison: &Comparison<'_>, rows: &[&CountRow<'_>]) -> Markup {
     html! {
         table {
             thead { tr {
@@ -115,7 +115,7 @@ pub fn differing_count_rows(cells: [Cell<'_>; 2]) -> Vec<Vec<String>> {
         .rows
         .iter()
         .filter(|row| row.has_differing_values());
-    let row = |row: &Row<'_>| {
+    let row = |row: &CountRow<'_>| {
         let name = format!("{}: {}", row.property, row.count.title());
         std::iter::once(name)
             .chain(row.numbers.iter().map(format_count))
@@ -152,10 +152,10 @@ pub fn compare_related_cells<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
 fn compare_cell_group<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
     let included = &members[..members.len().min(COLUMNS_MAX)];
     let counted: Vec<Vec<(&str, Vec<Count>)>> = included.iter().map(counts_by_property).collect();
-    let mut rows: Vec<Row<'_>> = Vec::new();
+    let mut rows: Vec<CountRow<'_>> = Vec::new();
     for (property, counts) in counted.iter().flatten() {
         for count in counts {
-            let same = |row: &Row<'_>| {
+            let same = |row: &CountRow<'_>| {
                 row.property == *property && counts::is_same_metric(&row.count, count)
             };
             if rows.iter().any(same) {
@@ -168,7 +168,7 @@ fn compare_cell_group<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a
                     .find(|other| counts::is_same_metric(other, count))
                     .cloned()
             });
-            rows.push(Row {
+            rows.push(CountRow {
                 property,
                 count: count.clone(),
                 numbers: numbers.collect(),

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use maud::{Markup, html};
 
 use crate::text;
-use crate::timeline::{Band, Timeline};
+use crate::timeline::{FaultBand, Timeline};
 
 /// The width of every chart, in SVG units.
 pub(super) const WIDTH: f64 = 1000.0;
@@ -156,7 +156,7 @@ pub(super) fn wrap_in_svg(height: f64, about: &str, axis: &Axis<'_>, content: &M
     }
 }
 
-fn band_title(band: &Band) -> String {
+fn band_title(band: &FaultBand) -> String {
     let landed = if band.landed {
         "verified"
     } else {

@@ -104,7 +104,7 @@ fn draw_segment(axis: &Axis<'_>, segment: &Segment, y: f64) -> Markup {
     let title = format!(
         "{}: {}–{} s",
         if segment.label.is_empty() {
-            segment.state.word()
+            segment.state.display_name()
         } else {
             &segment.label
         },
@@ -134,7 +134,7 @@ fn fitting_label(segment: &Segment, width: f64) -> Option<String> {
         Some((_, number)) if number.bytes().all(|b| b.is_ascii_digit()) => number,
         _ => "",
     };
-    [segment.label.as_str(), segment.state.word(), short]
+    [segment.label.as_str(), segment.state.display_name(), short]
         .into_iter()
         .find(|label| !label.is_empty() && label.chars().count() as f64 * CHAR_WIDTH + 8.0 <= width)
         .filter(|_| segment.state != State::Unseen || width > 90.0)
@@ -170,7 +170,7 @@ fn draw_dense_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
     }
     html! {
         @for (state, path) in &paths {
-            path class={ "seg " (state_css_class(*state)) } d=(path) { title { (state.word()) } }
+            path class={ "seg " (state_css_class(*state)) } d=(path) { title { (state.display_name()) } }
             @if is_hatched(*state) { path fill="url(#hatch)" pointer-events="none" d=(path) {} }
         }
     }

@@ -23,7 +23,7 @@ const SHADES: [f64; 3] = [0.0, 0.03, 0.25];
 
 /// Draws the latency chart; `None` if no operation completed.
 pub fn draw_latency_chart(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
-    let scale = LogScale::of(samples)?;
+    let scale = LogScale::fit_to_latencies(samples)?;
     let content = html! {
         (axis.draw_fault_bands(TOP - 26.0, BOTTOM, false))
         (axis.draw_ticks(TOP - 26.0, BOTTOM))
@@ -54,7 +54,7 @@ struct LogScale {
 }
 
 impl LogScale {
-    fn of(samples: &Samples) -> Option<LogScale> {
+    fn fit_to_latencies(samples: &Samples) -> Option<LogScale> {
         let (low, high) = samples.latency_decade_range()?;
         Some(LogScale { low, high })
     }

@@ -57,7 +57,7 @@ pub(super) enum Block {
     /// Code for the reader to copy.
     Code(String),
     /// The events of a counterexample, one per line.
-    Story(Vec<String>),
+    Counterexample(Vec<String>),
 }
 
 pub(super) fn collapsible_section(
@@ -82,7 +82,7 @@ fn html_table(head: &[String], rows: &[Vec<Line>]) -> Markup {
     } }
 }
 
-pub(super) fn html(blocks: &[Block]) -> Markup {
+pub(super) fn render_html(blocks: &[Block]) -> Markup {
     html! { @for block in blocks { (html_block(block)) } }
 }
 
@@ -92,7 +92,7 @@ fn html_block(block: &Block) -> Markup {
         Block::Text(line) => p { (html_line(line)) },
         Block::List(items) => ul { @for item in items { li { (html_line(item)) } } },
         Block::Code(text) => pre { code data-copy { (text) } },
-        Block::Story(lines) => pre { (lines.join("\n")) },
+        Block::Counterexample(lines) => pre { (lines.join("\n")) },
         // Browsers expand it when a link targets its content.
         Block::Fold { title, id, blocks } => details.part {
             summary { (title) }
@@ -117,7 +117,7 @@ fn html_line(line: &[Span]) -> Markup {
     } }
 }
 
-pub(super) fn markdown(blocks: &[Block]) -> String {
+pub(super) fn render_markdown(blocks: &[Block]) -> String {
     let mut out = String::new();
     for block in blocks {
         out.push_str(&markdown_block(block));
@@ -141,7 +141,7 @@ fn markdown_block(block: &Block) -> String {
             items.collect()
         }
         Block::Code(text) => format!("{}\n", markdown::code_block(text)),
-        Block::Story(lines) => format!("{}\n", markdown::code_block(&lines.join("\n"))),
+        Block::Counterexample(lines) => format!("{}\n", markdown::code_block(&lines.join("\n"))),
         Block::Fold { title, id, blocks } => format!(
             "<details>{}\n\n{}</details>\n",
             html! { summary { (title) } a id=(id) {} }

@@ -107,13 +107,13 @@ pub struct About {
 }
 
 /// Whether a cell's id contains one of the filters, or there are none.
-fn matches_filters(cells: &[String], cell: &str) -> bool {
-    cells.is_empty() || cells.iter().any(|part| cell.contains(part.as_str()))
+fn cell_matches_filters(filters: &[String], cell: &str) -> bool {
+    filters.is_empty() || filters.iter().any(|part| cell.contains(part.as_str()))
 }
 
 impl Claim {
     pub(super) fn applies_to(&self, cell: &str) -> bool {
-        matches_filters(&self.cells, cell)
+        cell_matches_filters(&self.cells, cell)
     }
 }
 
@@ -122,7 +122,7 @@ impl Finding {
         let is_known = |known: &String| {
             fingerprint.split(':').next() == Some(known) || policy::covers(known, fingerprint)
         };
-        matches_filters(&self.cells, cell) && self.fingerprints.iter().any(is_known)
+        cell_matches_filters(&self.cells, cell) && self.fingerprints.iter().any(is_known)
     }
 
     /// The run's violation that the finding covers, if any.

@@ -186,5 +186,5 @@ fn counterexample_blocks(entry: &PublishedRun, violated: &Property) -> impl Iter
     summary
         .map(|summary| Block::Text(line(summary)))
         .into_iter()
-        .chain(story.cloned().map(Block::Story))
+        .chain(story.cloned().map(Block::Counterexample))
 }

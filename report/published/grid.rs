@@ -9,7 +9,7 @@ use super::runs::{describe_faults, system_and_version};
 use super::trials::Trial;
 use crate::text;
 
-fn first_component(id: &str) -> &str {
+fn first_cell_id_component(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
 }
 
@@ -123,13 +123,13 @@ impl Report {
 /// The title of a matrix row: `etcd 3.4.23, naive`.
 fn row_title(row: &str, trials: &[Trial<'_>]) -> Line {
     let runs = trials.iter().map(Trial::first_run).filter(|run| {
-        first_component(&run.cell) == first_component(row)
-            && run.system.name == first_component(row)
+        first_cell_id_component(&run.cell) == first_cell_id_component(row)
+            && run.system.name == first_cell_id_component(row)
     });
     let systems = Vec::from_iter(runs.map(system_and_version).collect::<BTreeSet<_>>());
     let title = match systems.is_empty() {
         true => row.to_owned(),
-        false => row.replacen(first_component(row), &systems.join(" and "), 1),
+        false => row.replacen(first_cell_id_component(row), &systems.join(" and "), 1),
     };
     line(title.replace('/', ", "))
 }

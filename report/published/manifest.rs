@@ -125,11 +125,11 @@ impl Manifest {
     }
 }
 
-/// Extracts the matches of the regex `unit` from a page, ignoring its style sheet and script.
-fn extract_page_fragments(page: &str, unit: &str) -> Vec<String> {
+/// Extracts the matches of the regex `pattern` from a page, ignoring its style sheet and script.
+fn extract_page_fragments(page: &str, pattern: &str) -> Vec<String> {
     let text = compile_regex(r"(?s)<style>.*?</style>|<script>.*?</script>").replacen(page, 2, "");
-    let unit = compile_regex(unit);
-    let found = unit.find_iter(&text).map(|found| found.as_str());
+    let pattern = compile_regex(pattern);
+    let found = pattern.find_iter(&text).map(|found| found.as_str());
     found.chain(["(end of page)"]).map(str::to_owned).collect()
 }
 

@@ -50,7 +50,7 @@ impl Report {
         });
         let voided: Vec<Vec<Line>> = voided.collect();
         vec![
-            Block::List(self.harness_notes()),
+            Block::List(self.harness_reliability_notes()),
             Block::Heading("What was not tested".to_owned()),
             Block::List(self.untested_cases()),
             Block::Heading("Runs that do not count".to_owned()),
@@ -61,7 +61,7 @@ impl Report {
         ]
     }
 
-    fn harness_notes(&self) -> Vec<Line> {
+    fn harness_reliability_notes(&self) -> Vec<Line> {
         let confirmed = self
             .runs
             .iter()

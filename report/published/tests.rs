@@ -16,12 +16,12 @@ fn sample_finding(fingerprint: &str) -> Finding {
     }
 }
 
-/// A report with one violation, and a finding with the fingerprint `known`.
-fn report_with_finding(known: &str) -> Report {
+/// A report with one violation, and a finding with the given fingerprint.
+fn report_with_finding(finding_fingerprint: &str) -> Report {
     let (run, history) = fixtures::stale_write_run();
-    let mut frozen = PublishedRun::new(run);
-    frozen.run.properties[0].fingerprint = Some("stale-writes:x".to_owned());
-    frozen.tell(&history);
+    let mut published = PublishedRun::new(run);
+    published.run.properties[0].fingerprint = Some("stale-writes:x".to_owned());
+    published.tell(&history);
     let claim = Claim {
         quote: "<nobody> writes".to_owned(),
         url: "https://example.org/docs".to_owned(),
@@ -33,13 +33,13 @@ fn report_with_finding(known: &str) -> Report {
     };
     let facts = Facts {
         claims: vec![claim],
-        findings: vec![sample_finding(known)],
+        findings: vec![sample_finding(finding_fingerprint)],
         ..Facts::default()
     };
     Report {
-        facts: [(frozen.run.system.name.clone(), facts)].into(),
+        facts: [(published.run.system.name.clone(), facts)].into(),
         runs: vec![
-            frozen,
+            published,
             PublishedRun::new(fixtures::passing_register_run().0),
             PublishedRun::new(fixtures::inconclusive_run().0),
         ],

@@ -189,7 +189,7 @@ impl<'r> Trial<'r> {
         collapsible_section(&first.cell, format!("run-{}", first.id), blocks)
     }
 
-    fn total_count(&self, name: &str) -> u64 {
+    fn sum_coverage_count(&self, name: &str) -> u64 {
         self.conclusive_runs()
             .filter_map(|entry| entry.run.coverage.counted(name))
             .sum()
@@ -206,13 +206,13 @@ impl<'r> Trial<'r> {
 
     /// The total number of handovers; `None` unless the trial tests a lock.
     pub(super) fn lock_handover_count(&self) -> Option<u64> {
-        (self.lock_operation_count() > 0).then(|| self.total_count("handovers"))
+        (self.lock_operation_count() > 0).then(|| self.sum_coverage_count("handovers"))
     }
 
     /// Describes the total operations, handovers and leader changes of the conclusive runs.
     pub(super) fn describe_counts(&self) -> String {
-        let (ok, on_lock) = (self.total_count("ok"), self.lock_operation_count());
-        let changes = text::plural(self.total_count("leader_changes"), "leader change");
+        let (ok, on_lock) = (self.sum_coverage_count("ok"), self.lock_operation_count());
+        let changes = text::plural(self.sum_coverage_count("leader_changes"), "leader change");
         match self.lock_handover_count() {
             Some(handovers) => format!(
                 "{}, {} on the lock service and {} on the resource, {changes}",

@@ -8,11 +8,11 @@ use super::runs::system_and_version;
 use crate::result::RunResult;
 
 /// The distinct values of each parameter or program digest across runs, by name.
-type Values = BTreeMap<String, BTreeSet<String>>;
+type ParameterValues = BTreeMap<String, BTreeSet<String>>;
 
 impl Report {
     pub(super) fn versions_section(&self) -> Vec<Block> {
-        let mut systems: BTreeMap<String, (Values, Values)> = BTreeMap::new();
+        let mut systems: BTreeMap<String, (ParameterValues, ParameterValues)> = BTreeMap::new();
         let mut environments: BTreeSet<String> = BTreeSet::new();
         for entry in &self.runs {
             let run = &entry.run;
@@ -37,7 +37,7 @@ impl Report {
             vec![
                 line(system),
                 programs.collect(),
-                line(format_values(&params)),
+                line(format_parameter_values(&params)),
             ]
         });
         let mut blocks = vec![Block::Table(
@@ -76,7 +76,7 @@ fn describe_environment(run: &RunResult) -> String {
 }
 
 /// Formats each parameter with its values: `pre-vote = false or true, ttl = 3s`.
-fn format_values(values: &Values) -> String {
+fn format_parameter_values(values: &ParameterValues) -> String {
     let each = values.iter().map(|(name, values)| {
         let values: Vec<&str> = values.iter().map(String::as_str).collect();
         format!("{name} = {}", values.join(" or "))

@@ -9,7 +9,7 @@ use crate::text;
 
 /// An injected fault and its time interval, drawn as a band in charts.
 #[derive(Debug, Clone)]
-pub struct Band {
+pub struct FaultBand {
     /// The fault's number in the plan.
     pub id: u64,
     /// The fault's name, such as `freeze`.
@@ -30,7 +30,7 @@ pub struct Band {
     pub details: Vec<String>,
 }
 
-impl Band {
+impl FaultBand {
     /// The fault's id, name and target: `#1 freeze c2`.
     pub fn name(&self) -> String {
         format!("#{} {} {}", self.id, self.fault, self.target)
@@ -45,7 +45,7 @@ impl Band {
     }
 
     /// The end of the fault, or its begin if no end was recorded.
-    pub fn last_known(&self) -> u64 {
+    pub fn end_or_begin_ns(&self) -> u64 {
         self.end.unwrap_or(self.begin)
     }
 
@@ -56,7 +56,7 @@ impl Band {
 
     /// Describes the fault if it was healed shortly before this time: `#1 freeze c2 healed 15 ms
     /// ago`.
-    pub fn healed_just_before(&self, time: u64) -> Option<String> {
+    pub fn describe_if_recently_healed(&self, time: u64) -> Option<String> {
         const JUST_NS: u64 = 2_000_000_000;
         let ago = time.checked_sub(self.end.filter(|_| self.landed)?)?;
         (ago < JUST_NS)
@@ -72,17 +72,17 @@ impl Band {
 }
 
 /// The injected faults, sorted by start time.
-pub fn fault_bands(run: &RunResult, history: &History) -> Vec<Band> {
+pub fn fault_bands(run: &RunResult, history: &History) -> Vec<FaultBand> {
     let recorded = history.faults();
     let by_id: HashMap<u64, &RecordedFault<'_>> = recorded
         .iter()
         .filter_map(|fault| Some((fault.id()?, fault)))
         .collect();
-    let mut bands: Vec<Band> = run
+    let mut bands: Vec<FaultBand> = run
         .faults
         .iter()
         .filter_map(|fault| {
-            Some(Band {
+            Some(FaultBand {
                 id: fault.id,
                 fault: fault.fault.clone(),
                 target: fault.resolved.clone(),
@@ -162,9 +162,9 @@ fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
 }
 
 /// Builds a fault's band from its history events; `None` if the fault has no id.
-fn band_from_history(fault: &RecordedFault<'_>) -> Option<Band> {
+fn band_from_history(fault: &RecordedFault<'_>) -> Option<FaultBand> {
     let target = fault.begin.value().get("target");
-    Some(Band {
+    Some(FaultBand {
         id: fault.id()?,
         fault: fault.begin.f().to_owned(),
         target: target.map(text::format_targets).unwrap_or_default(),

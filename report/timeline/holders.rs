@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use checkers::Actors;
 use history::{EventRef, History, Kind, Meaning, NONE, ValueRef, is_grant};
 
-use super::{Band, Lane, Segment, State, push_segment};
+use super::{FaultBand, Lane, Segment, State, push_segment};
 use crate::text;
 
 /// The most holder lanes that are drawn.
@@ -60,7 +60,7 @@ impl HolderLaneBuilder {
 pub fn holder_lanes(
     history: &History,
     meanings: &[Meaning],
-    bands: &[Band],
+    bands: &[FaultBand],
     end: u64,
     keys: &HashSet<u32>,
 ) -> Holders {

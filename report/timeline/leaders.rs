@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use checkers::leaders::{Leaders, View, sampling, views};
 use history::{History, Kind, Meaning};
 
-use super::{Band, Lane, Segment, State, push_segment};
+use super::{FaultBand, Lane, Segment, State, push_segment};
 use crate::text;
 
 /// A leadership: one node in one term.
@@ -44,7 +44,7 @@ impl Leadership {
 
 /// The time from one leader's last response to the next leader's first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Gap {
+pub struct LeaderGap {
     /// The previous leader.
     pub from: String,
     /// The next leader; `None` if there was none until the end of the run.
@@ -62,9 +62,9 @@ pub struct Gap {
     pub cause: String,
 }
 
-impl Gap {
-    fn new(before: &Leadership, to: Option<String>, end: u64) -> Gap {
-        Gap {
+impl LeaderGap {
+    fn new(before: &Leadership, to: Option<String>, end: u64) -> LeaderGap {
+        LeaderGap {
             from: before.name(),
             to,
             begin: before.last,
@@ -84,7 +84,7 @@ pub struct ReportedLeaders {
 
 impl ReportedLeaders {
     /// The leader that the node last reported at or before this time.
-    pub fn at(&self, time: u64) -> Option<String> {
+    pub fn leader_at(&self, time: u64) -> Option<String> {
         let next = self.reported.partition_point(|(at, _)| *at <= time);
         self.reported
             .get(next.checked_sub(1)?)
@@ -96,7 +96,7 @@ impl ReportedLeaders {
 pub struct LeaderTimeline {
     pub lanes: Vec<Lane>,
     pub leaderships: Vec<Leadership>,
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<LeaderGap>,
     pub views: Vec<ReportedLeaders>,
     pub sampling: u64,
 }
@@ -128,30 +128,30 @@ impl ServerLaneBuilder {
         }
     }
 
-    /// Extends the latest state up to `at`, but for at most `hold` ns; the rest is marked as
+    /// Extends the latest state up to `at`, but for at most `max_age_ns`; the rest is marked as
     /// unobserved.
-    fn extend_lane_to(&mut self, at: u64, hold: u64) {
+    fn extend_lane_to(&mut self, at: u64, max_age_ns: u64) {
         let drawn = self.segments.last().map_or(0, |last| last.to);
         match &self.now {
             None => push_segment(&mut self.segments, drawn, at, State::Unseen, ""),
             Some((since, state, label)) => {
-                let until = at.min(since.saturating_add(hold));
+                let until = at.min(since.saturating_add(max_age_ns));
                 push_segment(&mut self.segments, drawn, until, *state, label);
                 push_segment(&mut self.segments, until.max(drawn), at, State::Unseen, "");
             }
         }
     }
 
-    fn record_status(&mut self, view: &View<'_>, state: State, hold: u64) {
-        self.extend_lane_to(view.asked, hold);
+    fn record_status(&mut self, view: &View<'_>, state: State, max_age_ns: u64) {
+        self.extend_lane_to(view.asked, max_age_ns);
         let group = view.group_suffix();
         let label = match (state, view.term) {
             (State::Leader, Some(term)) => format!("LEADER{group} term {term}"),
             (State::Leader, None) => format!("LEADER{group}"),
             (State::StaleLeader | State::Split, Some(term)) => {
-                format!("{}, term {term}", state.word())
+                format!("{}, term {term}", state.display_name())
             }
-            _ => state.word().to_owned(),
+            _ => state.display_name().to_owned(),
         };
         let reported = match (reported_leader(view), view.term) {
             _ if view.is_silent() => "no response".to_owned(),
@@ -171,10 +171,10 @@ impl ServerLaneBuilder {
     }
 
     /// The time of the node's latest response, if it is recent and claims leadership.
-    fn recent_leader_claim_time(&self, hold: u64, now: u64) -> Option<u64> {
+    fn recent_leader_claim_time(&self, max_age_ns: u64, now: u64) -> Option<u64> {
         let claims = [State::Leader, State::StaleLeader, State::Split];
         let (at, state, _) = self.now.as_ref()?;
-        (claims.contains(state) && now - at <= hold).then_some(*at)
+        (claims.contains(state) && now - at <= max_age_ns).then_some(*at)
     }
 }
 
@@ -182,10 +182,10 @@ impl ServerLaneBuilder {
 struct LeadershipTracker<'h> {
     leaders: Leaders<'h>,
     begun: Vec<Leadership>,
-    gaps: Vec<Gap>,
+    gaps: Vec<LeaderGap>,
     /// The polled nodes. A leader that is not polled is tracked through the nodes that name it.
     asked: HashSet<&'h str>,
-    hold: u64,
+    max_age_ns: u64,
 }
 
 impl LeadershipTracker<'_> {
@@ -204,7 +204,8 @@ impl LeadershipTracker<'_> {
                 deposed: 0,
             };
             if let Some(old) = self.begun.last() {
-                self.gaps.push(Gap::new(old, Some(new.name()), new.first));
+                self.gaps
+                    .push(LeaderGap::new(old, Some(new.name()), new.first));
             }
             self.begun.push(new);
         }
@@ -221,9 +222,9 @@ impl LeadershipTracker<'_> {
         if named != Some(&newest.leader) || newest.denies {
             return;
         }
-        if view.asked - newest.last_named > self.hold {
+        if view.asked - newest.last_named > self.max_age_ns {
             let again = Some(newest.name());
-            self.gaps.push(Gap::new(newest, again, view.asked));
+            self.gaps.push(LeaderGap::new(newest, again, view.asked));
         }
         newest.last_named = view.asked;
         if view.is_claim() || !self.asked.contains(newest.leader.as_str()) {
@@ -250,7 +251,7 @@ impl LeadershipTracker<'_> {
     }
 
     /// Computes the overlaps between leaders, and adds a final gap if the run ended without one.
-    fn finish(mut self, last_poll: u64) -> (Vec<Leadership>, Vec<Gap>) {
+    fn finish(mut self, last_poll: u64) -> (Vec<Leadership>, Vec<LeaderGap>) {
         let mut old = self.begun.iter();
         for gap in &mut self.gaps {
             if gap.to.as_deref() != Some(gap.from.as_str()) {
@@ -258,9 +259,9 @@ impl LeadershipTracker<'_> {
             }
         }
         if let Some(newest) = self.begun.last()
-            && last_poll.saturating_sub(newest.last_named) > self.hold
+            && last_poll.saturating_sub(newest.last_named) > self.max_age_ns
         {
-            self.gaps.push(Gap::new(newest, None, last_poll));
+            self.gaps.push(LeaderGap::new(newest, None, last_poll));
         }
         (self.begun, self.gaps)
     }
@@ -271,7 +272,7 @@ pub fn leader_timeline(
     servers: &[String],
     history: &History,
     meanings: &[Meaning],
-    bands: &[Band],
+    bands: &[FaultBand],
     end: u64,
 ) -> LeaderTimeline {
     let mut tracks: Vec<ServerLaneBuilder> = servers
@@ -280,13 +281,13 @@ pub fn leader_timeline(
         .collect();
     let indices = servers.iter().cloned().enumerate();
     let mut indices: HashMap<String, usize> = indices.map(|(at, node)| (node, at)).collect();
-    let (hold, sampling) = sampling(history);
+    let (max_age_ns, sampling) = sampling(history);
     let mut tracker = LeadershipTracker {
         leaders: Leaders::of(history),
         begun: Vec::new(),
         gaps: Vec::new(),
         asked: views(history).map(|view| view.node()).collect(),
-        hold,
+        max_age_ns,
     };
     let mut last_poll = 0;
     for view in views(history).filter(|view| view.event.node().is_some()) {
@@ -304,14 +305,14 @@ pub fn leader_timeline(
         let state = if view.is_silent() {
             unresponsive_state(bands, &view)
         } else if view.is_claim() {
-            let before = tracks[at].recent_leader_claim_time(hold, view.asked);
+            let before = tracks[at].recent_leader_claim_time(max_age_ns, view.asked);
             tracker.record_leader_claim(node, &view, before)
         } else if leader.is_some() {
             State::Follower
         } else {
             State::NoLeader
         };
-        tracks[at].record_status(&view, state, hold);
+        tracks[at].record_status(&view, state, max_age_ns);
         last_poll = view.asked;
     }
     let (leaderships, mut gaps) = tracker.finish(last_poll);
@@ -320,7 +321,7 @@ pub fn leader_timeline(
     let mut lanes = Vec::with_capacity(tracks.len());
     let mut views = Vec::with_capacity(tracks.len());
     for mut track in tracks {
-        track.extend_lane_to(end, hold);
+        track.extend_lane_to(end, max_age_ns);
         let absences = membership.absences(&track.views.node);
         lanes.push(Lane {
             name: track.views.node.clone(),
@@ -361,7 +362,7 @@ fn mark_non_member_intervals(segments: Vec<Segment>, absences: &[(u64, u64)]) ->
     marked
 }
 
-fn unresponsive_state(bands: &[Band], view: &View<'_>) -> State {
+fn unresponsive_state(bands: &[FaultBand], view: &View<'_>) -> State {
     let (from, to) = (view.asked, view.event.time());
     let ended = bands.iter().any(|band| {
         band.ends_programs && band.overlaps(from, to) && band.targets_node(view.node())
@@ -372,10 +373,10 @@ fn unresponsive_state(bands: &[Band], view: &View<'_>) -> State {
 /// Fills in each gap's faults and its longest interval without a successful write. One pass
 /// suffices, because writes and gaps are both sorted.
 fn add_causes_and_outages_to_gaps(
-    gaps: &mut [Gap],
+    gaps: &mut [LeaderGap],
     history: &History,
     meanings: &[Meaning],
-    bands: &[Band],
+    bands: &[FaultBand],
 ) {
     for gap in gaps.iter_mut() {
         let causes: Vec<String> = bands
@@ -384,7 +385,7 @@ fn add_causes_and_outages_to_gaps(
                 if band.overlaps(gap.begin, gap.end) {
                     return Some(band.name());
                 }
-                band.healed_just_before(gap.begin)
+                band.describe_if_recently_healed(gap.begin)
             })
             .collect();
         gap.cause = causes.join("; ");
@@ -416,7 +417,7 @@ fn add_causes_and_outages_to_gaps(
 }
 
 /// Summarizes the gaps in one line, and compares the longest with the bound, if there is one.
-pub fn describe_gaps(gaps: &[Gap], bound_ns: Option<u64>) -> String {
+pub fn describe_gaps(gaps: &[LeaderGap], bound_ns: Option<u64>) -> String {
     let Some(longest) = gaps.iter().map(|gap| gap.end - gap.begin).max() else {
         return "no gap between leaders was seen".to_owned();
     };

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::support::{Finished, schism};
+use crate::support::{ProcessOutput, schism};
 
 /// Runs `schism` and asserts its exit code.
 #[track_caller]
-pub fn assert_exits(code: i32, dir: impl AsRef<Path>, args: &[&str]) -> Finished {
+pub fn assert_exits(code: i32, dir: impl AsRef<Path>, args: &[&str]) -> ProcessOutput {
     let out = schism(dir, args);
     assert_eq!(out.code, code, "{args:?}: {}{}", out.stdout, out.stderr);
     out
@@ -22,7 +22,12 @@ pub fn assert_contains(text: &str, parts: &[&str]) {
 
 /// Runs a `schism` command line, and asserts its exit code and a part of its output.
 #[track_caller]
-pub fn assert_run(dir: impl AsRef<Path>, line: &str, code: i32, text: &str) -> Finished {
+pub fn assert_exit_and_output(
+    dir: impl AsRef<Path>,
+    line: &str,
+    code: i32,
+    text: &str,
+) -> ProcessOutput {
     let out = assert_exits(code, dir, &split_args(line));
     assert_contains(&format!("{}{}", out.stdout, out.stderr), &[text]);
     out

@@ -12,7 +12,7 @@ use crate::assertions::{assert_contains, split_args, wait_until};
 use crate::files::{read, write};
 use crate::lifecycle::read_result;
 use crate::machines::SshHosts;
-use crate::support::{Finished, schism, suite_run_dir};
+use crate::support::{ProcessOutput, schism, suite_run_dir};
 
 const ATTACH: &str = r#"
 system = "etcd"
@@ -42,12 +42,12 @@ fn suite_with_cell(cell: &str) -> String {
 
 #[track_caller]
 fn assert_controller_exit(controller: Child, code: i32, message: &str) {
-    let out = Finished::of(&controller.wait_with_output().unwrap());
+    let out = ProcessOutput::from_output(&controller.wait_with_output().unwrap());
     assert_output(&out, code, message);
 }
 
 #[track_caller]
-fn assert_output(out: &Finished, code: i32, message: &str) {
+fn assert_output(out: &ProcessOutput, code: i32, message: &str) {
     let output = format!("{}{}", out.stdout, out.stderr);
     let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
@@ -96,11 +96,11 @@ impl AttachedEtcd {
         serde_json::from_str(&self.lab.exec(1, &format!("{CTL} get '' --prefix -w json"))).unwrap()
     }
 
-    fn spawn(&self, attach: &str, cell: &str, flags: &[&str]) -> Child {
+    fn spawn_controller(&self, attach: &str, cell: &str, flags: &[&str]) -> Child {
         let dir = self.dir.path();
         let _ = fs::remove_dir_all(dir.join("results"));
         write(dir, "attach.toml", attach);
-        let mut command = self.lab.run(dir, &suite_with_cell(cell), &[]);
+        let mut command = self.lab.suite_command(dir, &suite_with_cell(cell), &[]);
         command.args(["--attach", "attach.toml"]).args(flags);
         command
             .stdout(Stdio::piped())
@@ -111,7 +111,7 @@ impl AttachedEtcd {
 
     /// Starts a run, and waits until `faults` faults are in effect.
     fn spawn_until_faults_verified(&self, cell: &str, faults: usize) -> Child {
-        let mut controller = self.spawn(ATTACH, cell, &[]);
+        let mut controller = self.spawn_controller(ATTACH, cell, &[]);
         let verified = |batch: &Path| {
             fs::read_to_string(batch.join("a/faults.jsonl"))
                 .unwrap_or_default()
@@ -135,7 +135,7 @@ impl AttachedEtcd {
         suite_run_dir(self.dir.path(), "t").join(id)
     }
 
-    fn assert_restored(&self) {
+    fn assert_cluster_restored(&self) {
         self.lab.wait_until_clean();
         self.lab.exec(
             1,
@@ -214,21 +214,21 @@ fn dry_and_refused_runs_change_nothing() {
     let etcd = AttachedEtcd::new();
     let pids = || etcd.lab.exec(1, "cat /run/etcd/*/pid");
     let before = pids();
-    let controller = etcd.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"]);
+    let controller = etcd.spawn_controller(ATTACH, LASTING_FAULTS, &["--dry-run"]);
     assert_controller_exit(controller, 0, "kill n2 for");
     let other = ATTACH
         .replace("\"etcd\"", "\"conclave\"")
         .replace(".etcd]", ".conclave]");
-    let controller = etcd.spawn(&other, "system = 'conclave'", &[]);
+    let controller = etcd.spawn_controller(&other, "system = 'conclave'", &[]);
     assert_controller_exit(controller, 2, "does not support `delete-prefix`");
     let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
-    let controller = etcd.spawn(&wrong, "", &["--dry-run"]);
+    let controller = etcd.spawn_controller(&wrong, "", &["--dry-run"]);
     assert_controller_exit(controller, 2, "belongs to another process");
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
-    let controller = etcd.spawn(&stopped, "", &[]);
+    let controller = etcd.spawn_controller(&stopped, "", &[]);
     assert_controller_exit(controller, 4, "n1, on vm2: etcd: not running");
     etcd.lab.exec(1, "rm /run/m5/allow-attach");
-    let controller = etcd.spawn(ATTACH, "", &[]);
+    let controller = etcd.spawn_controller(ATTACH, "", &[]);
     assert_controller_exit(controller, 4, "does not allow `--attach`");
     etcd.lab.wait_until_clean();
     assert_eq!(etcd.dump_keys()["header"]["revision"], 11);
@@ -244,12 +244,12 @@ fn an_attached_run_ignores_old_log_lines_and_preserves_existing_keys() {
         { at = "1s", fault = "restart", target = "follower", for = "500ms" },
         { at = "4s", fault = "kill", target = "leader", params = { restart = false } },
     ]"#;
-    assert_controller_exit(etcd.spawn(ATTACH, cell, &[]), 0, "");
+    assert_controller_exit(etcd.spawn_controller(ATTACH, cell, &[]), 0, "");
     let history = read(etcd.cell_dir("a").join("history.jsonl"));
     assert_eq!(history.matches(r#""f":"exit""#).count(), 2);
     let log = read(etcd.cell_dir("a").join("nodes/n1/etcd.log"));
     assert!(log.contains("became leader"), "{log}");
-    etcd.assert_restored();
+    etcd.assert_cluster_restored();
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn hosts_restore_the_cluster_after_the_controller_is_killed() {
     let mut controller = etcd.spawn_until_faults_verified(LASTING_FAULTS, 3);
     controller.kill().unwrap();
     controller.wait().unwrap();
-    etcd.assert_restored();
+    etcd.assert_cluster_restored();
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_failed_health_check_heals_and_stops_the_suite() {
     let stages = read_result(&etcd.cell_dir("b"))["harness"].to_string();
     assert_contains(&stages, &["not started"]);
     assert!(!etcd.cell_dir("b").join("nodes").exists());
-    etcd.assert_restored();
+    etcd.assert_cluster_restored();
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
     let etcd = AttachedEtcd::new();
     let unstoppable = ATTACH.replace("sh /run/member stop", "true");
     let kill = "faults = [{ at = '1s', fault = 'kill', target = 'follower', for = '2s' }]";
-    let controller = etcd.spawn(&unstoppable, kill, &[]);
+    let controller = etcd.spawn_controller(&unstoppable, kill, &[]);
     assert_controller_exit(controller, 4, "restarted while a fault kept it down");
     for (host, code, message) in [
         (2, 4, "terminated while paused"),
@@ -292,7 +292,7 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
         etcd.lab.exec(host, "kill -KILL $(sh /run/member pid)");
         assert_controller_exit(controller, code, message);
     }
-    etcd.assert_restored();
+    etcd.assert_cluster_restored();
 }
 
 #[test]
@@ -305,5 +305,5 @@ fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
     assert_controller_exit(controller, 4, "n1");
     let run = etcd.cell_dir("a");
     assert!(run.join("history.unchecked.jsonl").exists());
-    etcd.assert_restored();
+    etcd.assert_cluster_restored();
 }

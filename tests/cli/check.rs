@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 
 use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{read, write};
-use crate::support::{Finished, schism};
+use crate::support::{ProcessOutput, schism};
 
-fn cases_dir() -> PathBuf {
+fn fixture_histories_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/cases")
 }
 
 #[test]
 fn every_fixture_history_gets_its_expected_exit_code() {
-    let index = read(cases_dir().join("INDEX.tsv"));
+    let index = read(fixture_histories_dir().join("INDEX.tsv"));
     let mut count = 0;
     for line in index.lines().skip(1) {
         let mut fields = line.split('\t');
@@ -24,7 +24,7 @@ fn every_fixture_history_gets_its_expected_exit_code() {
             "inconclusive" => 3,
             other => panic!("{file}: unknown verdict {other}"),
         };
-        assert_exits(code, cases_dir(), &["check", file]);
+        assert_exits(code, fixture_histories_dir(), &["check", file]);
         count += 1;
     }
     assert_eq!(count, 40);
@@ -32,14 +32,18 @@ fn every_fixture_history_gets_its_expected_exit_code() {
 
 #[test]
 fn a_violation_is_printed_with_its_operations() {
-    let out = assert_exits(1, cases_dir(), &["check", "u01-bad.jsonl"]);
+    let out = assert_exits(1, fixture_histories_dir(), &["check", "u01-bad.jsonl"]);
     assert_contains(&out.stdout, &["stale-writes", "VIOLATED", "33", "34"]);
     assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
 }
 
 #[test]
 fn json_output_has_verdict_counts_and_counterexample() {
-    let out = assert_exits(1, cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
+    let out = assert_exits(
+        1,
+        fixture_histories_dir(),
+        &["check", "u01-bad.jsonl", "--json"],
+    );
     let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
     let property = &value["properties"][0];
     assert_eq!(property["verdict"], "invalid");
@@ -51,7 +55,7 @@ fn json_output_has_verdict_counts_and_counterexample() {
 fn an_unknown_checker_is_refused_with_a_suggestion() {
     let out = assert_exits(
         2,
-        cases_dir(),
+        fixture_histories_dir(),
         &["check", "u01-bad.jsonl", "--checker", "stale-write"],
     );
     assert_contains(&out.stderr, &["did you mean `stale-writes`?"]);
@@ -59,7 +63,7 @@ fn an_unknown_checker_is_refused_with_a_suggestion() {
 
 /// Asserts the value of a parameter of the first checker, and whether the user set it.
 #[track_caller]
-fn assert_setting(json: &str, name: &str, value: &str, is_given: bool) {
+fn assert_checker_setting(json: &str, name: &str, value: &str, is_given: bool) {
     let result: serde_json::Value = serde_json::from_str(json).expect(json);
     let settings = result["properties"][0]["checked_with"].as_array();
     let mut settings = settings.expect("settings").iter();
@@ -74,11 +78,11 @@ fn assert_setting(json: &str, name: &str, value: &str, is_given: bool) {
 fn parameters_are_applied_and_invalid_ones_refused() {
     let check = |param: &str| {
         let line = format!("check u01-good.jsonl --json --checker linearizable --param {param}");
-        schism(cases_dir(), &split_args(&line))
+        schism(fixture_histories_dir(), &split_args(&line))
     };
     let out = check("nil_reads=unknown");
-    assert_setting(&out.stdout, "nil_reads", "unknown", true);
-    assert_setting(&out.stdout, "cas_fail", "no-op", false);
+    assert_checker_setting(&out.stdout, "nil_reads", "unknown", true);
+    assert_checker_setting(&out.stdout, "cas_fail", "no-op", false);
     for (param, expected_text) in [
         ("nil_reads=unknwon", "did you mean `unknown`?"),
         ("nil_read=unknown", "did you mean `nil_reads`?"),
@@ -120,9 +124,9 @@ fn a_misspelt_parameter_of_the_header_is_refused() {
     assert_eq!(check("register", "colour").code, 2);
 }
 
-fn check_public_history(file: &str, args: &[&str]) -> Finished {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/public");
-    schism(&folder, &[&["check", file], args].concat())
+fn check_public_history(file: &str, args: &[&str]) -> ProcessOutput {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/public");
+    schism(&dir, &[&["check", file], args].concat())
 }
 
 #[test]
@@ -150,13 +154,13 @@ fn checkers_are_inferred_for_an_imported_history() {
 fn flags_select_the_model_isolation_level_and_format() {
     let kv = "porcupine/kv/c01-bad.txt";
     let out = check_public_history(kv, &split_args("--checker linearizable --model kv --json"));
-    assert_setting(&out.stdout, "model", "kv", true);
+    assert_checker_setting(&out.stdout, "model", "kv", true);
     let lists = "generated/txn/la-si-16-1.edn";
     let out = check_public_history(
         lists,
         &split_args("--checker list-append --level snapshot-isolation --json"),
     );
-    assert_setting(&out.stdout, "level", "snapshot-isolation", true);
+    assert_checker_setting(&out.stdout, "level", "snapshot-isolation", true);
     for (args, expected_text) in [
         ("--model kvs --checker linearizable", "did you mean `kv`?"),
         (

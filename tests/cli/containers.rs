@@ -9,7 +9,7 @@ use std::fs::File;
 use crate::assertions::{assert_contains, assert_exits, wait_until};
 use crate::files::{dir_with_suite, read};
 use crate::lifecycle::BackgroundRun;
-use crate::support::{program, suite_run_dir};
+use crate::support::{program_command, suite_run_dir};
 
 const SPEC: &str = r#"
 name = "t"
@@ -27,7 +27,7 @@ expect = "invalid:stale-writes"
 
 /// The output of a Docker command, or `None` if it fails.
 fn docker(args: &[&str]) -> Option<String> {
-    let output = program("/", "docker", args).output();
+    let output = program_command("/", "docker", args).output();
     let output = output.ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }

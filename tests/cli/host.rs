@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::assertions::assert_contains;
 use crate::files::{dir_with_suite, read, write};
 use crate::lifecycle::{BackgroundRun, read_result};
-use crate::support::{program, schism};
+use crate::support::{program_command, schism};
 
 const WITHOUT_FAULTS: &str = r#"
 name = "t"
@@ -113,7 +113,7 @@ fn a_briefly_full_disk_exits_4() {
         sleep 1; rm small/filler
         wait $pid";
     let exe = env!("CARGO_BIN_EXE_schism");
-    let output = program(&dir, "unshare", &["-rm", "sh", "-c", script, exe]).output();
+    let output = program_command(&dir, "unshare", &["-rm", "sh", "-c", script, exe]).output();
     let output = output.unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(4), "{printed}");
@@ -128,7 +128,7 @@ fn cpu_starvation_causes_no_false_positive() {
         kill $busy; exit $code";
     let exe = env!("CARGO_BIN_EXE_schism");
     let args = ["-c", "0", "sh", "-c", script, exe];
-    let output = program(&dir, "taskset", &args).output().unwrap();
+    let output = program_command(&dir, "taskset", &args).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
     // Startup or healing may time out.
     let code = output.status.code();

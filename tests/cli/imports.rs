@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::assertions::{assert_contains, assert_exits};
 use crate::files::write;
-use crate::support::{Finished, schism};
+use crate::support::{ProcessOutput, schism};
 
 const STALE: &str = "
     {:type :invoke, :f :write, :value [0 3], :process 0}
@@ -19,7 +19,7 @@ fn gzipped(text: &str) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-fn check_file(dir: impl AsRef<Path>, file: &str, text: &[u8], args: &[&str]) -> Finished {
+fn check_file(dir: impl AsRef<Path>, file: &str, text: &[u8], args: &[&str]) -> ProcessOutput {
     write(&dir, file, text);
     schism(dir, &[&["check", file], args].concat())
 }

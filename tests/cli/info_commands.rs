@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, read};
-use crate::support::{Finished, command, schism};
+use crate::support::{ProcessOutput, command, schism};
 
 const LISTS: &[&str] = &[
     "workloads",
@@ -107,7 +107,7 @@ fn shell_completion_offers_registry_names_and_cell_ids() {
         let out = command(repository_root(), &words)
             .env("COMPLETE", "fish")
             .output();
-        let out = Finished::of(&out.unwrap());
+        let out = ProcessOutput::from_output(&out.unwrap());
         let names = out
             .stdout
             .lines()

@@ -6,7 +6,7 @@ use ::systems::{Server, System};
 
 use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{read, write, write_executable};
-use crate::support::{program, run_to_exit};
+use crate::support::{program_command, run_to_exit};
 
 const ETCD: &str = include_str!("compose/etcd.yml");
 
@@ -29,7 +29,7 @@ fn run_start_script(dir: &Path, number: usize) -> String {
         .unwrap();
     let entrypoint = "#!/bin/sh\nprintf '[%s]' \"$@\"; echo; env";
     write_executable(dir, "entrypoint", entrypoint);
-    let mut shell = program(dir, "/bin/sh", &["-c", &services[0].script]);
+    let mut shell = program_command(dir, "/bin/sh", &["-c", &services[0].script]);
     let stderr = run_to_exit(&mut shell).stderr;
     assert_contains(&stderr, &["needs its image"]);
     shell.env("PATH", ".:/usr/bin:/bin");
@@ -37,7 +37,7 @@ fn run_start_script(dir: &Path, number: usize) -> String {
     let definition: toml::Table = definition.parse().unwrap();
     let tables = ["secrets", "environment"].map(|table| definition.get(table)?.as_table());
     for (name, command) in tables.into_iter().flatten().flatten() {
-        let mut print = program(dir, "/bin/sh", &["-c", command.as_str().unwrap()]);
+        let mut print = program_command(dir, "/bin/sh", &["-c", command.as_str().unwrap()]);
         let value = run_to_exit(print.env("SCHISM", env!("CARGO_BIN_EXE_schism")));
         assert_eq!(value.code, 0, "{}", value.stderr);
         shell.env(name.to_uppercase(), value.stdout.trim_end());

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use crate::assertions::{assert_contains, assert_exits, sleep_briefly, wait_until};
 use crate::files::{dir_with_suite, install_mock_program, read, write};
-use crate::support::{Finished, command, program, run_to_exit, schism, suite_run_dir};
+use crate::support::{ProcessOutput, command, program_command, run_to_exit, schism, suite_run_dir};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -96,7 +96,7 @@ impl BackgroundRun {
 }
 
 /// Processes whose command line or environment names this directory.
-pub fn processes_using(dir: &Path) -> Vec<String> {
+pub fn processes_using_dir(dir: &Path) -> Vec<String> {
     let marker = dir.to_str().unwrap().as_bytes().to_vec();
     let names = |bytes: &[u8]| bytes.windows(marker.len()).any(|window| window == marker);
     let mut found = Vec::new();
@@ -116,12 +116,12 @@ fn assert_no_mounts_or_processes(dir: &Path) {
     let mounts = read("/proc/self/mountinfo");
     assert!(!mounts.contains(dir.to_str().unwrap()), "{mounts}");
     for _ in 0..200 {
-        if processes_using(dir).is_empty() {
+        if processes_using_dir(dir).is_empty() {
             return;
         }
         sleep_briefly();
     }
-    panic!("left behind: {:?}", processes_using(dir));
+    panic!("left behind: {:?}", processes_using_dir(dir));
 }
 
 /// Reads `result.json` from a run directory.
@@ -292,7 +292,7 @@ fn a_full_disk_exits_4_and_keeps_the_history() {
         wait $pid; code=$?
         cp small/t/2*/a/history.jsonl kept.jsonl; exit $code";
     let exe = env!("CARGO_BIN_EXE_schism");
-    let mut unshare = program(&dir, "unshare", &["-rm", "sh", "-c", script, exe]);
+    let mut unshare = program_command(&dir, "unshare", &["-rm", "sh", "-c", script, exe]);
     let out = run_to_exit(&mut unshare);
     assert_eq!(out.code, 4, "{}", out.stderr);
     assert_contains(&out.stderr, &["No space left", "history.jsonl"]);
@@ -304,7 +304,7 @@ fn a_full_disk_exits_4_and_keeps_the_history() {
 }
 
 /// Runs a cell without faults, with a script in place of `etcd`.
-fn run_with_fake_etcd(script: &str, dir: &Path) -> Finished {
+fn run_with_fake_etcd(script: &str, dir: &Path) -> ProcessOutput {
     let path = install_mock_program(dir, "etcd", script);
     let spec = r#"
 name = "t"

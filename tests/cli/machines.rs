@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::assertions::{assert_contains, sleep_briefly};
 use crate::files::{read, read_json_lines, write};
 use crate::lifecycle::read_result;
-use crate::support::{program, run_to_exit, suite_run_dir};
+use crate::support::{program_command, run_to_exit, suite_run_dir};
 
 const TOOLS: &str = "sshd ssh-keygen sudo ip nft nsenter unshare";
 
@@ -66,7 +66,7 @@ impl SshHosts {
         run_tool(&home, "strip", &["-o", schism.to_str().unwrap(), built]);
         let namespaces = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "sh"];
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/machines.sh");
-        let mut machines = program(&home, "unshare", &namespaces);
+        let mut machines = program_command(&home, "unshare", &namespaces);
         machines.args([script, home.to_str().unwrap()]);
         let piped = machines.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut machines = piped.spawn().unwrap();
@@ -79,10 +79,10 @@ impl SshHosts {
             home,
             schism,
         };
-        for machine in 1..=6 {
+        for host_id in 1..=6 {
             // Port 22, in hexadecimal.
             let script = "until grep -q ':0016 ' /proc/net/tcp; do sleep 0.05; done";
-            lab.exec(machine, &format!("timeout 60 sh -c \"{script}\""));
+            lab.exec(host_id, &format!("timeout 60 sh -c \"{script}\""));
         }
         lab.write_known_hosts(Some("host.pub"));
         let key = lab.home.join("key").display().to_string();
@@ -95,11 +95,11 @@ impl SshHosts {
 
     /// Writes `known_hosts`. `first` is the key file for the first host; `None` omits that host.
     fn write_known_hosts(&self, first: Option<&str>) {
-        let line = |(machine, key)| {
+        let line = |(host_id, key)| {
             let key = read(self.home.join(key));
-            format!("10.77.0.{machine} {key}")
+            format!("10.77.0.{host_id} {key}")
         };
-        let others = (2..=6).map(|machine| (machine, "host.pub"));
+        let others = (2..=6).map(|host_id| (host_id, "host.pub"));
         let all = first.map(|key| (1, key)).into_iter().chain(others);
         let lines: String = all.map(line).collect();
         write(&self.home, ".ssh/known_hosts", lines);
@@ -107,15 +107,21 @@ impl SshHosts {
 
     /// Prepares `schism run` of a suite in `dir`. `first` adds or overrides settings of the first
     /// host.
-    pub fn run(&self, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
-        self.run_on(6, dir, spec, first)
+    pub fn suite_command(&self, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
+        self.suite_command_on_hosts(6, dir, spec, first)
     }
 
-    /// Like [`SshHosts::run`], but uses only the first `hosts` hosts.
-    pub fn run_on(&self, hosts: u32, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
+    /// Like [`SshHosts::suite_command`], but uses only the first `hosts` hosts.
+    pub fn suite_command_on_hosts(
+        &self,
+        hosts: u32,
+        dir: &Path,
+        spec: &str,
+        first: &[(&str, &str)],
+    ) -> Command {
         let mut machines = String::new();
-        for machine in 1..=hosts {
-            let (host, name) = (format!("10.77.0.{machine}"), format!("vm{machine}"));
+        for host_id in 1..=hosts {
+            let (host, name) = (format!("10.77.0.{host_id}"), format!("vm{host_id}"));
             let key = self.home.join("key").display().to_string();
             let mut all = vec![
                 ("host", &*host),
@@ -123,7 +129,7 @@ impl SshHosts {
                 ("user", "ada"),
                 ("key", &key),
             ];
-            for &(what, value) in first.iter().filter(|_| machine == 1) {
+            for &(what, value) in first.iter().filter(|_| host_id == 1) {
                 all.retain(|(known, _)| *known != what);
                 all.push((what, value));
             }
@@ -136,7 +142,7 @@ impl SshHosts {
         write(dir, "machines.toml", machines);
         write(dir, "s.toml", spec);
         let network = format!("--net=/proc/{}/ns/net", self.machines.id());
-        let mut command = program(dir, "nsenter", &[&network]);
+        let mut command = program_command(dir, "nsenter", &[&network]);
         command
             .arg(&self.schism)
             .args(["run", "s.toml", "--machines", "machines.toml"]);
@@ -152,13 +158,13 @@ impl SshHosts {
     }
 
     /// The path of a host's network namespace.
-    fn network_namespace(&self, machine: u32) -> String {
-        format!("/proc/{}/root/run/netns/m{machine}", self.init_pid())
+    fn network_namespace(&self, host_id: u32) -> String {
+        format!("/proc/{}/root/run/netns/m{host_id}", self.init_pid())
     }
 
     /// Listens on a port of a host, to simulate a server that schism did not start.
-    fn listen(&self, machine: u32, port: u16) -> TcpListener {
-        let network = self.network_namespace(machine);
+    fn listen(&self, host_id: u32, port: u16) -> TcpListener {
+        let network = self.network_namespace(host_id);
         let bind = std::thread::spawn(move || {
             setns(fs::File::open(network).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
             TcpListener::bind(("0.0.0.0", port)).unwrap()
@@ -167,9 +173,9 @@ impl SshHosts {
     }
 
     /// Runs a shell command on a host, and returns its output.
-    pub fn exec(&self, machine: u32, line: &str) -> String {
+    pub fn exec(&self, host_id: u32, line: &str) -> String {
         let first = self.init_pid();
-        let space = format!("m{machine}");
+        let space = format!("m{host_id}");
         let args = [
             "-t", &first, "-m", "-n", "-p", "ip", "netns", "exec", &space, "sh", "-c", line,
         ];
@@ -180,7 +186,7 @@ impl SshHosts {
     fn leaked_resources(&self) -> String {
         let programs = self.exec(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
         let script = "nft list tables; ip -o link | grep schism; ls /run/m*/run";
-        let rules = (1..=6).map(|machine| self.exec(machine, script));
+        let rules = (1..=6).map(|host_id| self.exec(host_id, script));
         let files = |printed: &String| {
             printed
                 .lines()
@@ -210,7 +216,7 @@ fn now() -> Instant {
 
 /// Runs a tool that must succeed, and returns its output.
 fn run_tool(dir: &Path, tool: &str, args: &[&str]) -> String {
-    let out = run_to_exit(&mut program(dir, tool, args));
+    let out = run_to_exit(&mut program_command(dir, tool, args));
     assert_eq!(out.code, 0, "{tool} {args:?}: {}{}", out.stdout, out.stderr);
     out.stdout
 }
@@ -242,7 +248,7 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
     let dir = tempfile::tempdir().unwrap();
     // The first host is reached through the second, by `ProxyJump` in the user's SSH configuration.
     let first = [("host", "gated")];
-    let out = run_to_exit(&mut lab.run(dir.path(), SUITE, &first));
+    let out = run_to_exit(&mut lab.suite_command(dir.path(), SUITE, &first));
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     for cell in ["cut", "frozen"] {
         let run = suite_run_dir(&dir, "t").join(cell);
@@ -291,15 +297,15 @@ system = "conclave"
 "#;
     // The client port, the peer port, and the port of the protected resource.
     let taken = [("n2", 2, 7100), ("n3", 3, 7101), ("vault", 6, 7200)];
-    let listeners = taken.map(|(_, machine, port)| lab.listen(machine, port));
+    let listeners = taken.map(|(_, host_id, port)| lab.listen(host_id, port));
     let dir = tempfile::tempdir().unwrap();
-    let out = run_to_exit(&mut lab.run(dir.path(), spec, &[]));
+    let out = run_to_exit(&mut lab.suite_command(dir.path(), spec, &[]));
     assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     let run = suite_run_dir(&dir, "t").join("a");
     let error = read_result(&run)["harness"].to_string();
     assert!(error.contains("stop that server"), "{error}");
-    for ((node, machine, port), listener) in taken.into_iter().zip(listeners) {
-        let line = format!("{node}, on vm{machine}: 10.77.0.{machine}:{port} is already in use");
+    for ((node, host_id, port), listener) in taken.into_iter().zip(listeners) {
+        let line = format!("{node}, on vm{host_id}: 10.77.0.{host_id}:{port} is already in use");
         assert!(error.contains(&line), "{error}");
         listener.set_nonblocking(true).unwrap();
         let connections = listener.incoming().map_while(Result::ok);
@@ -327,7 +333,7 @@ faults = [
     { at = "1s", fault = "cut", target = "c1-n1", for = "50s" },
 ]
 "#;
-    let controller = spawn_until_faults_verified(lab.run(dir, spec, &[]), dir, 2);
+    let controller = spawn_until_faults_verified(lab.suite_command(dir, spec, &[]), dir, 2);
     assert!(lab.exec(1, "nft list ruleset").contains("10.77.0.4"));
     controller
 }
@@ -404,7 +410,7 @@ time-limit = "1s"
     ];
     let refused = |first: &[(&str, &str)], why: &str, remedy: &str| {
         let dir = tempfile::tempdir().unwrap();
-        let out = run_to_exit(&mut lab.run(dir.path(), spec, first));
+        let out = run_to_exit(&mut lab.suite_command(dir.path(), spec, first));
         assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
         let result: Value = read_result(&suite_run_dir(&dir, "t").join("a"));
         let printed = result["harness"][0]["error"].as_str().unwrap();

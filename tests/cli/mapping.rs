@@ -2,11 +2,11 @@
 
 use crate::assertions::assert_contains;
 use crate::files::write;
-use crate::support::{Finished, schism};
+use crate::support::{ProcessOutput, schism};
 
 /// Checks sequential operations `PROCESS FUNCTION ARGUMENT -> TYPE RESULT [FIELDS]`, separated by
 /// semicolons. They are 10 ms apart; `wait` adds a minute.
-fn check_operations(ops: &str, args: &str) -> Finished {
+fn run_check_on_operations(ops: &str, args: &str) -> ProcessOutput {
     let (mut edn, mut time) = (String::new(), 0u64);
     for op in ops.split(';').map(str::trim) {
         if op == "wait" {
@@ -36,7 +36,7 @@ fn check_operations(ops: &str, args: &str) -> Finished {
 fn assert_exit_codes<const N: usize>(start: &str, args: [&str; N], endings: &[(&str, [i32; N])]) {
     for (ending, codes) in endings {
         for (args, code) in args.iter().zip(codes) {
-            let out = check_operations(&format!("{start}; {ending}"), args);
+            let out = run_check_on_operations(&format!("{start}; {ending}"), args);
             assert_eq!(
                 out.code, *code,
                 "{ending} with `{args}`\n{}{}",
@@ -311,7 +311,7 @@ fn hints_suggest_the_map_option() {
         ),
         ("0 frob 1 -> ok 1", "--map frob=FUNCTION"),
     ] {
-        let out = check_operations(ops, "--json");
+        let out = run_check_on_operations(ops, "--json");
         assert!(
             out.stdout.contains(hint) && out.stderr.contains(hint),
             "{}",
@@ -338,7 +338,7 @@ fn invalid_map_rules_are_usage_errors() {
         (".a=key,.b=key", "already taken"),
         ("lock=leader", "name its fields"),
     ] {
-        let out = check_operations(
+        let out = run_check_on_operations(
             "0 lock :a -> ok :a; 0 unlock nil -> ok nil",
             &format!("--map {rules}"),
         );

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::assertions::assert_run;
+use crate::assertions::assert_exit_and_output;
 use crate::files::{read, write};
 use crate::suite_runs::read_summary;
 
@@ -33,24 +33,24 @@ fn dir_with_good_and_bad_suites() -> tempfile::TempDir {
 fn shards_of_different_runs_are_not_merged() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    assert_run(dir, "run good.toml --shard 1/2 --results one", 0, "");
-    assert_run(dir, "run good.toml --shard 2/2 --results two", 0, "");
-    assert_run(dir, "merge one two", 0, "PASSED");
-    assert_run(dir, "merge one two typo", 4, "typo: no such directory");
-    assert_run(dir, "run bad.toml --shard 1/2 --results changed", 0, "");
-    assert_run(
+    assert_exit_and_output(dir, "run good.toml --shard 1/2 --results one", 0, "");
+    assert_exit_and_output(dir, "run good.toml --shard 2/2 --results two", 0, "");
+    assert_exit_and_output(dir, "merge one two", 0, "PASSED");
+    assert_exit_and_output(dir, "merge one two typo", 4, "typo: no such directory");
+    assert_exit_and_output(dir, "run bad.toml --shard 1/2 --results changed", 0, "");
+    assert_exit_and_output(
         dir,
         "merge changed two",
         2,
         "different versions of the suite",
     );
-    assert_run(dir, "run good.toml --shard 1/2 --results next", 0, "");
-    assert_run(dir, "merge one two next", 2, "different runs");
-    assert_run(dir, "merge results next", 2, "different runs");
+    assert_exit_and_output(dir, "run good.toml --shard 1/2 --results next", 0, "");
+    assert_exit_and_output(dir, "merge one two next", 2, "different runs");
+    assert_exit_and_output(dir, "merge results next", 2, "different runs");
     let plan = dir.join("two/t/latest/night.json");
     let last_century = read(&plan).replace("\"started\": \"20", "\"started\": \"19");
     fs::write(plan, last_century).unwrap();
-    assert_run(dir, "merge two next", 2, "12 hours apart");
+    assert_exit_and_output(dir, "merge two next", 2, "12 hours apart");
 }
 
 #[test]
@@ -58,21 +58,21 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     let latest = || dir.join("results/t/latest").canonicalize().unwrap();
-    assert_run(dir, "run good.toml --shard 1/2 --run-id monday", 0, "");
+    assert_exit_and_output(dir, "run good.toml --shard 1/2 --run-id monday", 0, "");
     let (shard, before) = (latest(), read_summary(&latest()));
-    assert_run(dir, "run good.toml --shard 2/2 --run-id monday", 0, "");
-    assert_run(dir, "merge results", 0, "PASSED");
+    assert_exit_and_output(dir, "run good.toml --shard 2/2 --run-id monday", 0, "");
+    assert_exit_and_output(dir, "merge results", 0, "PASSED");
     let notes = ["notes.txt", "a/notes.txt"].map(|name| latest().join(name));
     notes
         .iter()
         .for_each(|file| fs::write(file, "mine").unwrap());
-    assert_run(dir, "merge results", 0, "PASSED");
+    assert_exit_and_output(dir, "merge results", 0, "PASSED");
     assert_eq!(read_summary(&shard), before);
     assert!(!shard.join("b").exists());
-    assert_run(dir, "run good.toml --shard 1/2 --run-id tuesday", 0, "");
-    assert_run(dir, "merge results", 2, "different run ids");
-    assert_run(dir, "merge results --run-id tuesday", 4, "never ran: b");
-    assert_run(dir, "prune results --keep 1", 0, "");
+    assert_exit_and_output(dir, "run good.toml --shard 1/2 --run-id tuesday", 0, "");
+    assert_exit_and_output(dir, "merge results", 2, "different run ids");
+    assert_exit_and_output(dir, "merge results --run-id tuesday", 4, "never ran: b");
+    assert_exit_and_output(dir, "prune results --keep 1", 0, "");
     assert!(notes.iter().all(|file| file.exists()));
 }
 
@@ -80,40 +80,40 @@ fn shards_are_selected_by_run_id_and_no_file_is_lost() {
 fn a_partial_run_does_not_become_latest_and_trends_list_changed_settings() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    assert_run(dir, "run good.toml", 0, "");
+    assert_exit_and_output(dir, "run good.toml", 0, "");
     let good = dir.join("results/t/latest").canonicalize().unwrap();
-    assert_run(dir, "run bad.toml", 1, "");
-    assert_run(dir, "run bad.toml --cell a", 0, "");
-    assert_run(dir, "run results/t/latest/a/plan.toml", 0, "");
+    assert_exit_and_output(dir, "run bad.toml", 1, "");
+    assert_exit_and_output(dir, "run bad.toml --cell a", 0, "");
+    assert_exit_and_output(dir, "run results/t/latest/a/plan.toml", 0, "");
     assert_eq!(read_summary(&dir.join("results/t/latest"))["exit"], 1);
-    assert_run(
+    assert_exit_and_output(
         dir,
         "trends results/t",
         0,
         "checker-params.log_must: not set → [\"never\"]",
     );
-    assert_run(&good, "compare . ../latest", 0, "checker-params.log_must:");
+    assert_exit_and_output(&good, "compare . ../latest", 0, "checker-params.log_must:");
 }
 
 #[test]
 fn unfinished_repetitions_do_not_pass() {
     let dir = dir_with_good_and_bad_suites();
-    assert_run(&dir, "run good.toml --repeat 9 --deadline 8s", 4, "");
-    assert_run(&dir, "merge results --results merged", 4, "");
+    assert_exit_and_output(&dir, "run good.toml --repeat 9 --deadline 8s", 4, "");
+    assert_exit_and_output(&dir, "merge results --results merged", 4, "");
 }
 
 #[test]
 fn rendered_jobs_set_a_run_id_and_escape_paths() {
     let dir = dir_with_good_and_bad_suites();
     write(&dir, "${{secrets.X}}.toml", SUITE);
-    let out = assert_run(
+    let out = assert_exit_and_output(
         &dir,
         "render github ${{secrets.X}}.toml --shards 2",
         0,
         "${{ '${{' }}secrets.X}}",
     );
     assert_eq!(out.stdout.matches("--run-id").count(), 2);
-    assert_run(&dir, "render slurm good.toml --shards 2", 0, "--run-id");
+    assert_exit_and_output(&dir, "render slurm good.toml --shards 2", 0, "--run-id");
 }
 
 #[test]
@@ -121,14 +121,14 @@ fn a_damaged_shard_is_not_replaced_by_its_retry() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
     let run = "run bad.toml --run-id r";
-    assert_run(dir, &format!("{run} --shard 2/2 --results red"), 1, "");
-    assert_run(dir, &format!("{run} --shard 1/2 --results green"), 0, "");
+    assert_exit_and_output(dir, &format!("{run} --shard 2/2 --results red"), 1, "");
+    assert_exit_and_output(dir, &format!("{run} --shard 1/2 --results green"), 0, "");
     let (red, green) = (dir.join("red/t/latest"), dir.join("green/t/latest"));
     // A passing retry of `b`.
     let retry = read(green.join("a/result.json"));
     let retry = retry.replace(r#""cell": "a""#, r#""cell": "b""#);
     write(&green, "b/result.json", retry);
-    assert_run(dir, "merge green --run-id r --results alone", 0, "PASSED");
+    assert_exit_and_output(dir, "merge green --run-id r --results alone", 0, "PASSED");
     let damages = [Some(""), Some("{"), None].into_iter();
     let damages = damages.flat_map(|text| ["night.json", "b/result.json"].map(|file| (file, text)));
     for (number, (file, text)) in damages.enumerate() {
@@ -142,19 +142,19 @@ fn a_damaged_shard_is_not_replaced_by_its_retry() {
             format!("merge m{number} --results again{number}"),
             format!("publish m{number}/t/latest --out report"),
         ] {
-            assert_run(dir, &line, 4, file);
+            assert_exit_and_output(dir, &line, 4, file);
         }
         fs::write(path, original).unwrap();
     }
-    assert_run(dir, "merge red green --run-id r --results whole", 1, "");
+    assert_exit_and_output(dir, "merge red green --run-id r --results whole", 1, "");
 }
 
 #[test]
 fn a_published_shard_says_that_it_is_partial() {
     let dir = dir_with_good_and_bad_suites();
     let dir = dir.path();
-    assert_run(dir, "run good.toml --shard 1/2", 0, "");
-    assert_run(dir, "publish results/t/latest --out report", 0, "");
+    assert_exit_and_output(dir, "run good.toml --shard 1/2", 0, "");
+    assert_exit_and_output(dir, "publish results/t/latest --out report", 0, "");
     let page = read(dir.join("report/report.md"));
     assert!(
         page.lines()
@@ -162,5 +162,5 @@ fn a_published_shard_says_that_it_is_partial() {
             .any(|line| line.contains("This report is partial")),
         "{page}"
     );
-    assert_run(dir, "verify report", 0, "");
+    assert_exit_and_output(dir, "verify report", 0, "");
 }

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::assertions::assert_run;
+use crate::assertions::assert_exit_and_output;
 use crate::files::{read, write};
-use crate::support::{program, run_to_exit};
+use crate::support::{program_command, run_to_exit};
 
 const SYSTEM: &str = r#"
 port = 7100
@@ -43,7 +43,7 @@ fn quoted_parameters_are_not_shell_expanded_and_unquoted_ones_warn() {
     let dir = tempfile::tempdir().unwrap();
     let text = "it's $(echo expanded) pa$$word";
     write_suite(dir.path(), "system-params = { bare = '$HOME' }", &[text]);
-    let out = assert_run(&dir, "run s.toml", 0, "{{bare | quote}}");
+    let out = assert_exit_and_output(&dir, "run s.toml", 0, "{{bare | quote}}");
     assert!(!out.stderr.contains("{{log | quote}}"));
     assert!(read(dir.path().join("results/t/latest/c0/nodes/n1/acme.log")).contains(text));
 }
@@ -72,7 +72,7 @@ fn a_known_log_violation_does_not_mask_a_new_one() {
             "known = {{ fingerprint = '{fingerprint}', issue = 'https://example.org', owner = 'us', expires = 2999-01-01 }}"
         );
         write_suite(dir.path(), &known, &[&log]);
-        assert_run(&dir, "run s.toml", code, &text);
+        assert_exit_and_output(&dir, "run s.toml", code, &text);
     }
 }
 
@@ -81,16 +81,16 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     write_suite(dir, "", &["", OLD]);
-    assert_run(dir, "run s.toml", 1, "");
+    assert_exit_and_output(dir, "run s.toml", 1, "");
     let publish = "publish results/t/latest --out out";
 
     write(dir, "out/index.html", "mine");
-    assert_run(dir, publish, 2, "index.html");
+    assert_exit_and_output(dir, publish, 2, "index.html");
     fs::rename(dir.join("out/index.html"), dir.join("out/notes.html")).unwrap();
 
-    assert_run(dir, &format!("{publish} --disclose"), 0, "2 runs");
+    assert_exit_and_output(dir, &format!("{publish} --disclose"), 0, "2 runs");
     assert!(read(dir.join("out/report.md")).contains("✗ contradicted"));
-    assert_run(dir, publish, 0, "withheld: c1");
+    assert_exit_and_output(dir, publish, 0, "withheld: c1");
     let page = read(dir.join("out/report.md"));
     assert!(
         page.lines()
@@ -102,10 +102,10 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     for hidden in ["No violation", "not contradicted", "old bug"] {
         assert!(!page.contains(hidden), "{hidden} is in {page}");
     }
-    assert_run(dir, "verify out", 0, "1 of 1 run");
+    assert_exit_and_output(dir, "verify out", 0, "1 of 1 run");
 
     write(dir, "acme/claims.toml", format!("{CLAIM}{FINDING}"));
-    assert_run(dir, publish, 0, "2 runs");
+    assert_exit_and_output(dir, publish, 0, "2 runs");
     assert!(read(dir.join("out/report.md")).contains("a public panic"));
     assert_eq!(read(dir.join("out/notes.html")), "mine");
 
@@ -115,7 +115,7 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         .id;
     fs::remove_dir_all(dir.join("acme")).unwrap();
     fs::remove_dir_all(dir.join("results")).unwrap();
-    assert_run(
+    assert_exit_and_output(
         dir,
         &format!("run out/runs/{id}/plan.toml"),
         1,
@@ -137,9 +137,9 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         let script = format!(
             "rm -rf forged; cp -r out forged; cd forged; {forgery}; rm SHA256SUMS; find * -type f | xargs sha256sum >../sums; mv ../sums SHA256SUMS"
         );
-        let forged = run_to_exit(&mut program(dir, "sh", &["-ec", &script]));
+        let forged = run_to_exit(&mut program_command(dir, "sh", &["-ec", &script]));
         assert_eq!(forged.code, 0, "{}", forged.stderr);
-        assert_run(dir, "verify forged", code, "");
+        assert_exit_and_output(dir, "verify forged", code, "");
     }
 }
 
@@ -149,7 +149,7 @@ fn published_reports_verify_and_have_enough_runs() {
     let reports = report::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
-        let warnings = assert_run(published, &format!("verify {name}"), 0, "").stderr;
+        let warnings = assert_exit_and_output(published, &format!("verify {name}"), 0, "").stderr;
         let is_about_version = |line: &str| line.contains("another version of schism");
         assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");
         let page = read(published.join(format!("{name}/report.md")));
@@ -157,7 +157,7 @@ fn published_reports_verify_and_have_enough_runs() {
             assert!(!page.contains(flaw), "{name}: {flaw}");
         }
     }
-    let size = run_to_exit(&mut program(published, "du", &["-sb", "."])).stdout;
+    let size = run_to_exit(&mut program_command(published, "du", &["-sb", "."])).stdout;
     let bytes: u64 = size.split('\t').next().unwrap().parse().unwrap();
     assert!(bytes < 25_000_000, "{bytes}");
 }

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use crate::files::{dir_with_suite, read};
-use crate::support::{Finished, command, run_to_exit, schism, suite_run_dir};
+use crate::support::{ProcessOutput, command, run_to_exit, schism, suite_run_dir};
 
 /// Runs schism with a closed stdout pipe, and optionally a closed stderr pipe.
-fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> Finished {
+fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> ProcessOutput {
     let closed = || std::io::pipe().unwrap().1;
     let mut command = command(dir, args);
     command.stdout(closed());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, read};
-use crate::support::{Finished, program};
+use crate::support::{ProcessOutput, program_command};
 
 const SUITE: &str = r#"
 name = "t"
@@ -58,8 +58,9 @@ fn a_report_verifies_until_it_is_modified() {
     }
 
     assert_exits(0, &report, &["verify", "."]);
-    let sums = program(&report, "sha256sum", &["--check", "--quiet", "SHA256SUMS"]).output();
-    assert_eq!(Finished::of(&sums.unwrap()).code, 0);
+    let sums =
+        program_command(&report, "sha256sum", &["--check", "--quiet", "SHA256SUMS"]).output();
+    assert_eq!(ProcessOutput::from_output(&sums.unwrap()).code, 0);
 
     // Flip a bit of a history.
     let history = find_run_file(&report, "new/calm", "history.jsonl.zst");
@@ -78,7 +79,9 @@ fn a_report_verifies_until_it_is_modified() {
     let forged = text.replace(r#""verdict":"invalid""#, r#""verdict":"valid""#);
     fs::write(&result, forged).unwrap();
     let forge = "find . -type f ! -name SHA256SUMS -printf '%P\\n' | xargs sha256sum >SHA256SUMS";
-    program(&report, "sh", &["-c", forge]).output().unwrap();
+    program_command(&report, "sh", &["-c", forge])
+        .output()
+        .unwrap();
     let out = assert_exits(1, &report, &["verify", "."]);
     let mismatch = "log-pattern is reported as valid, but is violated";
     assert_contains(&out.stdout, &["new/loud", mismatch]);

@@ -4,7 +4,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 
 use crate::files::dir_with_suite;
-use crate::support::{program, run_to_exit, suite_run_dir};
+use crate::support::{program_command, run_to_exit, suite_run_dir};
 
 /// The uid and gid of `nobody`.
 const NOBODY: u32 = 65534;
@@ -31,7 +31,7 @@ fn an_unprivileged_user_injects_and_heals_faults() {
     let exe = dir.path().join("schism");
     // The build directory may be readable only by root.
     std::fs::copy(env!("CARGO_BIN_EXE_schism"), &exe).unwrap();
-    let mut command = program(&dir, exe.to_str().unwrap(), &["run", "s.toml"]);
+    let mut command = program_command(&dir, exe.to_str().unwrap(), &["run", "s.toml"]);
     if nix::unistd::geteuid().is_root() {
         std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o700)).unwrap();
         chown(dir.path(), Some(NOBODY), Some(NOBODY)).unwrap();

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::assertions::{assert_contains, assert_exits, wait_until};
 use crate::files::{write, write_executable};
 use crate::suite_runs::{SUITE, read_summary, run_python};
-use crate::support::{program, run_to_exit, schism, suite_run_dir};
+use crate::support::{program_command, run_to_exit, schism, suite_run_dir};
 
 /// A single-node Slurm cluster in a temporary directory, stopped when dropped.
 struct Slurm {
@@ -60,7 +60,7 @@ impl Slurm {
     }
 
     fn command(&self, name: &str, args: &[&str]) -> std::process::Command {
-        let mut command = program(self.dir.path(), name, args);
+        let mut command = program_command(self.dir.path(), name, args);
         command.env("SLURM_CONF", self.dir.path().join("slurm.conf"));
         command
     }

@@ -9,7 +9,7 @@ use crate::adhoc::BackgroundProcess;
 use crate::assertions::{assert_contains, split_args};
 use crate::files::{dir_with_suite, read, write};
 use crate::suite_runs::SUITE;
-use crate::support::{command, program, run_to_exit, suite_run_dir};
+use crate::support::{command, program_command, run_to_exit, suite_run_dir};
 
 /// A `schism serve` process, killed when dropped.
 struct Server {
@@ -128,7 +128,7 @@ fn pages_link_to_running_and_finished_runs() {
 fn assert_renders_in_browser(dir: &Path, url: &str) {
     let profile = format!("--user-data-dir={}", dir.join("profile").display());
     let flags = "--headless --no-sandbox --disable-gpu --enable-logging=stderr";
-    let mut chromium = program(dir, "chromium", &split_args(flags));
+    let mut chromium = program_command(dir, "chromium", &split_args(flags));
     chromium.args(["--virtual-time-budget=2000", &profile, "--dump-dom", url]);
     let browser = run_to_exit(&mut chromium);
     assert_contains(&browser.stdout, &["whole run</button>"]);

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write};
-use crate::support::{Finished, command, program, run_to_exit, schism, suite_run_dir};
+use crate::support::{ProcessOutput, command, program_command, run_to_exit, schism, suite_run_dir};
 
 /// Four short cells: a pass, a violation, an inconclusive run and an expected violation.
 pub const SUITE: &str = r#"
@@ -50,13 +50,13 @@ fn an_expected_violation_gets_three_attempts() {
 }
 
 /// Runs a third-party program, which must be installed.
-fn run_external_program(dir: &Path, name: &str, args: &[&str]) -> Finished {
-    let output = program(dir, name, args).output();
-    Finished::of(&output.unwrap_or_else(|error| panic!("cannot run {name}: {error}")))
+fn run_external_program(dir: &Path, name: &str, args: &[&str]) -> ProcessOutput {
+    let output = program_command(dir, name, args).output();
+    ProcessOutput::from_output(&output.unwrap_or_else(|error| panic!("cannot run {name}: {error}")))
 }
 
 /// Runs a script with the system's Python.
-pub fn run_python(dir: &Path, script: &str) -> Finished {
+pub fn run_python(dir: &Path, script: &str) -> ProcessOutput {
     run_external_program(dir, "/usr/bin/python3", &["-c", script])
 }
 

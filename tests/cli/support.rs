@@ -4,21 +4,21 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 /// The exit code and output of a process.
-pub struct Finished {
+pub struct ProcessOutput {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
 /// Runs a command, which must exit normally.
-pub fn run_to_exit(command: &mut Command) -> Finished {
-    Finished::of(&command.output().expect("the program can be started"))
+pub fn run_to_exit(command: &mut Command) -> ProcessOutput {
+    ProcessOutput::from_output(&command.output().expect("the program can be started"))
 }
 
-impl Finished {
+impl ProcessOutput {
     /// Converts the output of a process that exited normally.
-    pub fn of(output: &Output) -> Finished {
-        Finished {
+    pub fn from_output(output: &Output) -> ProcessOutput {
+        ProcessOutput {
             code: output.status.code().expect("no signal ended the program"),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
@@ -27,13 +27,13 @@ impl Finished {
 }
 
 /// Runs `schism` in a directory and waits for it.
-pub fn schism(dir: impl AsRef<Path>, args: &[&str]) -> Finished {
+pub fn schism(dir: impl AsRef<Path>, args: &[&str]) -> ProcessOutput {
     run_to_exit(&mut command(dir, args))
 }
 
 /// Prepares `schism` to run in a directory.
 pub fn command(dir: impl AsRef<Path>, args: &[&str]) -> Command {
-    program(dir, env!("CARGO_BIN_EXE_schism"), args)
+    program_command(dir, env!("CARGO_BIN_EXE_schism"), args)
 }
 
 /// Prepares a program to run in a directory.
@@ -41,7 +41,7 @@ pub fn command(dir: impl AsRef<Path>, args: &[&str]) -> Command {
     clippy::disallowed_methods,
     reason = "tests start the program under test themselves"
 )]
-pub fn program(dir: impl AsRef<Path>, program: &str, args: &[&str]) -> Command {
+pub fn program_command(dir: impl AsRef<Path>, program: &str, args: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.current_dir(dir).args(args);
     command

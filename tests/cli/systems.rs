@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write};
-use crate::support::{program, run_to_exit, schism, suite_run_dir};
+use crate::support::{program_command, run_to_exit, schism, suite_run_dir};
 
 /// Creates a directory with a valid system and a suite with one short cell.
 fn scaffold_system() -> tempfile::TempDir {
@@ -246,7 +246,7 @@ fn run_python_tests(module: &str) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/tests");
     // The shipped clients use this interpreter, which sees Debian's libraries.
     let python = Some("/usr/bin/python3").filter(|path| Path::new(path).exists());
-    let mut command = program(
+    let mut command = program_command(
         &dir,
         python.unwrap_or("python3"),
         &["-B", "-m", "unittest", "-v", module],

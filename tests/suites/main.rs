@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use support::{Finished, program, schism, suite_run_dir};
+use support::{ProcessOutput, program_command, schism, suite_run_dir};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -46,7 +46,7 @@ fn run_tutorial() -> Result<(), Failed> {
     let script =
         format!("schism() {{ \"$0\" \"$@\" && echo 0 >>codes || echo $? >>codes; }}\n{commands}");
     let args = ["-ec", &script, env!("CARGO_BIN_EXE_schism")];
-    let out = Finished::of(&program(dir.path(), "bash", &args).output()?);
+    let out = ProcessOutput::from_output(&program_command(dir.path(), "bash", &args).output()?);
     let codes = fs::read_to_string(dir.path().join("codes"))?;
     let actual = (out.code, codes.as_str());
     assert_eq!(actual, (0, "1\n1\n0\n"), "{}{}", out.stdout, out.stderr);

@@ -8,7 +8,7 @@ use super::{container_ids, docker};
 use crate::assertions::{assert_contains, assert_exits, wait_until};
 use crate::files::{dir_with_suite, install_mock_program, read};
 use crate::lifecycle::BackgroundRun;
-use crate::support::{command, program, run_to_exit, schism};
+use crate::support::{command, program_command, run_to_exit, schism};
 
 fn long_running_suite(image: &TestImage) -> String {
     format!(
@@ -59,7 +59,7 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
     // It has the labels, as if its image had been committed from a node.
     let users = create(&format!("mine-{}", running.pid()));
 
-    let mut unshare = program("/", "unshare", &["--pid", "--fork", "--mount-proc"]);
+    let mut unshare = program_command("/", "unshare", &["--pid", "--fork", "--mount-proc"]);
     let elsewhere = run_to_exit(unshare.args([env!("CARGO_BIN_EXE_schism"), "clean"]));
     let here = schism("/", &["clean"]);
     wait_until("the orphan is gone", || {

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::docker;
 use crate::files::write_executable;
-use crate::support::{program, run_to_exit};
+use crate::support::{program_command, run_to_exit};
 
 /// An image that is removed when it is dropped.
 pub struct TestImage {
@@ -20,7 +20,7 @@ impl TestImage {
         let root = dir.path().join("root");
         fs::create_dir(&root).unwrap();
         for name in programs {
-            let ldd = run_to_exit(&mut program(&root, "ldd", &[name])).stdout;
+            let ldd = run_to_exit(&mut program_command(&root, "ldd", &[name])).stdout;
             for path in ldd
                 .split_whitespace()
                 .chain([*name])
@@ -33,7 +33,7 @@ impl TestImage {
             write_executable(&root, path, content);
         }
         let archive = dir.path().join("image.tar").display().to_string();
-        let tar = run_to_exit(&mut program(&root, "tar", &["-cf", &archive, "."]));
+        let tar = run_to_exit(&mut program_command(&root, "tar", &["-cf", &archive, "."]));
         assert_eq!(tar.code, 0, "{}", tar.stderr);
         let name = format!("schism-test:t{}", dir.path().file_name().unwrap().display());
         let mut args = vec!["import"];

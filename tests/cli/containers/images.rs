@@ -13,7 +13,7 @@ use super::docker;
 use super::fixtures::TestImage;
 use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::{dir_with_suite, read, write, write_executable};
-use crate::support::{Finished, program, run_to_exit, schism, suite_run_dir};
+use crate::support::{ProcessOutput, program_command, run_to_exit, schism, suite_run_dir};
 
 const NOBODY: u32 = 65534;
 const SERVE: &str = "{{schism}} conclave serve --name n1 --data-dir {{dir}}/data \
@@ -29,7 +29,7 @@ fn dir_with_image_suite(system: &str, image: &TestImage, faults: &str) -> TempDi
     ))
 }
 
-fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
+fn write_system_definition(dir: &Path, client: &str, launcher: &str, more: &str) {
     let system = format!(
         "port = 7100\ndata = 'data'\nclient = '{client}'\nstart = '{launcher} {SERVE}'\n{more}"
     );
@@ -37,7 +37,7 @@ fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
 }
 
 /// Asserts that the run passed with this many verified faults, and returns its result.
-fn assert_passed(dir: &Path, out: &Finished, faults: usize) -> Value {
+fn assert_passed(dir: &Path, out: &ProcessOutput, faults: usize) -> Value {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let result = crate::lifecycle::read_result(&suite_run_dir(dir, "t").join("a"));
     let all = result["faults"].as_array().unwrap().iter();
@@ -117,7 +117,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
     let dir = dir_with_image_suite("./own", &image, faults);
     let fault = "files.conf = ''\n[faults.edit]\neffect = 'none'\n\
         inject = '/usr/bin/python3 -c \"import os; print(os.getuid())\" >>conf'\nverify = 'grep -x 1001 conf'";
-    define_system(
+    write_system_definition(
         dir.path(),
         "{{schism}} client conclave",
         "entrypoint; exec entrypoint",
@@ -130,7 +130,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
     let exe = dir.path().join("schism");
     fs::copy(env!("CARGO_BIN_EXE_schism"), &exe).unwrap();
     chown(dir.path(), Some(NOBODY), None).unwrap();
-    let mut command = program(
+    let mut command = program_command(
         &dir,
         exe.to_str().unwrap(),
         &["run", "s.toml", "--keep-data"],
@@ -149,8 +149,8 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
         log.starts_with("1001 1002 1003 /home/app /srv strict it's $1\ndefault command\n"),
         "{log}"
     );
-    let foreign = program(&run, "find", &[".", "!", "-uid", &NOBODY.to_string()]).output();
-    assert_eq!(Finished::of(&foreign.unwrap()).stdout, "");
+    let foreign = program_command(&run, "find", &[".", "!", "-uid", &NOBODY.to_string()]).output();
+    assert_eq!(ProcessOutput::from_output(&foreign.unwrap()).stdout, "");
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn clock_skew_works_with_a_non_root_service_and_an_image_only_client_runtime() {
         "{ at = '1s', fault = 'clock', target = 'n1', for = '1s' }",
     );
     let launcher = "chown 999 .; exec setpriv --reuid 999 --regid 999 --clear-groups";
-    define_system(
+    write_system_definition(
         dir.path(),
         "vendor-runtime {{schism}} client conclave",
         launcher,

@@ -73,8 +73,11 @@ fn partitions_block_exactly_their_links_and_ports() {
     // With three hosts all nodes are isolated; with four, the servers use their hosts' addresses.
     for (hosts, stop) in [(3, Signal::SIGINT), (4, Signal::SIGKILL)] {
         let dir = tempfile::tempdir().unwrap();
-        let mut controller =
-            spawn_until_faults_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
+        let mut controller = spawn_until_faults_verified(
+            lab.suite_command_on_hosts(hosts, dir.path(), CUTS, &[]),
+            dir.path(),
+            2,
+        );
         let blocked_links = blocked_links(&lab).join(" ");
         let _other_server = lab.listen(1, 9000);
         let probe = spawn_connection_probe(lab.network_namespace(2), "10.77.0.1:9000");
@@ -107,7 +110,7 @@ checker-params = { max_terms = 9 }
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn a_partition_on_three_hosts_works_unless_a_firewall_blocks_the_tunnel() {
     let lab = SshHosts::new();
-    let run = |dir: &Path| run_to_exit(&mut lab.run_on(3, dir, PARTITION, &[]));
+    let run = |dir: &Path| run_to_exit(&mut lab.suite_command_on_hosts(3, dir, PARTITION, &[]));
     lab.exec(1, "rm -rf /run/m1/logs");
     let out = run(tempfile::tempdir().unwrap().path());
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
@@ -135,8 +138,11 @@ fn drop_incoming_packets(lab: &SshHosts, host: u32, packets: &str) {
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn logs_survive_a_lost_connection() {
     let (lab, dir) = (SshHosts::new(), tempfile::tempdir().unwrap());
-    let mut controller =
-        spawn_until_faults_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
+    let mut controller = spawn_until_faults_verified(
+        lab.suite_command_on_hosts(3, dir.path(), CUTS, &[]),
+        dir.path(),
+        2,
+    );
     let copy = suite_run_dir(&dir, "t").join("a/nodes/n1/conclave.log");
     let is_copied = || fs::read_to_string(&copy).is_ok_and(|log| log.contains("before the loss"));
     lab.exec(1, "echo before the loss >>/run/m1/run/n1/node/conclave.log");

@@ -4,11 +4,11 @@
 use super::{SshHosts, run_tool};
 use crate::assertions::assert_contains;
 use crate::files::write;
-use crate::support::{Finished, program, run_to_exit};
+use crate::support::{ProcessOutput, program_command, run_to_exit};
 
 /// Runs `doctor` for the host `db` in a new home directory. The script `setup` first runs in
 /// `.ssh`, with the test keys in `$LAB`. `config` is prepended to the SSH configuration.
-fn run_doctor(lab: &SshHosts, config: &str, setup: &str) -> Finished {
+fn run_doctor(lab: &SshHosts, config: &str, setup: &str) -> ProcessOutput {
     let home = tempfile::tempdir().unwrap();
     let ssh = home.path().join(".ssh");
 
@@ -21,7 +21,7 @@ fn run_doctor(lab: &SshHosts, config: &str, setup: &str) -> Finished {
          {setup}\n\"$LAB/schism\" doctor --machines m.toml 2>&1"
     );
     let network = format!("--net=/proc/{}/ns/net", lab.machines.id());
-    let mut command = program(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);
+    let mut command = program_command(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);
     command.env("HOME", home.path()).env("LAB", &lab.home);
     run_to_exit(command.env_remove("SSH_AUTH_SOCK"))
 }
