@@ -12,7 +12,7 @@ use crate::effect::{ANY_EXIT, CRASH, Effect};
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::installed::SIGKILL;
-use crate::processes::{Termination, combine_results};
+use crate::processes::{ServiceTermination, combine_service_results};
 use crate::strike::Strike;
 
 /// How long a service may take to exit after the last injected error.
@@ -74,7 +74,7 @@ impl ServiceState {
 
 /// The injection of a fault that node agents carry out as an [`Action`].
 pub(crate) struct ActionInjection {
-    processes: Termination,
+    processes: ServiceTermination,
     services: ServiceState,
     lead: Duration,
     /// Each node's action, or the error in building it.
@@ -94,7 +94,7 @@ impl ActionInjection {
             .map(|node| (node.to_owned(), action(node)))
             .collect();
         ActionInjection {
-            processes: Termination::new(strike, true),
+            processes: ServiceTermination::new(strike, true),
             services,
             lead,
             actions,
@@ -134,7 +134,7 @@ impl ActionInjection {
             Ok(json!({ "node": node, "summary": report.summary, "facts": report.facts }))
         });
         let reports: Vec<Result<_, String>> = join_all(reports).await;
-        combine_results(reports, |done| {
+        combine_service_results(reports, |done| {
             let lines = done.iter().map(|report| {
                 ["node", "summary"]
                     .map(|field| report[field].as_str().unwrap_or_default())
@@ -144,7 +144,7 @@ impl ActionInjection {
         })
     }
 
-    async fn set_errors_expected(&self, expected: bool) -> Result<(), String> {
+    async fn set_system_errors_expected(&self, expected: bool) -> Result<(), String> {
         let strike = self.strike();
         let system = strike.deployment()?;
         let nodes = self
@@ -204,7 +204,7 @@ impl Injection for ActionInjection {
             }
         }
         if self.services.may_exit() {
-            self.set_errors_expected(true).await?;
+            self.set_system_errors_expected(true).await?;
         }
         if matches!(
             self.services,
@@ -213,7 +213,7 @@ impl Injection for ActionInjection {
             self.processes.terminate(SIGKILL, Duration::ZERO).await?;
         }
         if self.services == ServiceState::OnDamagedData {
-            self.set_errors_expected(true).await?;
+            self.set_system_errors_expected(true).await?;
             self.strike().mark_data_damaged();
             self.strike().annotate("damaged_ns", self.strike().now());
         }
@@ -257,7 +257,7 @@ impl Injection for ActionInjection {
             {
                 crate::disk::stop_unready_servers(self.strike()).await?;
             }
-            self.set_errors_expected(false).await?;
+            self.set_system_errors_expected(false).await?;
         }
         if self.services == ServiceState::Stalled {
             self.processes.strike.forbid_overlapping_faults();

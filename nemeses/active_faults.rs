@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::{LinkPolicy, service_and_program};
 
 use crate::effect::Effect;
-use crate::limits::Limits;
+use crate::limits::LinkTolerance;
 use crate::majority::Connectivity;
 use crate::target::Roster;
 
 /// The processes and links that one fault affects, and its effect on them.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Impact {
+pub(crate) struct FaultImpact {
     pub(crate) effect: Effect,
     /// The affected services or client programs, as (node, name).
     pub(crate) processes: Vec<(String, String)>,
@@ -27,7 +27,7 @@ pub(crate) struct Impact {
     pub(crate) flaps_every_ns: Option<u64>,
 }
 
-impl Impact {
+impl FaultImpact {
     /// Whether the fault affects this process. Two programs of one service count as the same,
     /// because killing one may terminate the other.
     fn affects_process(&self, (node, process): &(String, String)) -> bool {
@@ -69,21 +69,25 @@ pub(crate) struct ActiveFaults {
     /// The nodes of each non-server role, and that role's quorum size.
     pub(crate) roles: Vec<(Vec<String>, usize)>,
     /// Faults whose target processes are never restarted.
-    permanent: Vec<Impact>,
+    permanent: Vec<FaultImpact>,
     clients: Vec<String>,
     max_harmed: Option<usize>,
-    limits: Limits,
+    limits: LinkTolerance,
     faults: BTreeMap<u64, ActiveFault>,
 }
 
 #[derive(Debug)]
 struct ActiveFault {
-    impact: Impact,
+    impact: FaultImpact,
     majority_throughout: bool,
 }
 
 impl ActiveFaults {
-    pub(crate) fn new(roster: &Roster, max_harmed: Option<usize>, limits: Limits) -> ActiveFaults {
+    pub(crate) fn new(
+        roster: &Roster,
+        max_harmed: Option<usize>,
+        limits: LinkTolerance,
+    ) -> ActiveFaults {
         ActiveFaults {
             servers: roster.servers.clone(),
             damaged: BTreeSet::new(),
@@ -100,7 +104,7 @@ impl ActiveFaults {
     }
 
     /// Registers a fault or changes the targets of an active one, unless that causes a conflict.
-    pub(crate) fn register(&mut self, id: u64, impact: Impact) -> Result<(), Conflict> {
+    pub(crate) fn register(&mut self, id: u64, impact: FaultImpact) -> Result<(), Conflict> {
         for (&by, active) in self.faults.iter().filter(|(other, _)| **other != id) {
             let blocks = |a, b| self.stop_agents.contains(&a) && self.need_agents.contains(&b);
             if blocks(id, by) || blocks(by, id) {
@@ -178,7 +182,7 @@ impl ActiveFaults {
     }
 
     /// Releases an active fault's claim on its processes, so that other faults can target them.
-    pub(crate) fn release_processes(&mut self, id: u64) {
+    pub(crate) fn release_process_claims(&mut self, id: u64) {
         if let Some(active) = self.faults.get_mut(&id) {
             active.impact.processes.clear();
         }
@@ -221,7 +225,10 @@ impl ActiveFaults {
         };
         let reaches = |from: &String, to: &String| {
             let (there, back) = between(from, to);
-            is_up(to) && !there.drop && !back.drop && self.limits.can_elect(&there, &back)
+            is_up(to)
+                && !there.drop
+                && !back.drop
+                && self.limits.can_elect_leader_over(&there, &back)
         };
         // A server needs a quorum of each other role, whose nodes reach a quorum themselves.
         let has_roles = |server: &String| {
@@ -249,8 +256,8 @@ impl ActiveFaults {
             for (other, peer) in self.servers[..at].iter().enumerate() {
                 let (there, back) = between(server, peer);
                 if there.drop || back.drop {
-                    graph.mark_link_cut(at, other);
-                } else if !self.limits.can_elect(&there, &back) {
+                    graph.mark_link_blocked(at, other);
+                } else if !self.limits.can_elect_leader_over(&there, &back) {
                     graph.mark_link_slow(at, other);
                 }
             }
@@ -276,13 +283,13 @@ impl ActiveFaults {
         counting.any(|impact| impact.processes.iter().any(|(other, _)| other == node))
     }
 
-    fn impacts(&self) -> impl Iterator<Item = &Impact> {
+    fn impacts(&self) -> impl Iterator<Item = &FaultImpact> {
         self.faults.values().map(|active| &active.impact)
     }
 
     /// The number of servers affected by the active faults and `candidate`. Every affected link
     /// counts as cut.
-    fn count_affected_servers(&self, candidate: Option<&Impact>) -> usize {
+    fn count_affected_servers(&self, candidate: Option<&FaultImpact>) -> usize {
         let mut graph = Connectivity::fully_connected(self.servers.len());
         let at = |name: &str| self.servers.iter().position(|server| server == name);
         for impact in self
@@ -295,7 +302,7 @@ impl ActiveFaults {
             }
             for (from, to) in &impact.links {
                 if let (Some(from), Some(to)) = (at(from), at(to)) {
-                    graph.mark_link_cut(from, to);
+                    graph.mark_link_blocked(from, to);
                 }
             }
         }
@@ -304,11 +311,11 @@ impl ActiveFaults {
 }
 
 /// The number of servers that these impacts would affect together, on an otherwise healthy cluster.
-pub(crate) fn count_affected_servers_of<'a>(
+pub(crate) fn count_servers_affected_by<'a>(
     roster: &Roster,
-    impacts: impl IntoIterator<Item = &'a Impact>,
+    impacts: impl IntoIterator<Item = &'a FaultImpact>,
 ) -> usize {
-    let mut all = ActiveFaults::new(roster, None, Limits::default());
+    let mut all = ActiveFaults::new(roster, None, LinkTolerance::default());
     for (id, impact) in (1..).zip(impacts) {
         let (impact, majority_throughout) = (impact.clone(), true);
         all.faults.insert(
@@ -327,8 +334,8 @@ mod tests {
     use super::*;
     use crate::timing::Timing;
 
-    fn pause_impact(node: &str) -> Impact {
-        Impact {
+    fn pause_impact(node: &str) -> FaultImpact {
+        FaultImpact {
             effect: Effect::Frozen,
             processes: vec![(node.to_owned(), "db".to_owned())],
             links: BTreeSet::new(),
@@ -344,12 +351,12 @@ mod tests {
             election_timeout_ns_min: Some(second / 2),
             op_timeout_ns: Some(5 * second),
         };
-        ActiveFaults::new(roster, max_harmed, Limits::new(timing))
+        ActiveFaults::new(roster, max_harmed, LinkTolerance::new(timing))
     }
 
-    fn partition_impact(pairs: &[(&str, &str)]) -> Impact {
+    fn partition_impact(pairs: &[(&str, &str)]) -> FaultImpact {
         let link = |(a, b): &(&str, &str)| ((*a).to_owned(), (*b).to_owned());
-        Impact {
+        FaultImpact {
             effect: Effect::Cut,
             processes: Vec::new(),
             links: pairs.iter().map(link).collect(),
@@ -432,7 +439,7 @@ mod tests {
 
     #[test]
     fn servers_with_skewed_clocks_count_as_faulty() {
-        let skewed = |node| Impact {
+        let skewed = |node| FaultImpact {
             effect: Effect::ClockMoved { ahead_ns: 1 },
             ..pause_impact(node)
         };
@@ -459,9 +466,9 @@ mod tests {
         ("n3", "n2"),
     ];
 
-    fn latency_impact(delay_ms: u64, pairs: &[(&str, &str)]) -> Impact {
+    fn latency_impact(delay_ms: u64, pairs: &[(&str, &str)]) -> FaultImpact {
         let delay = std::time::Duration::from_millis(delay_ms);
-        Impact {
+        FaultImpact {
             effect: Effect::Impaired(LinkPolicy {
                 delay,
                 ..LinkPolicy::CLEAR
@@ -505,7 +512,7 @@ mod tests {
 
     #[test]
     fn links_that_flap_faster_than_leaders_are_elected_leave_no_majority() {
-        let flapping = |ms: u64| Impact {
+        let flapping = |ms: u64| FaultImpact {
             flaps_every_ns: Some(ms * 1_000_000),
             ..partition_impact(&[("n1", "n2")])
         };

@@ -51,7 +51,7 @@ pub(crate) fn check_strobe_interval(params: &Params) -> Result<(), String> {
 }
 
 /// Negates `number` if the parameter `direction` is `back`.
-pub(crate) fn signed_by_direction(params: &Params, number: u64) -> i64 {
+pub(crate) fn negate_if_direction_is_back(params: &Params, number: u64) -> i64 {
     match params.text(DIRECTION.name) {
         BACK => -number.cast_signed(),
         _ => number.cast_signed(),
@@ -59,8 +59,8 @@ pub(crate) fn signed_by_direction(params: &Params, number: u64) -> i64 {
 }
 
 /// The configured offset from the true time, in nanoseconds.
-pub(crate) fn configured_offset_ns(params: &Params) -> i64 {
-    signed_by_direction(params, params.duration_ns(OFFSET.name))
+pub(crate) fn configured_clock_offset_ns(params: &Params) -> i64 {
+    negate_if_direction_is_back(params, params.duration_ns(OFFSET.name))
 }
 
 /// Waits for the next jump between skewed and true time; `false` if the fault ends first. `last_ns`
@@ -83,12 +83,12 @@ pub(crate) async fn wait_for_next_clock_jump(
 
 /// Whether a clock's error `off_ns` is within the reading's uncertainty `within_ns` plus the
 /// tolerance.
-pub(crate) fn is_within_tolerance(off_ns: i64, within_ns: u64) -> bool {
+pub(crate) fn is_clock_error_tolerable(off_ns: i64, within_ns: u64) -> bool {
     off_ns.unsigned_abs() <= within_ns.saturating_add(TOLERANCE_NS)
 }
 
 /// Formats a clock offset, such as `60.000 s ahead of the true time` or `at the true time`.
-pub(crate) fn describe_offset(ahead_ns: i64) -> String {
+pub(crate) fn describe_clock_offset(ahead_ns: i64) -> String {
     let word = match ahead_ns {
         0 => return "at the true time".to_owned(),
         ..0 => "behind",

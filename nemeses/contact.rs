@@ -87,7 +87,7 @@ impl Contact {
 
 /// How much of the system's activity a fault affected; serialized as the event field `touched`.
 #[derive(Debug, PartialEq, Serialize)]
-struct ContactCount {
+struct AffectedCount {
     /// `None` if no count is available.
     count: Option<u64>,
     unit: String,
@@ -99,9 +99,9 @@ struct ContactCount {
     remedy: Option<&'static str>,
 }
 
-impl ContactCount {
-    fn from_count(count: u64, unit: &str, remedy: &'static str) -> ContactCount {
-        ContactCount {
+impl AffectedCount {
+    fn from_count(count: u64, unit: &str, remedy: &'static str) -> AffectedCount {
+        AffectedCount {
             count: Some(count),
             unit: unit.to_owned(),
             gap: (count == 0).then(|| format!("it affected none of the system's {unit}")),
@@ -109,8 +109,8 @@ impl ContactCount {
         }
     }
 
-    fn unavailable(unit: &str, why: &str) -> ContactCount {
-        ContactCount {
+    fn unavailable(unit: &str, why: &str) -> AffectedCount {
+        AffectedCount {
             count: None,
             unit: unit.to_owned(),
             gap: Some(format!("the affected {unit} were not counted: {why}")),
@@ -118,8 +118,8 @@ impl ContactCount {
         }
     }
 
-    fn with_unavoidable_coverage_gap(self, gap: &str) -> ContactCount {
-        ContactCount {
+    fn with_unavoidable_coverage_gap(self, gap: &str) -> AffectedCount {
+        AffectedCount {
             gap: Some(gap.to_owned()),
             remedy: None,
             ..self
@@ -132,7 +132,7 @@ pub(crate) fn with_affected_operation_counter(
     contact: Contact,
     injection: Box<dyn Injection>,
 ) -> Box<dyn Injection> {
-    let meter = ContactCounter {
+    let meter = AffectedCounter {
         contact,
         strike: injection.strike().clone(),
         before: None,
@@ -141,7 +141,7 @@ pub(crate) fn with_affected_operation_counter(
 }
 
 struct CountingInjection {
-    meter: ContactCounter,
+    meter: AffectedCounter,
     injection: Box<dyn Injection>,
 }
 
@@ -184,13 +184,13 @@ impl Injection for CountingInjection {
 }
 
 /// Counts the system's packets, calls or clock reads that one injection affects.
-struct ContactCounter {
+struct AffectedCounter {
     contact: Contact,
     strike: Strike,
     before: Option<Traffic>,
 }
 
-impl ContactCounter {
+impl AffectedCounter {
     /// Starts counting, before the fault is installed.
     async fn start_counting(&mut self) {
         if self.contact == Contact::Packets {
@@ -209,7 +209,7 @@ impl ContactCounter {
             Contact::Reported { fact, unit, remedy } => {
                 let reports = recheck.facts.as_array().into_iter().flatten();
                 let counts = reports.filter_map(|report| report["facts"][fact].as_u64());
-                ContactCount::from_count(counts.sum(), unit, remedy)
+                AffectedCount::from_count(counts.sum(), unit, remedy)
             }
         };
         if let Some(count) = touched.count {
@@ -220,10 +220,10 @@ impl ContactCounter {
         self.strike.annotate("touched", serde_json::json!(touched));
     }
 
-    async fn count_packets(&self) -> ContactCount {
+    async fn count_packets(&self) -> AffectedCount {
         let access = &self.strike.cluster_changes().access;
         let (Some(before), Ok(Some(after))) = (&self.before, access.traffic().await) else {
-            return ContactCount::unavailable("packets", "only the emulated network counts them");
+            return AffectedCount::unavailable("packets", "only the emulated network counts them");
         };
         let nodes = access.nodes();
         let index = |name: &String| nodes.iter().position(|node| node == name);
@@ -245,16 +245,16 @@ impl ContactCounter {
             affected: during(&|link| link.affected(&policy)),
             joins_peers: links.iter().all(|&(a, b)| has_peers(a) && has_peers(b)),
         };
-        usage.to_contact_count(&policy)
+        usage.to_affected_count(&policy)
     }
 
-    async fn count_clock_reads(&self) -> ContactCount {
+    async fn count_clock_reads(&self) -> AffectedCount {
         let access = &self.strike.cluster_changes().access;
         let processes = self.strike.processes().iter();
         let usage = processes.map(|(node, process)| access.clock_usage(node, process));
         match try_join_all(usage).await {
             Ok(usage) => sum_clock_reads(&usage),
-            Err(error) => ContactCount::unavailable(CLOCK_READS, &error.to_string()),
+            Err(error) => AffectedCount::unavailable(CLOCK_READS, &error.to_string()),
         }
     }
 }
@@ -269,7 +269,7 @@ struct LinkPacketCounts {
 }
 
 impl LinkPacketCounts {
-    fn to_contact_count(&self, policy: &LinkPolicy) -> ContactCount {
+    fn to_affected_count(&self, policy: &LinkPolicy) -> AffectedCount {
         let (unit, remedy) = match policy.ports {
             Ports::ALL if self.sent > 0 => (
                 "packets".to_owned(),
@@ -284,7 +284,7 @@ impl LinkPacketCounts {
                 "set `port` to one that the system uses on these links",
             ),
         };
-        let touched = ContactCount::from_count(self.affected, &unit, remedy);
+        let touched = AffectedCount::from_count(self.affected, &unit, remedy);
         if self.affected > 0 {
             touched
         } else if self.exposed > 0 {
@@ -304,8 +304,8 @@ impl LinkPacketCounts {
 
 const CLOCK_READS: &str = "wall-clock reads";
 
-fn sum_clock_reads(usage: &[ClockUsage]) -> ContactCount {
-    let touched = ContactCount::from_count(
+fn sum_clock_reads(usage: &[ClockUsage]) -> AffectedCount {
+    let touched = AffectedCount::from_count(
         usage.iter().map(|usage| usage.wall_reads).sum(),
         CLOCK_READS,
         "no clock was read through the vDSO, so change `target` or `process`, or use `machine-clock`",
@@ -314,7 +314,7 @@ fn sum_clock_reads(usage: &[ClockUsage]) -> ContactCount {
     let parents: BTreeSet<&str> = parents.map(String::as_str).collect();
     if !parents.is_empty() {
         let parents = Vec::from_iter(parents).join(", ");
-        return ContactCount {
+        return AffectedCount {
             gap: Some(format!(
                 "short-lived programs started by {parents} exited before their clocks could be changed"
             )),
@@ -332,7 +332,7 @@ fn sum_clock_reads(usage: &[ClockUsage]) -> ContactCount {
 mod tests {
     use super::*;
 
-    fn has_gap_and_remedy(touched: &ContactCount) -> (bool, bool) {
+    fn has_coverage_gap_and_remedy(touched: &AffectedCount) -> (bool, bool) {
         (touched.gap.is_some(), touched.remedy.is_some())
     }
 
@@ -357,8 +357,12 @@ mod tests {
                 affected,
                 joins_peers,
             };
-            let touched = usage.to_contact_count(&policy);
-            assert_eq!(has_gap_and_remedy(&touched), expected, "{touched:?}");
+            let touched = usage.to_affected_count(&policy);
+            assert_eq!(
+                has_coverage_gap_and_remedy(&touched),
+                expected,
+                "{touched:?}"
+            );
         }
     }
 
@@ -368,7 +372,7 @@ mod tests {
             let mut usage = ClockUsage::default();
             (usage.wall_reads, usage.all_reads) = (wall_reads, all_reads);
             usage.parents_of_missed.extend(parent.map(str::to_owned));
-            has_gap_and_remedy(&sum_clock_reads(&[usage]))
+            has_coverage_gap_and_remedy(&sum_clock_reads(&[usage]))
         };
         assert_eq!(gaps(5, 9, None), (false, false));
         assert_eq!(gaps(0, 9, None), (true, false));

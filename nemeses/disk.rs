@@ -8,7 +8,7 @@ use params::{Param, ParamKind, Params};
 
 use crate::deployment::Requirement;
 use crate::installed::SIGTERM;
-use crate::processes::Termination;
+use crate::processes::ServiceTermination;
 use crate::strike::Strike;
 
 /// The timeout for a server to recover from I/O errors, and then for its shutdown.
@@ -22,7 +22,7 @@ pub(crate) const OPERATIONS: Param = Param {
     about: "the affected calls; `sync` is fsync, fdatasync, msync and O_SYNC or O_DSYNC writes, and `read` is reads that miss the page cache",
 };
 
-pub(crate) fn selected_operations(params: &Params) -> Operations {
+pub(crate) fn disk_operations_param(params: &Params) -> Operations {
     match params.text(OPERATIONS.name) {
         "sync" => Operations::Sync,
         "write" => Operations::Write,
@@ -49,7 +49,7 @@ pub(crate) async fn stop_unready_servers(strike: &Strike) -> Result<(), String> 
     processes.retain(|(node, _)| unready.contains(node));
     strike.annotate("unready", unready);
     // A service that ignores the signal is killed, and its restart reports any other failure.
-    let _ = Termination::new(narrowed, true)
+    let _ = ServiceTermination::new(narrowed, true)
         .terminate(SIGTERM, GRACE)
         .await;
     Ok(())

@@ -1,8 +1,8 @@
 //! The nemesis: runs a plan against a cluster, writes the ledger, and heals faults.
 //!
 //! Each fault is a separate task inside [`Nemesis::run`]. Shared state (installed changes, active
-//! faults, the ledger) is in [`Run`]. Tasks stop only while waiting, never during a step, so an
-//! interrupted run heals in the same way as a completed one.
+//! faults, the ledger) is in [`RunState`]. Tasks stop only while waiting, never during a step, so
+//! an interrupted run heals in the same way as a completed one.
 
 mod targeting;
 
@@ -20,9 +20,9 @@ use crate::evidence::Evidence;
 use crate::fault::Injection;
 use crate::installed::Unhealed;
 use crate::ledger::{FaultOutcome, Ledger, Step};
-use crate::limits::Limits;
+use crate::limits::LinkTolerance;
 use crate::plan::{Plan, PlannedFault};
-use crate::run::{Clock, FaultRecord, FaultRecords, OnEvent, Run};
+use crate::run::{Clock, FaultRecord, FaultRecords, OnEvent, RunState};
 use crate::timing::Timing;
 use crate::trigger::{Occurrences, TriggerEvent};
 
@@ -47,7 +47,7 @@ pub struct Nemesis {
     targets: Arc<dyn Targets>,
     deployment: Option<Arc<dyn Deployment>>,
     occurrences: Occurrences,
-    run: Arc<Run>,
+    run: Arc<RunState>,
     /// How long after a fault the system may still lack a leader or a lock holder.
     recovery_ns: u64,
     stop: watch::Sender<bool>,
@@ -72,7 +72,8 @@ impl Nemesis {
         });
         let faults = faults.collect();
         let records = FaultRecords { ledger, faults };
-        let mut active = ActiveFaults::new(&plan.roster, plan.max_harmed, Limits::new(timing));
+        let mut active =
+            ActiveFaults::new(&plan.roster, plan.max_harmed, LinkTolerance::new(timing));
         for (id, planned) in plan.faults_with_ids() {
             if planned.fault.stops_agent() {
                 active.stop_agents.insert(id);
@@ -80,7 +81,7 @@ impl Nemesis {
                 active.need_agents.insert(id);
             }
         }
-        let run = Run::new(records, active, access, clock, stopped, on_event);
+        let run = RunState::new(records, active, access, clock, stopped, on_event);
         Nemesis {
             plan,
             targets,
@@ -235,7 +236,7 @@ impl Nemesis {
     /// Runs one fault from its trigger to the verification of its healing.
     async fn run_lifecycle(&self, id: u64, planned: &PlannedFault) {
         let run = &self.run;
-        let Some(trigger) = self.wait_until_due(id, planned).await else {
+        let Some(trigger) = self.wait_until_fault_is_due(id, planned).await else {
             return;
         };
         run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));

@@ -126,7 +126,10 @@ impl ClusterChanges {
     }
 
     /// The current policy of every link for one port.
-    pub(crate) async fn link_snapshot(&self, port: Option<u16>) -> Result<LinkSnapshot, Error> {
+    pub(crate) async fn snapshot_link_policies(
+        &self,
+        port: Option<u16>,
+    ) -> Result<LinkSnapshot, Error> {
         let links = self.links.lock().await;
         let matrix = merge_link_policies(&self.access.nodes(), links.by_fault.values())?;
         Ok(LinkSnapshot {
@@ -148,16 +151,20 @@ impl ClusterChanges {
                 stage: Stage::Heal,
                 ..call.clone()
             };
-            lock(&self.actions).insert(key.clone(), heal);
+            lock_ignoring_poison(&self.actions).insert(key.clone(), heal);
         }
         let report = self.access.act(node, &call).await?;
         if call.stage == Stage::Heal {
-            lock(&self.actions).remove(&key);
+            lock_ignoring_poison(&self.actions).remove(&key);
         }
         Ok(report)
     }
 
-    pub(crate) async fn freeze(&self, node: &str, process: &str) -> Result<FreezeEvidence, Error> {
+    pub(crate) async fn pause_process(
+        &self,
+        node: &str,
+        process: &str,
+    ) -> Result<FreezeEvidence, Error> {
         self.record_undo(node, process, Undo::Thaw);
         let frozen = self.access.freeze(node, process).await;
         if frozen.as_ref().err().is_some_and(is_not_running) {
@@ -167,7 +174,7 @@ impl ClusterChanges {
     }
 
     /// Resumes a process; `None` if it is no longer running.
-    pub(crate) async fn thaw(
+    pub(crate) async fn resume_process(
         &self,
         node: &str,
         process: &str,
@@ -177,7 +184,7 @@ impl ClusterChanges {
         Ok(thawed)
     }
 
-    pub(crate) async fn skew(
+    pub(crate) async fn skew_clock(
         &self,
         node: &str,
         process: &str,
@@ -192,7 +199,7 @@ impl ClusterChanges {
     }
 
     /// Restores the wall clock of a process; `None` if it is no longer running.
-    pub(crate) async fn unskew(
+    pub(crate) async fn restore_clock(
         &self,
         node: &str,
         process: &str,
@@ -209,14 +216,14 @@ impl ClusterChanges {
         ahead_ns: i64,
         fast_ppm: i64,
     ) -> Result<MachineClock, Error> {
-        lock(&self.skewed_hosts).insert(node.to_owned());
+        lock_ignoring_poison(&self.skewed_hosts).insert(node.to_owned());
         let access = &self.access;
         access.set_machine_clock(node, ahead_ns, fast_ppm).await
     }
 
     pub(crate) async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
         let healed = self.access.heal_machine_clock(node).await?;
-        lock(&self.skewed_hosts).remove(node);
+        lock_ignoring_poison(&self.skewed_hosts).remove(node);
         Ok(healed)
     }
 
@@ -289,7 +296,7 @@ impl ClusterChanges {
     }
 
     /// The clocks of a process; `None` if it was never started.
-    pub(crate) async fn clocks(
+    pub(crate) async fn read_process_clocks(
         &self,
         node: &str,
         process: &str,
@@ -324,13 +331,13 @@ impl ClusterChanges {
             report("links are not restored".to_owned(), error);
         }
         drop(links);
-        let skewed_hosts = lock(&self.skewed_hosts).clone();
+        let skewed_hosts = lock_ignoring_poison(&self.skewed_hosts).clone();
         for node in skewed_hosts {
             if let Err(error) = self.heal_machine_clock(&node).await {
                 report(format!("the host clock of {node} is skewed"), error);
             }
         }
-        let actions = lock(&self.actions).clone();
+        let actions = lock_ignoring_poison(&self.actions).clone();
         for ((fault, node), heal) in actions {
             let is_script = matches!(heal.action, cluster::actions::Action::Script(_));
             match self.run_action_stage(&node, heal).await {
@@ -344,9 +351,12 @@ impl ClusterChanges {
         let pending = self.pending_undos().clone();
         for ((node, process), undo) in pending {
             let (done, state) = match undo {
-                Undo::Thaw => (self.thaw(&node, &process).await.map(drop), "paused"),
+                Undo::Thaw => (
+                    self.resume_process(&node, &process).await.map(drop),
+                    "paused",
+                ),
                 Undo::Unskew => (
-                    self.unskew(&node, &process).await.map(drop),
+                    self.restore_clock(&node, &process).await.map(drop),
                     "running with a skewed clock",
                 ),
                 Undo::Restart | Undo::EndAndRestart => {
@@ -371,11 +381,11 @@ impl ClusterChanges {
     }
 
     fn pending_undos(&self) -> MutexGuard<'_, BTreeMap<(String, String), Undo>> {
-        lock(&self.processes)
+        lock_ignoring_poison(&self.processes)
     }
 }
 
-fn lock<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_ignoring_poison<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
     list.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -459,7 +469,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_link_is_cut_as_long_as_any_fault_cuts_it(
+        fn a_link_is_blocked_as_long_as_any_fault_blocks_it(
             cuts in proptest::collection::vec(
                 proptest::collection::vec((0_usize..4, 0_usize..4), 0..6), 0..5),
         ) {

@@ -105,7 +105,7 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn write(&mut self, entry: &Entry) {
+    pub(crate) fn append_entry(&mut self, entry: &Entry) {
         let line = serde_json::to_vec(entry)
             .map_err(io::Error::from)
             .and_then(|mut line| {

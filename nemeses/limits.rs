@@ -15,20 +15,20 @@ const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The latency and packet loss that a system tolerates.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Limits {
+pub(crate) struct LinkTolerance {
     timing: Timing,
 }
 
-impl Limits {
+impl LinkTolerance {
     /// The limits of a system with these timeouts. If a timeout is unknown, any impairment exceeds
     /// them.
-    pub(crate) fn new(timing: Timing) -> Limits {
-        Limits { timing }
+    pub(crate) fn new(timing: Timing) -> LinkTolerance {
+        LinkTolerance { timing }
     }
 
     /// Whether two servers can elect a leader over these links. That takes two round trips,
     /// pre-vote and vote, which must finish before another server's election timeout.
-    pub(crate) fn can_elect(&self, there: &LinkPolicy, back: &LinkPolicy) -> bool {
+    pub(crate) fn can_elect_leader_over(&self, there: &LinkPolicy, back: &LinkPolicy) -> bool {
         two_round_trips_fit_within(there, back, self.timing.election_timeout_ns_min)
     }
 
@@ -93,8 +93,8 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn example_limits() -> Limits {
-        Limits::new(Timing {
+    fn example_link_tolerance() -> LinkTolerance {
+        LinkTolerance::new(Timing {
             ttl_ns: None,
             election_timeout_ns: Some(SECOND),
             election_timeout_ns_min: Some(SECOND / 2),
@@ -131,9 +131,9 @@ mod tests {
             (lossy_policy(0.5), LinkPolicy::CLEAR, false, false),
             (LinkPolicy::CUT, LinkPolicy::CLEAR, false, false),
         ] {
-            let limits = example_limits();
+            let limits = example_link_tolerance();
             let found = (
-                limits.can_elect(&there, &back),
+                limits.can_elect_leader_over(&there, &back),
                 limits.can_serve_client(&there, &back),
             );
             assert_eq!(found, (elects, serves), "{there:?} {back:?}");
@@ -142,16 +142,16 @@ mod tests {
 
     #[test]
     fn without_known_timeouts_any_impairment_exceeds_the_limits() {
-        let limits = Limits::default();
-        assert!(limits.can_elect(&LinkPolicy::CLEAR, &LinkPolicy::CLEAR));
-        assert!(!limits.can_elect(&slow_policy(1, 0), &LinkPolicy::CLEAR));
+        let limits = LinkTolerance::default();
+        assert!(limits.can_elect_leader_over(&LinkPolicy::CLEAR, &LinkPolicy::CLEAR));
+        assert!(!limits.can_elect_leader_over(&slow_policy(1, 0), &LinkPolicy::CLEAR));
         assert!(!limits.can_serve_client(&slow_policy(1, 0), &LinkPolicy::CLEAR));
         assert!(!limits.can_elect_between_flaps(60 * SECOND));
     }
 
     #[test]
     fn the_flap_period_must_exceed_two_election_timeouts() {
-        assert!(example_limits().can_elect_between_flaps(3 * SECOND));
-        assert!(!example_limits().can_elect_between_flaps(2 * SECOND));
+        assert!(example_link_tolerance().can_elect_between_flaps(3 * SECOND));
+        assert!(!example_link_tolerance().can_elect_between_flaps(2 * SECOND));
     }
 }

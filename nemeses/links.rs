@@ -85,7 +85,7 @@ pub(crate) fn check_probability(value: f64, verifiable: RangeInclusive<f64>) -> 
 
 /// The effect of a link policy, restricted to the ports in `params`. A cut of only some ports
 /// counts as an impaired link, not as a partition.
-pub(crate) fn effect_of_policy(params: &Params, policy: LinkPolicy) -> Effect {
+pub(crate) fn effect_of_link_policy(params: &Params, policy: LinkPolicy) -> Effect {
     // `check_params_fit_target` rejects invalid ports.
     let ports = parse_port_param(params).unwrap_or_default();
     if policy.drop && ports == Ports::ALL {
@@ -168,14 +168,14 @@ pub(crate) fn check_params_fit_target(
 }
 
 /// Describes the time between the first and the last link being updated.
-fn describe_apply_duration(applied: &Applied) -> String {
+fn describe_link_update_duration(applied: &Applied) -> String {
     match applied.at_ns.saturating_sub(applied.first_ns) {
         0 => "simultaneously".to_owned(),
         ns => format!("within {:.1} ms, separately on each host", ns as f64 / 1e6),
     }
 }
 
-fn applied_to_json(applied: &Applied) -> Value {
+fn applied_links_to_json(applied: &Applied) -> Value {
     let Applied {
         first_ns,
         at_ns,
@@ -210,9 +210,9 @@ impl LinkFault {
                 let says = format!(
                     "{} directed links changed {}",
                     links.len(),
-                    describe_apply_duration(&applied)
+                    describe_link_update_duration(&applied)
                 );
-                Ok(Evidence::new(says, applied_to_json(&applied)))
+                Ok(Evidence::new(says, applied_links_to_json(&applied)))
             }
             Err(error) => Err(Evidence::says(format!(
                 "cannot apply the link fault: {error}"
@@ -229,8 +229,8 @@ impl LinkFault {
             .await
         {
             Ok(Some(applied)) => {
-                let says = format!("links cleared {}", describe_apply_duration(&applied));
-                Ok(Evidence::new(says, applied_to_json(&applied)))
+                let says = format!("links cleared {}", describe_link_update_duration(&applied));
+                Ok(Evidence::new(says, applied_links_to_json(&applied)))
             }
             Ok(None) => Ok(Evidence::says("nothing was injected".to_owned())),
             Err(error) => Err(Evidence::says(format!("cannot restore the links: {error}"))),

@@ -55,19 +55,19 @@ impl OnCluster {
     }
 
     /// Converts a monotonic timestamp to the time since the run began.
-    fn to_run_time(&self, at_ns: &mut u64) {
+    fn rebase_to_run_start(&self, at_ns: &mut u64) {
         *at_ns = at_ns.saturating_sub(self.began_ns);
     }
 
-    fn host_clock_to_run_time(&self, mut reading: MachineClock) -> MachineClock {
-        self.to_run_time(&mut reading.asked_ns);
-        self.to_run_time(&mut reading.at_ns);
+    fn rebase_host_clock_timestamps(&self, mut reading: MachineClock) -> MachineClock {
+        self.rebase_to_run_start(&mut reading.asked_ns);
+        self.rebase_to_run_start(&mut reading.at_ns);
         reading
     }
 
-    fn process_clocks_to_run_time(&self, mut evidence: ClockEvidence) -> ClockEvidence {
-        self.to_run_time(&mut evidence.asked_ns);
-        self.to_run_time(&mut evidence.at_ns);
+    fn rebase_process_clock_timestamps(&self, mut evidence: ClockEvidence) -> ClockEvidence {
+        self.rebase_to_run_start(&mut evidence.asked_ns);
+        self.rebase_to_run_start(&mut evidence.at_ns);
         evidence
     }
 }
@@ -83,8 +83,8 @@ impl ClusterAccess for OnCluster {
 
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         let mut applied = self.network.apply(matrix).await?;
-        self.to_run_time(&mut applied.at_ns);
-        self.to_run_time(&mut applied.first_ns);
+        self.rebase_to_run_start(&mut applied.at_ns);
+        self.rebase_to_run_start(&mut applied.first_ns);
         Ok(applied)
     }
 
@@ -121,15 +121,15 @@ impl ClusterAccess for OnCluster {
 
     async fn freeze(&self, node: &str, process: &str) -> Result<FreezeEvidence, Error> {
         let mut frozen = self.node(node)?.freeze(process).await?;
-        self.to_run_time(&mut frozen.asked_ns);
-        self.to_run_time(&mut frozen.at_ns);
+        self.rebase_to_run_start(&mut frozen.asked_ns);
+        self.rebase_to_run_start(&mut frozen.at_ns);
         Ok(frozen)
     }
 
     async fn thaw(&self, node: &str, process: &str) -> Result<ThawEvidence, Error> {
         let mut thawed = self.node(node)?.thaw(process).await?;
-        self.to_run_time(&mut thawed.asked_ns);
-        self.to_run_time(&mut thawed.at_ns);
+        self.rebase_to_run_start(&mut thawed.asked_ns);
+        self.rebase_to_run_start(&mut thawed.at_ns);
         Ok(thawed)
     }
 
@@ -140,17 +140,17 @@ impl ClusterAccess for OnCluster {
         offset_ns: i64,
     ) -> Result<ClockEvidence, Error> {
         let moved = self.node(node)?.skew(process, offset_ns).await?;
-        Ok(self.process_clocks_to_run_time(moved))
+        Ok(self.rebase_process_clock_timestamps(moved))
     }
 
     async fn unskew(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
         let moved = self.node(node)?.unskew(process).await?;
-        Ok(self.process_clocks_to_run_time(moved))
+        Ok(self.rebase_process_clock_timestamps(moved))
     }
 
     async fn clocks(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
         let read = self.node(node)?.clocks(process).await?;
-        Ok(self.process_clocks_to_run_time(read))
+        Ok(self.rebase_process_clock_timestamps(read))
     }
 
     async fn clock_usage(&self, node: &str, process: &str) -> Result<ClockUsage, Error> {
@@ -167,23 +167,23 @@ impl ClusterAccess for OnCluster {
             .node(node)?
             .set_machine_clock(ahead_ns, fast_ppm)
             .await?;
-        Ok(self.host_clock_to_run_time(set))
+        Ok(self.rebase_host_clock_timestamps(set))
     }
 
     async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
         let healed = self.node(node)?.heal_machine_clock().await?;
-        Ok(self.host_clock_to_run_time(healed))
+        Ok(self.rebase_host_clock_timestamps(healed))
     }
 
     async fn machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
         let reading = self.node(node)?.machine_clock().await?;
-        Ok(self.host_clock_to_run_time(reading))
+        Ok(self.rebase_host_clock_timestamps(reading))
     }
 
     async fn kill(&self, node: &str, process: &str, signal: i32) -> Result<KillEvidence, Error> {
         let mut killed = self.node(node)?.kill(process, signal).await?;
-        self.to_run_time(&mut killed.asked_ns);
-        self.to_run_time(&mut killed.at_ns);
+        self.rebase_to_run_start(&mut killed.asked_ns);
+        self.rebase_to_run_start(&mut killed.at_ns);
         Ok(killed)
     }
 

@@ -27,7 +27,7 @@ impl Connectivity {
         self.up[server] = false;
     }
 
-    pub(crate) fn mark_link_cut(&mut self, from: usize, to: usize) {
+    pub(crate) fn mark_link_blocked(&mut self, from: usize, to: usize) {
         self.reaches[from][to] = false;
     }
 
@@ -66,13 +66,13 @@ impl Connectivity {
     /// The fewest servers to exclude so that the rest are up and fully connected. A quorum budget
     /// limits this number.
     pub(crate) fn count_affected_servers(&self) -> usize {
-        self.up.len() - self.largest_clique(&self.servers_up(), 0)
+        self.up.len() - self.largest_clique_size(&self.servers_up(), 0)
     }
 
     /// The size of the largest fully connected subset of `candidates`, or `known` if that is
     /// larger. Uses branch and bound, which is fast because clusters are small and uncut servers
     /// need no branch.
-    fn largest_clique(&self, candidates: &[usize], known: usize) -> usize {
+    fn largest_clique_size(&self, candidates: &[usize], known: usize) -> usize {
         if candidates.len() <= known {
             return known;
         }
@@ -84,12 +84,12 @@ impl Connectivity {
             return candidates.len();
         };
         let without: Vec<usize> = candidates.iter().copied().filter(|&a| a != worst).collect();
-        let known = self.largest_clique(&without, known);
+        let known = self.largest_clique_size(&without, known);
         let neighbours: Vec<usize> = without
             .into_iter()
             .filter(|&other| self.are_connected(worst, other))
             .collect();
-        known.max(1 + self.largest_clique(&neighbours, known.saturating_sub(1)))
+        known.max(1 + self.largest_clique_size(&neighbours, known.saturating_sub(1)))
     }
 
     fn count_unreachable(&self, a: usize, candidates: &[usize]) -> usize {
@@ -160,7 +160,7 @@ mod tests {
     fn a_partial_partition_keeps_a_majority_but_affects_one_server() {
         // n1 and n3 cannot reach each other, both reach n2: n2 may lead all three.
         let mut graph = Connectivity::fully_connected(3);
-        graph.mark_link_cut(0, 2);
+        graph.mark_link_blocked(0, 2);
         assert!(graph.has_majority());
         assert_eq!(graph.count_affected_servers(), 1);
         graph.mark_server_down(1);
@@ -178,12 +178,12 @@ mod tests {
             !graph.has_majority(),
             "n2 and n3 still receive heartbeats from n1"
         );
-        graph.mark_link_cut(0, 1);
+        graph.mark_link_blocked(0, 1);
         assert!(
             !graph.has_majority(),
             "n3 still follows n1, and does not vote"
         );
-        graph.mark_link_cut(0, 2);
+        graph.mark_link_blocked(0, 2);
         assert!(graph.has_majority());
     }
 }

@@ -21,7 +21,10 @@ pub(crate) const EVIDENCE: &str = "\
 pub(crate) const CHANGE_OVERHEAD: Duration = Duration::from_secs(8);
 
 /// Creates an injection that makes these membership changes for each target node.
-pub(crate) fn new_injection(strike: Strike, changes: &'static [Change]) -> Box<dyn Injection> {
+pub(crate) fn membership_injection(
+    strike: Strike,
+    changes: &'static [MembershipChange],
+) -> Box<dyn Injection> {
     Box::new(MembershipInjection {
         strike,
         changes,
@@ -31,7 +34,7 @@ pub(crate) fn new_injection(strike: Strike, changes: &'static [Change]) -> Box<d
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum MembershipChange {
     /// Adds a spare node.
     Add,
     /// Removes the target node.
@@ -40,35 +43,35 @@ pub(crate) enum Change {
 
 struct MembershipInjection {
     strike: Strike,
-    changes: &'static [Change],
+    changes: &'static [MembershipChange],
     /// The changes that may have taken effect, in order.
-    attempted: Vec<(Change, String)>,
+    attempted: Vec<(MembershipChange, String)>,
     /// Whether a change failed, so that an added node may never have started.
     has_failed: bool,
 }
 
 impl MembershipInjection {
-    fn members(&self) -> Vec<String> {
+    fn current_members(&self) -> Vec<String> {
         self.strike.run.active_faults().servers.clone()
     }
 
-    async fn apply_change(&self, change: Change, node: &str) -> Result<(), String> {
+    async fn apply_change(&self, change: MembershipChange, node: &str) -> Result<(), String> {
         let (strike, system) = (&self.strike, self.strike.deployment()?);
-        if change == Change::Remove && !self.has_failed {
+        if change == MembershipChange::Remove && !self.has_failed {
             system
                 .read_member(node, &|| strike.other_fault_may_delay_catch_up())
                 .await;
         }
         // A joining node enlarges the quorum before it can vote.
-        if change == Change::Add && !strike.is_member(node) {
+        if change == MembershipChange::Add && !strike.is_member(node) {
             strike.run.active_faults().servers.push(node.to_owned());
         }
         strike.claim_node(node).await;
         let done = match change {
-            Change::Add => system.add_member(node).await,
-            Change::Remove => system.remove_member(node).await,
+            MembershipChange::Add => system.add_member(node).await,
+            MembershipChange::Remove => system.remove_member(node).await,
         };
-        if change == Change::Remove && done.is_ok() {
+        if change == MembershipChange::Remove && done.is_ok() {
             strike
                 .run
                 .active_faults()
@@ -76,7 +79,7 @@ impl MembershipInjection {
                 .retain(|member| member != node);
         }
         strike.release_claim();
-        strike.annotate("members", self.members());
+        strike.annotate("members", self.current_members());
         done
     }
 }
@@ -97,19 +100,19 @@ impl Injection for MembershipInjection {
         let mut in_use = strike.run.membership.lock().await;
         let mut changes = Vec::new();
         for node in strike.nodes() {
-            if self.changes.contains(&Change::Remove) {
+            if self.changes.contains(&MembershipChange::Remove) {
                 if in_use.contains(node) {
                     return Err(format!("another membership fault is using {node}").into());
                 }
-                changes.push((Change::Remove, node.to_owned()));
+                changes.push((MembershipChange::Remove, node.to_owned()));
             }
-            if self.changes.contains(&Change::Add) {
+            if self.changes.contains(&MembershipChange::Add) {
                 let is_free = |spare: &String| {
                     !in_use.contains(spare) && changes.iter().all(|(_, node)| node != spare)
                 };
                 let spare = strike.deployment()?.spares().into_iter().find(is_free);
                 changes.push((
-                    Change::Add,
+                    MembershipChange::Add,
                     spare.ok_or_else(|| "no spare node is free: raise `spares`".to_owned())?,
                 ));
             }
@@ -132,7 +135,7 @@ impl Injection for MembershipInjection {
         let _no_change = self.strike.run.membership.lock().await;
         let (mut reported, mut expected) = (
             self.strike.deployment()?.reported_members().await?,
-            self.members(),
+            self.current_members(),
         );
         reported.sort();
         expected.sort();
@@ -148,8 +151,8 @@ impl Injection for MembershipInjection {
         let mut in_use = self.strike.run.membership.lock().await;
         for (change, node) in self.attempted.iter().rev() {
             let reverse = match change {
-                Change::Add => Change::Remove,
-                Change::Remove => Change::Add,
+                MembershipChange::Add => MembershipChange::Remove,
+                MembershipChange::Remove => MembershipChange::Add,
             };
             self.apply_change(reverse, node).await?;
             in_use.remove(node);

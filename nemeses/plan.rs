@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::access::ConsensusGroup;
-use crate::active_faults::{Impact, count_affected_servers_of};
+use crate::active_faults::{FaultImpact, count_servers_affected_by};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::faults::{FAULTS, declared, find};
 use crate::links;
-use crate::resolve::{ClusterState, ResolvedTarget, required_roles, resolve};
+use crate::resolve::{ClusterState, ResolvedTarget, resolve_target, roles_to_look_up};
 use crate::target::{LinkTarget, NodeTarget, Roster, Shape, Target, TargetKind};
 use crate::timing::Timing;
 use crate::trigger::{Trigger, TriggerEvent};
@@ -180,17 +180,17 @@ impl PlannedFault {
 
     /// Whether resolving the target requires a known leader.
     pub fn needs_leader(&self, roster: &Roster) -> bool {
-        required_roles(&self.target, &self.params, roster).leader
+        roles_to_look_up(&self.target, &self.params, roster).leader
     }
 
     /// Whether resolving the target requires a lock holder.
     pub fn needs_holder(&self, roster: &Roster) -> bool {
-        required_roles(&self.target, &self.params, roster).holder
+        roles_to_look_up(&self.target, &self.params, roster).holder
     }
 
     /// Whether the target is the nodes of the trigger event.
     pub fn needs_trigger(&self, roster: &Roster) -> bool {
-        required_roles(&self.target, &self.params, roster).trigger
+        roles_to_look_up(&self.target, &self.params, roster).trigger
     }
 
     /// Describes when the fault starts: `at 2s`, `on a grant`.
@@ -254,18 +254,18 @@ impl PlannedFault {
     }
 
     /// The fault's impact, given its resolved target and the processes on those nodes.
-    pub(crate) fn impact_on(
+    pub(crate) fn impact_on_target(
         &self,
         resolved: &ResolvedTarget,
         processes: Vec<(String, String)>,
-    ) -> Impact {
+    ) -> FaultImpact {
         let links = match resolved {
             ResolvedTarget::Links(links) => links.clone(),
             ResolvedTarget::Nodes(_) => Default::default(),
         };
         let period_ns =
             || [links::DOWN, links::UP].map(|param| self.params.duration_ns(param.name));
-        Impact {
+        FaultImpact {
             effect: self.effect(),
             processes,
             links,
@@ -367,11 +367,11 @@ impl Plan {
             let known = self
                 .faults_with_ids()
                 .filter(|(_, other)| other.is_active_at(starting.at_ns));
-            let known: Vec<(u64, Impact)> = known
+            let known: Vec<(u64, FaultImpact)> = known
                 .filter_map(|(id, other)| Some((id, self.impact_if_target_is_static(other)?)))
                 .collect();
             let harmed =
-                count_affected_servers_of(&self.roster, known.iter().map(|(_, impact)| impact));
+                count_servers_affected_by(&self.roster, known.iter().map(|(_, impact)| impact));
             let ids: Vec<String> = known.iter().map(|(id, _)| id.to_string()).collect();
             refuse(format!("faults {} together", ids.join(", ")), harmed)?;
         }
@@ -382,12 +382,12 @@ impl Plan {
     fn min_affected_servers(&self, planned: &PlannedFault) -> usize {
         let leaders = self.roster.servers.iter();
         let impacts = leaders.filter_map(|leader| self.impact_assuming_leader(planned, leader));
-        let harmed = impacts.map(|impact| count_affected_servers_of(&self.roster, [&impact]));
+        let harmed = impacts.map(|impact| count_servers_affected_by(&self.roster, [&impact]));
         harmed.min().unwrap_or_default()
     }
 
     /// A fault's impact, if its target consists only of node names or `all`.
-    fn impact_if_target_is_static(&self, planned: &PlannedFault) -> Option<Impact> {
+    fn impact_if_target_is_static(&self, planned: &PlannedFault) -> Option<FaultImpact> {
         let named = |nodes: &NodeTarget| matches!(nodes, NodeTarget::Named(_) | NodeTarget::All);
         let known = match &planned.target {
             Target::Nodes(nodes) => named(nodes),
@@ -406,12 +406,12 @@ impl Plan {
     }
 
     /// A fault's impact if this server is the leader and the first client holds the lock.
-    fn impact_assuming_leader(&self, planned: &PlannedFault, leader: &str) -> Option<Impact> {
+    fn impact_assuming_leader(&self, planned: &PlannedFault, leader: &str) -> Option<FaultImpact> {
         let group = ConsensusGroup {
             leader: Some(leader.to_owned()),
             replicas: self.roster.servers.clone(),
         };
-        let groups = required_roles(&planned.target, &planned.params, &self.roster).groups;
+        let groups = roles_to_look_up(&planned.target, &planned.params, &self.roster).groups;
         let now = ClusterState {
             groups: groups
                 .into_iter()
@@ -423,7 +423,7 @@ impl Plan {
         };
         let mut dice = Seed::new(self.seed).dice("budget");
         let (target, params) = (&planned.target, &planned.params);
-        let resolved = resolve(target, params, &self.roster, &now, &mut dice).ok()?;
+        let resolved = resolve_target(target, params, &self.roster, &now, &mut dice).ok()?;
         let processes = match &resolved {
             ResolvedTarget::Nodes(nodes) => nodes
                 .iter()
@@ -436,7 +436,7 @@ impl Plan {
                 .collect(),
             ResolvedTarget::Links(_) => Vec::new(),
         };
-        Some(planned.impact_on(&resolved, processes))
+        Some(planned.impact_on_target(&resolved, processes))
     }
 }
 
@@ -457,7 +457,7 @@ mod tests {
         }
     }
 
-    fn resolve(raw: RawFault) -> Result<PlannedFault, Error> {
+    fn plan_raw_fault(raw: RawFault) -> Result<PlannedFault, Error> {
         PlannedFault::resolve(raw, &Roster::with_size(3, 1), &Timing::default())
     }
 
@@ -488,7 +488,8 @@ mod tests {
             (1_000_000_000, Some(6_000_000_000))
         );
         assert_eq!(planned.target(), "leader");
-        let stays = resolve(raw_fault("kill", "all", "", json!({ "restart": false }))).unwrap();
+        let stays =
+            plan_raw_fault(raw_fault("kill", "all", "", json!({ "restart": false }))).unwrap();
         assert_eq!(stays.for_ns, None);
     }
 
@@ -511,8 +512,8 @@ mod tests {
                 json!({ "loss": 0.5, "node": "n2" }),
             ),
         ] {
-            let planned = resolve(raw).unwrap();
-            let again = resolve(planned.to_raw()).unwrap();
+            let planned = plan_raw_fault(raw).unwrap();
+            let again = plan_raw_fault(planned.to_raw()).unwrap();
             assert_eq!(again.to_raw(), planned.to_raw());
             assert_eq!((again.at_ns, again.for_ns), (planned.at_ns, planned.for_ns));
         }
@@ -592,7 +593,7 @@ mod tests {
                 "cannot be verified",
             ),
         ] {
-            let error = resolve(raw.clone())
+            let error = plan_raw_fault(raw.clone())
                 .expect_err(&format!("{raw:?}"))
                 .to_string();
             assert!(error.contains(says), "{error}");

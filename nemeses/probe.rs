@@ -49,7 +49,7 @@ impl ProbeCounts {
     }
 }
 
-fn pluralize(links: usize, what: &str) -> String {
+fn format_count_and_noun(links: usize, what: &str) -> String {
     let plural = if links == 1 { "" } else { "s" };
     format!("{links} {what}{plural}")
 }
@@ -129,9 +129,12 @@ async fn verify_links_on_port(
 ) -> Proof {
     let probe_error = |error: Error| Evidence::says(format!("cannot probe the links: {error}"));
     for _ in 0..ROUNDS_MAX {
-        let merged = installed.link_snapshot(port).await.map_err(probe_error)?;
+        let merged = installed
+            .snapshot_link_policies(port)
+            .await
+            .map_err(probe_error)?;
         let proof = match expected {
-            ExpectedState::Cut => verify_links_cut(installed, links, &merged).await,
+            ExpectedState::Cut => verify_links_partitioned(installed, links, &merged).await,
             ExpectedState::Lossy(loss) => verify_packet_loss(installed, links, &merged, loss).await,
             ExpectedState::Slow(least) => {
                 verify_added_latency(installed, links, &merged, least).await
@@ -145,7 +148,10 @@ async fn verify_links_on_port(
             ExpectedState::Healed => verify_links_healed(installed, links, &merged).await,
         };
         let proof = proof.map_err(probe_error)?;
-        let after = installed.link_snapshot(port).await.map_err(probe_error)?;
+        let after = installed
+            .snapshot_link_policies(port)
+            .await
+            .map_err(probe_error)?;
         if after.generation == merged.generation {
             return proof;
         }
@@ -155,7 +161,7 @@ async fn verify_links_on_port(
     ))
 }
 
-async fn verify_links_cut(
+async fn verify_links_partitioned(
     installed: &ClusterChanges,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -170,10 +176,10 @@ async fn verify_links_cut(
     };
     let observed = send_and_count_probes(installed, merged.port, &watched, PROBES, enough).await?;
     let (cut, control) = observed.split_at(links.len());
-    Ok(check_cut_probe_counts(cut, control.first()))
+    Ok(check_partition_probe_counts(cut, control.first()))
 }
 
-fn check_cut_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
+fn check_partition_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
     let facts = json!({
         "links": cut.iter().map(ProbeCounts::to_json).collect::<Vec<_>>(),
         "control": control.map(ProbeCounts::to_json),
@@ -206,7 +212,7 @@ fn check_cut_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCounts>) ->
         }
     };
     let sent = cut.len() * PROBES as usize;
-    let links = pluralize(cut.len(), "cut link");
+    let links = format_count_and_noun(cut.len(), "cut link");
     let says = format!("0 of {sent} probes passed {links}; {control}");
     Ok(Evidence::new(says, facts))
 }
@@ -219,7 +225,7 @@ async fn verify_packet_loss(
 ) -> Result<Proof, Error> {
     // With so many probes the chance that none is lost is below 1 in 10^8.
     let count = (20.0 / loss.max(0.01)).ceil() as u32;
-    let open = uncut_links(merged, links);
+    let open = links_not_partitioned(merged, links);
     let enough = |observed: &[ProbeCounts]| {
         observed
             .iter()
@@ -253,7 +259,7 @@ async fn verify_added_latency(
     merged: &LinkSnapshot,
     least: Duration,
 ) -> Result<Proof, Error> {
-    let open = uncut_links(merged, links);
+    let open = links_not_partitioned(merged, links);
     let longest = open
         .iter()
         .filter_map(|(from, to)| merged.matrix.get(from, to).ok());
@@ -320,7 +326,7 @@ async fn verify_links_healed(
 }
 
 /// The links that no other fault cuts, on which probes can therefore arrive.
-fn uncut_links(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
+fn links_not_partitioned(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
     let open = |(from, to): &&Link| merged.matrix.get(from, to).is_ok_and(|policy| !policy.drop);
     links.iter().filter(open).cloned().collect()
 }

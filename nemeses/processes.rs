@@ -33,7 +33,7 @@ pub(crate) fn process_states_json<T: Serialize>(node: &str, process: &str, state
 }
 
 /// Combines per-service results into the result of one step, which fails if any of them failed.
-pub(crate) fn combine_results(
+pub(crate) fn combine_service_results(
     parts: impl IntoIterator<Item = Result<Value, String>>,
     says: impl FnOnce(&[Value]) -> String,
 ) -> Proof {
@@ -70,7 +70,7 @@ pub(crate) fn describe_processes(facts: &[Value]) -> String {
 }
 
 /// The services and clients that one injection terminates and may later restart.
-pub(crate) struct Termination {
+pub(crate) struct ServiceTermination {
     pub(crate) strike: Strike,
     /// Whether the services are restarted when the fault ends.
     restarted: bool,
@@ -78,9 +78,9 @@ pub(crate) struct Termination {
     before: Vec<Vec<ProcessState>>,
 }
 
-impl Termination {
-    pub(crate) fn new(strike: Strike, restarted: bool) -> Termination {
-        Termination {
+impl ServiceTermination {
+    pub(crate) fn new(strike: Strike, restarted: bool) -> ServiceTermination {
+        ServiceTermination {
             before: vec![Vec::new(); strike.processes().len()],
             restarted,
             strike,
@@ -122,7 +122,7 @@ impl Termination {
                 }
             }));
         }
-        combine_results(parts, |done| {
+        combine_service_results(parts, |done| {
             format!("{} terminated", describe_processes(done))
         })
     }
@@ -149,7 +149,7 @@ impl Termination {
             }
         });
         let live_processes: Vec<Result<_, String>> = join_all(live_processes).await;
-        combine_results(live_processes, |_| {
+        combine_service_results(live_processes, |_| {
             let ended: usize = self.before.iter().map(Vec::len).sum();
             format!("all {ended} processes exited")
         })
@@ -167,7 +167,7 @@ impl Termination {
             Ok(json!({ "node": node, "process": process, "started": started }))
         });
         let started: Vec<Result<_, String>> = join_all(started).await;
-        combine_results(started, |done| {
+        combine_service_results(started, |done| {
             let started = done.iter().filter(|service| service["started"] == true);
             format!("{} services started", started.count())
         })
@@ -201,14 +201,14 @@ impl Termination {
                 Ok(now) => Ok(process_states_json(node, process, &now)),
             });
         }
-        combine_results(parts, |done| {
+        combine_service_results(parts, |done| {
             format!("{}, all new", describe_processes(done))
         })
     }
 }
 
 struct SignalInjection {
-    services: Termination,
+    services: ServiceTermination,
     signal: i32,
     grace: Duration,
 }

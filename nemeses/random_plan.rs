@@ -60,7 +60,7 @@ pub fn random(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<RawFault>, Error> {
-    let options = valid_candidates(seed, choices, roster, timing)?;
+    let options = valid_fault_candidates(seed, choices, roster, timing)?;
     let mut dice = Seed::new(seed).dice("plan");
     let quiet_ns = choices.quiet_ns.unwrap_or_else(|| timing.longest_ns());
     let mut faults: Vec<RawFault> = Vec::new();
@@ -80,7 +80,7 @@ pub fn random(
         let Some(choice) = dice.pick(from) else {
             break;
         };
-        let for_ns = draw_duration(&mut dice, timing, faults.is_empty());
+        let for_ns = draw_fault_duration(&mut dice, timing, faults.is_empty());
         // Latency and packet loss cannot be verified on a link that is also cut.
         let hidden_ns = match choice.effect {
             Effect::Impaired(_) => cut_ns.max(impaired_ns),
@@ -126,7 +126,7 @@ pub fn random_v2(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<RawFault>, Error> {
-    let options = valid_candidates(seed, choices, roster, timing)?;
+    let options = valid_fault_candidates(seed, choices, roster, timing)?;
     let mut silencing = options.clone();
     silencing.retain(|choice| choice.silences);
     let mut dice = Seed::new(seed).dice("plan/2");
@@ -149,7 +149,7 @@ pub fn random_v2(
             &options
         };
         let Some(choice) = dice.pick(from) else { break };
-        let mut for_ns = draw_duration(&mut dice, timing, is_first);
+        let mut for_ns = draw_fault_duration(&mut dice, timing, is_first);
         if let Some(ttl_ns) = timing
             .ttl_ns
             .filter(|&ttl_ns| choice.needs_holder && for_ns > ttl_ns)
@@ -191,7 +191,7 @@ pub fn random_v3(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<PlannedFault>, Error> {
-    let options = valid_candidates(seed, choices, roster, timing)?;
+    let options = valid_fault_candidates(seed, choices, roster, timing)?;
     let kinds: Vec<&[FaultCandidate]> = options
         .chunk_by(|a, b| a.fault.name() == b.fault.name())
         .collect();
@@ -225,7 +225,7 @@ pub fn random_v3(
         let Some(&choice) = dice.pick(&targets) else {
             break;
         };
-        let mut for_ns = draw_duration(&mut dice, timing, is_first);
+        let mut for_ns = draw_fault_duration(&mut dice, timing, is_first);
         if let Some(every_ns) = every_ns.filter(|_| !is_first) {
             for_ns = for_ns.min(every_ns * 2 / 3);
         }
@@ -330,7 +330,7 @@ impl FaultCandidate {
 }
 
 /// Every combination of fault and target that is valid for this cluster and its budget.
-fn valid_candidates(
+fn valid_fault_candidates(
     seed: u64,
     choices: &Choices,
     roster: &Roster,
@@ -382,7 +382,7 @@ fn valid_candidates(
     }
 }
 
-fn draw_duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
+fn draw_fault_duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
     let longest = timing.longest_ns();
     let election = timing.election_timeout_ns.unwrap_or(longest);
     let ttl = timing.ttl_ns.unwrap_or(longest);

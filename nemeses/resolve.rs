@@ -9,7 +9,7 @@ use random::Dice;
 
 use crate::access::ConsensusGroup;
 use crate::links::{Side, central_node_param, is_direction_outbound, side_reachable_by_clients};
-use crate::shapes::{self, Cut};
+use crate::shapes::{self, Partition};
 use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
 
 /// The leaders, lock holder and trigger nodes at injection time.
@@ -41,9 +41,9 @@ pub(crate) struct RequiredRoles {
     pub(crate) groups: Vec<String>,
 }
 
-/// The roles that must be looked up before [`resolve`]. Lookups are slow while servers are
-/// unhealthy, so a fault that names its nodes must not wait for them.
-pub(crate) fn required_roles(target: &Target, params: &Params, roster: &Roster) -> RequiredRoles {
+/// The roles that must be looked up before [`resolve_target`]. Lookups are slow while servers
+/// are unhealthy, so a fault that names its nodes must not wait for them.
+pub(crate) fn roles_to_look_up(target: &Target, params: &Params, roster: &Roster) -> RequiredRoles {
     let nodes: Vec<NodeTarget> = match target {
         Target::Nodes(nodes) => vec![nodes.clone()],
         Target::Links { links, .. } => match links {
@@ -52,7 +52,9 @@ pub(crate) fn required_roles(target: &Target, params: &Params, roster: &Roster) 
                 .iter()
                 .flat_map(|between| [between.from.clone(), between.to.clone()])
                 .collect(),
-            LinkTarget::Shape(shape) => central_node(*shape, params, roster).into_iter().collect(),
+            LinkTarget::Shape(shape) => central_node_of_shape(*shape, params, roster)
+                .into_iter()
+                .collect(),
         },
     };
     let groups = nodes.iter().filter_map(|node| match node {
@@ -72,7 +74,7 @@ pub(crate) fn required_roles(target: &Target, params: &Params, roster: &Roster) 
 }
 
 /// The server on which a partition shape is centered, if it has one.
-fn central_node(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTarget> {
+fn central_node_of_shape(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTarget> {
     let given = central_node_param(params, roster);
     match shape {
         Shape::Halves | Shape::MajorityRing => None,
@@ -84,14 +86,14 @@ fn central_node(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTa
     }
 }
 
-pub(crate) fn resolve(
+pub(crate) fn resolve_target(
     target: &Target,
     params: &Params,
     roster: &Roster,
     now: &ClusterState,
     dice: &mut Dice,
 ) -> Result<ResolvedTarget, ResolveError> {
-    let mut resolver = Resolver { roster, now, dice };
+    let mut resolver = TargetResolver { roster, now, dice };
     match target {
         Target::Nodes(nodes) => resolver
             .resolve_nodes(nodes, &[])
@@ -99,8 +101,8 @@ pub(crate) fn resolve(
         Target::Links { links, .. } => {
             let links = match links {
                 LinkTarget::Between(list) => resolver.links_between(list)?,
-                LinkTarget::Apart(nodes) => resolver.isolating_links(nodes, params)?,
-                LinkTarget::Shape(shape) => resolver.links_cut_by_shape(*shape, params)?,
+                LinkTarget::Apart(nodes) => resolver.links_isolating_nodes(nodes, params)?,
+                LinkTarget::Shape(shape) => resolver.links_blocked_by_shape(*shape, params)?,
             };
             match links.is_empty() {
                 true => Err("the target selects no links".to_owned()),
@@ -110,13 +112,13 @@ pub(crate) fn resolve(
     }
 }
 
-struct Resolver<'a> {
+struct TargetResolver<'a> {
     roster: &'a Roster,
     now: &'a ClusterState,
     dice: &'a mut Dice,
 }
 
-impl Resolver<'_> {
+impl TargetResolver<'_> {
     fn leader(&self) -> Result<String, ResolveError> {
         let known =
             |leader: &&String| self.roster.is_server(leader) || self.roster.others.contains(leader);
@@ -181,7 +183,7 @@ impl Resolver<'_> {
             NodeTarget::Clients => return Ok(self.roster.clients.clone()),
             NodeTarget::OfRole(part, role) => {
                 let roster = &self.roster.restricted_to_role(role);
-                return Resolver {
+                return TargetResolver {
                     roster,
                     now: self.now,
                     dice: self.dice,
@@ -244,7 +246,7 @@ impl Resolver<'_> {
         Ok(links)
     }
 
-    fn isolating_links(
+    fn links_isolating_nodes(
         &mut self,
         nodes: &NodeTarget,
         params: &Params,
@@ -258,7 +260,10 @@ impl Resolver<'_> {
         let rest: Vec<String> = rest.cloned().collect();
         let mut links = BTreeSet::new();
         insert_both_directions(&mut links, &group, &rest);
-        let others = self.roster.role_nodes().map(|(node, _)| node.clone());
+        let others = self
+            .roster
+            .non_server_nodes_with_roles()
+            .map(|(node, _)| node.clone());
         let others: Vec<String> = others.filter(|node| !group.contains(node)).collect();
         insert_both_directions(&mut links, &group, &others);
         // The protected resource talks to clients, not to servers.
@@ -274,21 +279,23 @@ impl Resolver<'_> {
         Ok(links)
     }
 
-    fn links_cut_by_shape(
+    fn links_blocked_by_shape(
         &mut self,
         shape: Shape,
         params: &Params,
     ) -> Result<BTreeSet<(String, String)>, ResolveError> {
-        let first = central_node(shape, params, self.roster);
+        let first = central_node_of_shape(shape, params, self.roster);
         let order = self.shuffled_servers(first.as_ref())?;
-        let Cut { links, sides } = match shape {
+        let Partition { links, sides } = match shape {
             Shape::Halves => shapes::split_in_halves(&order),
-            Shape::Isolate => shapes::isolate_first(&order),
+            Shape::Isolate => shapes::isolate_first_server(&order),
             Shape::MajorityRing => shapes::majority_ring(&order),
             Shape::Bridge => shapes::split_with_bridge(&order),
-            Shape::Partial => shapes::cut_first_pair(&order),
-            Shape::OneWay if is_direction_outbound(params) => shapes::cut_links_from_first(&order),
-            Shape::OneWay => shapes::cut_links_to_first(&order),
+            Shape::Partial => shapes::disconnect_first_two_servers(&order),
+            Shape::OneWay if is_direction_outbound(params) => {
+                shapes::block_links_from_first_server(&order)
+            }
+            Shape::OneWay => shapes::block_links_to_first_server(&order),
             Shape::LeaderMinority => shapes::split_off_minority(&order),
         };
         let name = |at: usize| self.roster.servers[at].clone();
@@ -373,7 +380,7 @@ mod tests {
         let given: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
         let params = Params::resolve(&declared(fault), given).unwrap();
         let target = Target::parse(target, fault.target_kind(), fault.name(), &roster).unwrap();
-        let RequiredRoles { leader, holder, .. } = required_roles(&target, &params, &roster);
+        let RequiredRoles { leader, holder, .. } = roles_to_look_up(&target, &params, &roster);
         (leader, holder)
     }
 
@@ -405,7 +412,7 @@ mod tests {
             let target = Target::parse(text, fault.target_kind(), fault.name(), &roster).unwrap();
             assert_eq!(target.to_string(), text);
             let mut dice = random::Seed::new(1).dice("test");
-            let found = resolve(&target, &params, &roster, &now, &mut dice);
+            let found = resolve_target(&target, &params, &roster, &now, &mut dice);
             assert_eq!(
                 found.map_or_else(|why| why, |resolved| resolved.to_string()),
                 expected

@@ -25,7 +25,7 @@ pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 pub type OnEvent = Box<dyn Fn(&NemesisEvent) + Send + Sync>;
 
 /// The state shared by all injections of a run.
-pub(crate) struct Run {
+pub(crate) struct RunState {
     pub(crate) installed: ClusterChanges,
     clock: Clock,
     stop: watch::Receiver<bool>,
@@ -122,7 +122,7 @@ impl FaultRecords {
     }
 }
 
-impl Run {
+impl RunState {
     pub(crate) fn new(
         records: FaultRecords,
         active: ActiveFaults,
@@ -130,10 +130,10 @@ impl Run {
         clock: Clock,
         stop: watch::Receiver<bool>,
         on_event: OnEvent,
-    ) -> Run {
+    ) -> RunState {
         // Probes of an earlier nemesis on the same cluster must not be counted as ours.
         let first_nonce = RandomState::new().build_hasher().finish();
-        Run {
+        RunState {
             installed: ClusterChanges::new(access, first_nonce),
             clock,
             stop,
@@ -217,7 +217,7 @@ impl Run {
             says: evidence.says.clone(),
             facts: evidence.facts.clone(),
         };
-        records.ledger.write(&entry);
+        records.ledger.append_entry(&entry);
     }
 
     pub(crate) fn begin_fault(&self, id: u64) {

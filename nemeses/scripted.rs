@@ -38,7 +38,7 @@ impl ScriptedFault {
             name: &declared.name,
             about: "runs commands from the system's definition",
             evidence: "Its `verify` command must succeed during the fault, and fail after `heal`.",
-            params: Vec::from_iter(declared.defaults.iter().map(infer_param)).leak(),
+            params: Vec::from_iter(declared.defaults.iter().map(infer_param_from_default)).leak(),
             default_target: &declared.target,
             random_targets: vec![declared.target.as_str()].leak(),
             random_params: &[],
@@ -51,7 +51,7 @@ impl ScriptedFault {
 }
 
 /// Declares a parameter whose type is inferred from its default value.
-fn infer_param((name, default): (&'static str, &'static Value)) -> Param {
+fn infer_param_from_default((name, default): (&'static str, &'static Value)) -> Param {
     let text = default.as_str().unwrap_or_default();
     let kind = match (default.as_bool(), default.as_u64()) {
         (Some(default), _) => ParamKind::Bool(default),

@@ -10,33 +10,33 @@ pub(crate) type Links = BTreeSet<(usize, usize)>;
 
 /// The links that a shape cuts, and the two sides of the partition if it has sides.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Cut {
+pub(crate) struct Partition {
     pub(crate) links: Links,
     /// The servers on each side of the partition, the smaller side first.
     pub(crate) sides: Option<[Vec<usize>; 2]>,
 }
 
 /// Partitions the first half of the servers, rounded down, from the rest.
-pub(crate) fn split_in_halves(order: &[usize]) -> Cut {
-    partition_at(order, order.len() / 2)
+pub(crate) fn split_in_halves(order: &[usize]) -> Partition {
+    partition_at_index(order, order.len() / 2)
 }
 
 /// Partitions the largest minority, taken from the front of `order`, from the rest.
-pub(crate) fn split_off_minority(order: &[usize]) -> Cut {
-    partition_at(order, order.len().saturating_sub(1) / 2)
+pub(crate) fn split_off_minority(order: &[usize]) -> Partition {
+    partition_at_index(order, order.len().saturating_sub(1) / 2)
 }
 
 /// Partitions the first server from all others.
-pub(crate) fn isolate_first(order: &[usize]) -> Cut {
-    partition_at(order, 1)
+pub(crate) fn isolate_first_server(order: &[usize]) -> Partition {
+    partition_at_index(order, 1)
 }
 
-fn partition_at(order: &[usize], at: usize) -> Cut {
+fn partition_at_index(order: &[usize], at: usize) -> Partition {
     let (first, rest) = order.split_at(at.min(order.len()));
-    partition(first, rest)
+    partition_between(first, rest)
 }
 
-pub(crate) fn partition(a: &[usize], b: &[usize]) -> Cut {
+pub(crate) fn partition_between(a: &[usize], b: &[usize]) -> Partition {
     let mut links = Links::new();
     for &x in a {
         for &y in b.iter().filter(|&&y| y != x) {
@@ -45,46 +45,46 @@ pub(crate) fn partition(a: &[usize], b: &[usize]) -> Cut {
     }
     let mut sides = [a.to_vec(), b.to_vec()];
     sides.sort_by_key(Vec::len);
-    Cut {
+    Partition {
         links,
         sides: Some(sides),
     }
 }
 
 /// Partitions the servers into two halves, except the first server, which reaches both.
-pub(crate) fn split_with_bridge(order: &[usize]) -> Cut {
+pub(crate) fn split_with_bridge(order: &[usize]) -> Partition {
     let rest = order.get(1..).unwrap_or_default();
     let (a, b) = rest.split_at(rest.len() / 2);
-    Cut {
-        links: partition(a, b).links,
+    Partition {
+        links: partition_between(a, b).links,
         sides: None,
     }
 }
 
 /// Cuts both directions between the first two servers.
-pub(crate) fn cut_first_pair(order: &[usize]) -> Cut {
+pub(crate) fn disconnect_first_two_servers(order: &[usize]) -> Partition {
     let links = match order {
         [a, b, ..] => Links::from([(*a, *b), (*b, *a)]),
         _ => Links::new(),
     };
-    Cut { links, sides: None }
+    Partition { links, sides: None }
 }
 
 /// Cuts all links to the first server; the reverse direction works.
-pub(crate) fn cut_links_to_first(order: &[usize]) -> Cut {
-    let reversed = cut_links_from_first(order).links.into_iter();
+pub(crate) fn block_links_to_first_server(order: &[usize]) -> Partition {
+    let reversed = block_links_from_first_server(order).links.into_iter();
     let links = reversed.map(|(from, to)| (to, from)).collect();
-    Cut { links, sides: None }
+    Partition { links, sides: None }
 }
 
 /// Cuts all links from the first server; the reverse direction works.
-pub(crate) fn cut_links_from_first(order: &[usize]) -> Cut {
+pub(crate) fn block_links_from_first_server(order: &[usize]) -> Partition {
     let links = order
         .iter()
         .skip(1)
         .map(|&other| (order[0], other))
         .collect();
-    Cut { links, sides: None }
+    Partition { links, sides: None }
 }
 
 /// Cuts links so that every server reaches a majority, itself included, and no two reach the same
@@ -98,11 +98,11 @@ pub(crate) fn cut_links_from_first(order: &[usize]) -> Cut {
 ///   |       |        itself and two neighbours        1 and 3 do not reach each other
 ///   5 ----- 4
 /// ```
-pub(crate) fn majority_ring(order: &[usize]) -> Cut {
+pub(crate) fn majority_ring(order: &[usize]) -> Partition {
     let n = order.len();
     if n <= 3 {
         let ends = [order.first(), order.last()].into_iter().flatten();
-        return cut_first_pair(&ends.copied().collect::<Vec<_>>());
+        return disconnect_first_two_servers(&ends.copied().collect::<Vec<_>>());
     }
     let reach = (n / 2).div_ceil(2);
     let mut links = Links::new();
@@ -114,7 +114,7 @@ pub(crate) fn majority_ring(order: &[usize]) -> Cut {
             }
         }
     }
-    Cut { links, sides: None }
+    Partition { links, sides: None }
 }
 
 #[cfg(test)]
@@ -123,56 +123,60 @@ mod tests {
 
     use super::*;
 
-    fn reachable_from(cut: &Cut, n: usize, from: usize) -> BTreeSet<usize> {
+    fn reachable_from(partition: &Partition, n: usize, from: usize) -> BTreeSet<usize> {
         (0..n)
-            .filter(|&to| !cut.links.contains(&(from, to)))
+            .filter(|&to| !partition.links.contains(&(from, to)))
             .collect()
     }
 
-    fn is_symmetric(cut: &Cut) -> bool {
-        cut.links.iter().all(|&(a, b)| cut.links.contains(&(b, a)))
+    fn is_symmetric(partition: &Partition) -> bool {
+        partition
+            .links
+            .iter()
+            .all(|&(a, b)| partition.links.contains(&(b, a)))
     }
 
     fn server_permutations() -> impl Strategy<Value = Vec<usize>> {
         (3_usize..=9).prop_flat_map(|n| Just((0..n).collect::<Vec<_>>()).prop_shuffle())
     }
 
-    fn count_distinct_reachable_sets(cut: &Cut, n: usize) -> usize {
+    fn count_distinct_reachable_sets(partition: &Partition, n: usize) -> usize {
         (0..n)
-            .map(|from| reachable_from(cut, n, from))
+            .map(|from| reachable_from(partition, n, from))
             .collect::<BTreeSet<_>>()
             .len()
     }
 
     proptest! {
         #[test]
-        fn shapes_cut_only_links_between_distinct_known_servers(order in server_permutations()) {
+        fn shapes_block_only_links_between_distinct_known_servers(order in server_permutations()) {
             let n = order.len();
-            for cut in [
-                split_in_halves(&order), split_off_minority(&order), isolate_first(&order),
-                split_with_bridge(&order), cut_first_pair(&order), cut_links_to_first(&order),
-                cut_links_from_first(&order), majority_ring(&order),
+            for partition in [
+                split_in_halves(&order), split_off_minority(&order), isolate_first_server(&order),
+                split_with_bridge(&order), disconnect_first_two_servers(&order),
+                block_links_to_first_server(&order), block_links_from_first_server(&order),
+                majority_ring(&order),
             ] {
-                prop_assert!(!cut.links.is_empty());
-                prop_assert!(cut.links.iter().all(|&(a, b)| a != b && a < n && b < n));
+                prop_assert!(!partition.links.is_empty());
+                prop_assert!(partition.links.iter().all(|&(a, b)| a != b && a < n && b < n));
             }
         }
 
         #[test]
         fn halves_are_two_groups_of_nearly_the_same_size(order in server_permutations()) {
-            let (n, cut) = (order.len(), split_in_halves(&order));
-            let [small, large] = cut.sides.clone().unwrap();
+            let (n, partition) = (order.len(), split_in_halves(&order));
+            let [small, large] = partition.sides.clone().unwrap();
             prop_assert!(large.len() - small.len() <= 1);
             prop_assert_eq!(small.len() + large.len(), n);
-            prop_assert!(is_symmetric(&cut));
-            prop_assert_eq!(count_distinct_reachable_sets(&cut, n), 2);
-            prop_assert_eq!(cut.links.len(), 2 * small.len() * large.len());
+            prop_assert!(is_symmetric(&partition));
+            prop_assert_eq!(count_distinct_reachable_sets(&partition, n), 2);
+            prop_assert_eq!(partition.links.len(), 2 * small.len() * large.len());
         }
 
         #[test]
         fn minority_contains_the_first_server_and_leaves_a_majority(order in server_permutations()) {
-            let cut = split_off_minority(&order);
-            let [small, large] = cut.sides.unwrap();
+            let partition = split_off_minority(&order);
+            let [small, large] = partition.sides.unwrap();
             prop_assert!(small.contains(&order[0]));
             prop_assert!(large.len() > order.len() / 2);
             prop_assert!(small.len() + 1 > (order.len() - 1) / 2);
@@ -180,63 +184,65 @@ mod tests {
 
         #[test]
         fn isolate_leaves_the_other_servers_connected(order in server_permutations()) {
-            let (n, cut) = (order.len(), isolate_first(&order));
-            prop_assert_eq!(reachable_from(&cut, n, order[0]), BTreeSet::from([order[0]]));
+            let (n, partition) = (order.len(), isolate_first_server(&order));
+            prop_assert_eq!(reachable_from(&partition, n, order[0]), BTreeSet::from([order[0]]));
             for &other in &order[1..] {
-                prop_assert_eq!(reachable_from(&cut, n, other).len(), n - 1);
+                prop_assert_eq!(reachable_from(&partition, n, other).len(), n - 1);
             }
         }
 
         #[test]
         fn only_the_bridge_reaches_both_halves(order in server_permutations()) {
-            let (n, cut) = (order.len(), split_with_bridge(&order));
-            prop_assert_eq!(reachable_from(&cut, n, order[0]).len(), n);
+            let (n, partition) = (order.len(), split_with_bridge(&order));
+            prop_assert_eq!(reachable_from(&partition, n, order[0]).len(), n);
             for &other in &order[1..] {
-                let seen = reachable_from(&cut, n, other).len();
+                let seen = reachable_from(&partition, n, other).len();
                 prop_assert!(seen < n && seen >= 2);
             }
-            prop_assert!(is_symmetric(&cut));
+            prop_assert!(is_symmetric(&partition));
         }
 
         #[test]
         fn majority_ring_gives_each_server_a_distinct_majority(order in server_permutations()) {
-            let (n, cut) = (order.len(), majority_ring(&order));
-            prop_assert!(is_symmetric(&cut));
-            prop_assert_eq!(count_distinct_reachable_sets(&cut, n), n);
+            let (n, partition) = (order.len(), majority_ring(&order));
+            prop_assert!(is_symmetric(&partition));
+            prop_assert_eq!(count_distinct_reachable_sets(&partition, n), n);
             for at in 0..n {
-                prop_assert!(reachable_from(&cut, n, at).len() > n / 2);
+                prop_assert!(reachable_from(&partition, n, at).len() > n / 2);
             }
         }
 
         #[test]
         fn one_way_shapes_keep_the_reverse_direction(order in server_permutations()) {
             let n = order.len();
-            for cut in [cut_links_to_first(&order), cut_links_from_first(&order)] {
-                prop_assert_eq!(cut.links.len(), n - 1);
-                prop_assert!(cut.links.iter().all(|&(a, b)| !cut.links.contains(&(b, a))));
+            let inbound = block_links_to_first_server(&order);
+            let outbound = block_links_from_first_server(&order);
+            for Partition { links, .. } in [&inbound, &outbound] {
+                prop_assert_eq!(links.len(), n - 1);
+                prop_assert!(links.iter().all(|&(a, b)| !links.contains(&(b, a))));
             }
-            prop_assert_eq!(reachable_from(&cut_links_to_first(&order), n, order[0]).len(), n);
-            prop_assert_eq!(reachable_from(&cut_links_from_first(&order), n, order[0]).len(), 1);
+            prop_assert_eq!(reachable_from(&inbound, n, order[0]).len(), n);
+            prop_assert_eq!(reachable_from(&outbound, n, order[0]).len(), 1);
         }
 
         #[test]
-        fn a_partial_partition_cuts_exactly_one_server_pair(order in server_permutations()) {
-            let (n, cut) = (order.len(), cut_first_pair(&order));
-            prop_assert_eq!(cut.links.len(), 2);
-            prop_assert!(is_symmetric(&cut));
+        fn a_partial_partition_disconnects_one_server_pair(order in server_permutations()) {
+            let (n, partition) = (order.len(), disconnect_first_two_servers(&order));
+            prop_assert_eq!(partition.links.len(), 2);
+            prop_assert!(is_symmetric(&partition));
             for at in 0..n {
                 let lost = usize::from(at == order[0] || at == order[1]);
-                prop_assert_eq!(reachable_from(&cut, n, at).len(), n - lost);
+                prop_assert_eq!(reachable_from(&partition, n, at).len(), n - lost);
             }
         }
     }
 
     #[test]
     fn in_a_ring_of_five_each_server_reaches_its_two_neighbours() {
-        let cut = majority_ring(&[0, 1, 2, 3, 4]);
+        let partition = majority_ring(&[0, 1, 2, 3, 4]);
         for at in 0..5 {
             let neighbours = BTreeSet::from([(at + 4) % 5, at, (at + 1) % 5]);
-            assert_eq!(reachable_from(&cut, 5, at), neighbours);
+            assert_eq!(reachable_from(&partition, 5, at), neighbours);
         }
     }
 }

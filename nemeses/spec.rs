@@ -120,7 +120,7 @@ impl Fault for FaultSpec {
     fn effect(&self, params: &Params) -> Effect {
         match self.mechanism {
             Mechanism::Action { services, .. } => services.effect(),
-            Mechanism::Links { policy, .. } => links::effect_of_policy(params, policy(params)),
+            Mechanism::Links { policy, .. } => links::effect_of_link_policy(params, policy(params)),
             Mechanism::Nodes { effect, .. } => effect(params),
             Mechanism::Gradual { effect, .. } | Mechanism::Script(effect) => effect,
         }

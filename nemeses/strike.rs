@@ -7,21 +7,21 @@ use std::sync::Arc;
 use params::Params;
 
 use crate::access::Targets;
-use crate::active_faults::Impact;
+use crate::active_faults::FaultImpact;
 use crate::deployment::Deployment;
 use crate::evidence::Proof;
 use crate::installed::ClusterChanges;
 use crate::ledger::Step;
-use crate::run::Run;
+use crate::run::RunState;
 
 /// The context of one fault injection.
 #[derive(Clone)]
 pub struct Strike {
     pub(crate) id: u64,
     pub(crate) params: Params,
-    pub(crate) impact: Impact,
+    pub(crate) impact: FaultImpact,
     pub(crate) flapping: bool,
-    pub(crate) run: Arc<Run>,
+    pub(crate) run: Arc<RunState>,
     pub(crate) targets: Arc<dyn Targets>,
     pub(crate) deployment: Option<Arc<dyn Deployment>>,
 }
@@ -122,7 +122,7 @@ impl Strike {
     }
 
     pub(crate) fn release_claim(&self) {
-        self.run.active_faults().release_processes(self.id);
+        self.run.active_faults().release_process_claims(self.id);
         self.run.ended.notify_waiters();
     }
 

@@ -106,14 +106,16 @@ impl Roster {
     }
 
     /// The nodes of the system's non-server roles, each with its role.
-    pub(crate) fn role_nodes(&self) -> impl Iterator<Item = (&String, &str)> {
+    pub(crate) fn non_server_nodes_with_roles(&self) -> impl Iterator<Item = (&String, &str)> {
         let nodes = self.others.iter().filter(|node| *node != "vault");
         nodes.map(|node| (node, node.trim_end_matches(|c: char| c.is_ascii_digit())))
     }
 
     /// A roster whose `servers` are the nodes of this role.
     pub(crate) fn restricted_to_role(&self, role: &str) -> Roster {
-        let nodes = self.role_nodes().filter(|(_, other)| *other == role);
+        let nodes = self
+            .non_server_nodes_with_roles()
+            .filter(|(_, other)| *other == role);
         Roster {
             servers: nodes.map(|(node, _)| node.clone()).collect(),
             ..Roster::default()
@@ -233,7 +235,7 @@ impl Target {
             target: text.to_owned(),
             why: why.to_owned(),
         };
-        let target = Parser { text, roster }.parse_target()?;
+        let target = TargetParser { text, roster }.parse_target()?;
         let target = match (target, kind) {
             (Target::Links { .. }, TargetKind::Nodes) => {
                 return Err(no_target("expected nodes, found links"));
@@ -271,7 +273,7 @@ impl Target {
                 ..
             } => {
                 nodes.check_enough_nodes(roster)?;
-                if roster.role_nodes().next().is_some() {
+                if roster.non_server_nodes_with_roles().next().is_some() {
                     return Ok(());
                 }
                 if *nodes == NodeTarget::All {
@@ -302,9 +304,9 @@ impl Target {
 impl NodeTarget {
     /// Parses a node selector: a role or node names.
     pub(crate) fn parse(text: &str, roster: &Roster) -> Result<NodeTarget, Error> {
-        Parser { text, roster }
+        TargetParser { text, roster }
             .parse_nodes(text)
-            .ok_or_else(|| Parser { text, roster }.unknown_target_error(text))
+            .ok_or_else(|| TargetParser { text, roster }.unknown_target_error(text))
     }
 
     /// Whether the selector always resolves to a single node.
@@ -403,12 +405,12 @@ fn require_servers(roster: &Roster, least: usize) -> Result<(), String> {
     }
 }
 
-struct Parser<'a> {
+struct TargetParser<'a> {
     text: &'a str,
     roster: &'a Roster,
 }
 
-impl Parser<'_> {
+impl TargetParser<'_> {
     fn parse_target(&self) -> Result<Target, Error> {
         let text = self.text.trim();
         if let Some(rest) = text.strip_prefix(FLAPPING)
@@ -472,7 +474,10 @@ impl Parser<'_> {
         let part = [One, Minority, Majority, All]
             .into_iter()
             .find(|part| part.to_string() == word)?;
-        let exists = self.roster.role_nodes().any(|(_, other)| other == role);
+        let exists = self
+            .roster
+            .non_server_nodes_with_roles()
+            .any(|(_, other)| other == role);
         exists.then(|| NodeTarget::OfRole(Box::new(part), role.to_owned()))
     }
 
@@ -513,7 +518,7 @@ impl Parser<'_> {
         let mut all: Vec<&str> = all.collect();
         all.extend(
             self.roster
-                .role_nodes()
+                .non_server_nodes_with_roles()
                 .filter(|(node, role)| node != role)
                 .map(|(_, role)| role),
         );

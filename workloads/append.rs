@@ -20,7 +20,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     about: "Runs transactions that read lists and append unique elements; detects isolation anomalies.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: |_| vec![(TXN, Meaning::Write)],
     declaration: |_| transactions::workload_declaration(),
     client_checks: Some(|| {

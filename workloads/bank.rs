@@ -47,13 +47,13 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         skew as a wrong total, and lost or repeated transfers in the final balances.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: |_| vec![(TRANSFER, Meaning::Write), (READ, Meaning::Read)],
     declaration: |_| {
         Declaration::default()
             .steady(Access::Write, &[TRANSFER])
             .steady(Access::Read, &[READ])
-            .reading_members(|_, _| final_reads::on_departing_member([op(READ)]))
+            .reading_members(|_, _| final_reads::read_on_departing_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "accounts"])
     },
     client_checks: Some(client_checks),
@@ -62,7 +62,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     placement: clients::placement,
     vault: None,
     generator,
-    final_generator: Some(|_, setup| final_reads::run_on_all_servers(&[op(READ)], setup)),
+    final_generator: Some(|_, setup| final_reads::run_ops_on_all_servers(&[op(READ)], setup)),
     recovery_probe: None,
 };
 
@@ -110,7 +110,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(op(TRANSFER).value(transfer))
     });
     ops.rate(params.int("rate"), seed)
-        .map(Route::new(params, setup).routing_fn())
+        .map(Route::new(params, setup).invocation_router())
         .boxed()
 }
 

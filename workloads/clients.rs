@@ -49,7 +49,7 @@ pub(crate) fn placement(params: &Params) -> Placement {
 const THREADS_MAX: usize = 10_000;
 
 /// Checks that [`CLIENTS`] times [`PROCESSES`] does not exceed the maximum number of threads.
-pub(crate) fn validate(params: &Params) -> Result<(), Error> {
+pub(crate) fn validate_params(params: &Params) -> Result<(), Error> {
     let threads = placement(params).threads();
     if threads <= THREADS_MAX {
         return Ok(());
@@ -85,7 +85,9 @@ impl Route {
     }
 
     /// A function that routes each invocation to the server of its thread.
-    pub(crate) fn routing_fn(self) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
+    pub(crate) fn invocation_router(
+        self,
+    ) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
         move |op| Invocation {
             server: self.server_for_thread(op.thread),
             ..op

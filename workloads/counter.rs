@@ -49,14 +49,14 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         increments, and stale reads.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: |_| vec![(ADD, Meaning::Add), (READ, Meaning::Read)],
     declaration: |params| {
         Declaration::default()
             .steady(Access::Write, &[ADD])
             .steady(Access::Read, &[READ])
             .reading(params.ratio("read-ratio"))
-            .reading_members(|_, _| final_reads::on_departing_member([op(READ)]))
+            .reading_members(|_, _| final_reads::read_on_departing_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "read-ratio"])
     },
     client_checks: Some(client_checks),
@@ -65,7 +65,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     placement: clients::placement,
     vault: None,
     generator,
-    final_generator: Some(|_, setup| final_reads::run_on_all_servers(&[op(READ)], setup)),
+    final_generator: Some(|_, setup| final_reads::run_ops_on_all_servers(&[op(READ)], setup)),
     recovery_probe: None,
 };
 
@@ -90,7 +90,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
             false => op(ADD).value(1 + random.below(INCREMENT_MAX)),
         })
     });
-    let ops = ops.map(Route::new(params, setup).routing_fn());
+    let ops = ops.map(Route::new(params, setup).invocation_router());
     reserve_reader_threads(ops, (read_ratio > 0.0).then_some(READ), setup)
         .rate(params.int("rate"), seed)
         .boxed()

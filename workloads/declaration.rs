@@ -35,14 +35,14 @@ impl Declaration {
     /// Declares functions that succeed continually on a healthy system.
     #[must_use]
     pub fn steady(self, access: Access, functions: &[&str]) -> Declaration {
-        self.with_functions(Operation::steady(access), functions)
+        self.with_client_functions(Operation::steady(access), functions)
     }
 
     /// Declares functions that may have no successful call for long periods, even on a healthy
     /// system.
     #[must_use]
     pub fn occasional(self, access: Access, functions: &[&str]) -> Declaration {
-        self.with_functions(Operation::occasional(access), functions)
+        self.with_client_functions(Operation::occasional(access), functions)
     }
 
     /// Tracks progress separately for each key.
@@ -81,7 +81,7 @@ impl Declaration {
         self
     }
 
-    fn with_functions(mut self, operation: Operation, functions: &[&str]) -> Declaration {
+    fn with_client_functions(mut self, operation: Operation, functions: &[&str]) -> Declaration {
         let named = functions.iter().map(|&name| (name.to_owned(), operation));
         self.operations.functions.extend(named);
         self
@@ -89,7 +89,7 @@ impl Declaration {
 }
 
 /// The base declaration that all lease workloads extend.
-pub(crate) fn lease_workload_base() -> Declaration {
+pub(crate) fn base_lease_declaration() -> Declaration {
     Declaration::default()
         .occasional(Access::Write, &["acquire", "renew", "release"])
         .occasional(Access::Resource, &["get"])

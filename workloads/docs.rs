@@ -16,13 +16,13 @@ pub fn markdown() -> String {
          clients is checked for `availability`.\n",
     );
     for (index, workload) in WORKLOADS.iter().enumerate() {
-        push_section(&mut page, *workload, &WORKLOADS[..index]);
+        push_workload_section(&mut page, *workload, &WORKLOADS[..index]);
     }
     page
 }
 
 /// Appends a workload's section, which refers to an `earlier` one instead of repeating it.
-fn push_section(page: &mut String, workload: &dyn Workload, earlier: &[&dyn Workload]) {
+fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[&dyn Workload]) {
     let params = Params::resolve(workload.params(), [])
         .unwrap_or_else(|error| panic!("{}: {error}", workload.name()));
     let code_list = |names: &[&str]| {

@@ -67,10 +67,10 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         the wake-ups per failover.",
     details: DETAILS,
     params: PARAMS,
-    validate: |params| holder::validate(&holder_params(params)),
+    validate: |params| holder::validate_params(&holder_params(params)),
     functions: |_| [holder::FUNCTIONS, &[(WAIT, Meaning::Other)]].concat(),
     declaration: |_| {
-        declaration::lease_workload_base()
+        declaration::base_lease_declaration()
             .steady(Access::Resource, &["put"])
             .occasional(Access::Read, &[WAIT])
             .tunable(&["processes", "writes-per-hold"])
@@ -86,7 +86,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     header_params: |params| holder::header_params(&holder_params(params)),
     placement: clients::placement,
     vault: Some(|params| holder::protected_resource_config(&holder_params(params))),
-    generator: |params, setup| Candidates::new(params, setup).boxed(),
+    generator: |params, setup| LeaderCandidates::new(params, setup).boxed(),
     final_generator: Some(|params, _| {
         holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
     }),
@@ -106,7 +106,7 @@ fn client_checks() -> ClientChecks {
         )
     };
     let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));
-    leases::checks_from_steps(vec![
+    leases::lease_client_checks(vec![
         enter().check("acquire", check_grant),
         enter().by(2).fails("enter the queue"),
         enter().by(3).fails("enter behind another candidate"),
@@ -131,7 +131,7 @@ fn client_checks() -> ClientChecks {
 
 /// Leader candidates that wait for a watch to fire instead of retrying `acquire`.
 #[derive(Debug, Clone)]
-struct Candidates {
+struct LeaderCandidates {
     holders: Holders,
     watch: Value,
     wait_ms: u64,
@@ -139,9 +139,9 @@ struct Candidates {
     watching: Vec<bool>,
 }
 
-impl Candidates {
-    fn new(params: &Params, setup: &Setup) -> Candidates {
-        Candidates {
+impl LeaderCandidates {
+    fn new(params: &Params, setup: &Setup) -> LeaderCandidates {
+        LeaderCandidates {
             holders: Holders::new(&holder_params(params), setup, KEY_PREFIX),
             watch: params.text("watch").into(),
             wait_ms: params.duration_ms("ttl") / 3,
@@ -150,7 +150,7 @@ impl Candidates {
     }
 }
 
-impl Generator for Candidates {
+impl Generator for LeaderCandidates {
     fn next(&mut self, context: &Context) -> Next {
         let mut next = self.holders.next(context);
         if let Next::Op { op, .. } = &mut next
@@ -182,7 +182,8 @@ impl Generator for Candidates {
             let queued = update.f == "acquire" && holder::is_lock_busy_response(update);
             self.watching[update.thread] = queued || waited && update.value.is_null();
             if queued || waited {
-                self.holders.reschedule(update.thread, update.time);
+                self.holders
+                    .reschedule_write_or_acquire(update.thread, update.time);
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::generator::Generator;
 use crate::generator::{Context, EachOk, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
 use crate::workload::{Setup, Vault};
-pub(crate) use settings::{PARAMS, validate};
+pub(crate) use settings::{PARAMS, validate_params};
 
 /// The function name of the unsolicited update that notifies a lock holder of an imminent fault.
 /// The holder then keeps its lock for two lease durations, so that it is still held when the fault
@@ -138,7 +138,7 @@ pub(crate) fn recovery_probe(params: &Params, prefix: &str) -> EachOk {
 /// A generator that runs one lock holder state machine per thread.
 #[derive(Debug, Clone)]
 pub(crate) struct Holders {
-    config: Settings,
+    config: HolderSettings,
     holders: Vec<Holder>,
     /// When each key was last released.
     released: Vec<u64>,
@@ -151,7 +151,7 @@ pub(crate) struct Holders {
 
 /// The settings shared by all holders; times are in nanoseconds.
 #[derive(Debug, Clone)]
-struct Settings {
+struct HolderSettings {
     route: Route,
     ttl_ms: u64,
     writes_per_hold: u64,
@@ -168,7 +168,7 @@ struct Holder {
     random: Random,
     state: State,
     /// The open operation and its invocation time.
-    open: Option<(Action, u64)>,
+    open: Option<(HolderOp, u64)>,
 }
 
 #[derive(Debug, Clone)]
@@ -198,7 +198,7 @@ struct Hold {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Action {
+enum HolderOp {
     Acquire,
     Renew,
     Put,
@@ -206,14 +206,14 @@ enum Action {
     Release,
 }
 
-impl Action {
+impl HolderOp {
     fn function_name(self) -> &'static str {
         match self {
-            Action::Acquire => "acquire",
-            Action::Renew => "renew",
-            Action::Put => "put",
-            Action::Get => "get",
-            Action::Release => "release",
+            HolderOp::Acquire => "acquire",
+            HolderOp::Renew => "renew",
+            HolderOp::Put => "put",
+            HolderOp::Get => "get",
+            HolderOp::Release => "release",
         }
     }
 }
@@ -245,7 +245,7 @@ impl Holders {
             0 => params.duration_ns("ttl") / 3,
             every => every,
         };
-        let config = Settings {
+        let config = HolderSettings {
             route: Route::new(params, setup),
             ttl_ms: params.duration_ms("ttl"),
             writes_per_hold: params.int("writes-per-hold"),
@@ -253,7 +253,7 @@ impl Holders {
             renew_every,
             get_ratio: params.ratio("get-ratio"),
             backoff: params.duration_ns("backoff"),
-            handovers: settings::handover_times(params).unwrap_or_default(),
+            handovers: settings::parse_lock_handover_times(params).unwrap_or_default(),
         };
         let seed = Seed::new(setup.seed).named("holder");
         let keys = usize_param(params, "keys");
@@ -281,7 +281,7 @@ impl Holders {
 
     /// Moves a thread's next write or `acquire` to this time. Renewals and releases are not
     /// rescheduled.
-    pub(crate) fn reschedule(&mut self, thread: usize, time: u64) {
+    pub(crate) fn reschedule_write_or_acquire(&mut self, thread: usize, time: u64) {
         match &mut self.holders[thread].state {
             State::Idle { at, .. } => *at = time,
             State::Holding(hold) if hold.writes_left > 0 => hold.write_at = time,
@@ -291,13 +291,13 @@ impl Holders {
 
     /// Decides after an operation whether the lock is released early (after a stalled write, or for
     /// a handover) or kept longer (for an imminent fault).
-    fn adjust_release_time(&mut self, action: Action, since: u64, update: &Update<'_>) {
+    fn adjust_release_time(&mut self, action: HolderOp, since: u64, update: &Update<'_>) {
         let key = update.thread % self.released.len();
         let released = &mut self.released[key];
         let holder = &mut self.holders[update.thread];
         match (action, &mut holder.state) {
-            (Action::Release, _) if update.outcome == Outcome::Ok => *released = update.time,
-            (Action::Put, State::Holding(hold)) => {
+            (HolderOp::Release, _) if update.outcome == Outcome::Ok => *released = update.time,
+            (HolderOp::Put, State::Holding(hold)) => {
                 let is_due = |at: &u64| (*released..update.time).contains(at);
                 // Resumed holders take turns, so that two pauses test a late renewal and a late
                 // release. The stalled write was sent either way.
@@ -315,7 +315,7 @@ impl Holders {
         }
     }
 
-    fn invocation(&self, thread: usize, action: Action) -> Invocation {
+    fn invocation(&self, thread: usize, action: HolderOp) -> Invocation {
         let holder = &self.holders[thread];
         let token = match &holder.state {
             State::Holding(hold) => hold.token.clone(),
@@ -323,11 +323,11 @@ impl Holders {
             State::Idle { .. } => Value::Null,
         };
         let (value, server) = match action {
-            Action::Acquire => (json!({"ttl_ms": self.config.ttl_ms}), true),
-            Action::Renew => (json!({"ttl_ms": self.config.ttl_ms, "token": token}), true),
-            Action::Release => (json!({"token": token}), true),
-            Action::Put => (json!({"v": self.next_value, "token": token}), false),
-            Action::Get => (Value::Null, false),
+            HolderOp::Acquire => (json!({"ttl_ms": self.config.ttl_ms}), true),
+            HolderOp::Renew => (json!({"ttl_ms": self.config.ttl_ms, "token": token}), true),
+            HolderOp::Release => (json!({"token": token}), true),
+            HolderOp::Put => (json!({"v": self.next_value, "token": token}), false),
+            HolderOp::Get => (Value::Null, false),
         };
         Invocation {
             thread,
@@ -347,7 +347,7 @@ impl Generator for Holders {
     fn next(&mut self, context: &Context) -> Next {
         let due = context.free.ones().filter_map(|thread| {
             let holder = self.holders.get(thread)?;
-            let (at, action) = holder.next_action();
+            let (at, action) = holder.next_op_and_time();
             Some((at.max(context.time), thread, action))
         });
         let Some((at, thread, action)) = due.min_by_key(|&(at, thread, _)| (at, thread)) else {
@@ -362,9 +362,9 @@ impl Generator for Holders {
 
     fn accept(&mut self) {
         let holder = &mut self.holders[self.proposed];
-        let (_, action) = holder.next_action();
+        let (_, action) = holder.next_op_and_time();
         holder.open = Some((action, 0));
-        if action == Action::Put {
+        if action == HolderOp::Put {
             self.next_value += 1;
         }
     }
@@ -410,20 +410,20 @@ impl Generator for Holders {
 
 impl Holder {
     /// The time and kind of the holder's next operation.
-    fn next_action(&self) -> (u64, Action) {
+    fn next_op_and_time(&self) -> (u64, HolderOp) {
         match &self.state {
-            State::Idle { at, reads_next } if *reads_next => (*at, Action::Get),
-            State::Idle { at, .. } => (*at, Action::Acquire),
-            State::Unlocking { at, .. } => (*at, Action::Release),
-            State::Holding(hold) if hold.writes_left == 0 => (hold.write_at, Action::Release),
+            State::Idle { at, reads_next } if *reads_next => (*at, HolderOp::Get),
+            State::Idle { at, .. } => (*at, HolderOp::Acquire),
+            State::Unlocking { at, .. } => (*at, HolderOp::Release),
+            State::Holding(hold) if hold.writes_left == 0 => (hold.write_at, HolderOp::Release),
             // Renew slightly early. With frequent writes the renewal then follows a write
             // immediately, so a fault that begins between operations is followed by a write.
             State::Holding(hold) if hold.renew_at <= hold.write_at => (
                 hold.renew_at.saturating_sub(hold.renew_slack),
-                Action::Renew,
+                HolderOp::Renew,
             ),
-            State::Holding(hold) if hold.reads_next => (hold.write_at, Action::Get),
-            State::Holding(hold) => (hold.write_at, Action::Put),
+            State::Holding(hold) if hold.reads_next => (hold.write_at, HolderOp::Get),
+            State::Holding(hold) => (hold.write_at, HolderOp::Put),
         }
     }
 
@@ -443,24 +443,24 @@ impl Holder {
 
     fn on_completion(
         &mut self,
-        action: Action,
+        action: HolderOp,
         since: u64,
         update: &Update<'_>,
-        config: &Settings,
+        config: &HolderSettings,
     ) {
         let now = update.time;
         match (action, update.outcome) {
-            (Action::Acquire, Outcome::Ok) if is_grant(update.value) => {
+            (HolderOp::Acquire, Outcome::Ok) if is_grant(update.value) => {
                 self.start_holding(update, config)
             }
-            (Action::Acquire, _) => self.back_off(now, config),
+            (HolderOp::Acquire, _) => self.retry_acquire_after_backoff(now, config),
             // Any outcome of a release ends the hold.
-            (Action::Release, _) => self.delay_next_acquire(now, config),
+            (HolderOp::Release, _) => self.delay_next_acquire(now, config),
             _ => self.on_completion_while_holding(action, since, update, config),
         }
     }
 
-    fn start_holding(&mut self, update: &Update<'_>, config: &Settings) {
+    fn start_holding(&mut self, update: &Update<'_>, config: &HolderSettings) {
         let token = update.value.get("token").cloned().unwrap_or(Value::Null);
         let granted_ms = update.value.get("ttl_ms").and_then(Value::as_u64);
         let mean = config.writes_per_hold;
@@ -487,14 +487,14 @@ impl Holder {
     /// Handles the completion of a `renew`, `put` or `get`.
     fn on_completion_while_holding(
         &mut self,
-        action: Action,
+        action: HolderOp,
         since: u64,
         update: &Update<'_>,
-        config: &Settings,
+        config: &HolderSettings,
     ) {
         let now = update.time;
         let lost = update.outcome == Outcome::Fail
-            && action != Action::Get
+            && action != HolderOp::Get
             && update.error.is_some_and(is_loss);
         let State::Holding(hold) = &mut self.state else {
             // The lease was lost while this operation was open, or it was a `get` by a waiting
@@ -509,12 +509,12 @@ impl Holder {
             return;
         }
         match action {
-            Action::Renew if update.outcome == Outcome::Fail => {
+            HolderOp::Renew if update.outcome == Outcome::Fail => {
                 hold.renew_at = now + config.backoff
             }
-            Action::Renew => hold.renew_at = now + config.renew_every,
+            HolderOp::Renew => hold.renew_at = now + config.renew_every,
             _ => {
-                if action == Action::Put && update.outcome == Outcome::Ok {
+                if action == HolderOp::Put && update.outcome == Outcome::Ok {
                     hold.writes_left -= 1;
                 }
                 hold.write_at = now.max(hold.write_at + config.write_every);
@@ -538,7 +538,7 @@ impl Holder {
     }
 
     /// Schedules another `acquire` after the backoff, possibly preceded by a `get`.
-    fn back_off(&mut self, now: u64, config: &Settings) {
+    fn retry_acquire_after_backoff(&mut self, now: u64, config: &HolderSettings) {
         self.state = State::Idle {
             at: now + config.backoff / 2 + self.random.below(config.backoff),
             reads_next: self.random.chance(config.get_ratio),
@@ -546,7 +546,7 @@ impl Holder {
     }
 
     /// Schedules the next `acquire` late enough for other clients to get the lock.
-    fn delay_next_acquire(&mut self, now: u64, config: &Settings) {
+    fn delay_next_acquire(&mut self, now: u64, config: &HolderSettings) {
         self.state = State::Idle {
             at: now + 2 * config.backoff + self.random.below(config.backoff),
             reads_next: false,

@@ -39,12 +39,12 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     about: "Generates ids at a steady rate; detects duplicates.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: |_| vec![(GENERATE, Meaning::Other)],
     declaration: |_| {
         Declaration::default()
             .steady(Access::Write, &[GENERATE])
-            .reading_members(|_, _| final_reads::on_departing_member([op(GENERATE)]))
+            .reading_members(|_, _| final_reads::read_on_departing_member([op(GENERATE)]))
             .tunable(&["clients", "processes", "rate"])
     },
     client_checks: Some(client_checks),
@@ -54,7 +54,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     vault: None,
     generator,
     final_generator: Some(|_, setup| {
-        final_reads::run_on_all_servers(&vec![op(GENERATE); 5], setup)
+        final_reads::run_ops_on_all_servers(&vec![op(GENERATE); 5], setup)
     }),
     recovery_probe: None,
 };
@@ -74,7 +74,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     op(GENERATE)
         .repeat()
         .rate(params.int("rate"), Seed::new(setup.seed).named("ids"))
-        .map(Route::new(params, setup).routing_fn())
+        .map(Route::new(params, setup).invocation_router())
         .boxed()
 }
 

@@ -73,7 +73,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         run twice or are skipped.",
     details: DETAILS,
     params: PARAMS,
-    validate: |params| holder::validate(&holder_params(params)),
+    validate: |params| holder::validate_params(&holder_params(params)),
     functions: |_| {
         let mut functions = holder::FUNCTIONS.to_vec();
         functions.retain(|&(f, _)| f != "put");
@@ -81,7 +81,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         functions
     },
     declaration: |_| {
-        declaration::lease_workload_base()
+        declaration::base_lease_declaration()
             .steady(Access::Resource, &["run"])
             .tunable(&["every"])
     },
@@ -100,7 +100,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     },
     placement: |params| clients::placement(&holder_params(params)),
     vault: Some(|params| holder::protected_resource_config(&holder_params(params))),
-    generator: |params, setup| Schedulers::new(params, setup).boxed(),
+    generator: |params, setup| JobSchedulers::new(params, setup).boxed(),
     final_generator: Some(|_, _| each_ok([op("get").key(job_run_key(0))], 10, 500_000_000).boxed()),
     recovery_probe: Some(|params| {
         holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed()
@@ -110,7 +110,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
 /// Lock holders that look up and run scheduled jobs instead of writing. A firing is one scheduled
 /// run of the job. Times are in nanoseconds.
 #[derive(Debug, Clone)]
-struct Schedulers {
+struct JobSchedulers {
     holders: Holders,
     every: u64,
     backoff: u64,
@@ -123,9 +123,9 @@ struct Schedulers {
     firings: Vec<Option<u64>>,
 }
 
-impl Schedulers {
-    fn new(params: &Params, setup: &Setup) -> Schedulers {
-        Schedulers {
+impl JobSchedulers {
+    fn new(params: &Params, setup: &Setup) -> JobSchedulers {
+        JobSchedulers {
             holders: Holders::new(&holder_params(params), setup, KEY_PREFIX),
             every: params.duration_ns("every"),
             backoff: params.duration_ns("backoff"),
@@ -148,11 +148,12 @@ impl Schedulers {
 
     fn schedule_next_job_run(&mut self, update: &Update<'_>) {
         let due = *self.origin.get_or_insert(update.time) + self.pending * self.every;
-        self.holders.reschedule(update.thread, due.max(update.time));
+        self.holders
+            .reschedule_write_or_acquire(update.thread, due.max(update.time));
     }
 }
 
-impl Generator for Schedulers {
+impl Generator for JobSchedulers {
     fn next(&mut self, context: &Context) -> Next {
         let mut next = self.holders.next(context);
         if let Next::Op { at, op } = &mut next
@@ -196,7 +197,8 @@ impl Generator for Schedulers {
             }
             ("get" | "run", Outcome::Fail | Outcome::Info) => {
                 self.firings[thread] = None;
-                self.holders.reschedule(thread, update.time + self.backoff);
+                self.holders
+                    .reschedule_write_or_acquire(thread, update.time + self.backoff);
             }
             _ => {}
         }

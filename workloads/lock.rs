@@ -16,10 +16,10 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         detects concurrent holders and stale writes.",
     details: holder::DETAILS,
     params: holder::PARAMS,
-    validate: holder::validate,
+    validate: holder::validate_params,
     functions: |_| holder::FUNCTIONS.to_vec(),
     declaration: |_| {
-        declaration::lease_workload_base()
+        declaration::base_lease_declaration()
             .steady(Access::Resource, &["put"])
             .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"])
     },

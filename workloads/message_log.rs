@@ -18,7 +18,7 @@ use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_
 use crate::random::{Random, Seed};
 use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
-use replay::Replay;
+use replay::LogReplay;
 
 const SEND: &str = "send";
 const POLL: &str = "poll";
@@ -67,7 +67,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         reordered messages.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: client_functions,
     declaration: |_| {
         Declaration::default()
@@ -75,7 +75,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Read, &[POLL])
             .occasional(Access::Read, &[ASSIGN])
             .keys(Keys::FirstStep)
-            .reading_members(Replay::on_departing_member)
+            .reading_members(LogReplay::on_departing_member)
             .tunable(&["clients", "processes", "rate", "logs"])
     },
     client_checks: Some(client_checks),
@@ -137,14 +137,14 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let traffic = SendsAndPolls {
         random: seed.stream(),
         logs: params.int("logs"),
-        positions: vec![Positions::default(); setup.threads],
+        positions: vec![ConsumerOffsets::default(); setup.threads],
         log: 0,
         message: 1,
         is_send: true,
     };
     traffic
         .rate(params.int("rate"), seed)
-        .map(Route::new(params, setup).routing_fn())
+        .map(Route::new(params, setup).invocation_router())
         .boxed()
 }
 
@@ -152,12 +152,12 @@ fn final_generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let markers = (0..params.int("logs")).map(|log| send_op(log, END_MARKER));
     let start = [
         each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
-        Replay::on_any_server(params).boxed(),
+        LogReplay::on_any_server(params).boxed(),
     ];
     let servers: Vec<usize> = (0..setup.servers.len()).collect();
     let replicas = servers.chunks(setup.threads.max(1)).map(|servers| {
         let threads = servers.iter().enumerate();
-        any(threads.map(|(thread, &server)| Replay::on_server(server, thread, params).boxed()))
+        any(threads.map(|(thread, &server)| LogReplay::on_server(server, thread, params).boxed()))
             .boxed()
     });
     phases(start.into_iter().chain(replicas)).boxed()
@@ -173,9 +173,9 @@ fn send_op(log: u64, message: u64) -> Op {
 
 /// One consumer's next offset in each log.
 #[derive(Debug, Clone, Default)]
-struct Positions(BTreeMap<String, u64>);
+struct ConsumerOffsets(BTreeMap<String, u64>);
 
-impl Positions {
+impl ConsumerOffsets {
     fn poll_op(&self, log: u64) -> Op {
         let name = log_name(log);
         let offset = self.0.get(&name).copied().unwrap_or(0);
@@ -197,7 +197,7 @@ struct SendsAndPolls {
     random: Random,
     logs: u64,
     /// The consumer positions of each thread.
-    positions: Vec<Positions>,
+    positions: Vec<ConsumerOffsets>,
     /// The log of the next operation, which `message` and `is_send` also describe.
     log: u64,
     message: u64,

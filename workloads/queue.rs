@@ -55,7 +55,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         on request, duplicate deliveries.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: client_functions,
     declaration: |params| {
         Declaration::default()
@@ -125,6 +125,6 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(op(ENQUEUE).value(last))
     });
     ops.rate(params.int("rate"), seed)
-        .map(Route::new(params, setup).routing_fn())
+        .map(Route::new(params, setup).invocation_router())
         .boxed()
 }

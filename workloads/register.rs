@@ -90,7 +90,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         and lost updates, and measures each server's availability under faults.",
     details: DETAILS,
     params: PARAMS,
-    validate,
+    validate: validate_params,
     functions: client_functions,
     declaration: workload_declaration,
     client_checks: Some(client_checks),
@@ -111,8 +111,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     recovery_probe: None,
 };
 
-fn validate(params: &Params) -> Result<(), Error> {
-    clients::validate(params)?;
+fn validate_params(params: &Params) -> Result<(), Error> {
+    clients::validate_params(params)?;
     let sum = params.ratio("read-ratio") + params.ratio("cas-ratio");
     // The ratios are decimal fractions, whose sum need not be exact.
     if sum > 1.0 + 1e-9 {
@@ -143,7 +143,9 @@ fn workload_declaration(params: &Params) -> Declaration {
         .keys(Keys::Key)
         .reading(params.ratio("read-ratio"))
         .reading_members(|params, _| {
-            final_reads::on_departing_member((0..params.int("keys")).map(|key| op(READ).key(key)))
+            final_reads::read_on_departing_member(
+                (0..params.int("keys")).map(|key| op(READ).key(key)),
+            )
         })
         .tunable(&[
             "clients",

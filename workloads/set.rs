@@ -44,7 +44,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         acknowledged writes and divergent replicas.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: |_| vec![(ADD, Meaning::Add), (FINAL_READ, Meaning::Read)],
     declaration: |_| {
         Declaration::default()
@@ -90,7 +90,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(op(ADD).value(next))
     });
     adds.rate(params.int("rate"), Seed::new(setup.seed).named("set"))
-        .map(Route::new(params, setup).routing_fn())
+        .map(Route::new(params, setup).invocation_router())
         .boxed()
 }
 

@@ -176,7 +176,7 @@ pub fn simulate(
         open: Vec::new(),
         events: Vec::new(),
     };
-    let ended = simulation.run(end);
+    let ended = simulation.run_until(end);
     simulation.complete_until(u64::MAX);
     Trace {
         events: simulation.events,
@@ -198,7 +198,7 @@ struct Simulation<M> {
 }
 
 impl<M: FnMut(u64, &Invocation) -> Completion> Simulation<M> {
-    fn run(&mut self, end: u64) -> StopReason {
+    fn run_until(&mut self, end: u64) -> StopReason {
         let mut now = 0;
         while now < end {
             self.complete_until(now);

@@ -97,10 +97,10 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         tablets with two owners, and accepted assignments of a deposed master.",
     details: DETAILS,
     params: PARAMS,
-    validate,
+    validate: validate_params,
     functions: |_| holder::FUNCTIONS.to_vec(),
     declaration: |_| {
-        declaration::lease_workload_base()
+        declaration::base_lease_declaration()
             .steady(Access::Resource, &["put"])
             .steady(Access::Write, &["renew"])
             .tunable(&["processes", "tablets"])
@@ -129,7 +129,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     }),
 };
 
-fn validate(params: &Params) -> Result<(), Error> {
+fn validate_params(params: &Params) -> Result<(), Error> {
     if tablet_ttl_ms(params) < params.duration_ms("ttl") {
         let reason = "must be at least `ttl`, or 0s for the default".to_owned();
         return Err(Error::Param {
@@ -137,14 +137,14 @@ fn validate(params: &Params) -> Result<(), Error> {
             reason,
         });
     }
-    holder::validate(&holder_params(params))
+    holder::validate_params(&holder_params(params))
 }
 
 fn client_checks() -> ClientChecks {
     use leases::{
         acquire_request, check_grant, check_grant_has_higher_token, release_request, renew_request,
     };
-    leases::checks_from_steps(vec![
+    leases::lease_client_checks(vec![
         acquire_request().check("acquire", check_grant),
         acquire_request()
             .key("y")
@@ -218,7 +218,7 @@ impl TabletCluster {
         }
     }
 
-    fn next_assignment(&self, now: u64) -> Assignment {
+    fn next_tablet_assignment(&self, now: u64) -> Assignment {
         let count = self.servers.len();
         let down = self.servers.iter().filter(|server| server.is_down(now));
         let unserved = (self.assignees.len()..self.tablets)
@@ -236,7 +236,7 @@ impl TabletCluster {
         Assignment { tablets, server }
     }
 
-    fn apply_assignment(&mut self, master: usize, now: u64) {
+    fn apply_tablet_assignment(&mut self, master: usize, now: u64) {
         let Assignment { tablets, server } = std::mem::take(&mut self.assignments[master]);
         for tablet in tablets {
             match self.assignees.get_mut(tablet) {
@@ -258,7 +258,7 @@ impl Generator for TabletCluster {
         let until = match self.masters.next(context) {
             Next::Op { at, mut op } if at <= context.time => {
                 if op.f == "put" {
-                    let assignment = self.next_assignment(at);
+                    let assignment = self.next_tablet_assignment(at);
                     op.value["tablets"] = json!(assignment.tablets);
                     op.value["server"] = self.servers[assignment.server].thread.into();
                     self.assignments[op.thread] = assignment;
@@ -279,7 +279,7 @@ impl Generator for TabletCluster {
                 self.proposed = server.thread;
                 Next::Op {
                     at: at.max(context.time),
-                    op: server.invocation(tablet),
+                    op: server.lease_invocation(tablet),
                 }
             }
             _ => Next::Pending { until },
@@ -288,7 +288,7 @@ impl Generator for TabletCluster {
 
     fn accept(&mut self) {
         match self.proposed.checked_sub(self.assignments.len()) {
-            Some(server) => self.servers[server].accept(),
+            Some(server) => self.servers[server].start_due_operation(),
             None => self.masters.accept(),
         }
     }
@@ -296,11 +296,11 @@ impl Generator for TabletCluster {
     fn update(&mut self, update: &Update<'_>) {
         let Some(server) = update.thread.checked_sub(self.assignments.len()) else {
             if update.f == "put" && update.outcome == Outcome::Ok {
-                self.apply_assignment(update.thread, update.time);
+                self.apply_tablet_assignment(update.thread, update.time);
             }
             return self.masters.update(update);
         };
-        if let Some(refused) = self.servers[server].update(update) {
+        if let Some(refused) = self.servers[server].handle_update(update) {
             for server in &mut self.servers {
                 server.release_if_reassigned(refused, update.time);
             }

@@ -117,9 +117,9 @@ pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> 
     let size = params.int("keys");
     let read_group = move |op: &mut Invocation| {
         let first = op.value[0][1].as_u64().unwrap_or(0) / size * size;
-        op.value = micro_ops_reading(first..first + size).into();
+        op.value = read_only_micro_ops(first..first + size).into();
     };
-    let routed = transactions.map(Route::new(params, setup).routing_fn());
+    let routed = transactions.map(Route::new(params, setup).invocation_router());
     KeepReading::new(routed, has_write, read_group, setup)
         .rate(params.int(RATE.name), seed)
         .boxed()
@@ -151,15 +151,15 @@ fn departing_member_reads(params: &Params, history: &History) -> Box<dyn Generat
     let committed = history.ops_of(&[TXN]).rev().filter(|txn| txn.is_ok());
     let latest = committed.map(|txn| txn.input().to_json()).find(has_write);
     let key = latest.and_then(|steps| steps[0][1].as_u64()).unwrap_or(0);
-    final_reads::on_departing_member(
-        [0, key].map(|key| txn_reading_key_group(key, params.int("keys"))),
+    final_reads::read_on_departing_member(
+        [0, key].map(|key| key_group_read_txn(key, params.int("keys"))),
     )
 }
 
 /// A transaction that reads the group of `size` keys that contains `key`.
-fn txn_reading_key_group(key: u64, size: u64) -> Op {
+fn key_group_read_txn(key: u64, size: u64) -> Op {
     let first = key / size * size;
-    op(TXN).value(micro_ops_reading(first..first + size))
+    op(TXN).value(read_only_micro_ops(first..first + size))
 }
 
 #[derive(Debug, Clone)]
@@ -193,13 +193,13 @@ impl Generator for FinalReads {
             reads.update(update);
         } else if update.outcome.is_completion() {
             let keys = [0, update.value[0][1].as_u64().unwrap_or(0)];
-            let groups = keys.map(|key| txn_reading_key_group(key, self.size));
-            self.reads = Some(final_reads::run_on_all_servers(&groups, &self.setup));
+            let groups = keys.map(|key| key_group_read_txn(key, self.size));
+            self.reads = Some(final_reads::run_ops_on_all_servers(&groups, &self.setup));
         }
     }
 }
 
-fn micro_ops_reading(keys: Range<u64>) -> Vec<Value> {
+fn read_only_micro_ops(keys: Range<u64>) -> Vec<Value> {
     keys.map(|key| json!([READ, key, null])).collect()
 }
 
@@ -240,7 +240,7 @@ impl Transactions {
         }
         let is_read = self.has_committed && self.random.chance(GROUP_READS);
         let mut steps = if is_read || self.is_write_limit_reached() {
-            micro_ops_reading(self.current_key_range())
+            read_only_micro_ops(self.current_key_range())
         } else {
             let length = 1 + self.random.below(self.max_length);
             (0..length)
@@ -308,7 +308,7 @@ mod tests {
     use crate::simulate::{Completion, simulate};
 
     /// The keys and values that each transaction writes, if only the first `commits` succeed.
-    fn simulate_writes(commits: usize) -> Vec<Vec<(u64, u64)>> {
+    fn simulate_transaction_writes(commits: usize) -> Vec<Vec<(u64, u64)>> {
         let params = Params::resolve(PARAMS, []).unwrap();
         let setup = Setup::with_servers(1, 3, 7);
         let mut outcomes = std::iter::repeat_n(Outcome::Ok, commits);
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn writes_are_unique_and_limited_per_key() {
-        let writes = simulate_writes(usize::MAX).concat();
+        let writes = simulate_transaction_writes(usize::MAX).concat();
         assert!(writes.len() > 500);
         assert_eq!(writes.iter().collect::<BTreeSet<_>>().len(), writes.len());
         assert_eq!(writes.iter().map(|write| write.1).max(), Some(32));
@@ -333,11 +333,14 @@ mod tests {
 
     #[test]
     fn keys_are_not_replaced_during_an_outage() {
-        assert_eq!(simulate_writes(5).concat().len(), 4 * 32);
+        assert_eq!(simulate_transaction_writes(5).concat().len(), 4 * 32);
     }
 
     #[test]
     fn every_transaction_writes_until_one_commits() {
-        assert_eq!(simulate_writes(0).iter().map(Vec::len).min(), Some(1));
+        assert_eq!(
+            simulate_transaction_writes(0).iter().map(Vec::len).min(),
+            Some(1)
+        );
     }
 }

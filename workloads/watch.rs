@@ -111,7 +111,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         repeated and reordered events and wrong progress notifications.",
     details: DETAILS,
     params: PARAMS,
-    validate,
+    validate: validate_params,
     functions: client_functions,
     declaration: workload_declaration,
     client_checks: Some(client_checks),
@@ -132,7 +132,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     recovery_probe: None,
 };
 
-fn validate(params: &Params) -> Result<(), Error> {
+fn validate_params(params: &Params) -> Result<(), Error> {
     if clients::placement(params).threads() < 2 {
         return Err(Error::Param {
             name: PROCESSES.name,
@@ -140,7 +140,7 @@ fn validate(params: &Params) -> Result<(), Error> {
                 .to_owned(),
         });
     }
-    clients::validate(params)
+    clients::validate_params(params)
 }
 
 fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
@@ -231,7 +231,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         Some(write.value((!random.chance(delete_ratio)).then_some(value)))
     })
     .rate(params.int("rate"), seed.named("rate"))
-    .map(Route::new(params, setup).routing_fn())
+    .map(Route::new(params, setup).invocation_router())
     .on_threads((watchers..setup.threads).collect());
     let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
     any([writes.boxed(), watchers.boxed()]).boxed()

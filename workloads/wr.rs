@@ -21,7 +21,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         anomalies in systems that cannot append.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate,
+    validate: clients::validate_params,
     functions: |_| vec![(TXN, Meaning::Write)],
     declaration: |_| transactions::workload_declaration(),
     client_checks: Some(|| {

@@ -10,13 +10,15 @@ use random::Seed;
 use tokio::time::timeout;
 
 use super::Nemesis;
-use crate::active_faults::Impact;
+use crate::active_faults::FaultImpact;
 use crate::evidence::Evidence;
 use crate::faults::WAIT;
 use crate::ledger::Step;
 use crate::plan::PlannedFault;
 use crate::processes::{COMMAND, PROCESS};
-use crate::resolve::{ClusterState, ResolveError, ResolvedTarget, required_roles, resolve};
+use crate::resolve::{
+    ClusterState, ResolveError, ResolvedTarget, resolve_target, roles_to_look_up,
+};
 use crate::strike::Strike;
 use crate::target::{Roster, Target};
 use crate::trigger::{Occurrence, Trigger};
@@ -27,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Nemesis {
     /// Waits until a fault is due, and returns the nodes of its trigger event; `None` if the run
     /// stops first.
-    pub(super) async fn wait_until_due(
+    pub(super) async fn wait_until_fault_is_due(
         &self,
         id: u64,
         planned: &PlannedFault,
@@ -170,9 +172,9 @@ impl Nemesis {
         id: u64,
         planned: &PlannedFault,
         trigger: &[String],
-    ) -> Result<(ResolvedTarget, Impact), ResolveError> {
+    ) -> Result<(ResolvedTarget, FaultImpact), ResolveError> {
         let (target, params) = (&planned.target, &planned.params);
-        let required = required_roles(target, params, &self.plan.roster);
+        let required = roles_to_look_up(target, params, &self.plan.roster);
         let writer = match required.holder {
             true => self.targets.holder_at_write(planned.effect()).await,
             false => None,
@@ -205,7 +207,7 @@ impl Nemesis {
             servers,
             ..self.plan.roster.clone()
         };
-        let resolved = resolve(target, params, &roster, &now, &mut dice)?;
+        let resolved = resolve_target(target, params, &roster, &now, &mut dice)?;
         let mut processes = Vec::new();
         if let (ResolvedTarget::Nodes(nodes), Target::Nodes(_)) = (&resolved, target) {
             let selector = text_param_or_empty(params, &PROCESS);
@@ -233,7 +235,7 @@ impl Nemesis {
                 processes.extend(here.into_iter().map(|process| (node.clone(), process)));
             }
         }
-        let impact = planned.impact_on(&resolved, processes);
+        let impact = planned.impact_on_target(&resolved, processes);
         Ok((resolved, impact))
     }
 

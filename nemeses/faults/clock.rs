@@ -7,12 +7,13 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use crate::clock_jumps::{
-    self, DIRECTION, EVERY, OFFSET, configured_offset_ns, describe_offset, is_within_tolerance,
+    self, DIRECTION, EVERY, OFFSET, configured_clock_offset_ns, describe_clock_offset,
+    is_clock_error_tolerable,
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
-use crate::processes::{PROCESS, combine_results, describe_processes, process_states_json};
+use crate::processes::{PROCESS, combine_service_results, describe_processes, process_states_json};
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
@@ -41,10 +42,10 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Nodes {
         check: clock_jumps::check_strobe_interval,
         effect: |params| Effect::ClockMoved {
-            ahead_ns: configured_offset_ns(params),
+            ahead_ns: configured_clock_offset_ns(params),
         },
         arm: |strike| {
-            let ahead_ns = configured_offset_ns(strike.params());
+            let ahead_ns = configured_clock_offset_ns(strike.params());
             Box::new(ClockInjection {
                 jump_ns: ahead_ns,
                 offset_ns: ahead_ns,
@@ -69,17 +70,17 @@ impl Injection for ClockInjection {
     }
 
     async fn install(&mut self) -> Proof {
-        self.skew().await
+        self.skew_clocks().await
     }
 
     async fn verify(&mut self) -> Proof {
         let installed = self.strike.cluster_changes();
         let read = self.strike.processes().iter().map(async |(node, process)| {
-            let read = installed.clocks(node, process).await;
+            let read = installed.read_process_clocks(node, process).await;
             self.check_service_skewed(node, process, read)
         });
         let read = join_all(read).await;
-        combine_results(read, |done| self.describe_skew(done))
+        combine_service_results(read, |done| self.describe_skew(done))
     }
 
     /// Alternates between skewed and true time, if `every` is set.
@@ -87,7 +88,7 @@ impl Injection for ClockInjection {
         let mut last_ns = self.strike.now();
         while clock_jumps::wait_for_next_clock_jump(&self.strike, &mut last_ns, until_ns).await {
             self.offset_ns = self.jump_ns - self.offset_ns;
-            self.skew().await?;
+            self.skew_clocks().await?;
         }
         Ok(Evidence::says(String::new()))
     }
@@ -95,11 +96,11 @@ impl Injection for ClockInjection {
     async fn heal(&mut self) -> Proof {
         let installed = self.strike.cluster_changes();
         let healed = self.strike.processes().iter().map(async |(node, process)| {
-            let healed = installed.unskew(node, process).await;
+            let healed = installed.restore_clock(node, process).await;
             check_clock_reading(node, process, healed, |_| Ok(()))
         });
         let healed = join_all(healed).await;
-        combine_results(healed, |done| {
+        combine_service_results(healed, |done| {
             format!("the clocks of {} were restored", describe_processes(done))
         })
     }
@@ -107,11 +108,11 @@ impl Injection for ClockInjection {
     async fn verify_healed(&mut self) -> Proof {
         let installed = self.strike.cluster_changes();
         let read = self.strike.processes().iter().map(async |(node, process)| {
-            let read = installed.clocks(node, process).await;
-            check_clock_reading(node, process, read, check_restored)
+            let read = installed.read_process_clocks(node, process).await;
+            check_clock_reading(node, process, read, check_clock_restored)
         });
         let read = join_all(read).await;
-        combine_results(read, |done| {
+        combine_service_results(read, |done| {
             format!("the clocks of {} are unpatched", describe_processes(done))
         })
     }
@@ -119,14 +120,14 @@ impl Injection for ClockInjection {
 
 impl ClockInjection {
     /// Applies the current offset to all target processes.
-    async fn skew(&self) -> Proof {
+    async fn skew_clocks(&self) -> Proof {
         let installed = self.strike.cluster_changes();
         let moved = self.strike.processes().iter().map(async |(node, process)| {
-            let moved = installed.skew(node, process, self.offset_ns).await;
+            let moved = installed.skew_clock(node, process, self.offset_ns).await;
             self.check_service_skewed(node, process, moved.map(Some))
         });
         let moved = join_all(moved).await;
-        combine_results(moved, |done| self.describe_skew(done))
+        combine_service_results(moved, |done| self.describe_skew(done))
     }
 
     fn check_service_skewed(
@@ -135,20 +136,24 @@ impl ClockInjection {
         process: &str,
         evidence: Result<Option<ClockEvidence>, ClusterError>,
     ) -> Result<Value, String> {
-        let facts = check_clock_reading(node, process, evidence, |clock| self.check_skewed(clock))?;
+        let facts = check_clock_reading(node, process, evidence, |clock| {
+            self.check_clock_skewed(clock)
+        })?;
         match facts["states"].as_array().is_some_and(Vec::is_empty) {
             true => Err(format!("{process} on {node}: no process is running")),
             false => Ok(facts),
         }
     }
 
-    fn check_skewed(&self, clock: &ProcessClock) -> Result<(), String> {
+    fn check_clock_skewed(&self, clock: &ProcessClock) -> Result<(), String> {
         match clock.ahead_ns {
             _ if clock.own => Err("has an unpatched clock".to_owned()),
-            Some(ahead_ns) if is_within_tolerance(ahead_ns - self.offset_ns, clock.within_ns) => {
+            Some(ahead_ns)
+                if is_clock_error_tolerable(ahead_ns - self.offset_ns, clock.within_ns) =>
+            {
                 Ok(())
             }
-            Some(ahead_ns) => Err(format!("is {}", describe_offset(ahead_ns))),
+            Some(ahead_ns) => Err(format!("is {}", describe_clock_offset(ahead_ns))),
             None => Err("has no clock reading".to_owned()),
         }
     }
@@ -159,7 +164,7 @@ impl ClockInjection {
             0 => String::new(),
             late => format!("; {late} started during the fault"),
         };
-        let offset = describe_offset(self.offset_ns);
+        let offset = describe_clock_offset(self.offset_ns);
         format!(
             "the clocks of {} are {offset}{late}",
             describe_processes(done)
@@ -167,11 +172,11 @@ impl ClockInjection {
     }
 }
 
-fn check_restored(clock: &ProcessClock) -> Result<(), String> {
+fn check_clock_restored(clock: &ProcessClock) -> Result<(), String> {
     match clock.ahead_ns {
         _ if !clock.own => Err("still has a patched clock".to_owned()),
-        Some(ahead_ns) if !is_within_tolerance(ahead_ns, clock.within_ns) => {
-            Err(format!("is still {}", describe_offset(ahead_ns)))
+        Some(ahead_ns) if !is_clock_error_tolerable(ahead_ns, clock.within_ns) => {
+            Err(format!("is still {}", describe_clock_offset(ahead_ns)))
         }
         _ => Ok(()),
     }

@@ -84,10 +84,10 @@ impl Injection for PartitionInjection {
         let ends_before = |next: u64| until_ns.is_some_and(|until| until <= next);
         // End with the links cut, so that the recheck before healing finds the partition.
         while !ends_before(next.saturating_add(up_ns)) && !strike.wait_until(Some(next)).await {
-            let up = self.toggle_links(Step::FlapUp).await;
+            let up = self.toggle_partition(Step::FlapUp).await;
             next = next.saturating_add(up_ns);
             strike.wait_until(Some(next)).await;
-            let down = self.toggle_links(Step::FlapDown).await;
+            let down = self.toggle_partition(Step::FlapDown).await;
             next = next.saturating_add(down_ns);
             changes += 2;
             first_failure = first_failure.or(up.err()).or(down.err());
@@ -110,7 +110,7 @@ impl Injection for PartitionInjection {
 
 impl PartitionInjection {
     /// Restores or cuts the flapping links once, verifies the change, and writes it to the ledger.
-    async fn toggle_links(&self, step: Step) -> Proof {
+    async fn toggle_partition(&self, step: Step) -> Proof {
         let up = step == Step::FlapUp;
         let change = if up {
             self.hold.heal().await

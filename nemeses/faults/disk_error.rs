@@ -47,7 +47,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
             if probability == 0.0 {
                 return Err("`probability` must be greater than 0".to_owned());
             }
-            let operations = disk::selected_operations(params);
+            let operations = disk::disk_operations_param(params);
             let impairment = match (params.bool("discard"), operations) {
                 (false, _) => Impairment::Error {
                     operations,

@@ -44,7 +44,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         lead: None,
         action: |params| {
             Ok(Action::Disk(Disk::Impair(Impairment::Slow {
-                operations: disk::selected_operations(params),
+                operations: disk::disk_operations_param(params),
                 delay: Duration::from_nanos(params.duration_ns("delay")),
             })))
         },

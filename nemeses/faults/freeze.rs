@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::processes::{
-    COMMAND, PROCESS, combine_results, describe_processes, process_states_json,
+    COMMAND, PROCESS, combine_service_results, describe_processes, process_states_json,
 };
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
@@ -53,14 +53,14 @@ impl Injection for FreezeInjection {
 
     async fn install(&mut self) -> Proof {
         loop {
-            let paused = self.pause().await?;
+            let paused = self.pause_processes().await?;
             let Some(step) = self.run_time_until_next_write().await else {
                 return Ok(paused);
             };
             self.heal().await?;
             let until_ns = self.strike.now() + step.as_nanos() as u64;
             if !step.is_zero() && self.strike.wait_until(Some(until_ns)).await {
-                return self.pause().await;
+                return self.pause_processes().await;
             }
         }
     }
@@ -86,7 +86,7 @@ impl Injection for FreezeInjection {
     async fn heal(&mut self) -> Proof {
         let installed = self.strike.cluster_changes();
         let thawed = self.strike.processes().iter().map(async |(node, process)| {
-            let thawed = installed.thaw(node, process).await;
+            let thawed = installed.resume_process(node, process).await;
             let thawed = thawed.map_err(|error| format!("{process} on {node}: {error}"))?;
             Ok(match thawed {
                 Some(thawed) => process_states_json(node, process, &thawed.processes),
@@ -94,7 +94,7 @@ impl Injection for FreezeInjection {
             })
         });
         let thawed: Vec<Result<_, String>> = join_all(thawed).await;
-        combine_results(thawed, |done| {
+        combine_service_results(thawed, |done| {
             format!("{} resumed", describe_processes(done))
         })
     }
@@ -117,10 +117,10 @@ impl Injection for FreezeInjection {
 }
 
 impl FreezeInjection {
-    async fn pause(&mut self) -> Proof {
+    async fn pause_processes(&mut self) -> Proof {
         let installed = self.strike.cluster_changes();
         let frozen = self.strike.processes().iter().map(async |(node, process)| {
-            let frozen = installed.freeze(node, process).await;
+            let frozen = installed.pause_process(node, process).await;
             let frozen = frozen.map_err(|error| format!("{process} on {node}: {error}"))?;
             Ok((
                 frozen.method,
@@ -132,7 +132,7 @@ impl FreezeInjection {
             self.method = *method;
         }
         let method = self.method;
-        combine_results(
+        combine_service_results(
             frozen.into_iter().map(|one| one.map(|(_, facts)| facts)),
             |done| format!("{} paused, {method:?}", describe_processes(done)),
         )
@@ -161,6 +161,6 @@ impl FreezeInjection {
             word = check(&states).map_err(|what| Evidence::new(in_context(what), facts.clone()))?;
             seen.push(Ok(facts));
         }
-        combine_results(seen, |done| format!("{} {word}", describe_processes(done)))
+        combine_service_results(seen, |done| format!("{} {word}", describe_processes(done)))
     }
 }

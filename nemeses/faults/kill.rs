@@ -7,7 +7,7 @@ use params::{Param, ParamKind};
 
 use crate::effect::{ANY_EXIT, Effect};
 use crate::installed::SIGKILL;
-use crate::processes::{COMMAND, PROCESS, Termination};
+use crate::processes::{COMMAND, PROCESS, ServiceTermination};
 use crate::spec::{FaultSpec, Mechanism};
 
 const RESTART: Param = Param {
@@ -42,7 +42,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let restarted = strike.params().bool(RESTART.name);
-            Termination::new(strike, restarted).into_injection(SIGKILL, Duration::ZERO)
+            ServiceTermination::new(strike, restarted).into_injection(SIGKILL, Duration::ZERO)
         },
     },
 };

@@ -10,13 +10,13 @@ use params::{Param, ParamKind};
 use serde_json::{Value, json};
 
 use crate::clock_jumps::{
-    self, DIRECTION, EVERY, configured_offset_ns, describe_offset, is_within_tolerance,
-    signed_by_direction,
+    self, DIRECTION, EVERY, configured_clock_offset_ns, describe_clock_offset,
+    is_clock_error_tolerable, negate_if_direction_is_back,
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
-use crate::processes::combine_results;
+use crate::processes::combine_service_results;
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
@@ -79,14 +79,14 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
             Err(why.to_owned())
         },
         effect: |params| Effect::MachineClockMoved {
-            ahead_ns: configured_offset_ns(params),
+            ahead_ns: configured_clock_offset_ns(params),
         },
         arm: |strike| {
-            let (params, jump_ns) = (strike.params(), configured_offset_ns(strike.params()));
+            let (params, jump_ns) = (strike.params(), configured_clock_offset_ns(strike.params()));
             Box::new(MachineClockInjection {
                 jump_ns,
                 offset_ns: jump_ns,
-                fast_ppm: signed_by_direction(params, params.int(DRIFT.name)),
+                fast_ppm: negate_if_direction_is_back(params, params.int(DRIFT.name)),
                 set_ns: BTreeMap::new(),
                 strike,
             })
@@ -120,10 +120,10 @@ impl Injection for MachineClockInjection {
         let nodes = self.strike.nodes();
         let read = nodes.iter().map(async |node| {
             let read = access.machine_clock(node).await;
-            check_clock_reading(node, read, |reading| self.check_skewed(node, reading))
+            check_clock_reading(node, read, |reading| self.check_clock_skewed(node, reading))
         });
         let read = join_all(read).await;
-        combine_results(read, |done| self.describe_skew(done))
+        combine_service_results(read, |done| self.describe_skew(done))
     }
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
@@ -143,7 +143,7 @@ impl Injection for MachineClockInjection {
             check_clock_reading(node, healed, |_| Ok(()))
         });
         let healed = join_all(healed).await;
-        combine_results(healed, |done| {
+        combine_service_results(healed, |done| {
             format!("clock restored: {}", describe_hosts(done))
         })
     }
@@ -153,10 +153,10 @@ impl Injection for MachineClockInjection {
         let nodes = self.strike.nodes();
         let read = nodes.iter().map(async |node| {
             let read = access.machine_clock(node).await;
-            check_clock_reading(node, read, check_restored)
+            check_clock_reading(node, read, check_clock_restored)
         });
         let read = join_all(read).await;
-        combine_results(read, |done| {
+        combine_service_results(read, |done| {
             format!("at the true time: {}", describe_hosts(done))
         })
     }
@@ -179,13 +179,15 @@ impl MachineClockInjection {
         }
         let set = nodes.iter().zip(set);
         let set = set.map(|(node, reading)| {
-            check_clock_reading(node, reading, |reading| self.check_skewed(node, reading))
+            check_clock_reading(node, reading, |reading| {
+                self.check_clock_skewed(node, reading)
+            })
         });
-        combine_results(set, |done| self.describe_skew(done))
+        combine_service_results(set, |done| self.describe_skew(done))
     }
 
     /// Checks that a clock has the expected offset and drift.
-    fn check_skewed(&self, node: &str, reading: &ClockReading) -> Result<(), String> {
+    fn check_clock_skewed(&self, node: &str, reading: &ClockReading) -> Result<(), String> {
         let set_ns = self.set_ns.get(node).copied().unwrap_or(reading.at_ns);
         let since_ns = reading.at_ns.saturating_sub(set_ns).cast_signed();
         let drifted_ns = since_ns / 1_000_000 * self.fast_ppm;
@@ -193,12 +195,12 @@ impl MachineClockInjection {
             let (is, should) = (reading.fast_ppm, self.fast_ppm);
             return Err(format!("drifts by {is} ppm, expected {should} ppm"));
         }
-        match is_within_tolerance(
+        match is_clock_error_tolerable(
             reading.ahead_ns - self.offset_ns - drifted_ns,
             reading.within_ns,
         ) {
             true => Ok(()),
-            false => Err(format!("is {}", describe_offset(reading.ahead_ns))),
+            false => Err(format!("is {}", describe_clock_offset(reading.ahead_ns))),
         }
     }
 
@@ -209,16 +211,19 @@ impl MachineClockInjection {
         };
         format!(
             "{}{drift}: {}",
-            describe_offset(self.offset_ns),
+            describe_clock_offset(self.offset_ns),
             describe_hosts(done)
         )
     }
 }
 
-fn check_restored(reading: &ClockReading) -> Result<(), String> {
-    match is_within_tolerance(reading.ahead_ns, reading.within_ns) && reading.fast_ppm == 0 {
+fn check_clock_restored(reading: &ClockReading) -> Result<(), String> {
+    match is_clock_error_tolerable(reading.ahead_ns, reading.within_ns) && reading.fast_ppm == 0 {
         true => Ok(()),
-        false => Err(format!("is still {}", describe_offset(reading.ahead_ns))),
+        false => Err(format!(
+            "is still {}",
+            describe_clock_offset(reading.ahead_ns)
+        )),
     }
 }
 

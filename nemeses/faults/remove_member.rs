@@ -2,7 +2,7 @@
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
-use crate::membership::{self, Change};
+use crate::membership::{self, MembershipChange};
 use crate::spec::{FaultSpec, Mechanism};
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
@@ -17,6 +17,6 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Gradual {
         effect: Effect::Degraded { exits: &[] },
         overhead: |_| membership::CHANGE_OVERHEAD,
-        arm: |strike| membership::new_injection(strike, &[Change::Remove]),
+        arm: |strike| membership::membership_injection(strike, &[MembershipChange::Remove]),
     },
 };

@@ -2,7 +2,7 @@
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
-use crate::membership::{self, Change};
+use crate::membership::{self, MembershipChange};
 use crate::spec::{FaultSpec, Mechanism};
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
@@ -21,6 +21,11 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Gradual {
         effect: Effect::Degraded { exits: &[] },
         overhead: |_| 2 * membership::CHANGE_OVERHEAD,
-        arm: |strike| membership::new_injection(strike, &[Change::Remove, Change::Add]),
+        arm: |strike| {
+            membership::membership_injection(
+                strike,
+                &[MembershipChange::Remove, MembershipChange::Add],
+            )
+        },
     },
 };

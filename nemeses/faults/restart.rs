@@ -7,7 +7,7 @@ use params::{Param, ParamKind};
 
 use crate::effect::Effect;
 use crate::installed::SIGTERM;
-use crate::processes::{PROCESS, Termination};
+use crate::processes::{PROCESS, ServiceTermination};
 use crate::spec::{FaultSpec, Mechanism};
 
 const GRACE: Param = Param {
@@ -50,7 +50,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let grace = Duration::from_nanos(strike.params().duration_ns(GRACE.name));
-            Termination::new(strike, true).into_injection(SIGTERM, grace)
+            ServiceTermination::new(strike, true).into_injection(SIGTERM, grace)
         },
     },
 };

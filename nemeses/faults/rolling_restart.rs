@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::evidence::Proof;
 use crate::fault::Injection;
 use crate::installed::SIGTERM;
-use crate::processes::Termination;
+use crate::processes::ServiceTermination;
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
@@ -73,7 +73,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
 struct RollingInjection {
     strike: Strike,
     /// The server that is being restarted, and so may be down.
-    current: Option<Termination>,
+    current: Option<ServiceTermination>,
     /// The servers that were verified as restarted, with their versions.
     restarted: Vec<String>,
     /// The number of targets that left the cluster before their restart was due.
@@ -106,7 +106,7 @@ impl Injection for RollingInjection {
                 strike.release_claim();
                 continue;
             }
-            let server = self.current.insert(Termination::new(claimed, true));
+            let server = self.current.insert(ServiceTermination::new(claimed, true));
             server.terminate(SIGTERM, grace).await?;
             system.reconfigure(strike.id(), node).await?;
             server.restart().await?;

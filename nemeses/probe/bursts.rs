@@ -10,8 +10,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    ARRIVAL_TIMEOUT, Link, append_masked_link_count, is_link_unimpaired, link_name, pluralize,
-    uncut_links,
+    ARRIVAL_TIMEOUT, Link, append_masked_link_count, format_count_and_noun, is_link_unimpaired,
+    link_name, links_not_partitioned,
 };
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{ClusterChanges, LinkSnapshot};
@@ -42,7 +42,7 @@ pub(super) async fn verify_symptom_on_links(
     merged: &LinkSnapshot,
     symptom: Symptom,
 ) -> Result<Proof, Error> {
-    let open = uncut_links(merged, links);
+    let open = links_not_partitioned(merged, links);
     let probed = open.iter().map(async |link| {
         Prober::new(installed, merged, link)?
             .measure_symptom(symptom)
@@ -63,7 +63,10 @@ pub(super) async fn verify_symptom_on_links(
         let says = format!("no probes arrived {what} on {}", link_name(&open[at]));
         return Ok(Err(Evidence::new(says, facts)));
     }
-    let says = format!("probes arrived {what} on {}", pluralize(open.len(), "link"));
+    let says = format!(
+        "probes arrived {what} on {}",
+        format_count_and_noun(open.len(), "link")
+    );
     Ok(append_masked_link_count(open.len(), links.len(), &says)
         .map(|says| Evidence::new(says, facts)))
 }
@@ -93,12 +96,12 @@ pub(super) async fn verify_links_unaffected(
     }
     let mut says = format!(
         "probes pass unimpaired on {}",
-        pluralize(clear.len(), "link")
+        format_count_and_noun(clear.len(), "link")
     );
     if clear.len() < links.len() {
         says += &format!(
             " (other faults affect {})",
-            pluralize(links.len() - clear.len(), "link")
+            format_count_and_noun(links.len() - clear.len(), "link")
         );
     }
     let names: Vec<String> = clear.into_iter().map(link_name).collect();

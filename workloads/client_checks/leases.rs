@@ -44,8 +44,8 @@ pub(crate) fn check_grant_has_higher_token(
 }
 
 /// Creates client checks from these steps, with `acquire` as the write request.
-pub(crate) fn checks_from_steps(steps: Vec<Step>) -> ClientChecks {
-    let update = |number| short_ttl_acquire().key(format!("update{number}"));
+pub(crate) fn lease_client_checks(steps: Vec<Step>) -> ClientChecks {
+    let update = |number| short_ttl_acquire_request().key(format!("update{number}"));
     ClientChecks::new(steps, update).preparing_updates()
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
         grant: SHORT,
         ttl_ms: SHORT_TTL_MS,
     };
-    checks_from_steps(vec![
+    lease_client_checks(vec![
         acquire_request().check("acquire", check_grant),
         acquire_request().by(2).fails("acquire a held lock"),
         renew_request().check("renew", check_grant),
@@ -64,13 +64,16 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
         acquire_request()
             .by(2)
             .check("acquire a released lock", check_grant_has_higher_token),
-        short_ttl_acquire().by(3).key("y").check(SHORT, check_grant),
+        short_ttl_acquire_request()
+            .by(3)
+            .key("y")
+            .check(SHORT, check_grant),
         (acquire_request().by(4).key("y"))
             .check("an unrenewed lease expires", check_grant)
             .repeated(expiry),
     ])
 }
 
-fn short_ttl_acquire() -> Request {
+fn short_ttl_acquire_request() -> Request {
     call("acquire", json!({ "ttl_ms": SHORT_TTL_MS }))
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 
 use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
-use super::parts::Parts;
+use super::parts::ConcurrentGenerators;
 use crate::random::{Random, Seed};
 
 /// A generator with a maximum number of operations; see [`Generator::limit`].
@@ -299,7 +299,8 @@ impl<G> OnThreads<G> {
 
 impl<G: Generator + Clone + 'static> Generator for OnThreads<G> {
     fn next(&mut self, context: &Context) -> Next {
-        self.scratch.restrict(context, &self.threads);
+        self.scratch
+            .copy_restricted_to_threads(context, &self.threads);
         if self.scratch.all.is_clear() {
             return Next::Done;
         }
@@ -400,7 +401,7 @@ impl<G: Generator + Clone + 'static> Generator for Synchronized<G> {
 #[derive(Debug, Clone)]
 pub struct EachThread<G> {
     template: G,
-    parts: Option<Parts>,
+    parts: Option<ConcurrentGenerators>,
 }
 
 impl<G> EachThread<G> {
@@ -416,7 +417,7 @@ impl<G: Generator + Clone + 'static> Generator for EachThread<G> {
     fn next(&mut self, context: &Context) -> Next {
         let parts = self.parts.get_or_insert_with(|| {
             let copies = context.all.ones();
-            Parts::partitioned(
+            ConcurrentGenerators::partitioned(
                 copies.map(|thread| (Threads::from_iter([thread]), self.template.boxed_clone())),
             )
         });

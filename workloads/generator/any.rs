@@ -1,16 +1,16 @@
 //! `any`: takes the earliest operation of several generators.
 
 use super::interface::{Context, Generator, Next, Update};
-use super::parts::Parts;
+use super::parts::ConcurrentGenerators;
 
 /// The earliest operation of several generators; see [`any`].
 #[derive(Debug, Clone)]
-pub struct Any(Parts);
+pub struct Any(ConcurrentGenerators);
 
 /// Takes the earliest operation of several generators, breaking ties in round-robin order. All of
 /// them receive all events. It is exhausted when all are.
 pub fn any(generators: impl IntoIterator<Item = Box<dyn Generator>>) -> Any {
-    Any(Parts::sharing_threads(generators))
+    Any(ConcurrentGenerators::sharing_threads(generators))
 }
 
 impl Generator for Any {

@@ -128,7 +128,7 @@ impl Context {
     }
 
     /// Sets this context to a copy of `outer` that is restricted to `threads`.
-    pub(super) fn restrict(&mut self, outer: &Context, threads: &Threads) {
+    pub(super) fn copy_restricted_to_threads(&mut self, outer: &Context, threads: &Threads) {
         self.time = outer.time;
         self.last = outer.last;
         self.free.clone_from(&outer.free);

@@ -5,8 +5,8 @@ use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
 
 /// Concurrent generators that share all threads or each have their own.
 #[derive(Debug, Clone)]
-pub(super) struct Parts {
-    parts: Vec<Part>,
+pub(super) struct ConcurrentGenerators {
+    parts: Vec<ChildGenerator>,
     /// The index of the generator to poll first, which breaks ties in round-robin order.
     turn: usize,
     proposed: usize,
@@ -14,34 +14,36 @@ pub(super) struct Parts {
 }
 
 #[derive(Debug, Clone)]
-struct Part {
+struct ChildGenerator {
     generator: Box<dyn Generator>,
     threads: Option<Threads>,
     done: bool,
 }
 
-impl Parts {
+impl ConcurrentGenerators {
     pub(super) fn sharing_threads(
         generators: impl IntoIterator<Item = Box<dyn Generator>>,
-    ) -> Parts {
-        Parts::new(generators.into_iter().map(|generator| (None, generator)))
+    ) -> ConcurrentGenerators {
+        ConcurrentGenerators::new(generators.into_iter().map(|generator| (None, generator)))
     }
 
     /// Combines generators that are each restricted to their own set of threads.
     pub(super) fn partitioned(
         generators: impl IntoIterator<Item = (Threads, Box<dyn Generator>)>,
-    ) -> Parts {
+    ) -> ConcurrentGenerators {
         let parts = generators.into_iter();
-        Parts::new(parts.map(|(threads, generator)| (Some(threads), generator)))
+        ConcurrentGenerators::new(parts.map(|(threads, generator)| (Some(threads), generator)))
     }
 
-    fn new(parts: impl Iterator<Item = (Option<Threads>, Box<dyn Generator>)>) -> Parts {
-        let parts = parts.map(|(threads, generator)| Part {
+    fn new(
+        parts: impl Iterator<Item = (Option<Threads>, Box<dyn Generator>)>,
+    ) -> ConcurrentGenerators {
+        let parts = parts.map(|(threads, generator)| ChildGenerator {
             generator,
             threads,
             done: false,
         });
-        Parts {
+        ConcurrentGenerators {
             parts: parts.collect(),
             turn: 0,
             proposed: 0,
@@ -102,12 +104,12 @@ impl Parts {
     }
 }
 
-impl Part {
+impl ChildGenerator {
     fn next(&mut self, context: &Context, scratch: &mut Context) -> Next {
         let Some(threads) = &self.threads else {
             return self.generator.next(context);
         };
-        scratch.restrict(context, threads);
+        scratch.copy_restricted_to_threads(context, threads);
         if scratch.free.is_clear() {
             // No operation can be invoked until one of the part's threads is free.
             return Next::PENDING;

@@ -1,7 +1,7 @@
 //! `reserve`: assigns threads to dedicated generators.
 
 use super::interface::{Context, Generator, Next, Threads, Update};
-use super::parts::Parts;
+use super::parts::ConcurrentGenerators;
 
 /// Threads partitioned among generators; see [`reserve`].
 #[derive(Debug, Clone)]
@@ -9,7 +9,7 @@ pub struct Reserve {
     /// Each generator with its thread count, kept until the first poll assigns the threads.
     shares: Vec<(usize, Box<dyn Generator>)>,
     rest: Option<Box<dyn Generator>>,
-    parts: Option<Parts>,
+    parts: Option<ConcurrentGenerators>,
 }
 
 /// Assigns the given number of threads to each generator in order, and the remaining threads to
@@ -26,7 +26,7 @@ pub fn reserve(
 }
 
 impl Reserve {
-    fn assign_threads(&mut self, all: &Threads) -> &mut Parts {
+    fn assign_threads(&mut self, all: &Threads) -> &mut ConcurrentGenerators {
         self.parts.get_or_insert_with(|| {
             let mut threads = all.ones();
             let mut parts: Vec<(Threads, Box<dyn Generator>)> = Vec::new();
@@ -36,7 +36,7 @@ impl Reserve {
             parts.extend(self.rest.take().map(|rest| (threads.collect(), rest)));
             // A part without threads could neither invoke an operation nor finish.
             parts.retain(|(threads, _)| !threads.is_clear());
-            Parts::partitioned(parts)
+            ConcurrentGenerators::partitioned(parts)
         })
     }
 }

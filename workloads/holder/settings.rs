@@ -136,8 +136,8 @@ pub(crate) fn with_holder_defaults(params: &Params, fixed: &Value) -> Params {
 }
 
 /// Checks the constraints between the parameters.
-pub(crate) fn validate(params: &Params) -> Result<(), Error> {
-    clients::validate(params)?;
+pub(crate) fn validate_params(params: &Params) -> Result<(), Error> {
+    clients::validate_params(params)?;
     let threads = clients::placement(params).threads();
     let refuse = |name, reason| Err(Error::Param { name, reason });
     if usize_param(params, "keys") > threads {
@@ -149,14 +149,14 @@ pub(crate) fn validate(params: &Params) -> Result<(), Error> {
     if params.duration_ns("renew-every") >= params.duration_ns("ttl") {
         return refuse("renew-every", "must be shorter than `ttl`".to_owned());
     }
-    match handover_times(params) {
+    match parse_lock_handover_times(params) {
         Ok(_) => Ok(()),
         Err(error) => refuse("handovers", error.to_string()),
     }
 }
 
 /// Parses the parameter `handovers`: the times at which every lock is released, in nanoseconds.
-pub(super) fn handover_times(params: &Params) -> Result<Vec<u64>, params::Error> {
+pub(super) fn parse_lock_handover_times(params: &Params) -> Result<Vec<u64>, params::Error> {
     let times = params.text("handovers").split_terminator(',');
     times
         .map(|time| params::parse_duration(time.trim()))

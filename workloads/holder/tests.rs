@@ -48,7 +48,7 @@ impl LockService {
         }
     }
 
-    fn respond_with_holder_frozen(&mut self, now: u64, op: &Invocation) -> Completion {
+    fn respond_with_holder_paused(&mut self, now: u64, op: &Invocation) -> Completion {
         let (from, until) = self.freeze;
         if (from..until).contains(&now) {
             let holder = self.lease.map(|(thread, ..)| thread);
@@ -118,7 +118,7 @@ fn fencing_token(event: &Event) -> Option<u64> {
 
 fn simulate_holders(given: Value, mut service: LockService, end: u64) -> Trace {
     simulate(new_holders(given, 3, 7), 3, end, move |now, op| {
-        service.respond_with_holder_frozen(now, op)
+        service.respond_with_holder_paused(now, op)
     })
 }
 
@@ -208,7 +208,7 @@ fn nearly_every_paused_naive_holder_makes_a_stale_write() {
             ..LockService::new(false, (from, from + 5 * S + seed * 7 * MS))
         };
         let trace = simulate(new_holders(json!({}), 3, seed), 3, 30 * S, |now, op| {
-            service.respond_with_holder_frozen(now, op)
+            service.respond_with_holder_paused(now, op)
         });
         frozen += u32::from(service.frozen.is_some());
         caught += u32::from(count_stale_writes(&trace).0 > 0);
@@ -295,7 +295,7 @@ fn keys_and_servers_are_divided_among_the_threads() {
     let given = json!({"keys": 2, "clients": 4, "route": "fixed", "ttl": "1s"});
     let mut services = [(); 2].map(|()| LockService::new(true, (0, 0)));
     let trace = simulate(new_holders(given, 4, 1), 4, 30 * S, move |now, op| {
-        services[op.thread % 2].respond_with_holder_frozen(now, op)
+        services[op.thread % 2].respond_with_holder_paused(now, op)
     });
     for event in trace.invocations() {
         assert_eq!(event.key, format!("L{}", event.thread % 2));
@@ -311,10 +311,11 @@ fn inconsistent_parameters_are_rejected() {
         (json!({"clients": 100, "processes": 1000}), "processes"),
         (json!({"renew-every": "3s"}), "renew-every"),
     ] {
-        let Error::Param { name: refused, .. } = validate(&resolve_params(given)).unwrap_err();
+        let Error::Param { name: refused, .. } =
+            validate_params(&resolve_params(given)).unwrap_err();
         assert_eq!(refused, name);
     }
-    validate(&resolve_params(
+    validate_params(&resolve_params(
         json!({"keys": 4, "clients": 2, "processes": 2}),
     ))
     .unwrap();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use history::History;
 use params::Params;
 
-use super::{ASSIGN, ATTEMPTS, END_MARKER, PAUSE_NS, POLL, Positions, SEND, log_name};
+use super::{ASSIGN, ATTEMPTS, ConsumerOffsets, END_MARKER, PAUSE_NS, POLL, SEND, log_name};
 use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads;
 
@@ -20,7 +20,7 @@ enum ReplayEnd {
 
 /// A consumer that reads each log from its start, one log after another.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Replay {
+pub(super) struct LogReplay {
     thread: usize,
     server: Option<usize>,
     logs: VecDeque<(u64, ReplayEnd)>,
@@ -28,29 +28,29 @@ pub(super) struct Replay {
     failures_max: u64,
     misses_max: u64,
     is_assigned: bool,
-    positions: Positions,
+    positions: ConsumerOffsets,
     saw_marker: bool,
     failures: u64,
     misses: u64,
     due: u64,
 }
 
-impl Replay {
+impl LogReplay {
     /// Replays all logs through a server of the client's choice.
-    pub(super) fn on_any_server(params: &Params) -> Replay {
-        Replay {
+    pub(super) fn on_any_server(params: &Params) -> LogReplay {
+        LogReplay {
             logs: (0..params.int("logs"))
                 .map(|log| (log, ReplayEnd::AfterMarker))
                 .collect(),
             failures_max: ATTEMPTS,
             misses_max: ATTEMPTS,
-            ..Replay::default()
+            ..LogReplay::default()
         }
     }
 
     /// Replays all logs through one server, which may reject requests because it is a follower.
-    pub(super) fn on_server(server: usize, thread: usize, params: &Params) -> Replay {
-        Replay {
+    pub(super) fn on_server(server: usize, thread: usize, params: &Params) -> LogReplay {
+        LogReplay {
             thread,
             server: Some(server),
             logs: (0..params.int("logs"))
@@ -58,7 +58,7 @@ impl Replay {
                 .collect(),
             failures_max: final_reads::ATTEMPTS,
             misses_max: ATTEMPTS,
-            ..Replay::default()
+            ..LogReplay::default()
         }
     }
 
@@ -77,17 +77,17 @@ impl Replay {
             *end = offset.max(*end);
         }
         let end = |log| Some((log, ReplayEnd::Offset(*ends.get(log_name(log).as_str())?)));
-        Replay {
+        LogReplay {
             logs: (0..params.int("logs")).filter_map(end).collect(),
             failures_max: final_reads::ATTEMPTS,
             misses_max: u64::MAX,
-            ..Replay::default()
+            ..LogReplay::default()
         }
         .boxed()
     }
 }
 
-impl Generator for Replay {
+impl Generator for LogReplay {
     fn next(&mut self, context: &Context) -> Next {
         let Some(&(log, _)) = self.logs.front() else {
             return Next::Done;
@@ -159,7 +159,7 @@ mod tests {
     }
 
     /// The offsets that a consumer polls if it receives these batches, followed by empty ones.
-    fn polled_offsets(replay: Replay, batches: Vec<Value>) -> Vec<u64> {
+    fn polled_offsets(replay: LogReplay, batches: Vec<Value>) -> Vec<u64> {
         let (server, mut batches) = (replay.server, batches.into_iter());
         let model = move |_: u64, op: &Invocation| {
             assert_eq!(op.server, server);
@@ -177,11 +177,14 @@ mod tests {
     fn the_final_consumers_wait_for_the_end_marker() {
         let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
         assert_eq!(
-            polled_offsets(Replay::on_any_server(&single_log_params()), batches.clone()),
+            polled_offsets(
+                LogReplay::on_any_server(&single_log_params()),
+                batches.clone()
+            ),
             [0, 5, 5, 7]
         );
         assert_eq!(
-            polled_offsets(Replay::on_server(2, 1, &single_log_params()), batches),
+            polled_offsets(LogReplay::on_server(2, 1, &single_log_params()), batches),
             [0, 5, 5]
         );
     }
@@ -190,7 +193,7 @@ mod tests {
     fn a_consumer_does_not_poll_until_it_is_assigned() {
         let refuse = |_: u64, _: &Invocation| Completion::after(1_000, Outcome::Fail);
         let trace = simulate(
-            Replay::on_any_server(&single_log_params()),
+            LogReplay::on_any_server(&single_log_params()),
             2,
             60_000_000_000,
             refuse,
@@ -202,7 +205,7 @@ mod tests {
     #[test]
     fn the_final_consumer_gives_up_on_an_empty_log() {
         assert_eq!(
-            polled_offsets(Replay::on_any_server(&single_log_params()), Vec::new()),
+            polled_offsets(LogReplay::on_any_server(&single_log_params()), Vec::new()),
             [0; 20]
         );
     }

@@ -8,7 +8,7 @@ pub(crate) const ATTEMPTS: u64 = 3;
 pub(crate) const PAUSE_NS: u64 = 200_000_000;
 
 /// Performs each operation through any server, and then through every server.
-pub(crate) fn run_on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
+pub(crate) fn run_ops_on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
     let servers = 0..setup.servers.len();
     let each = servers.flat_map(|server| ops.iter().map(move |op| op.clone().on_server(server)));
     each_ok(ops.to_vec(), 20, 500_000_000)
@@ -18,6 +18,6 @@ pub(crate) fn run_on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator
 
 /// Performs these reads, with retries, on a member that is about to be removed. The workload's
 /// checker validates the results.
-pub(crate) fn on_departing_member(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
+pub(crate) fn read_on_departing_member(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
     each_ok(ops, ATTEMPTS, PAUSE_NS).boxed()
 }

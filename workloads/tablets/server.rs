@@ -65,20 +65,20 @@ impl TabletServer {
 
     pub(super) fn assign(&mut self, tablet: usize, now: u64) {
         self.assigned.insert(tablet);
-        self.schedule(tablet, now);
+        self.schedule_tablet_op(tablet, now);
     }
 
     pub(super) fn unassign(&mut self, tablet: usize) {
         self.assigned.remove(&tablet);
         if !self.tokens.contains_key(&tablet) {
-            self.unschedule(tablet);
+            self.unschedule_tablet_op(tablet);
         }
     }
 
     /// Releases a tablet now if it has been moved to another server.
     pub(super) fn release_if_reassigned(&mut self, tablet: usize, now: u64) {
         if !self.assigned.contains(&tablet) && self.due.get(&tablet).is_some_and(|&at| at > now) {
-            self.schedule(tablet, now);
+            self.schedule_tablet_op(tablet, now);
         }
     }
 
@@ -88,7 +88,7 @@ impl TabletServer {
         Some((at.max(self.resume_at), tablet))
     }
 
-    pub(super) fn invocation(&self, tablet: usize) -> Invocation {
+    pub(super) fn lease_invocation(&self, tablet: usize) -> Invocation {
         let ttl_ms = self.ttl / 1_000_000;
         let (f, value) = match self.tokens.get(&tablet) {
             None => ("acquire", json!({ "ttl_ms": ttl_ms })),
@@ -106,19 +106,19 @@ impl TabletServer {
         }
     }
 
-    pub(super) fn accept(&mut self) {
+    pub(super) fn start_due_operation(&mut self) {
         self.open = self.next_due_operation().map(|(_, tablet)| tablet);
     }
 
     /// Handles an event of the server's thread. Returns the tablet if another server holds its
     /// lease.
-    pub(super) fn update(&mut self, update: &Update<'_>) -> Option<usize> {
+    pub(super) fn handle_update(&mut self, update: &Update<'_>) -> Option<usize> {
         match update.outcome {
             Outcome::Invoked => _ = self.unanswered_since.get_or_insert(update.time),
             Outcome::Unasked if update.f == CLIENT_EXITED => {
                 self.lost.clear();
                 for tablet in std::mem::take(&mut self.tokens).into_keys() {
-                    self.schedule(tablet, update.time);
+                    self.schedule_tablet_op(tablet, update.time);
                 }
             }
             Outcome::Unasked if update.f == "lost" => {
@@ -127,7 +127,7 @@ impl TabletServer {
                 let held = self.tokens.get(&tablet)?;
                 if token.is_null() || held == token {
                     self.lost.insert(tablet);
-                    self.schedule(tablet, update.time);
+                    self.schedule_tablet_op(tablet, update.time);
                 }
             }
             Outcome::Unasked => {}
@@ -166,19 +166,19 @@ impl TabletServer {
         } else {
             0
         };
-        self.schedule(tablet, update.time + delay);
+        self.schedule_tablet_op(tablet, update.time + delay);
     }
 
     /// Sets the time of a tablet's next operation, if it is still assigned or held.
-    fn schedule(&mut self, tablet: usize, at: u64) {
-        self.unschedule(tablet);
+    fn schedule_tablet_op(&mut self, tablet: usize, at: u64) {
+        self.unschedule_tablet_op(tablet);
         if self.assigned.contains(&tablet) || self.tokens.contains_key(&tablet) {
             self.due.insert(tablet, at);
             self.queue.insert((at, tablet));
         }
     }
 
-    fn unschedule(&mut self, tablet: usize) {
+    fn unschedule_tablet_op(&mut self, tablet: usize) {
         if let Some(at) = self.due.remove(&tablet) {
             self.queue.remove(&(at, tablet));
         }
@@ -200,9 +200,9 @@ mod tests {
             ("acquire", Outcome::Ok, None),
             ("renew", Outcome::Ok, None),
         ] {
-            assert_eq!(server.invocation(7).f, f);
-            server.accept();
-            server.update(&Update {
+            assert_eq!(server.lease_invocation(7).f, f);
+            server.start_due_operation();
+            server.handle_update(&Update {
                 time: 0,
                 thread: 0,
                 f,

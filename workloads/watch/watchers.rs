@@ -35,7 +35,7 @@ pub(super) struct Watchers {
 
 #[derive(Debug, Clone)]
 struct Watcher {
-    /// The next function to call; [`WATCH`] also stands for [`MULTI_WATCH`].
+    /// The next function to call; [`WATCH`] also represents [`MULTI_WATCH`].
     f: &'static str,
     due_ns: u64,
     reconnect_at_ns: u64,

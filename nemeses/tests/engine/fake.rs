@@ -117,7 +117,7 @@ impl FakeCluster {
     }
 
     /// The cut links of every matrix that was applied, in order.
-    pub fn cut_link_history(&self) -> Vec<Vec<String>> {
+    pub fn blocked_link_history(&self) -> Vec<Vec<String>> {
         let matrices = &self.state.lock().unwrap().matrices;
         matrices.iter().map(|m| self.cut_links(m)).collect()
     }
@@ -156,7 +156,7 @@ impl FakeCluster {
     }
 }
 
-fn process_states((pid, state): (i32, char)) -> Vec<ProcessState> {
+fn single_process_state_list((pid, state): (i32, char)) -> Vec<ProcessState> {
     vec![ProcessState {
         pid,
         state,
@@ -278,7 +278,7 @@ impl ClusterAccess for FakeCluster {
             method: FreezeMethod::Sigstop,
             asked_ns: 0,
             at_ns: 0,
-            processes: process_states((*pid, 'T')),
+            processes: single_process_state_list((*pid, 'T')),
         })
     }
 
@@ -291,7 +291,7 @@ impl ClusterAccess for FakeCluster {
         let service = state.services.get_mut(node).unwrap();
         let (pid, letter) = service.as_mut().ok_or_else(|| not_running_error(node))?;
         *letter = 'S';
-        let processes = process_states((*pid, 'S'));
+        let processes = single_process_state_list((*pid, 'S'));
         Ok(ThawEvidence {
             method: FreezeMethod::Sigstop,
             asked_ns: 0,
@@ -338,7 +338,9 @@ impl ClusterAccess for FakeCluster {
             threads: 1,
             held_ns: 0,
         };
-        let processes = state.services[node].map(process_states).unwrap_or_default();
+        let processes = state.services[node]
+            .map(single_process_state_list)
+            .unwrap_or_default();
         Ok(ClockEvidence {
             asked_ns: 0,
             at_ns: 0,
@@ -409,7 +411,7 @@ impl ClusterAccess for FakeCluster {
         if !misbehavior {
             *service = None;
         }
-        let processes = process_states(killed);
+        let processes = single_process_state_list(killed);
         Ok(KillEvidence {
             signal,
             asked_ns: 0,
@@ -430,7 +432,9 @@ impl ClusterAccess for FakeCluster {
 
     async fn processes(&self, node: &str, _process: &str) -> Result<Vec<ProcessState>, Error> {
         let state = self.state.lock().unwrap();
-        Ok(state.services[node].map(process_states).unwrap_or_default())
+        Ok(state.services[node]
+            .map(single_process_state_list)
+            .unwrap_or_default())
     }
 }
 

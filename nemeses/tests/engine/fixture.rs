@@ -123,7 +123,10 @@ impl Fixture {
     pub fn assert_restored(&self) {
         use nemeses::ClusterAccess;
         assert_eq!(
-            self.cluster.cut_link_history().pop().unwrap_or_default(),
+            self.cluster
+                .blocked_link_history()
+                .pop()
+                .unwrap_or_default(),
             [""; 0]
         );
         for node in self.cluster.nodes() {

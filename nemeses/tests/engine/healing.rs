@@ -48,7 +48,10 @@ async fn overlapping_partitions_are_merged_and_healed_independently() {
     assert_verified_and_healed(&finished);
     let all = ["n1>n2", "n2>n1", "n2>n3", "n3>n2"];
     let second = ["n1>n2", "n2>n3", "n3>n2"];
-    assert_eq!(cluster.cut_link_history(), [&all[..2], &all, &second, &[]]);
+    assert_eq!(
+        cluster.blocked_link_history(),
+        [&all[..2], &all, &second, &[]]
+    );
     let healed = fixture
         .ledger_entries()
         .into_iter()

@@ -58,7 +58,7 @@ async fn a_link_fault_that_persists_is_reported_as_unhealed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_of_one_port_does_not_mask_other_faults() {
+async fn blocking_one_port_does_not_mask_other_faults() {
     for (fault, _) in FAULTS {
         let faults = vec![
             raw_fault("1s", "cut", "n1-n2", "6s", json!({ "port": "80" })),
@@ -71,7 +71,7 @@ async fn a_cut_of_one_port_does_not_mask_other_faults() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn port_cuts_and_bandwidth_limits_are_reported_as_majority_loss() {
+async fn blocked_ports_and_bandwidth_limits_are_reported_as_majority_loss() {
     for (fault, port) in [("cut", "80"), ("bandwidth", "")] {
         let fault = raw_fault("1s", fault, "isolate", "4s", json!({ "port": port }));
         let fixture = Fixture::new(&FakeCluster::new(3, 0), vec![fault]);
@@ -83,7 +83,7 @@ async fn port_cuts_and_bandwidth_limits_are_reported_as_majority_loss() {
 }
 
 #[test]
-fn a_cut_of_one_port_is_not_a_partition() {
+fn blocking_one_port_is_not_a_partition() {
     let roster = roster(&FakeCluster::new(3, 2));
     for (port, is_partition) in [("", true), ("80", false)] {
         let cut = |target| {

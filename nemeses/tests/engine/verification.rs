@@ -100,7 +100,7 @@ async fn a_partition_is_unverified_if_the_control_link_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn freeze_and_kill_are_unverified_if_the_processes_keep_running() {
+async fn pause_and_kill_are_unverified_if_the_processes_keep_running() {
     let cluster = FakeCluster::new(3, 0);
     cluster.set_misbehavior(|misbehavior| {
         (misbehavior.freeze_ignored, misbehavior.kill_ignored) = (true, true)
@@ -160,7 +160,7 @@ async fn clock_verification_detects_a_wrong_or_unrestored_offset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_strobes_at_the_configured_interval() {
+async fn a_strobed_clock_jumps_at_the_configured_interval() {
     let cluster = FakeCluster::new(3, 0);
     let params = json!({ "offset": "2s", "every": "300ms" });
     let fixture = Fixture::new(&cluster, [raw_fault("1s", "clock", "n3", "1s", params)]);
@@ -287,7 +287,7 @@ async fn each_flap_is_recorded_and_verified() {
         ]
     );
     assert!(flaps.iter().all(|entry| entry.ok));
-    assert_eq!(cluster.cut_link_history().len(), 6);
+    assert_eq!(cluster.blocked_link_history().len(), 6);
     assert_eq!(fixture.events().len(), 2);
 }
 

@@ -44,22 +44,22 @@ macro_rules! tests {
 
 fn tests() -> Vec<(&'static str, fn())> {
     tests![
-        a_frozen_process_stops_and_resumes,
+        a_paused_process_stops_and_resumes,
         a_killed_service_restarts_as_a_new_process,
-        one_program_of_a_service_can_be_frozen_or_killed,
+        one_program_of_a_service_can_be_paused_or_killed,
         a_restarted_service_exits_on_sigterm_and_starts_again,
         clock_skew_affects_only_the_target_process,
         a_client_can_be_the_target,
-        every_partition_shape_cuts_exactly_its_links,
+        every_partition_shape_blocks_exactly_its_links,
         latency_and_packet_loss_are_verified,
         links_with_seconds_of_latency_heal_immediately,
-        a_flapping_link_is_cut_and_restored_repeatedly,
+        a_flapping_link_is_blocked_and_restored_repeatedly,
         a_stopped_run_heals_all_faults,
         a_cancelled_run_is_healed,
     ]
 }
 
-async fn a_frozen_process_stops_and_resumes() {
+async fn a_paused_process_stops_and_resumes() {
     let testbed = Testbed::new(3, 0).await;
     let fixture = testbed.fixture(vec![simple_fault("0ms", "freeze", "leader", "60s")]);
     let (finished, ticks) = fixture
@@ -96,7 +96,7 @@ async fn a_killed_service_restarts_as_a_new_process() {
     testbed.destroy().await;
 }
 
-async fn one_program_of_a_service_can_be_frozen_or_killed() {
+async fn one_program_of_a_service_can_be_paused_or_killed() {
     let testbed = Testbed::new(1, 0).await;
     let node = testbed.node("n1");
     node.stop("peer").await.unwrap();
@@ -201,7 +201,7 @@ async fn a_client_can_be_the_target() {
     testbed.destroy().await;
 }
 
-async fn every_partition_shape_cuts_exactly_its_links() {
+async fn every_partition_shape_blocks_exactly_its_links() {
     let testbed = Testbed::new(5, 1).await;
     for target in [
         "halves",
@@ -259,7 +259,7 @@ async fn links_with_seconds_of_latency_heal_immediately() {
     testbed.destroy().await;
 }
 
-async fn a_flapping_link_is_cut_and_restored_repeatedly() {
+async fn a_flapping_link_is_blocked_and_restored_repeatedly() {
     let testbed = Testbed::new(3, 0).await;
     let times = json!({ "down": "300ms", "up": "200ms" });
     let fixture = testbed.fixture(vec![raw_fault(

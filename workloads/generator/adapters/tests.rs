@@ -153,7 +153,7 @@ fn on_threads_is_exhausted_if_its_threads_do_not_exist() {
 }
 
 /// Completes operations after 10 ns on even threads, and after 50 ns on odd ones.
-fn uneven_latency(_: u64, op: &Invocation) -> Completion {
+fn complete_slower_on_odd_threads(_: u64, op: &Invocation) -> Completion {
     Completion::after([10, 50][op.thread % 2], Outcome::Ok)
 }
 
@@ -161,7 +161,7 @@ fn uneven_latency(_: u64, op: &Invocation) -> Completion {
 fn a_sequence_does_not_wait_for_open_operations() {
     let generator = sequence([op("a").repeat().limit(3).boxed(), op("b").boxed()]);
     assert_eq!(
-        trace_with_model(2, uneven_latency, generator),
+        trace_with_model(2, complete_slower_on_odd_threads, generator),
         ["0 0 a", "0 1 a", "10 0 a", "20 0 b"]
     );
 }
@@ -174,7 +174,7 @@ fn a_phase_waits_until_all_threads_are_free() {
         op("c").boxed(),
     ]);
     assert_eq!(
-        trace_with_model(2, uneven_latency, generator),
+        trace_with_model(2, complete_slower_on_odd_threads, generator),
         ["0 0 a", "0 1 a", "10 0 a", "50 1 b", "50 0 b", "100 1 c"]
     );
 }
@@ -183,7 +183,7 @@ fn a_phase_waits_until_all_threads_are_free() {
 fn then_waits_until_all_threads_are_free() {
     let generator = op("a").repeat().limit(2).then(op("b"));
     assert_eq!(
-        trace_with_model(2, uneven_latency, generator),
+        trace_with_model(2, complete_slower_on_odd_threads, generator),
         ["0 0 a", "0 1 a", "50 0 b"]
     );
 }
@@ -200,7 +200,7 @@ fn a_restricted_phase_waits_only_for_its_own_threads() {
             .boxed(),
     ]);
     assert_eq!(
-        trace_with_model(2, uneven_latency, generator),
+        trace_with_model(2, complete_slower_on_odd_threads, generator),
         ["0 0 a", "0 1 long", "10 0 b"]
     );
 }
