@@ -8,7 +8,7 @@ use verdict::{Budget, Checked, Count, Reason, ties};
 use crate::decide::{self, Decision, DecisionSummary};
 use crate::machine::NEVER;
 use crate::model::Model;
-use crate::parts::{self, Part};
+use crate::parts::{self, Subhistory};
 use crate::threads::parallel_map;
 use crate::{explain, search};
 
@@ -28,11 +28,11 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
         Ok(model) => model.knowing(history),
         Err(error) => return Checked::unknown(Reason::Coverage(error)),
     };
-    let parts = match parts::parse_and_split(&model, history, budget) {
+    let parts = match parts::parse_subhistories(&model, history, budget) {
         Ok(parts) => parts,
         Err(unknown) => return Checked::unknown(unknown),
     };
-    let decided = decide::check_parts(&model, &parts, budget);
+    let decided = decide::check_subhistories(&model, &parts, budget);
     let counts = CheckCounts::of::<M>(history, &parts, &decided, budget.threads());
     let result = match decided.failure_or_limit {
         None => valid(),
@@ -47,21 +47,20 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Checked
             );
             Checked::unknown(Reason::exhausted(limit, text))
         }
-        Some((at, failure)) => {
-            explain_most_severe(history, &model, &parts, budget).unwrap_or_else(|| {
+        Some((at, failure)) => explain_worst_violation(history, &model, &parts, budget)
+            .unwrap_or_else(|| {
                 explain::explain_failure(history, &model, &parts[at], &failure, budget)
-            })
-        }
+            }),
     };
     counts.add_to_result(history, result)
 }
 
 /// Builds a counterexample for the most severe violation in any subhistory, if the model ranks
 /// violations.
-pub(crate) fn explain_most_severe<M: Model>(
+pub(crate) fn explain_worst_violation<M: Model>(
     history: &History,
     model: &M,
-    parts: &[Part<M::Op>],
+    parts: &[Subhistory<M::Op>],
     budget: &Budget,
 ) -> Option<Checked> {
     let faults = InForce::of(history);
@@ -84,8 +83,8 @@ pub(crate) fn explain_most_severe<M: Model>(
 /// counterexample. `None` if the check is inconclusive.
 pub fn is_linearizable<M: Model>(history: &History, budget: &Budget) -> Option<bool> {
     let model = M::of_header(&history.header).ok()?.knowing(history);
-    let parts = parts::parse_and_split(&model, history, budget).ok()?;
-    match decide::check_parts(&model, &parts, budget).failure_or_limit {
+    let parts = parts::parse_subhistories(&model, history, budget).ok()?;
+    match decide::check_subhistories(&model, &parts, budget).failure_or_limit {
         None => Some(true),
         Some((_, Decision::Exhausted { .. })) => None,
         Some(_) => Some(false),
@@ -119,7 +118,7 @@ impl CheckCounts {
 
     fn of<M: Model>(
         history: &History,
-        parts: &[Part<M::Op>],
+        parts: &[Subhistory<M::Op>],
         decided: &DecisionSummary,
         threads: usize,
     ) -> CheckCounts {

@@ -26,14 +26,14 @@ pub(crate) fn remove_slot<const W: usize>(mask: &mut Mask<W>, slot: usize) {
     mask[slot / 64] &= !(1 << (slot % 64));
 }
 
-pub(crate) fn union<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
+pub(crate) fn mask_union<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a |= b;
     }
     a
 }
 
-pub(crate) fn intersection<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
+pub(crate) fn mask_intersection<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a &= b;
     }
@@ -41,7 +41,7 @@ pub(crate) fn intersection<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<
 }
 
 /// The slots of `a` that are not in `b`.
-pub(crate) fn difference<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
+pub(crate) fn mask_difference<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a &= !b;
     }
@@ -66,13 +66,13 @@ pub(crate) fn slots_in_mask<const W: usize>(mask: Mask<W>) -> impl Iterator<Item
 }
 
 /// How many indeterminate operations of each class a configuration has used.
-pub(crate) trait UsedCounts: Clone + Eq + Hash {
+pub(crate) trait UsedOpCounts: Clone + Eq + Hash {
     /// A zero count for each of `classes` classes.
     fn zero(classes: usize) -> Self;
     /// The number of used operations of a class.
     fn count(&self, class: usize) -> u32;
     /// Increments the count of a class.
-    fn add(&mut self, class: usize);
+    fn increment(&mut self, class: usize);
     fn reset(&mut self, class: usize);
     /// The sum over all classes.
     fn total(&self) -> u64;
@@ -83,7 +83,7 @@ pub(crate) trait UsedCounts: Clone + Eq + Hash {
     }
 }
 
-impl<const K: usize> UsedCounts for [u16; K] {
+impl<const K: usize> UsedOpCounts for [u16; K] {
     fn zero(_: usize) -> Self {
         [0; K]
     }
@@ -92,7 +92,7 @@ impl<const K: usize> UsedCounts for [u16; K] {
         u32::from(self[class])
     }
 
-    fn add(&mut self, class: usize) {
+    fn increment(&mut self, class: usize) {
         self[class] += 1;
     }
 
@@ -114,7 +114,7 @@ impl<const K: usize> UsedCounts for [u16; K] {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Uncounted;
 
-impl UsedCounts for Uncounted {
+impl UsedOpCounts for Uncounted {
     fn zero(_: usize) -> Self {
         Uncounted
     }
@@ -123,7 +123,7 @@ impl UsedCounts for Uncounted {
         0
     }
 
-    fn add(&mut self, _: usize) {}
+    fn increment(&mut self, _: usize) {}
 
     fn reset(&mut self, _: usize) {}
 
@@ -136,7 +136,7 @@ impl UsedCounts for Uncounted {
     }
 }
 
-impl UsedCounts for Box<[u32]> {
+impl UsedOpCounts for Box<[u32]> {
     fn zero(classes: usize) -> Self {
         vec![0; classes].into()
     }
@@ -145,7 +145,7 @@ impl UsedCounts for Box<[u32]> {
         self[class]
     }
 
-    fn add(&mut self, class: usize) {
+    fn increment(&mut self, class: usize) {
         self[class] += 1;
     }
 
@@ -178,23 +178,25 @@ pub(crate) struct Config<U, const W: usize> {
     pub(crate) used: U,
 }
 
-impl<U: UsedCounts, const W: usize> Config<U, W> {
-    fn equals_except_used(&self, other: &Config<U, W>) -> bool {
+impl<U: UsedOpCounts, const W: usize> Config<U, W> {
+    fn equals_ignoring_used_counts(&self, other: &Config<U, W>) -> bool {
         self.state == other.state && self.taken == other.taken && self.settled == other.settled
     }
 
     /// Whether every continuation of `other` is also possible from this configuration.
     fn subsumes(&self, other: &Config<U, W>) -> bool {
         self.state == other.state
-            && is_empty_mask(&difference(other.settled, &self.settled))
-            && is_empty_mask(&difference(self.taken, &other.taken))
+            && is_empty_mask(&mask_difference(other.settled, &self.settled))
+            && is_empty_mask(&mask_difference(self.taken, &other.taken))
             && self.used.is_at_most(&other.used)
     }
 
     /// Whether this configuration subsumes `other` or, in a greedy search, is preferred to it.
-    fn supersedes(&self, other: &Config<U, W>, greedy: bool) -> bool {
+    fn subsumes_or_is_preferred_to(&self, other: &Config<U, W>, greedy: bool) -> bool {
         self.subsumes(other)
-            || (greedy && self.equals_except_used(other) && self.used.total() <= other.used.total())
+            || (greedy
+                && self.equals_ignoring_used_counts(other)
+                && self.used.total() <= other.used.total())
     }
 }
 
@@ -217,7 +219,7 @@ pub(crate) struct ConfigSet<U, const W: usize> {
     heap_bytes: usize,
 }
 
-impl<U: UsedCounts, const W: usize> ConfigSet<U, W> {
+impl<U: UsedOpCounts, const W: usize> ConfigSet<U, W> {
     pub(crate) fn new(greedy: bool) -> ConfigSet<U, W> {
         ConfigSet {
             greedy,
@@ -242,11 +244,11 @@ impl<U: UsedCounts, const W: usize> ConfigSet<U, W> {
         if self.configs.len() <= UNINDEXED_MAX {
             let greedy = self.greedy;
             let mut known = self.configs.iter();
-            if known.any(|known| known.supersedes(&config, greedy)) {
+            if known.any(|known| known.subsumes_or_is_preferred_to(&config, greedy)) {
                 return false;
             }
             self.configs.retain(|known| {
-                !(config.subsumes(known) || greedy && config.equals_except_used(known))
+                !(config.subsumes(known) || greedy && config.equals_ignoring_used_counts(known))
             });
             self.heap_bytes += config.used.heap_bytes();
             self.configs.push(config);
@@ -255,7 +257,7 @@ impl<U: UsedCounts, const W: usize> ConfigSet<U, W> {
             }
             return true;
         }
-        self.add_indexed(config)
+        self.add_using_index(config)
     }
 
     fn build_index(&mut self) {
@@ -267,17 +269,18 @@ impl<U: UsedCounts, const W: usize> ConfigSet<U, W> {
         }
     }
 
-    fn add_indexed(&mut self, config: Config<U, W>) -> bool {
+    fn add_using_index(&mut self, config: Config<U, W>) -> bool {
         let index = index_to_u32(self.configs.len());
         let first = self.first.entry((config.state, config.settled));
         let first = first.or_insert(END);
         let mut at = *first;
         while at != END {
             let known = &mut self.configs[at as usize];
-            if known.supersedes(&config, self.greedy) {
+            if known.subsumes_or_is_preferred_to(&config, self.greedy) {
                 return false;
             }
-            if config.subsumes(known) || (self.greedy && config.equals_except_used(known)) {
+            if config.subsumes(known) || (self.greedy && config.equals_ignoring_used_counts(known))
+            {
                 *known = config;
                 return true;
             }

@@ -90,7 +90,7 @@ pub(crate) enum LockVerdict {
 /// One hold of the lock, which definitely lasted from event `from` to event `to`. If `to` is before
 /// `from`, only an instant between the two is definite.
 #[derive(Debug, Clone, Copy)]
-struct Hold {
+struct LockHold {
     /// The index of the first acquire.
     acquire: u32,
     /// The index of the last release; [`NEVER`] if there is none.
@@ -101,7 +101,7 @@ struct Hold {
     definite_until: u32,
 }
 
-impl Hold {
+impl LockHold {
     fn endpoints(&self) -> HoldEndpoints {
         HoldEndpoints {
             acquire: self.acquire as usize,
@@ -116,12 +116,12 @@ impl Hold {
         }
     }
 
-    fn is_instant(&self) -> bool {
+    fn is_instantaneous(&self) -> bool {
         self.to < self.from
     }
 
     /// The part of the hold that was definitely uninterrupted, if any.
-    fn uninterrupted_part(mut self) -> Option<Hold> {
+    fn uninterrupted_prefix(mut self) -> Option<LockHold> {
         if self.definite_until != NEVER {
             self.to = self.to.min(self.definite_until);
         }
@@ -170,28 +170,28 @@ pub(crate) fn check_lock(ops: &[Timed<OwnedOp>], depth_max: u64) -> LockVerdict 
     }
     sweep.end_remaining_holds();
     let mut holds = sweep.holds;
-    holds.sort_unstable_by_key(Hold::start);
-    if find_violation(&holds, ops).is_none() {
+    holds.sort_unstable_by_key(LockHold::start);
+    if find_overlap_or_bad_token(&holds, ops).is_none() {
         return LockVerdict::Linearizable;
     }
-    let mut sure: Vec<Hold> = holds
+    let mut sure: Vec<LockHold> = holds
         .into_iter()
-        .filter_map(Hold::uninterrupted_part)
+        .filter_map(LockHold::uninterrupted_prefix)
         .collect();
-    sure.sort_unstable_by_key(Hold::start);
-    find_violation(&sure, ops).map_or(LockVerdict::Undecided, LockVerdict::None)
+    sure.sort_unstable_by_key(LockHold::start);
+    find_overlap_or_bad_token(&sure, ops).map_or(LockVerdict::Undecided, LockVerdict::None)
 }
 
 /// Finds overlapping holds or inconsistent tokens. `holds` are sorted by start.
-fn find_violation(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
-    find_overlap(holds).or_else(|| find_token_violation(holds, ops))
+fn find_overlap_or_bad_token(holds: &[LockHold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
+    find_overlapping_holds(holds).or_else(|| find_fencing_token_violation(holds, ops))
 }
 
 struct LockScan<'o> {
     ops: &'o [Timed<OwnedOp>],
     depth_max: u64,
     owners: FxHashMap<u32, OwnerState>,
-    holds: Vec<Hold>,
+    holds: Vec<LockHold>,
     holders: RecentHolders,
     has_indeterminate: bool,
 }
@@ -224,7 +224,7 @@ impl LockScan<'_> {
                 timed.call,
             )
         {
-            owner.end_by_indeterminate_releases(&mut self.holds, self.ops);
+            owner.end_hold_by_indeterminate_releases(&mut self.holds, self.ops);
         }
         match timed.op.kind {
             Kind::Acquire(_) => {
@@ -239,7 +239,7 @@ impl LockScan<'_> {
                 }
                 if owner.held.is_empty() {
                     owner.hold = self.holds.len();
-                    self.holds.push(Hold {
+                    self.holds.push(LockHold {
                         acquire: to_u32(index),
                         release: NEVER,
                         from: timed.ret,
@@ -258,7 +258,7 @@ impl LockScan<'_> {
                 };
                 self.holders
                     .record_hold(timed.op.owner, timed.call, timed.ret);
-                self.holds.push(Hold {
+                self.holds.push(LockHold {
                     acquire: to_u32(acquire),
                     release: to_u32(index),
                     from: timed.ret,
@@ -273,7 +273,7 @@ impl LockScan<'_> {
                     hold.to = timed.call;
                     if self.depth_max > 1 || !owner.acquires.is_empty() {
                         hold.definite_until = owner
-                            .first_indeterminate_release(self.ops)
+                            .first_indeterminate_release_call(self.ops)
                             .min(hold.definite_until);
                     }
                 }
@@ -294,11 +294,11 @@ impl LockScan<'_> {
             if self.depth_max > 1 {
                 let hold = &mut self.holds[owner.hold];
                 hold.definite_until = owner
-                    .first_indeterminate_release(self.ops)
+                    .first_indeterminate_release_call(self.ops)
                     .min(hold.definite_until);
             }
             if owner.held.len() <= owner.releases.len() {
-                owner.end_by_indeterminate_releases(&mut self.holds, self.ops);
+                owner.end_hold_by_indeterminate_releases(&mut self.holds, self.ops);
             }
         }
     }
@@ -307,7 +307,11 @@ impl LockScan<'_> {
 impl OwnerState {
     /// Ends the current hold as early as the owner's indeterminate releases allow. The owner must
     /// have one such release for each unreleased acquire.
-    fn end_by_indeterminate_releases(&mut self, holds: &mut [Hold], ops: &[Timed<OwnedOp>]) {
+    fn end_hold_by_indeterminate_releases(
+        &mut self,
+        holds: &mut [LockHold],
+        ops: &[Timed<OwnedOp>],
+    ) {
         let last_call = self.last.map_or(0, |last| ops[last].call);
         let hold = &mut holds[self.hold];
         let release = self.releases.drain(..self.held.len()).next_back();
@@ -318,7 +322,7 @@ impl OwnerState {
     }
 
     /// The invocation of the earliest unused indeterminate release; [`NEVER`] if there is none.
-    fn first_indeterminate_release(&self, ops: &[Timed<OwnedOp>]) -> u32 {
+    fn first_indeterminate_release_call(&self, ops: &[Timed<OwnedOp>]) -> u32 {
         self.releases
             .front()
             .map_or(NEVER, |&release| ops[release].call)
@@ -327,7 +331,7 @@ impl OwnerState {
     /// Uses one indeterminate release to make room for an acquire at the maximum hold count.
     fn use_indeterminate_release(
         &mut self,
-        holds: &mut [Hold],
+        holds: &mut [LockHold],
         ops: &[Timed<OwnedOp>],
         again: usize,
     ) -> Result<(), LockViolation> {
@@ -338,11 +342,11 @@ impl OwnerState {
             });
         }
         if self.held.len() == 1 {
-            self.end_by_indeterminate_releases(holds, ops);
+            self.end_hold_by_indeterminate_releases(holds, ops);
         } else {
             let hold = &mut holds[self.hold];
             hold.definite_until = self
-                .first_indeterminate_release(ops)
+                .first_indeterminate_release_call(ops)
                 .min(hold.definite_until);
             self.releases.pop_front();
             self.held.pop();
@@ -392,19 +396,19 @@ impl RecentHolders {
 }
 
 /// Finds a hold that began while another definitely held the lock. `holds` are sorted by start.
-fn find_overlap(holds: &[Hold]) -> Option<LockViolation> {
-    let mut core: Option<&Hold> = None;
+fn find_overlapping_holds(holds: &[LockHold]) -> Option<LockViolation> {
+    let mut core: Option<&LockHold> = None;
     for hold in holds {
         if let Some(first) = core
             && hold.start() < first.end()
-            && (!hold.is_instant() || hold.end() < first.end())
+            && (!hold.is_instantaneous() || hold.end() < first.end())
         {
             return Some(LockViolation::Overlap {
                 first: first.endpoints(),
                 second: hold.endpoints(),
             });
         }
-        if !hold.is_instant() {
+        if !hold.is_instantaneous() {
             core = Some(hold);
         }
     }
@@ -412,9 +416,12 @@ fn find_overlap(holds: &[Hold]) -> Option<LockViolation> {
 }
 
 /// Checks that the fencing tokens of the holds can increase strictly.
-fn find_token_violation(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
-    let is_later = |pair: &[Hold]| pair[0].token(ops) < pair[1].token(ops);
-    let is_plain = |hold: &Hold| hold.token(ops).is_some() && !hold.is_instant();
+fn find_fencing_token_violation(
+    holds: &[LockHold],
+    ops: &[Timed<OwnedOp>],
+) -> Option<LockViolation> {
+    let is_later = |pair: &[LockHold]| pair[0].token(ops) < pair[1].token(ops);
+    let is_plain = |hold: &LockHold| hold.token(ops).is_some() && !hold.is_instantaneous();
     let have_none = || holds.iter().all(|hold| hold.token(ops).is_none());
     if (holds.windows(2).all(is_later) && holds.iter().all(is_plain)) || have_none() {
         return None;

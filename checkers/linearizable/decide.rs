@@ -5,7 +5,7 @@ use verdict::{Budget, Exhausted};
 
 use crate::frontier::SearchOutcome;
 use crate::model::{Core, Model, Shortcut};
-use crate::parts::Part;
+use crate::parts::Subhistory;
 use crate::threads::map_until_first_failure;
 use crate::{ranks, search};
 
@@ -40,19 +40,19 @@ pub(crate) struct DecisionSummary {
 
 /// Checks the subhistories, fast paths first, and stops at the first that is not linearizable or
 /// exhausts the budget.
-pub(crate) fn check_parts<M: Model>(
+pub(crate) fn check_subhistories<M: Model>(
     model: &M,
-    parts: &[Part<M::Op>],
+    parts: &[Subhistory<M::Op>],
     budget: &Budget,
 ) -> DecisionSummary {
     let lengths: Vec<usize> = parts.iter().map(|part| part.ops.len()).collect();
     let shortcut = |index: usize| check_by_fast_path(model, &parts[index]);
     let search = |index: usize, budget: &Budget| check_by_search(model, &parts[index], budget);
-    check_parts_erased(&lengths, &shortcut, &search, budget)
+    check_subhistories_erased(&lengths, &shortcut, &search, budget)
 }
 
-/// The non-generic body of [`check_parts`], compiled once for all models.
-fn check_parts_erased(
+/// The non-generic body of [`check_subhistories`], compiled once for all models.
+fn check_subhistories_erased(
     lengths: &[usize],
     shortcut: &(dyn Fn(usize) -> Option<Decision> + Sync),
     search: &(dyn Fn(usize, &Budget) -> Decision + Sync),
@@ -116,7 +116,7 @@ impl Decision {
 }
 
 /// Checks a subhistory with the model's fast path, if one applies.
-fn check_by_fast_path<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decision> {
+fn check_by_fast_path<M: Model>(model: &M, part: &Subhistory<M::Op>) -> Option<Decision> {
     match model.shortcut(&part.ops) {
         Shortcut::Linearizable => Some(Decision::Linearizable),
         Shortcut::NotLinearizable(core) => Some(Decision::NotLinearizable(core)),
@@ -126,7 +126,7 @@ fn check_by_fast_path<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decisio
     }
 }
 
-fn check_by_search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
+fn check_by_search<M: Model>(model: &M, part: &Subhistory<M::Op>, budget: &Budget) -> Decision {
     if let Err(limit) = budget.spend(part.ops.len() as u64) {
         return Decision::Exhausted { limit, decided: 0 };
     }
@@ -138,6 +138,10 @@ fn check_by_search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> 
 }
 
 /// Checks one subhistory by the model's fast path, or else by search.
-pub(crate) fn check_part<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision {
+pub(crate) fn check_subhistory<M: Model>(
+    model: &M,
+    part: &Subhistory<M::Op>,
+    budget: &Budget,
+) -> Decision {
     check_by_fast_path(model, part).unwrap_or_else(|| check_by_search(model, part, budget))
 }

@@ -6,23 +6,23 @@ use rustc_hash::FxHashSet;
 use verdict::Budget;
 use verdict::numbers::Numbers;
 
-use crate::decide::{Decision, check_part};
+use crate::decide::{Decision, check_subhistory};
 use crate::frontier::SearchOutcome;
 use crate::model::{Answer, CounterexampleOp, Model, NEVER, RecordedOp, Timed};
-use crate::parts::{OpConverter, Part};
+use crate::parts::{OpConverter, Subhistory};
 use crate::search;
 
 /// A subhistory that is not linearizable, with its model's types erased.
-pub(crate) trait FailingPart {
+pub(crate) trait FailingSubhistory {
     /// The key that the subhistory's operations access.
     fn key(&self) -> Option<u32>;
 
     /// The invocation and completion of the operation at `index`.
-    fn timed(&self, index: usize) -> Timed<()>;
+    fn op_interval(&self, index: usize) -> Timed<()>;
 
     /// Indices of the writes that produce the state required by the operation at `index`; `None` if
     /// that operation requires no specific state.
-    fn source_writes(&self, index: usize) -> Option<Vec<usize>>;
+    fn writes_of_required_state(&self, index: usize) -> Option<Vec<usize>>;
 
     /// The model's explanation for the operations at `indices`, if it recognizes the pattern.
     fn model_explanation(
@@ -32,22 +32,22 @@ pub(crate) trait FailingPart {
     ) -> Option<String>;
 
     /// The operations invoked before the event `end`.
-    fn prefix(&self, end: u32) -> Box<dyn Prefix + '_>;
+    fn prefix(&self, end: u32) -> Box<dyn HistoryPrefix + '_>;
 }
 
 /// A prefix of a subhistory, which can be checked with any subset of its responses.
-pub(crate) trait Prefix {
+pub(crate) trait HistoryPrefix {
     /// The invocation and completion of each operation.
-    fn timed(&self) -> Vec<Timed<()>>;
+    fn op_intervals(&self) -> Vec<Timed<()>>;
 
     /// Whether an operation leaves the state unchanged.
     fn is_read_only(&self, at: usize) -> bool;
 
     /// Whether the state after an operation is independent of the state before it.
-    fn leaves_known_state(&self, at: usize) -> bool;
+    fn determines_next_state(&self, at: usize) -> bool;
 
     /// Whether the prefix is not linearizable when only the responses in `kept` are known.
-    fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool;
+    fn has_violation(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool;
 
     /// Whether the operations in `later`, with only the responses in `kept`, are not linearizable
     /// from the state after `checkpoint`.
@@ -61,22 +61,22 @@ pub(crate) trait Prefix {
 }
 
 /// A subhistory together with its model and the full history.
-pub(crate) struct ModelPart<'p, M: Model> {
+pub(crate) struct ModelSubhistory<'p, M: Model> {
     pub(crate) history: &'p History,
     pub(crate) model: &'p M,
-    pub(crate) part: &'p Part<M::Op>,
+    pub(crate) part: &'p Subhistory<M::Op>,
 }
 
-impl<M: Model> FailingPart for ModelPart<'_, M> {
+impl<M: Model> FailingSubhistory for ModelSubhistory<'_, M> {
     fn key(&self) -> Option<u32> {
         self.part.key
     }
 
-    fn timed(&self, index: usize) -> Timed<()> {
+    fn op_interval(&self, index: usize) -> Timed<()> {
         self.part.ops[index].interval()
     }
 
-    fn source_writes(&self, index: usize) -> Option<Vec<usize>> {
+    fn writes_of_required_state(&self, index: usize) -> Option<Vec<usize>> {
         let state = self
             .model
             .effect(&self.part.ops[index].op)
@@ -102,7 +102,7 @@ impl<M: Model> FailingPart for ModelPart<'_, M> {
         self.model.why(&shown, &self.part.ops)
     }
 
-    fn prefix(&self, end: u32) -> Box<dyn Prefix + '_> {
+    fn prefix(&self, end: u32) -> Box<dyn HistoryPrefix + '_> {
         let known = self.part.ops.iter().take_while(|timed| timed.call < end);
         let reader = OpConverter::of(self.history);
         // Parse the operations again, with a separate interner.
@@ -142,7 +142,7 @@ struct ModelPrefix<'p, M: Model> {
 
 impl<M: Model> ModelPrefix<'_, M> {
     /// The operations at `indices`, made indeterminate unless they are in `kept`.
-    fn ops_with_other_responses_dropped(
+    fn ops_with_only_kept_responses(
         &self,
         indices: impl Iterator<Item = usize>,
         kept: &FxHashSet<usize>,
@@ -162,8 +162,8 @@ impl<M: Model> ModelPrefix<'_, M> {
     }
 }
 
-impl<M: Model> Prefix for ModelPrefix<'_, M> {
-    fn timed(&self) -> Vec<Timed<()>> {
+impl<M: Model> HistoryPrefix for ModelPrefix<'_, M> {
+    fn op_intervals(&self) -> Vec<Timed<()>> {
         self.ops.iter().map(Timed::interval).collect()
     }
 
@@ -171,17 +171,17 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
         self.model.effect(&self.ops[at].op).preserves_state()
     }
 
-    fn leaves_known_state(&self, at: usize) -> bool {
+    fn determines_next_state(&self, at: usize) -> bool {
         self.model.effect(&self.ops[at].op).state_after().is_some()
     }
 
-    fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool {
-        let part = Part {
+    fn has_violation(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool {
+        let part = Subhistory {
             key: self.key,
-            ops: self.ops_with_other_responses_dropped(0..self.ops.len(), kept),
+            ops: self.ops_with_only_kept_responses(0..self.ops.len(), kept),
         };
         !matches!(
-            check_part(self.model, &part, limits),
+            check_subhistory(self.model, &part, limits),
             Decision::Linearizable | Decision::Exhausted { .. }
         )
     }
@@ -196,7 +196,7 @@ impl<M: Model> Prefix for ModelPrefix<'_, M> {
         let Some(state) = self.model.effect(&self.ops[checkpoint].op).state_after() else {
             return false;
         };
-        let ops = self.ops_with_other_responses_dropped(later.iter().copied(), kept);
+        let ops = self.ops_with_only_kept_responses(later.iter().copied(), kept);
         let found = search::search_linearization(self.model, &ops, &state, limits);
         matches!(found, SearchOutcome::At(_))
     }

@@ -20,7 +20,7 @@ use crate::order::{Stages, explain_order_conflict};
 pub struct EtcdOp {
     pub(crate) request: Arc<Request>,
     /// The response; `None` for an indeterminate operation.
-    pub(crate) answer: Option<Arc<Answer>>,
+    pub(crate) answer: Option<Arc<Response>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -62,7 +62,7 @@ pub(crate) enum TxnOp {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     /// The store's revision after the request.
     pub(crate) revision: i64,
     pub(crate) succeeded: bool,
@@ -72,12 +72,12 @@ pub(crate) struct Answer {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct TxnOpResult {
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<KeyEntry>,
     pub(crate) count: u64,
     pub(crate) deleted: u64,
 }
 
-pub(crate) type Entry = (Arc<str>, KeyState);
+pub(crate) type KeyEntry = (Arc<str>, KeyState);
 
 /// The state of a key. In a response, a revision or version of 0 means unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -111,7 +111,7 @@ impl Request {
     }
 
     /// Whether the request created a revision; `None` if the response does not show that.
-    pub(crate) fn did_create_revision(&self, answer: &Answer) -> Option<bool> {
+    pub(crate) fn did_create_revision(&self, answer: &Response) -> Option<bool> {
         match self {
             Request::Txn {
                 then, otherwise, ..
@@ -129,11 +129,11 @@ impl Request {
     }
 }
 
-impl Answer {
+impl Response {
     /// Whether this recorded response matches the model's response, ignoring unrecorded fields.
-    pub(crate) fn matches(&self, actual: &Answer) -> bool {
+    pub(crate) fn matches(&self, actual: &Response) -> bool {
         let known = |recorded: i64, actual: i64| recorded == 0 || recorded == actual;
-        let entry = |(recorded, actual): (&Entry, &Entry)| {
+        let entry = |(recorded, actual): (&KeyEntry, &KeyEntry)| {
             recorded.0 == actual.0
                 // A keys-only get returns no values.
                 && (actual.1.value == NULL || recorded.1.value == actual.1.value)
@@ -161,7 +161,7 @@ impl Store {
     }
 
     /// Applies a request, and returns the new store and the response.
-    pub(crate) fn apply(&self, request: &Request) -> (Store, Answer) {
+    pub(crate) fn apply_request(&self, request: &Request) -> (Store, Response) {
         let mut next = self.clone();
         let mut parts = Vec::new();
         let mut succeeded = true;
@@ -195,7 +195,7 @@ impl Store {
             }
         }
         let revision = next.revision;
-        let answer = Answer {
+        let answer = Response {
             revision,
             succeeded,
             parts,
@@ -244,7 +244,7 @@ impl Store {
         limit: u64,
         keys_only: bool,
     ) -> TxnOpResult {
-        let mut entries: Vec<Entry> = match end {
+        let mut entries: Vec<KeyEntry> = match end {
             None => self
                 .keys
                 .get_key_value(from)
@@ -329,13 +329,13 @@ pub(crate) fn check_by_replay(ops: &[Timed<EtcdOp>]) -> Shortcut {
     let mut stages = Stages::new(ops, 2 * slots.len());
     for (slot, all) in (0u32..).zip(&slots) {
         for known in *all {
-            stages.add(2 * slot + u32::from(known.is_read), known.index);
+            stages.add_op(2 * slot + u32::from(known.is_read), known.index);
         }
     }
-    if let Some(conflict) = stages.find_conflict() {
+    if let Some(conflict) = stages.find_real_time_conflict() {
         return explain_order_conflict(conflict, None);
     }
-    let replay = Replay {
+    let replay = RevisionReplay {
         ops,
         known: &known,
         deadlines: stages.completion_deadlines(),
@@ -344,13 +344,13 @@ pub(crate) fn check_by_replay(ops: &[Timed<EtcdOp>]) -> Shortcut {
 }
 
 /// Replays operations in revision order.
-struct Replay<'o> {
+struct RevisionReplay<'o> {
     ops: &'o [Timed<EtcdOp>],
     known: &'o [RevisionedOp],
     deadlines: Vec<u32>,
 }
 
-impl Replay<'_> {
+impl RevisionReplay<'_> {
     /// Compares every response with the store, in revision order.
     fn check_responses(&self, slots: &[&[RevisionedOp]]) -> Shortcut {
         let mut assignments = vec![GapAssignment {
@@ -384,7 +384,7 @@ impl Replay<'_> {
             for known in *all {
                 let op = &self.ops[known.index as usize].op;
                 let fitting = |assignment: &GapAssignment| {
-                    let (store, actual) = assignment.store.apply(&op.request);
+                    let (store, actual) = assignment.store.apply_request(&op.request);
                     let fits = op
                         .answer
                         .as_ref()
@@ -394,7 +394,7 @@ impl Replay<'_> {
                 };
                 let next: Vec<GapAssignment> = assignments.iter().filter_map(fitting).collect();
                 if next.is_empty() {
-                    return self.report_mismatch(&assignments[0].store, *known);
+                    return self.report_response_mismatch(&assignments[0].store, *known);
                 }
                 assignments = next;
             }
@@ -403,15 +403,15 @@ impl Replay<'_> {
     }
 
     /// Extends each assignment with indeterminate operations and lease expiries until the store
-    /// reaches revision `to`. `None` if there are too many ways to do so.
+    /// reaches revision `target_revision`. `None` if there are too many ways to do so.
     fn fill_revision_gaps(
         &self,
         assignments: Vec<GapAssignment>,
-        to: i64,
+        target_revision: i64,
         deadline: u32,
-        all: &[RevisionedOp],
+        next_ops: &[RevisionedOp],
     ) -> Option<Vec<GapAssignment>> {
-        let is_there = |assignment: &GapAssignment| assignment.store.revision == to;
+        let is_there = |assignment: &GapAssignment| assignment.store.revision == target_revision;
         if assignments.iter().all(is_there) {
             return Some(assignments);
         }
@@ -445,19 +445,22 @@ impl Replay<'_> {
                 .filter(|index| !assignment.used.contains(index))
             {
                 let request = &self.ops[index as usize].op.request;
-                add(assignment.store.apply(request).0, Some(index));
+                add(assignment.store.apply_request(request).0, Some(index));
             }
             for lease in assignment.store.attached_leases() {
-                add(assignment.store.apply(&Request::Revoke(lease)).0, None);
+                add(
+                    assignment.store.apply_request(&Request::Revoke(lease)).0,
+                    None,
+                );
             }
             // An acknowledged revoke may have created this revision.
-            for known in all
+            for known in next_ops
                 .iter()
                 .filter(|known| known.revision == assignment.store.revision + 1)
             {
                 let request = &self.ops[known.index as usize].op.request;
                 if matches!(**request, Request::Revoke(_)) {
-                    add(assignment.store.apply(request).0, None);
+                    add(assignment.store.apply_request(request).0, None);
                 }
             }
             if seen.len() > ASSIGNMENTS_MAX {
@@ -468,14 +471,14 @@ impl Replay<'_> {
     }
 
     /// Reports a response that does not match the store, with the write that produced the state.
-    fn report_mismatch(&self, store: &Store, known: RevisionedOp) -> Shortcut {
+    fn report_response_mismatch(&self, store: &Store, known: RevisionedOp) -> Shortcut {
         let op = &self.ops[known.index as usize].op;
-        let (_, actual) = store.apply(&op.request);
+        let (_, actual) = store.apply_request(&op.request);
         let recorded = op
             .answer
             .as_ref()
             .map_or(&[][..], |recorded| &recorded.parts);
-        let entries = |parts: &[TxnOpResult]| -> Vec<Entry> {
+        let entries = |parts: &[TxnOpResult]| -> Vec<KeyEntry> {
             parts.iter().flat_map(|part| part.entries.clone()).collect()
         };
         let (recorded, actual) = (entries(recorded), entries(&actual.parts));

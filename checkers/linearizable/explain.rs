@@ -7,20 +7,20 @@ use verdict::words::{self, ROWS_MAX, Story};
 use verdict::{Budget, Checked};
 
 use crate::decide::Decision;
-use crate::erased::{FailingPart, ModelPart};
-use crate::forget::Minimizer;
+use crate::erased::{FailingSubhistory, ModelSubhistory};
+use crate::forget::CounterexampleMinimizer;
 use crate::model::{CounterexampleOp, Model, NEVER, Timed};
-use crate::parts::{self, Part};
+use crate::parts::{self, Subhistory};
 
 /// Builds the counterexample for a subhistory that is not linearizable.
 pub(crate) fn explain_failure<M: Model>(
     history: &History,
     model: &M,
-    part: &Part<M::Op>,
+    part: &Subhistory<M::Op>,
     failure: &Decision,
     budget: &Budget,
 ) -> Checked {
-    let part = ModelPart {
+    let part = ModelSubhistory {
         history,
         model,
         part,
@@ -31,7 +31,7 @@ pub(crate) fn explain_failure<M: Model>(
 /// The non-generic body of [`explain_failure`], compiled once for all models.
 fn explain_failure_erased(
     history: &History,
-    part: &dyn FailingPart,
+    part: &dyn FailingSubhistory,
     failure: &Decision,
     budget: &Budget,
 ) -> Checked {
@@ -41,15 +41,16 @@ fn explain_failure_erased(
             let descriptions: Vec<String> = core
                 .places
                 .iter()
-                .map(|&index| describe_op(history_op(history, part.timed(index))))
+                .map(|&index| describe_op(lookup_op_in_history(history, part.op_interval(index))))
                 .collect();
             (core.places.clone(), (core.why)(&descriptions))
         }
         Decision::At(_) | Decision::Answers(_) | Decision::Shown(_) => {
             let smallest = |known: Vec<usize>| {
-                let returns = known.iter().map(|&index| part.timed(index).ret);
+                let returns = known.iter().map(|&index| part.op_interval(index).ret);
                 let end = returns.max().unwrap_or(NEVER);
-                Minimizer::new(&*part.prefix(end), end).minimal_failing_ops(known, budget)
+                CounterexampleMinimizer::new(&*part.prefix(end), end)
+                    .minimal_failing_ops(known, budget)
             };
             let mut indices = match failure {
                 Decision::Shown(indices) => indices.clone(),
@@ -57,10 +58,10 @@ fn explain_failure_erased(
                 Decision::At(index) => smallest(vec![*index]),
                 _ => Vec::new(),
             };
-            add_source_writes(part, &mut indices);
+            add_writes_of_values_read(part, &mut indices);
             let shown: Vec<CounterexampleOp<()>> = indices
                 .iter()
-                .map(|&index| counterexample_op(history, part, index))
+                .map(|&index| to_counterexample_op(history, part, index))
                 .collect();
             denied.extend(shown.iter().filter_map(|shown| shown.denied));
             let why = part
@@ -86,14 +87,14 @@ fn generic_explanation(shown: &[CounterexampleOp<()>]) -> String {
 }
 
 /// Adds to `indices` the writes of the values that those operations read.
-fn add_source_writes(part: &dyn FailingPart, indices: &mut Vec<usize>) {
+fn add_writes_of_values_read(part: &dyn FailingSubhistory, indices: &mut Vec<usize>) {
     let sources = indices.iter().filter_map(|&index| {
-        let mut sources = part.source_writes(index)?;
+        let mut sources = part.writes_of_required_state(index)?;
         if sources.iter().any(|source| indices.contains(source)) {
             return None;
         }
-        let ret = part.timed(index).ret;
-        sources.retain(|&source| part.timed(source).call < ret);
+        let ret = part.op_interval(index).ret;
+        sources.retain(|&source| part.op_interval(source).call < ret);
         // With several candidates, the actual writer is unknown.
         match sources[..] {
             [source] => Some(source),
@@ -110,14 +111,14 @@ fn add_source_writes(part: &dyn FailingPart, indices: &mut Vec<usize>) {
 /// Finds a write recorded as failed whose value the operation at `index` returned.
 fn find_observed_failed_write<'h>(
     history: &'h History,
-    part: &dyn FailingPart,
+    part: &dyn FailingSubhistory,
     index: usize,
 ) -> Option<Op<'h>> {
-    if !part.source_writes(index)?.is_empty() {
+    if !part.writes_of_required_state(index)?.is_empty() {
         return None;
     }
-    let timed = part.timed(index);
-    let read = history_op(history, timed);
+    let timed = part.op_interval(index);
+    let read = lookup_op_in_history(history, timed);
     let seen = read
         .output()
         .filter(|value| !value.is_null() && *value != read.input())?;
@@ -132,14 +133,14 @@ fn find_observed_failed_write<'h>(
     failed.find(wrote)
 }
 
-fn counterexample_op(
+fn to_counterexample_op(
     history: &History,
-    part: &dyn FailingPart,
+    part: &dyn FailingSubhistory,
     index: usize,
 ) -> CounterexampleOp<()> {
-    let timed = part.timed(index);
+    let timed = part.op_interval(index);
     let denied = find_observed_failed_write(history, part, index);
-    let op = history_op(history, timed);
+    let op = lookup_op_in_history(history, timed);
     CounterexampleOp {
         denied: denied.map(|failed| failed.invoke.index()),
         op: (),
@@ -153,7 +154,7 @@ fn counterexample_op(
     }
 }
 
-fn history_op(history: &History, timed: Timed<()>) -> Op<'_> {
+fn lookup_op_in_history(history: &History, timed: Timed<()>) -> Op<'_> {
     history.event(timed.call as usize).op()
 }
 
@@ -196,14 +197,14 @@ fn function_has_no_result(f: &str) -> bool {
 
 fn build_counterexample(
     history: &History,
-    part: &dyn FailingPart,
+    part: &dyn FailingSubhistory,
     indices: &[usize],
-    denied: &[usize],
+    failed_writes: &[usize],
     why: &str,
 ) -> Checked {
     let mut rows = Story::default();
     let mut why = why.to_owned();
-    for &invocation in denied {
+    for &invocation in failed_writes {
         let failed = history.event(invocation).op();
         let error = failed
             .error()
@@ -224,8 +225,8 @@ fn build_counterexample(
     in_order.dedup();
     // Add the latest operations first, in case not all fit.
     for &index in in_order.iter().rev() {
-        let timed = part.timed(index);
-        let op = history_op(history, timed);
+        let timed = part.op_interval(index);
+        let op = lookup_op_in_history(history, timed);
         match op.completion.filter(|_| timed.ret != NEVER) {
             Some(completion) => {
                 // Without timestamps, or within the first millisecond, only the event order is
@@ -242,7 +243,7 @@ fn build_counterexample(
             ),
         }
     }
-    let ends = in_order.iter().map(|&index| part.timed(index));
+    let ends = in_order.iter().map(|&index| part.op_interval(index));
     let from = ends.clone().map(|timed| timed.call).min().unwrap_or(0);
     let last_event = |timed: Timed<()>| match timed.ret {
         NEVER => timed.call,

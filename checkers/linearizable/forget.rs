@@ -12,7 +12,7 @@ use rustc_hash::FxHashSet;
 use verdict::Budget;
 use verdict::shrink::ddmin;
 
-use crate::erased::Prefix;
+use crate::erased::HistoryPrefix;
 use crate::model::Timed;
 use crate::ranks;
 
@@ -32,21 +32,21 @@ const CHECKPOINTS_NEAR: usize = 8;
 const LATER_MAX: usize = 20_000;
 
 /// Minimizes the prefix of a history that ends with a violation.
-pub(crate) struct Minimizer<'k> {
-    known: &'k dyn Prefix,
+pub(crate) struct CounterexampleMinimizer<'k> {
+    prefix: &'k dyn HistoryPrefix,
     /// The invocation and completion of each operation in the prefix.
     ops: Vec<Timed<()>>,
     /// Indices of the completed operations, in completion order.
     completed: Vec<usize>,
 }
 
-impl<'k> Minimizer<'k> {
-    pub(crate) fn new(known: &'k dyn Prefix, end: u32) -> Minimizer<'k> {
-        let ops = known.timed();
+impl<'k> CounterexampleMinimizer<'k> {
+    pub(crate) fn new(prefix: &'k dyn HistoryPrefix, end: u32) -> CounterexampleMinimizer<'k> {
+        let ops = prefix.op_intervals();
         let completed = ranks::completion_order(&ops).into_iter();
         let completed = completed.take_while(|&(ret, _)| ret <= end);
-        Minimizer {
-            known,
+        CounterexampleMinimizer {
+            prefix,
             completed: completed.map(|(_, index)| index as usize).collect(),
             ops,
         }
@@ -70,7 +70,7 @@ impl<'k> Minimizer<'k> {
             all.spend(self.ops.len() as u64).ok()?;
             let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
             let answers = FxHashSet::from_iter(kept.iter().copied());
-            let failed = self.known.fails(&answers, &limits);
+            let failed = self.prefix.has_violation(&answers, &limits);
             failed.then(|| kept.to_vec())
         };
         let mut length = WINDOW_FIRST;
@@ -92,7 +92,7 @@ impl<'k> Minimizer<'k> {
         fails: impl FnMut(&[usize]) -> Option<Vec<usize>>,
     ) -> Vec<usize> {
         // Forget reads first, because writes make a clearer counterexample.
-        let is_read = |&at: &usize| self.known.is_read_only(at);
+        let is_read = |&at: &usize| self.prefix.is_read_only(at);
         let (reads, writes): (Vec<usize>, Vec<usize>) = window.into_iter().partition(is_read);
         let mut smallest = ddmin([reads, writes].concat(), TESTS_MAX, fails);
         ranks::sort_indices_by_key(&mut smallest, &|at| self.ops[at].ret as usize);
@@ -102,11 +102,15 @@ impl<'k> Minimizer<'k> {
     /// Minimizes a long history from a checkpoint: an operation that leaves a known state.
     /// Operations that completed before its invocation are dropped; concurrent ones may take effect
     /// after it or never.
-    fn minimize_from_checkpoints(&self, budget: &Budget, all: &Budget) -> Option<Vec<usize>> {
+    fn minimize_from_checkpoints(
+        &self,
+        budget: &Budget,
+        total_budget: &Budget,
+    ) -> Option<Vec<usize>> {
         let last = &self.ops[*self.completed.last()?];
         let before = self.completed.iter().rev().copied();
         let before = before.filter(|&at| self.ops[at].ret < last.call);
-        let mut checkpoints = before.filter(|&at| self.known.leaves_known_state(at));
+        let mut checkpoints = before.filter(|&at| self.prefix.determines_next_state(at));
         let mut found: Option<Vec<usize>> = None;
         let (mut tried, mut skipped) = (0, 0);
         while let Some(checkpoint) = checkpoints.nth(skipped) {
@@ -114,9 +118,10 @@ impl<'k> Minimizer<'k> {
             if later.len() > LATER_MAX {
                 break;
             }
-            let candidate = self.minimize_from_checkpoint(checkpoint, &later, [budget, all]);
+            let candidate =
+                self.minimize_from_checkpoint(checkpoint, &later, [budget, total_budget]);
             let cost =
-                |candidate: &Vec<usize>| (candidate.len(), self.known.is_read_only(candidate[0]));
+                |candidate: &Vec<usize>| (candidate.len(), self.prefix.is_read_only(candidate[0]));
             let is_better = |candidate: &Vec<usize>| {
                 found
                     .as_ref()
@@ -145,15 +150,15 @@ impl<'k> Minimizer<'k> {
         &self,
         checkpoint: usize,
         later: &[usize],
-        [budget, all]: [&Budget; 2],
+        [budget, total_budget]: [&Budget; 2],
     ) -> Option<Vec<usize>> {
         let fails = |kept: &[usize]| {
             budget.spend(0).ok()?;
-            all.spend(later.len() as u64).ok()?;
+            total_budget.spend(later.len() as u64).ok()?;
             let answers = FxHashSet::from_iter(kept.iter().copied());
             let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
             let failed = self
-                .known
+                .prefix
                 .has_violation_after_checkpoint(checkpoint, later, &answers, &limits);
             failed.then(|| kept.to_vec())
         };

@@ -24,12 +24,12 @@
 use verdict::{Budget, Exhausted};
 
 use super::configs::{
-    Config, ConfigSet, Mask, Uncounted, UsedCounts, difference, empty_mask, has_slot, insert_slot,
-    intersection, is_empty_mask, remove_slot, slots_in_mask, union,
+    Config, ConfigSet, Mask, Uncounted, UsedOpCounts, empty_mask, has_slot, insert_slot,
+    is_empty_mask, mask_difference, mask_intersection, mask_union, remove_slot, slots_in_mask,
 };
-use super::machine::{Effect, Machine, NEVER, START, State, Timed};
+use super::machine::{Effect, NEVER, START, State, StateMachine, Timed};
 use super::needs::{IndeterminateClass, SearchTables};
-use super::pending::{Pending, RelevantOps, Slot};
+use super::pending::{PendingOps, RelevantOps, Slot};
 
 /// How many configurations are expanded between budget checks.
 const STEPS_PER_BUDGET_CHECK: u64 = 1024;
@@ -56,15 +56,15 @@ pub(crate) enum SearchOutcome {
 /// search keeps one of the configurations that differ only in their counts, so its linearizations
 /// are real.
 pub(crate) fn search_linearization(
-    machine: &mut Machine<'_>,
+    machine: &mut StateMachine<'_>,
     ops: &[Timed],
     budget: &Budget,
 ) -> SearchOutcome {
-    let needs = SearchTables::of(machine, ops);
-    match needs.max_concurrency {
-        0..=64 => search_with_mask_width::<1>(machine, ops, &needs, budget),
-        65..=256 => search_with_mask_width::<4>(machine, ops, &needs, budget),
-        257..=4096 => search_with_mask_width::<64>(machine, ops, &needs, budget),
+    let tables = SearchTables::of(machine, ops);
+    match tables.max_concurrency {
+        0..=64 => search_with_mask_width::<1>(machine, ops, &tables, budget),
+        65..=256 => search_with_mask_width::<4>(machine, ops, &tables, budget),
+        257..=4096 => search_with_mask_width::<64>(machine, ops, &tables, budget),
         _ => SearchOutcome::Exhausted {
             limit: Exhausted::Steps,
             decided: 0,
@@ -76,29 +76,30 @@ pub(crate) fn search_linearization(
 const STEPS_PER_OP: u64 = 16;
 
 fn search_with_mask_width<const W: usize>(
-    machine: &mut Machine<'_>,
+    machine: &mut StateMachine<'_>,
     ops: &[Timed],
-    needs: &SearchTables,
+    tables: &SearchTables,
     budget: &Budget,
 ) -> SearchOutcome {
-    let few = needs.called_max < usize::from(u16::MAX);
-    match needs.classes.len() {
-        0 => Search::<Uncounted, W>::new(machine, ops, needs, budget, SearchMode::All).run(),
-        1..=8 if few => search_with_approximations::<[u16; 8], W>(machine, ops, needs, budget),
-        9..=32 if few => search_with_approximations::<[u16; 32], W>(machine, ops, needs, budget),
-        _ => search_with_approximations::<Box<[u32]>, W>(machine, ops, needs, budget),
+    let few = tables.called_max < usize::from(u16::MAX);
+    match tables.classes.len() {
+        0 => Linearizer::<Uncounted, W>::new(machine, ops, tables, budget, SearchMode::All)
+            .linearize(),
+        1..=8 if few => search_with_approximations::<[u16; 8], W>(machine, ops, tables, budget),
+        9..=32 if few => search_with_approximations::<[u16; 32], W>(machine, ops, tables, budget),
+        _ => search_with_approximations::<Box<[u32]>, W>(machine, ops, tables, budget),
     }
 }
 
-fn search_with_approximations<U: UsedCounts, const W: usize>(
-    machine: &mut Machine<'_>,
+fn search_with_approximations<U: UsedOpCounts, const W: usize>(
+    machine: &mut StateMachine<'_>,
     ops: &[Timed],
-    needs: &SearchTables,
+    tables: &SearchTables,
     budget: &Budget,
 ) -> SearchOutcome {
     let steps = STEPS_PER_OP * (ops.len() as u64 + STEPS_PER_BUDGET_CHECK);
     let exactly = SearchMode::Steps(steps);
-    let found = Search::<U, W>::new(machine, ops, needs, budget, exactly).run();
+    let found = Linearizer::<U, W>::new(machine, ops, tables, budget, exactly).linearize();
     if !matches!(
         found,
         SearchOutcome::Exhausted {
@@ -108,15 +109,17 @@ fn search_with_approximations<U: UsedCounts, const W: usize>(
     ) {
         return found;
     }
-    let found = Search::<Uncounted, W>::new(machine, ops, needs, budget, SearchMode::All).run();
+    let found =
+        Linearizer::<Uncounted, W>::new(machine, ops, tables, budget, SearchMode::All).linearize();
     if found != SearchOutcome::Linearizable {
         return found;
     }
-    let found = Search::<U, W>::new(machine, ops, needs, budget, SearchMode::Greedy).run();
+    let found =
+        Linearizer::<U, W>::new(machine, ops, tables, budget, SearchMode::Greedy).linearize();
     if found == SearchOutcome::Linearizable {
         return found;
     }
-    Search::<U, W>::new(machine, ops, needs, budget, SearchMode::All).run()
+    Linearizer::<U, W>::new(machine, ops, tables, budget, SearchMode::All).linearize()
 }
 
 /// How exhaustive a search is.
@@ -131,12 +134,12 @@ enum SearchMode {
     Greedy,
 }
 
-struct Search<'a, 'o, U, const W: usize> {
-    machine: &'a mut Machine<'o>,
+struct Linearizer<'a, 'o, U, const W: usize> {
+    machine: &'a mut StateMachine<'o>,
     ops: &'a [Timed],
     budget: &'a Budget,
-    needs: &'a SearchTables,
-    effort: SearchMode,
+    tables: &'a SearchTables,
+    mode: SearchMode,
     /// How many classes have expired, because no later completion needs them.
     expired: usize,
     /// For each class, the number of indeterminate operations invoked so far.
@@ -147,7 +150,7 @@ struct Search<'a, 'o, U, const W: usize> {
     sooner: Vec<Mask<W>>,
     slot_of: Vec<u16>,
     free: Vec<usize>,
-    pending: Pending<W>,
+    pending: PendingOps<W>,
     relevant: RelevantOps<W>,
     frontier: Vec<Config<U, W>>,
     reached: ConfigSet<U, W>,
@@ -159,29 +162,29 @@ struct Search<'a, 'o, U, const W: usize> {
     classes_examined: usize,
 }
 
-impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
+impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
     fn new(
-        machine: &'a mut Machine<'o>,
+        machine: &'a mut StateMachine<'o>,
         ops: &'a [Timed],
-        needs: &'a SearchTables,
+        tables: &'a SearchTables,
         budget: &'a Budget,
-        effort: SearchMode,
+        mode: SearchMode,
     ) -> Self {
-        let greedy = effort == SearchMode::Greedy;
-        let used = U::zero(needs.classes.len());
-        Search {
+        let greedy = mode == SearchMode::Greedy;
+        let used = U::zero(tables.classes.len());
+        Linearizer {
             machine,
             ops,
             budget,
-            called: vec![0; needs.classes.len()],
-            needs,
-            effort,
+            called: vec![0; tables.classes.len()],
+            tables,
+            mode,
             expired: 0,
             slots: Vec::new(),
             sooner: Vec::new(),
             slot_of: vec![0; ops.len()],
             free: Vec::new(),
-            pending: Pending::new(),
+            pending: PendingOps::new(),
             relevant: RelevantOps::empty(),
             frontier: vec![Config {
                 state: START,
@@ -198,9 +201,9 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
         }
     }
 
-    fn run(mut self) -> SearchOutcome {
+    fn linearize(mut self) -> SearchOutcome {
         let mut next = 0;
-        for (decided, &(ret, index)) in self.needs.returns.iter().enumerate() {
+        for (decided, &(ret, index)) in self.tables.returns.iter().enumerate() {
             while next < self.ops.len() && self.ops[next].call < ret {
                 self.on_invocation(next);
                 next += 1;
@@ -218,11 +221,11 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
     fn on_invocation(&mut self, index: usize) {
         let op = self.ops[index];
         if op.ret == NEVER {
-            if let Some(class) = self.needs.class_index(op.class)
-                && self.needs.classes[class].until > op.call
+            if let Some(class) = self.tables.class_index(op.class)
+                && self.tables.classes[class].until > op.call
             {
                 self.called[class] += 1;
-                self.vague_called |= self.needs.classes[class].effect.has_unknown_precondition();
+                self.vague_called |= self.tables.classes[class].effect.has_unknown_precondition();
             }
             return;
         }
@@ -268,7 +271,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
         let forgotten = self.drop_expired_classes(ret);
         // A settled write may still have to supply its value to a later operation.
         let value_needed = match effect {
-            Effect::Overwrites(state) => self.needs.last_completion_needing(state) > ret,
+            Effect::Overwrites(state) => self.tables.last_completion_needing(state) > ret,
             _ => false,
         };
         let done = |config: &Config<U, W>| {
@@ -282,15 +285,15 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
             self.free_slot(at, effect);
             return Ok(());
         }
-        let Search {
+        let Linearizer {
             machine,
             pending,
             slots,
-            needs,
+            tables,
             ..
         } = self;
         self.relevant
-            .recompute(at, machine, pending, slots, &needs.classes);
+            .recompute(at, machine, pending, slots, &tables.classes);
         let mut frontier = std::mem::take(&mut self.frontier);
         for config in frontier.drain(..) {
             self.add_config(config, at, value_needed);
@@ -304,7 +307,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
                 self.classes_examined = 0;
                 self.budget
                     .spend(if is_step { STEPS_PER_BUDGET_CHECK } else { 0 })?;
-                if matches!(self.effort, SearchMode::Steps(most) if self.steps > most) {
+                if matches!(self.mode, SearchMode::Steps(most) if self.steps > most) {
                     return Err(Exhausted::Steps);
                 }
                 let bytes =
@@ -321,14 +324,14 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
 
     /// Adds a configuration to the next frontier if the completing operation has taken effect in
     /// it, and queues it if it needs further expansion.
-    fn add_config(&mut self, config: Config<U, W>, at: usize, value_needed: bool) {
-        let settled = has_slot(&config.settled, at);
+    fn add_config(&mut self, config: Config<U, W>, completing: usize, value_needed: bool) {
+        let settled = has_slot(&config.settled, completing);
         if settled {
             let mut reached = config.clone();
-            remove_slot(&mut reached.settled, at);
-            remove_slot(&mut reached.taken, at);
+            remove_slot(&mut reached.settled, completing);
+            remove_slot(&mut reached.taken, completing);
             self.reached.add(reached);
-            if !value_needed || has_slot(&config.taken, at) {
+            if !value_needed || has_slot(&config.taken, completing) {
                 return;
             }
         }
@@ -337,19 +340,19 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
         }
     }
 
-    fn free_slot(&mut self, at: usize, effect: Effect) {
-        self.pending.on_completion(at, effect);
+    fn free_slot(&mut self, slot: usize, effect: Effect) {
+        self.pending.on_completion(slot, effect);
         for other in slots_in_mask(self.pending.active) {
-            remove_slot(&mut self.sooner[other], at);
+            remove_slot(&mut self.sooner[other], slot);
         }
-        self.free.push(at);
+        self.free.push(slot);
     }
 
     /// Drops the classes of indeterminate operations that no completion at or after `ret` needs.
     /// Returns whether any of them had been invoked.
     fn drop_expired_classes(&mut self, ret: u32) -> bool {
         let mut any = false;
-        while let Some(class) = self.needs.next_expired_class(self.expired, ret) {
+        while let Some(class) = self.tables.next_expired_class(self.expired, ret) {
             self.expired += 1;
             if self.called[class] > 0 {
                 any = true;
@@ -363,15 +366,16 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
     }
 
     /// Generates the successors of a configuration that are relevant to the completing operation.
-    fn expand_config(&mut self, config: &Config<U, W>, at: usize, value_needed: bool) {
-        let untaken = intersection(
-            difference(self.pending.active, &config.taken),
+    fn expand_config(&mut self, config: &Config<U, W>, completing: usize, value_needed: bool) {
+        let untaken = mask_intersection(
+            mask_difference(self.pending.active, &config.taken),
             &self.relevant.slots,
         );
-        let vague =
-            self.vague_called || !is_empty_mask(&difference(self.pending.vague, &config.settled));
+        let vague = self.vague_called
+            || !is_empty_mask(&mask_difference(self.pending.vague, &config.settled));
         for slot in slots_in_mask(untaken) {
-            if slot != at && !is_empty_mask(&intersection(untaken, &self.sooner[slot])) {
+            if slot != completing && !is_empty_mask(&mask_intersection(untaken, &self.sooner[slot]))
+            {
                 continue;
             }
             let Slot { effect, class, .. } = self.slots[slot];
@@ -379,7 +383,7 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
                 Effect::Moves(from, to) if from == config.state => to,
                 Effect::Moves(..) => continue,
                 Effect::Overwrites(to) => {
-                    if slot != at && !vague && !self.is_state_needed(config, to) {
+                    if slot != completing && !vague && !self.is_state_needed(config, to) {
                         continue;
                     }
                     to
@@ -393,16 +397,16 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
             next.state = state;
             insert_slot(&mut next.taken, slot);
             insert_slot(&mut next.settled, slot);
-            self.settle_and_add_config(next, effect, at, value_needed);
+            self.add_successor_config(next, effect, completing, value_needed);
         }
-        let unsettled = !is_empty_mask(&difference(self.pending.overwriting, &config.settled));
+        let unsettled = !is_empty_mask(&mask_difference(self.pending.overwriting, &config.settled));
         for class in 0..self.called.len() {
             if !self.relevant.classes[class] || config.used.count(class) >= self.called[class] {
                 continue;
             }
             let IndeterminateClass {
                 class: of, effect, ..
-            } = self.needs.classes[class];
+            } = self.tables.classes[class];
             let state = match effect {
                 Effect::Moves(from, to) if from == config.state => to,
                 Effect::Moves(..) => continue,
@@ -420,27 +424,27 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
             }
             let mut next = config.clone();
             next.state = state;
-            next.used.add(class);
-            self.settle_and_add_config(next, effect, at, value_needed);
+            next.used.increment(class);
+            self.add_successor_config(next, effect, completing, value_needed);
         }
     }
 
     /// Marks the pending operations that `effect` satisfies as settled, and adds the configuration
     /// to the search.
-    fn settle_and_add_config(
+    fn add_successor_config(
         &mut self,
         mut next: Config<U, W>,
         effect: Effect,
-        at: usize,
+        completing: usize,
         value_needed: bool,
     ) {
         if matches!(effect, Effect::Overwrites(_)) {
-            next.settled = union(next.settled, &self.pending.overwriting);
+            next.settled = mask_union(next.settled, &self.pending.overwriting);
         }
         if let Some(harmless) = self.pending.harmless.get(&next.state) {
-            next.settled = union(next.settled, harmless);
+            next.settled = mask_union(next.settled, harmless);
         }
-        for slot in slots_in_mask(difference(self.pending.passive, &next.settled)) {
+        for slot in slots_in_mask(mask_difference(self.pending.passive, &next.settled)) {
             if self
                 .machine
                 .step(next.state, self.slots[slot].class)
@@ -449,14 +453,14 @@ impl<'a, 'o, U: UsedCounts, const W: usize> Search<'a, 'o, U, W> {
                 insert_slot(&mut next.settled, slot);
             }
         }
-        self.add_config(next, at, value_needed);
+        self.add_config(next, completing, value_needed);
     }
 
     /// Whether an operation that has not yet taken effect requires this state.
     fn is_state_needed(&self, config: &Config<U, W>, state: State) -> bool {
-        let waits = |needing: &Mask<W>| !is_empty_mask(&difference(*needing, &config.settled));
+        let waits = |needing: &Mask<W>| !is_empty_mask(&mask_difference(*needing, &config.settled));
         self.pending.needing.get(&state).is_some_and(waits)
-            || self.needs.has_invoked_cas_from(state, &self.called)
+            || self.tables.has_invoked_cas_expecting(state, &self.called)
     }
 }
 
@@ -465,13 +469,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::machine::Object;
+    use crate::machine::SequentialObject;
 
     /// A register of five values, whose operation classes encode reads, writes and
     /// compare-and-sets.
     struct Register;
 
-    fn effect(class: u32) -> Effect {
+    fn class_effect(class: u32) -> Effect {
         match class {
             0..5 => Effect::Observes(class),
             5..10 => Effect::Overwrites(class - 5),
@@ -479,9 +483,9 @@ mod tests {
         }
     }
 
-    impl Object for Register {
+    impl SequentialObject for Register {
         fn step(&mut self, state: State, class: u32) -> Option<State> {
-            match effect(class) {
+            match class_effect(class) {
                 Effect::Observes(only) => (only == state).then_some(state),
                 Effect::Overwrites(to) => Some(to),
                 Effect::Moves(from, to) => (from == state).then_some(to),
@@ -531,17 +535,18 @@ mod tests {
         #[test]
         fn approximate_searches_err_in_only_one_direction(ops in random_ops()) {
             let mut register = Register;
-            let machine = &mut Machine::new(&mut register, (0..14).map(effect).collect());
-            let (needs, budget) = (SearchTables::of(machine, &ops), Budget::unlimited());
+            let effects = (0..14).map(class_effect).collect();
+            let machine = &mut StateMachine::new(&mut register, effects);
+            let (tables, budget) = (SearchTables::of(machine, &ops), Budget::unlimited());
             let all = SearchMode::All;
-            let exact = Search::<Box<[u32]>, 1>::new(machine, &ops, &needs, &budget, all);
-            let exact = exact.run();
-            let uncounted = Search::<Uncounted, 1>::new(machine, &ops, &needs, &budget, all);
-            let uncounted = uncounted.run();
+            let exact = Linearizer::<Box<[u32]>, 1>::new(machine, &ops, &tables, &budget, all);
+            let exact = exact.linearize();
+            let uncounted = Linearizer::<Uncounted, 1>::new(machine, &ops, &tables, &budget, all);
+            let uncounted = uncounted.linearize();
             prop_assert!(exact != SearchOutcome::Linearizable || uncounted == SearchOutcome::Linearizable);
             let greedy = SearchMode::Greedy;
-            let greedy = Search::<[u16; 32], 4>::new(machine, &ops, &needs, &budget, greedy);
-            prop_assert!(greedy.run() != SearchOutcome::Linearizable || exact == SearchOutcome::Linearizable);
+            let greedy = Linearizer::<[u16; 32], 4>::new(machine, &ops, &tables, &budget, greedy);
+            prop_assert!(greedy.linearize() != SearchOutcome::Linearizable || exact == SearchOutcome::Linearizable);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Assigns indeterminate writes to the unexplained changes of a versioned register.
 //!
-//! A [`Gap`] lies between two observed revisions. It is filled by a chain of indeterminate
+//! A [`RevisionGap`] lies between two observed revisions. It is filled by a chain of indeterminate
 //! operations, each used once, that leads from the first revision to a state in which the second is
 //! possible. Each must have been invoked before any operation of the second or a later revision
 //! completed. That is the only constraint, since they have no deadline. A gap that needs no chain
@@ -15,7 +15,7 @@ use crate::versioned::{Expected, Revision, State, VersionedOp};
 
 /// An observed change that no completed operation explains.
 #[derive(Debug, Clone)]
-pub(crate) struct Gap {
+pub(crate) struct RevisionGap {
     /// The last observed state before the gap.
     pub(crate) before: State,
     pub(crate) before_seen: Option<usize>,
@@ -28,10 +28,10 @@ pub(crate) struct Gap {
     pub(crate) deadline: u32,
 }
 
-impl Gap {
+impl RevisionGap {
     /// Whether the observed revisions leave an unused revision for another write, including the
     /// revision that a compare-and-set expects.
-    fn has_spare_revision(&self) -> bool {
+    fn has_room_for_write(&self) -> bool {
         let (Revision::Is(before) | Revision::AtLeast(before)) = self.before.1;
         match self.until {
             VersionedOp::Cas(Expected::Value(_), _, Some(revision)) => before + 1 < revision,
@@ -56,7 +56,7 @@ pub(crate) enum FillOutcome {
 const TRIES_MAX: usize = 20_000;
 
 /// A sequence of indeterminate operations that fills one gap, as indices of their classes.
-type Chain = Vec<u32>;
+type OpChain = Vec<u32>;
 
 /// Indeterminate operations with equal effect.
 struct Class {
@@ -87,7 +87,7 @@ impl IndeterminateOps {
             }
             classes[class].calls.push(timed.call);
         }
-        classes.sort_by_key(|class| applicability_rank(&class.op));
+        classes.sort_by_key(|class| rank_by_fillable_gaps(&class.op));
         let mut writers: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
         for (number, class) in (0u32..).zip(&classes) {
             writers
@@ -103,7 +103,10 @@ impl IndeterminateOps {
     }
 
     /// The first gap that cannot be filled even if preconditions are ignored and operations reused.
-    pub(crate) fn first_unfillable_gap<'g>(&self, gaps: &'g [Gap]) -> Option<&'g Gap> {
+    pub(crate) fn first_unfillable_gap<'g>(
+        &self,
+        gaps: &'g [RevisionGap],
+    ) -> Option<&'g RevisionGap> {
         let called = |classes: &[u32], deadline: u32| {
             let calls = classes.iter().map(|&class| {
                 let calls = &self.classes[class as usize].calls;
@@ -111,15 +114,15 @@ impl IndeterminateOps {
             });
             calls.sum::<usize>()
         };
-        let few = |gap: &&Gap| {
-            !gap.has_spare_revision()
+        let few = |gap: &&RevisionGap| {
+            !gap.has_room_for_write()
                 || called(self.classes_that_can_end_gap(gap), gap.deadline) == 0
         };
         gaps.iter().find(few)
     }
 
     /// The classes of operations that can be the last one to fill this gap.
-    fn classes_that_can_end_gap(&self, gap: &Gap) -> &[u32] {
+    fn classes_that_can_end_gap(&self, gap: &RevisionGap) -> &[u32] {
         match gap.until {
             VersionedOp::Read(value, _) | VersionedOp::Cas(Expected::Value(value), ..) => {
                 self.writers.get(&value).map_or(&[], Vec::as_slice)
@@ -129,7 +132,7 @@ impl IndeterminateOps {
     }
 
     /// Searches for an assignment of indeterminate operations that fills all gaps.
-    pub(crate) fn fill_gaps(&self, gaps: &[Gap]) -> FillOutcome {
+    pub(crate) fn fill_gaps(&self, gaps: &[RevisionGap]) -> FillOutcome {
         let mut filling = GapSearch {
             indeterminate: self,
             used: vec![0; self.classes.len()],
@@ -168,7 +171,7 @@ fn written_value(op: &VersionedOp) -> u32 {
 }
 
 /// A rough rank of how many gaps an operation can fill.
-fn applicability_rank(op: &VersionedOp) -> u32 {
+fn rank_by_fillable_gaps(op: &VersionedOp) -> u32 {
     match op {
         VersionedOp::Cas(Expected::Revision(_), ..) => 0,
         VersionedOp::Cas(Expected::Value(_), ..) => 1,
@@ -178,7 +181,7 @@ fn applicability_rank(op: &VersionedOp) -> u32 {
 
 /// The candidate chains for one gap, and how many were tried.
 struct ChainCandidates {
-    chains: Vec<Chain>,
+    chains: Vec<OpChain>,
     chosen: usize,
     /// Whether the candidates include the chains of several operations.
     are_all: bool,
@@ -200,7 +203,7 @@ impl GapSearch<'_> {
     ///
     /// # Errors
     /// If a gap has too many chains.
-    fn select_next_chain(&mut self, gaps: &[Gap]) -> Result<bool, TooManyChains> {
+    fn select_next_chain(&mut self, gaps: &[RevisionGap]) -> Result<bool, TooManyChains> {
         while let Some(at) = self.path.len().checked_sub(1) {
             if self.path[at].chosen == self.path[at].chains.len() && !self.path[at].are_all {
                 let longer = self.multi_op_chains(&gaps[at])?;
@@ -226,7 +229,7 @@ impl GapSearch<'_> {
         Ok(false)
     }
 
-    fn has_unused_op(&self, class: u32, deadline: u32, chain: &[u32]) -> bool {
+    fn has_unused_op_of_class(&self, class: u32, deadline: u32, chain: &[u32]) -> bool {
         let more = chain.iter().filter(|&&other| other == class).count();
         let used = self.used[class as usize] as usize + more;
         let calls = &self.indeterminate.classes[class as usize].calls;
@@ -234,13 +237,15 @@ impl GapSearch<'_> {
     }
 
     /// The chains of one operation that fill a gap.
-    fn single_op_chains(&self, gap: &Gap) -> Vec<Chain> {
+    fn single_op_chains(&self, gap: &RevisionGap) -> Vec<OpChain> {
         let fills = |class: &&u32| {
             let after = self.indeterminate.classes[**class as usize]
                 .op
-                .apply(gap.before);
-            after.and_then(|after| gap.until.apply(after)).is_some()
-                && self.has_unused_op(**class, gap.deadline, &[])
+                .next_state(gap.before);
+            after
+                .and_then(|after| gap.until.next_state(after))
+                .is_some()
+                && self.has_unused_op_of_class(**class, gap.deadline, &[])
         };
         let classes = self
             .indeterminate
@@ -254,23 +259,23 @@ impl GapSearch<'_> {
     ///
     /// # Errors
     /// If there are too many chains.
-    fn multi_op_chains(&self, gap: &Gap) -> Result<Vec<Chain>, TooManyChains> {
+    fn multi_op_chains(&self, gap: &RevisionGap) -> Result<Vec<OpChain>, TooManyChains> {
         let mut chains = Vec::new();
-        let mut open: Vec<(State, Chain)> = vec![(gap.before, Vec::new())];
+        let mut open: Vec<(State, OpChain)> = vec![(gap.before, Vec::new())];
         let mut next = Vec::new();
         while !open.is_empty() {
             for (state, chain) in open.drain(..) {
                 for (class, of) in (0u32..).zip(&self.indeterminate.classes) {
                     if self.is_redundant_in_chain(&of.op, &chain)
-                        || !self.has_unused_op(class, gap.deadline, &chain)
+                        || !self.has_unused_op_of_class(class, gap.deadline, &chain)
                     {
                         continue;
                     }
-                    let Some(after) = of.op.apply(state) else {
+                    let Some(after) = of.op.next_state(state) else {
                         continue;
                     };
                     let longer = [&chain[..], &[class]].concat();
-                    match gap.until.apply(after) {
+                    match gap.until.next_state(after) {
                         Some(_) if chain.is_empty() => {}
                         Some(_) => chains.push(longer),
                         None => next.push((after, longer)),

@@ -54,12 +54,12 @@ impl<S> Effect<S> {
         }
     }
 
-    pub(crate) fn map<T>(self, mut name: impl FnMut(S) -> T) -> Effect<T> {
+    pub(crate) fn map<T>(self, mut convert: impl FnMut(S) -> T) -> Effect<T> {
         match self {
-            Effect::Observes(state) => Effect::Observes(name(state)),
+            Effect::Observes(state) => Effect::Observes(convert(state)),
             Effect::Passive => Effect::Passive,
-            Effect::Overwrites(state) => Effect::Overwrites(name(state)),
-            Effect::Moves(from, to) => Effect::Moves(name(from), name(to)),
+            Effect::Overwrites(state) => Effect::Overwrites(convert(state)),
+            Effect::Moves(from, to) => Effect::Moves(convert(from), convert(to)),
             Effect::Any => Effect::Any,
         }
     }
@@ -81,7 +81,7 @@ impl Effect {
 }
 
 /// A sequential object with interned states and operations.
-pub(crate) trait Object {
+pub(crate) trait SequentialObject {
     /// The state after an operation; `None` if the operation is impossible in `state`.
     fn step(&mut self, state: State, class: Class) -> Option<State>;
 
@@ -98,16 +98,19 @@ pub(crate) trait Object {
 
 /// An object with memoized transitions. It hides the model's types, so the search is compiled once
 /// for all models.
-pub(crate) struct Machine<'o> {
-    object: &'o mut dyn Object,
+pub(crate) struct StateMachine<'o> {
+    object: &'o mut dyn SequentialObject,
     /// The effect of each class.
     effects: Vec<Effect>,
     steps: FxHashMap<(State, Class), Option<State>>,
 }
 
-impl<'o> Machine<'o> {
-    pub(crate) fn new(object: &'o mut dyn Object, effects: Vec<Effect>) -> Machine<'o> {
-        Machine {
+impl<'o> StateMachine<'o> {
+    pub(crate) fn new(
+        object: &'o mut dyn SequentialObject,
+        effects: Vec<Effect>,
+    ) -> StateMachine<'o> {
+        StateMachine {
             object,
             effects,
             steps: FxHashMap::default(),

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 use rustc_hash::FxHashMap;
 
-use super::machine::{Class, Effect, Machine, NEVER, State, Timed};
+use super::machine::{Class, Effect, NEVER, State, StateMachine, Timed};
 
 /// A class of indeterminate operations that may be needed to explain some completed operation.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +38,7 @@ pub(crate) struct SearchTables {
 }
 
 impl SearchTables {
-    pub(crate) fn of(machine: &Machine<'_>, ops: &[Timed]) -> SearchTables {
+    pub(crate) fn of(machine: &StateMachine<'_>, ops: &[Timed]) -> SearchTables {
         let mut returns: Vec<(u32, u32)> = Vec::with_capacity(ops.len());
         let mut until: FxHashMap<State, u32> = FxHashMap::default();
         let mut until_any = 0;
@@ -78,14 +78,14 @@ impl SearchTables {
             moves: FxHashMap::default(),
             expired: Vec::new(),
         };
-        needs.extend_deadlines_through_cas(&indeterminate);
-        needs.index_classes(&indeterminate, &called);
+        needs.propagate_deadlines_through_cas(&indeterminate);
+        needs.index_indeterminate_classes(&indeterminate, &called);
         needs
     }
 
     /// Propagates deadlines through indeterminate compare-and-sets: the expected state is needed
     /// for as long as the new state.
-    fn extend_deadlines_through_cas(&mut self, indeterminate: &[(Class, Effect, u32)]) {
+    fn propagate_deadlines_through_cas(&mut self, indeterminate: &[(Class, Effect, u32)]) {
         let mut before: FxHashMap<State, Vec<State>> = FxHashMap::default();
         for &(_, effect, _) in indeterminate {
             match effect {
@@ -108,7 +108,7 @@ impl SearchTables {
         }
     }
 
-    fn index_classes(
+    fn index_indeterminate_classes(
         &mut self,
         indeterminate: &[(Class, Effect, u32)],
         called: &FxHashMap<Class, usize>,
@@ -149,14 +149,15 @@ impl SearchTables {
     }
 
     /// Whether an invoked indeterminate compare-and-set requires this state.
-    pub(crate) fn has_invoked_cas_from(&self, state: State, called: &[u32]) -> bool {
+    pub(crate) fn has_invoked_cas_expecting(&self, state: State, called: &[u32]) -> bool {
         let moves = self.moves.get(&state);
         moves.is_some_and(|classes| classes.iter().any(|&class| called[class] > 0))
     }
 
-    /// The class at position `before` in expiry order, if no completion at or after `ret` needs it.
-    pub(crate) fn next_expired_class(&self, before: usize, ret: u32) -> Option<usize> {
-        let &(until, class) = self.expired.get(before)?;
+    /// The class at position `expired_count` in expiry order, if no completion at or after `ret`
+    /// needs it.
+    pub(crate) fn next_expired_class(&self, expired_count: usize, ret: u32) -> Option<usize> {
+        let &(until, class) = self.expired.get(expired_count)?;
         (until < ret).then_some(class)
     }
 }

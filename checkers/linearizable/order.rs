@@ -86,7 +86,7 @@ pub(crate) fn explain_order_conflict(
 }
 
 /// Finds operations whose stages or blocks contradict real time.
-pub(crate) fn find_conflict(ops: &mut [StagedOp]) -> Option<Conflict> {
+pub(crate) fn find_real_time_conflict(ops: &mut [StagedOp]) -> Option<Conflict> {
     if !ops.is_sorted() {
         ops.sort_unstable();
     }
@@ -95,7 +95,7 @@ pub(crate) fn find_conflict(ops: &mut [StagedOp]) -> Option<Conflict> {
         if let Some(conflict) = find_stage_conflict(block) {
             return Some(conflict);
         }
-        zones.extend(block_zone(block));
+        zones.extend(block_time_span(block));
     }
     zones.sort_unstable_by_key(|zone| (zone.from, zone.to));
     let mut open: Option<Zone> = None;
@@ -140,7 +140,7 @@ struct Zone {
     bounds: (Option<StagedOp>, StagedOp),
 }
 
-fn block_zone(block: &[StagedOp]) -> Option<Zone> {
+fn block_time_span(block: &[StagedOp]) -> Option<Zone> {
     let first = block.iter().min_by_key(|op| op.ret)?;
     let last = block.iter().max_by_key(|op| op.call)?;
     // Ranks start at 1, so that the initial state completes at 0.
@@ -177,7 +177,7 @@ impl<'o, O> Stages<'o, O> {
         }
     }
 
-    pub(crate) fn add(&mut self, stage: u32, index: u32) {
+    pub(crate) fn add_op(&mut self, stage: u32, index: u32) {
         let timed = &self.ops[index as usize];
         let first = &mut self.first[stage as usize];
         if *first == NEVER || timed.ret < self.ops[*first as usize].ret {
@@ -190,16 +190,16 @@ impl<'o, O> Stages<'o, O> {
     }
 
     /// The index of the first operation to complete in a stage.
-    pub(crate) fn first_completion(&self, stage: u32) -> Option<usize> {
+    pub(crate) fn first_completed_op(&self, stage: u32) -> Option<usize> {
         let index = *self.first.get(stage as usize)?;
         (index != NEVER).then_some(index as usize)
     }
 
     /// Finds an operation that completed before one of an earlier stage was invoked. O(stages).
-    pub(crate) fn find_conflict(&self) -> Option<Conflict> {
+    pub(crate) fn find_real_time_conflict(&self) -> Option<Conflict> {
         let mut latest: Option<StagedOp> = None;
         for stage in (0u32..).take(self.first.len()) {
-            let Some(first) = self.first_completion(stage) else {
+            let Some(first) = self.first_completed_op(stage) else {
                 continue;
             };
             let (first, last) = (

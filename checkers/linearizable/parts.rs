@@ -12,7 +12,7 @@ use crate::ranks;
 use crate::threads::parallel_map;
 
 /// An independent subhistory: the operations on one key or part of it, in invocation order.
-pub(crate) struct Part<O> {
+pub(crate) struct Subhistory<O> {
     pub(crate) key: Option<u32>,
     pub(crate) ops: Vec<Timed<O>>,
 }
@@ -34,11 +34,11 @@ fn no_operations_reason<M: Model>(history: &History) -> Reason {
 
 /// Parses a history and splits it by key and by [`Model::part`]. A history without relevant
 /// operations is an error.
-pub(crate) fn parse_and_split<M: Model>(
+pub(crate) fn parse_subhistories<M: Model>(
     model: &M,
     history: &History,
     budget: &Budget,
-) -> Result<Vec<Part<M::Op>>, Reason> {
+) -> Result<Vec<Subhistory<M::Op>>, Reason> {
     let groups = KeyGroups::of(history);
     let mut counts = vec![0u32; groups.keys];
     for op in history.ops() {
@@ -51,9 +51,9 @@ pub(crate) fn parse_and_split<M: Model>(
         return Err(Reason::exhausted(limit, text));
     }
     let reader = OpConverter::of(history);
-    type Read<O> = Result<Vec<Part<O>>, (u32, String)>;
+    type Read<O> = Result<Vec<Subhistory<O>>, (u32, String)>;
     let read = parallel_map(groups.count(), budget.threads(), &|group| -> Read<M::Op> {
-        let mut group_parts = GroupParts {
+        let mut builder = SubhistoryBuilder {
             groups: &groups,
             counts: &counts,
             parts: Vec::new(),
@@ -65,17 +65,17 @@ pub(crate) fn parse_and_split<M: Model>(
             let recorded = reader.recorded_op(model, op);
             let read = model.read(&recorded, &mut numbers);
             if let Some(read) = read.map_err(|error| (event_index(op.invoke), error))? {
-                group_parts.add(op, read, recorded.answer);
+                builder.add_op(op, read, recorded.answer);
             }
         }
-        Ok(group_parts.parts)
+        Ok(builder.parts)
     });
     let error = read.iter().filter_map(|read| read.as_ref().err());
     if let Some((call, error)) = error.min_by_key(|(call, _)| call) {
         let f = history.event(*call as usize).f();
         return Err(Reason::Coverage(format!("`{f}` of event {call}: {error}")));
     }
-    let mut parts: Vec<Option<Part<M::Op>>> =
+    let mut parts: Vec<Option<Subhistory<M::Op>>> =
         read.into_iter().flatten().flatten().map(Some).collect();
     if parts.is_empty() {
         return Err(no_operations_reason::<M>(history));
@@ -89,13 +89,13 @@ pub(crate) fn parse_and_split<M: Model>(
     Ok(order
         .into_iter()
         .filter_map(|at| parts[at].take())
-        .flat_map(|part| split_into_parts(model, part))
+        .flat_map(|part| split_by_model_part(model, part))
         .collect())
 }
 
-fn to_timed<O>(op: Op<'_>, read: O, answer: Answer<'_>) -> Timed<O> {
+fn to_timed_op<O>(op: Op<'_>, parsed: O, answer: Answer<'_>) -> Timed<O> {
     Timed {
-        op: read,
+        op: parsed,
         call: event_index(op.invoke),
         ret: match answer {
             Answer::Unknown => NEVER,
@@ -132,8 +132,8 @@ impl KeyGroups {
     }
 
     #[inline]
-    fn group_of(&self, index: usize) -> usize {
-        index & (self.count() - 1)
+    fn group_of(&self, key_index: usize) -> usize {
+        key_index & (self.count() - 1)
     }
 
     #[inline]
@@ -143,43 +143,43 @@ impl KeyGroups {
 }
 
 /// Collects the parsed operations of one group of keys.
-struct GroupParts<'g, O> {
+struct SubhistoryBuilder<'g, O> {
     groups: &'g KeyGroups,
     /// An upper bound on the number of operations of each key.
     counts: &'g [u32],
-    parts: Vec<Part<O>>,
+    parts: Vec<Subhistory<O>>,
     /// The index of each key's part; [`NEVER`] if it has none yet.
     at_key: Vec<u32>,
 }
 
-impl<O> GroupParts<'_, O> {
+impl<O> SubhistoryBuilder<'_, O> {
     #[inline]
-    fn add(&mut self, op: Op<'_>, read: O, answer: Answer<'_>) {
+    fn add_op(&mut self, op: Op<'_>, parsed: O, answer: Answer<'_>) {
         let key = self.groups.key_index(op.key_id());
         let at = &mut self.at_key[key >> self.groups.bits];
         if *at == NEVER {
             *at = u32::try_from(self.parts.len()).unwrap_or(NEVER);
-            self.parts.push(Part {
+            self.parts.push(Subhistory {
                 key: op.key_id(),
                 ops: Vec::with_capacity(self.counts[key] as usize),
             });
         }
         self.parts[*at as usize]
             .ops
-            .push(to_timed(op, read, answer));
+            .push(to_timed_op(op, parsed, answer));
     }
 }
 
 /// Splits the operations of a key by [`Model::part`], unless some operation has no single part.
-fn split_into_parts<M: Model>(model: &M, part: Part<M::Op>) -> Vec<Part<M::Op>> {
+fn split_by_model_part<M: Model>(model: &M, part: Subhistory<M::Op>) -> Vec<Subhistory<M::Op>> {
     if part.ops.iter().any(|timed| model.part(&timed.op).is_none()) {
         return vec![part];
     }
-    let mut parts: Vec<Part<M::Op>> = Vec::new();
+    let mut parts: Vec<Subhistory<M::Op>> = Vec::new();
     let mut at: FxHashMap<Option<u32>, usize> = FxHashMap::default();
     for timed in part.ops {
         let index = *at.entry(model.part(&timed.op)).or_insert_with(|| {
-            parts.push(Part {
+            parts.push(Subhistory {
                 key: part.key,
                 ops: Vec::new(),
             });

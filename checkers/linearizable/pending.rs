@@ -3,9 +3,9 @@
 use rustc_hash::FxHashMap;
 
 use super::configs::{
-    Mask, difference, empty_mask, insert_slot, is_empty_mask, remove_slot, slots_in_mask,
+    Mask, empty_mask, insert_slot, is_empty_mask, mask_difference, remove_slot, slots_in_mask,
 };
-use super::machine::{Class, Effect, Machine, State};
+use super::machine::{Class, Effect, State, StateMachine};
 use super::needs::IndeterminateClass;
 
 /// A pending operation.
@@ -17,7 +17,7 @@ pub(crate) struct Slot {
 }
 
 /// The pending operations, grouped by effect.
-pub(crate) struct Pending<const W: usize> {
+pub(crate) struct PendingOps<const W: usize> {
     pub(crate) all: Mask<W>,
     /// Operations that may change the state.
     pub(crate) active: Mask<W>,
@@ -47,31 +47,31 @@ impl<const W: usize> RelevantOps<W> {
         }
     }
 
-    /// Recomputes the operations that are relevant to the pending operation in slot `at`.
+    /// Recomputes the operations that are relevant to the pending operation in slot `completing`.
     pub(crate) fn recompute(
         &mut self,
-        at: usize,
-        machine: &Machine<'_>,
-        pending: &Pending<W>,
-        of_slots: &[Slot],
+        completing: usize,
+        machine: &StateMachine<'_>,
+        pending: &PendingOps<W>,
+        pending_slots: &[Slot],
         classes: &[IndeterminateClass],
     ) {
         self.slots = empty_mask();
-        insert_slot(&mut self.slots, at);
+        insert_slot(&mut self.slots, completing);
         self.classes.clear();
         self.classes.resize(classes.len(), false);
         self.open.clear();
-        self.open.push(of_slots[at].class);
+        self.open.push(pending_slots[completing].class);
         let mut classes_left = classes.len();
         while let Some(class) = self.open.pop() {
-            let others = difference(pending.all, &self.slots);
+            let others = mask_difference(pending.all, &self.slots);
             if classes_left == 0 && is_empty_mask(&others) {
                 return;
             }
             for slot in slots_in_mask(others) {
-                if !machine.commutes(class, of_slots[slot].class) {
+                if !machine.commutes(class, pending_slots[slot].class) {
                     insert_slot(&mut self.slots, slot);
-                    self.open.push(of_slots[slot].class);
+                    self.open.push(pending_slots[slot].class);
                 }
             }
             for (is_relevant, need) in self.classes.iter_mut().zip(classes) {
@@ -85,9 +85,9 @@ impl<const W: usize> RelevantOps<W> {
     }
 }
 
-impl<const W: usize> Pending<W> {
-    pub(crate) fn new() -> Pending<W> {
-        Pending {
+impl<const W: usize> PendingOps<W> {
+    pub(crate) fn new() -> PendingOps<W> {
+        PendingOps {
             all: empty_mask(),
             active: empty_mask(),
             overwriting: empty_mask(),

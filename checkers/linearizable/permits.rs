@@ -33,25 +33,25 @@ pub(crate) struct PermitOp {
     pub(crate) ret: u32,
 }
 
-/// The index of the first operation, in completion order, that cannot be linearized with `most`
-/// permits, all initially free. `units` are sorted by invocation.
-pub(crate) fn first_unlinearizable_op(units: &[PermitOp], most: u64) -> Option<usize> {
-    linearize_greedily(units, most, |_, _| {})
+/// The index of the first operation, in completion order, that cannot be linearized with `permits`
+/// permits, all initially free. `ops` are sorted by invocation.
+pub(crate) fn first_unlinearizable_op(ops: &[PermitOp], permits: u64) -> Option<usize> {
+    linearize_greedily(ops, permits, |_, _| {})
 }
 
 /// Like [`first_unlinearizable_op`], and calls `on_completion` with the minimum number of acquires
 /// and releases that have taken effect by each completion.
 fn linearize_greedily(
-    units: &[PermitOp],
-    most: u64,
+    ops: &[PermitOp],
+    permits: u64,
     mut on_completion: impl FnMut(u32, [u64; 2]),
 ) -> Option<usize> {
-    let completed = (0u32..).zip(units).filter(|(_, unit)| unit.ret != NEVER);
+    let completed = (0u32..).zip(ops).filter(|(_, unit)| unit.ret != NEVER);
     let mut returns: Vec<(u32, u32)> = completed.map(|(index, unit)| (unit.ret, index)).collect();
     ranks::sort_pairs_by_rank(&mut returns);
-    let mut happened = vec![false; units.len()];
+    let mut happened = vec![false; ops.len()];
     let mut open = [BinaryHeap::new(), BinaryHeap::new()];
-    let mut calls = (0u32..).zip(units).peekable();
+    let mut calls = (0u32..).zip(ops).peekable();
     let mut counts = [0; 2];
     for (ret, index) in returns {
         while let Some((called, unit)) = calls.next_if(|(_, unit)| unit.call < ret) {
@@ -60,10 +60,10 @@ fn linearize_greedily(
         if std::mem::replace(&mut happened[index as usize], true) {
             continue;
         }
-        let kind = units[index as usize].kind;
+        let kind = ops[index as usize].kind;
         let taken = counts[0] - counts[1];
         let (possible, other) = match kind {
-            Kind::Take => (taken < most, Kind::Give),
+            Kind::Take => (taken < permits, Kind::Give),
             Kind::Give => (taken > 0, Kind::Take),
         };
         if possible {
@@ -88,36 +88,34 @@ fn linearize_greedily(
 
 /// Explains why the operation at `failing` cannot be linearized: finds an interval with more
 /// acquires (or releases) than the available permits allow. O(n).
-pub(crate) fn find_overfull_interval(
-    units: &[PermitOp],
-    most: u64,
+pub(crate) fn find_over_capacity_interval(
+    ops: &[PermitOp],
+    permits: u64,
     failing: usize,
-) -> Option<OverfullInterval> {
-    let PermitOp { kind, ret: end, .. } = units[failing];
+) -> Option<OverCapacityInterval> {
+    let PermitOp { kind, ret: end, .. } = ops[failing];
     let mut least = Vec::new();
-    linearize_greedily(units, most, |ret, counts| least.push((ret, counts)));
-    let others_called = units
+    linearize_greedily(ops, permits, |ret, counts| least.push((ret, counts)));
+    let others_called = ops
         .iter()
         .filter(|unit| unit.kind != kind && unit.call < end);
     let others_called = others_called.count() as u64;
     let mut happened = Vec::new();
-    let known = (0..units.len())
-        .rev()
-        .filter(|&index| units[index].ret <= end);
-    for index in known.filter(|&index| units[index].kind == kind) {
+    let known = (0..ops.len()).rev().filter(|&index| ops[index].ret <= end);
+    for index in known.filter(|&index| ops[index].kind == kind) {
         happened.push(index);
-        let moment = units[index].call;
+        let moment = ops[index].call;
         let before = least.partition_point(|&(ret, _)| ret < moment);
         let [taken, given] = before.checked_sub(1).map_or([0; 2], |last| least[last].1);
         let (possible, room) = match kind {
-            Kind::Take => (others_called - given, most),
+            Kind::Take => (others_called - given, permits),
             Kind::Give => (others_called - taken, taken - given),
         };
         if happened.len() as u64 > room.saturating_add(possible) {
             let possible = usize::try_from(possible).unwrap_or(0);
-            return Some(OverfullInterval {
+            return Some(OverCapacityInterval {
                 happened,
-                possible: pending_opposite_ops(units, kind, moment..end, possible),
+                possible: pending_ops_of_other_kind(ops, kind, moment..end, possible),
             });
         }
     }
@@ -126,18 +124,18 @@ pub(crate) fn find_overfull_interval(
 
 /// Selects `count` operations of the opposite kind that were pending during an interval.
 /// Indeterminate operations invoked before the interval are chosen last.
-fn pending_opposite_ops(
-    units: &[PermitOp],
+fn pending_ops_of_other_kind(
+    ops: &[PermitOp],
     kind: Kind,
     interval: Range<u32>,
     count: usize,
 ) -> Vec<usize> {
     let is_open = |unit: &PermitOp| unit.call < interval.end && unit.ret > interval.start;
-    let mut others: Vec<usize> = (0..units.len())
-        .filter(|&index| units[index].kind != kind && is_open(&units[index]))
+    let mut others: Vec<usize> = (0..ops.len())
+        .filter(|&index| ops[index].kind != kind && is_open(&ops[index]))
         .collect();
     others.sort_by_key(|&index| {
-        let unit = &units[index];
+        let unit = &ops[index];
         let is_old = unit.ret == NEVER && unit.call < interval.start;
         (is_old, Reverse(unit.call))
     });
@@ -148,7 +146,7 @@ fn pending_opposite_ops(
 /// The acquires that completed in an interval and the releases that may have taken effect in it, or
 /// the reverse.
 #[derive(Debug)]
-pub(crate) struct OverfullInterval {
+pub(crate) struct OverCapacityInterval {
     pub(crate) happened: Vec<usize>,
     pub(crate) possible: Vec<usize>,
 }

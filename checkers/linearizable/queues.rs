@@ -158,7 +158,7 @@ impl QueueHistory {
     /// Assumes that indeterminate dequeues removed the values that must have left the queue, and
     /// checks again.
     fn check_with_indeterminate_dequeues(&mut self) -> QueueVerdict {
-        let mut due = self.removal_deadlines();
+        let mut due = self.undelivered_value_deadlines();
         due.sort_unstable();
         let mut given = 0;
         for (&(deadline, value), span) in due.iter().zip(&self.indeterminate) {
@@ -183,7 +183,7 @@ impl QueueHistory {
 
     /// The undelivered values that must have been removed, each with a deadline for invoking its
     /// dequeue: the completion of an empty dequeue or of a later value's dequeue.
-    fn removal_deadlines(&self) -> Vec<(u32, u32)> {
+    fn undelivered_value_deadlines(&self) -> Vec<(u32, u32)> {
         let mut found = Vec::new();
         let mut empty = self.empty.iter().rev().peekable();
         let mut others = self.values.iter().rev().peekable();
@@ -291,10 +291,14 @@ impl QueueHistory {
     }
 
     /// Selects a minimal set of values whose times in the queue cover an empty dequeue.
-    fn explain_false_empty_dequeue(&self, found: Span, returns: &[(u32, u32)]) -> QueueViolation {
+    fn explain_false_empty_dequeue(
+        &self,
+        empty_dequeue: Span,
+        returns: &[(u32, u32)],
+    ) -> QueueViolation {
         let mut inside = Vec::new();
-        let mut reached = found.call;
-        while reached < found.ret {
+        let mut reached = empty_dequeue.call;
+        while reached < empty_dequeue.ret {
             let stays = returns.iter().take_while(|(from, _)| *from < reached);
             let longest =
                 stays.max_by_key(|(_, value)| self.spans[*value as usize].dequeue_invocation());
@@ -310,7 +314,7 @@ impl QueueHistory {
             reached = value_spans.dequeue_invocation();
         }
         QueueViolation::NotEmpty {
-            found: found.index,
+            found: empty_dequeue.index,
             inside,
         }
     }

@@ -32,11 +32,8 @@ pub(crate) fn sort_pairs_by_rank(pairs: &mut [(u32, u32)]) {
 }
 
 /// Sorts indices by a key, breaking ties by index. It is not generic, so it is compiled once.
-pub(crate) fn sort_indices_by_key(indices: &mut [usize], number: &dyn Fn(usize) -> usize) {
-    let mut pairs: Vec<(usize, usize)> = indices
-        .iter()
-        .map(|&index| (number(index), index))
-        .collect();
+pub(crate) fn sort_indices_by_key(indices: &mut [usize], key: &dyn Fn(usize) -> usize) {
+    let mut pairs: Vec<(usize, usize)> = indices.iter().map(|&index| (key(index), index)).collect();
     pairs.sort_unstable();
     for (index, (_, sorted)) in indices.iter_mut().zip(pairs) {
         *index = sorted;
@@ -82,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pairs_are_sorted(
+        fn sort_pairs_by_rank_matches_std_sort(
             ranks in prop::collection::hash_set(0u32..400, 0..60),
             scale in prop::sample::select(vec![1, 3, 10_000]),
         ) {
@@ -95,7 +92,7 @@ mod tests {
         }
 
         #[test]
-        fn numbers_are_sorted_and_distinct(
+        fn sort_and_dedup_matches_a_btree_set(
             mut numbers in prop::collection::vec(0u32..90, 0..60),
             scale in prop::sample::select(vec![1, 50, 1_000_000]),
         ) {

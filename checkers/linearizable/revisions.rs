@@ -11,7 +11,7 @@
 
 use verdict::numbers::NULL;
 
-use super::gaps::{FillOutcome, Gap, IndeterminateOps};
+use super::gaps::{FillOutcome, IndeterminateOps, RevisionGap};
 use super::order::{Stages, explain_order_conflict};
 use crate::model::{NEVER, Shortcut, Timed};
 use crate::versioned::{Expected, Revision, State, VersionedOp};
@@ -38,7 +38,7 @@ pub(crate) fn check_by_revision_order(ops: &[Timed<VersionedOp>]) -> Shortcut {
     let mut versions = vec![UNSEEN; slots.count()];
     let mut stages = Stages::new(ops, 2 * slots.count());
     for (index, timed) in (0u32..).zip(ops) {
-        let Some((revision, value, written)) = reported_version(&timed.op) else {
+        let Some((revision, value, written)) = reported_revision_and_value(&timed.op) else {
             continue;
         };
         if revision == 0 && (written || value != NULL) {
@@ -69,9 +69,9 @@ pub(crate) fn check_by_revision_order(ops: &[Timed<VersionedOp>]) -> Shortcut {
                 written,
             };
         }
-        stages.add(2 * slot + u32::from(!written), index);
+        stages.add_op(2 * slot + u32::from(!written), index);
     }
-    if let Some(conflict) = stages.find_conflict() {
+    if let Some(conflict) = stages.find_real_time_conflict() {
         return explain_order_conflict(conflict, None);
     }
     let gaps = find_gaps(ops, &slots, &versions, &stages);
@@ -79,7 +79,7 @@ pub(crate) fn check_by_revision_order(ops: &[Timed<VersionedOp>]) -> Shortcut {
 }
 
 /// The revision and value that an operation reports, and whether it wrote them.
-fn reported_version(op: &VersionedOp) -> Option<(u64, u32, bool)> {
+fn reported_revision_and_value(op: &VersionedOp) -> Option<(u64, u32, bool)> {
     match *op {
         VersionedOp::Read(value, revision) => Some((revision, value, false)),
         VersionedOp::Write(value, revision) | VersionedOp::Cas(_, value, revision) => {
@@ -94,8 +94,8 @@ fn find_gaps(
     slots: &RevisionSlots,
     versions: &[Version],
     stages: &Stages<'_, VersionedOp>,
-) -> Vec<Gap> {
-    let mut gaps: Vec<(u32, Gap)> = Vec::new();
+) -> Vec<RevisionGap> {
+    let mut gaps: Vec<(u32, RevisionGap)> = Vec::new();
     let mut before: State = (NULL, Revision::Is(0));
     let mut before_seen = None;
     for (slot, version) in (0u32..).zip(versions) {
@@ -107,10 +107,10 @@ fn find_gaps(
         let is_gap = match ops[seen].op {
             VersionedOp::Read(..) => true,
             VersionedOp::Write(..) => false,
-            until @ VersionedOp::Cas(..) => until.apply(before).is_none(),
+            until @ VersionedOp::Cas(..) => until.next_state(before).is_none(),
         };
         if is_gap {
-            let gap = Gap {
+            let gap = RevisionGap {
                 before,
                 before_seen,
                 until: ops[seen].op,
@@ -131,7 +131,7 @@ fn find_gaps(
     gaps.into_iter().map(|(_, gap)| gap).collect()
 }
 
-fn fill_gaps(ops: &[Timed<VersionedOp>], gaps: &[Gap]) -> Shortcut {
+fn fill_gaps(ops: &[Timed<VersionedOp>], gaps: &[RevisionGap]) -> Shortcut {
     if gaps.is_empty() {
         return Shortcut::Linearizable;
     }
@@ -151,7 +151,7 @@ fn fill_gaps(ops: &[Timed<VersionedOp>], gaps: &[Gap]) -> Shortcut {
 }
 
 /// Reports an observed change that no indeterminate operation can explain.
-fn report_unfillable_gap(gap: &Gap) -> Shortcut {
+fn report_unfillable_gap(gap: &RevisionGap) -> Shortcut {
     match gap.until {
         VersionedOp::Cas(Expected::Value(_) | Expected::Revision(_), ..) => {
             let mut indices = vec![gap.seen];
@@ -184,7 +184,9 @@ enum RevisionSlots {
 
 impl RevisionSlots {
     fn of(ops: &[Timed<VersionedOp>]) -> RevisionSlots {
-        let seen = ops.iter().filter_map(|timed| reported_version(&timed.op));
+        let seen = ops
+            .iter()
+            .filter_map(|timed| reported_revision_and_value(&timed.op));
         let revisions = seen.map(|(revision, ..)| revision);
         let Some((least, most)) = revisions.clone().min().zip(revisions.clone().max()) else {
             return RevisionSlots::Of(Vec::new());

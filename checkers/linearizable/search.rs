@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 use verdict::Budget;
 
 use super::frontier::{self, SearchOutcome};
-use super::machine::{Class, Effect, Machine, Object, State};
+use super::machine::{Class, Effect, SequentialObject, State, StateMachine};
 use super::{machine, needs};
 use crate::model::{Model, Timed};
 
@@ -42,7 +42,7 @@ pub(crate) fn search_linearization<M: Model>(
         classes: classes.all,
         states_heap_bytes: 0,
     };
-    let mut machine = Machine::new(&mut numbered, effects);
+    let mut machine = StateMachine::new(&mut numbered, effects);
     frontier::search_linearization(&mut machine, &timed, budget)
 }
 
@@ -65,13 +65,13 @@ impl<T: Clone + Eq + Hash> Interner<T> {
         }
     }
 
-    fn intern(&mut self, thing: &T) -> u32 {
-        if let Some(&number) = self.numbers.get(thing) {
+    fn intern(&mut self, value: &T) -> u32 {
+        if let Some(&number) = self.numbers.get(value) {
             return number;
         }
         let number = u32::try_from(self.all.len()).expect("fewer than 2^32 states and classes");
-        self.all.push(thing.clone());
-        self.numbers.insert(thing.clone(), number);
+        self.all.push(value.clone());
+        self.numbers.insert(value.clone(), number);
         number
     }
 }
@@ -83,7 +83,7 @@ struct InternedModel<'m, M: Model> {
     states_heap_bytes: usize,
 }
 
-impl<M: Model> Object for InternedModel<'_, M> {
+impl<M: Model> SequentialObject for InternedModel<'_, M> {
     fn step(&mut self, state: State, class: Class) -> Option<State> {
         let from = &self.states.all[state as usize];
         let next = self.model.step(from, &self.classes[class as usize])?;

@@ -18,19 +18,19 @@ use crate::ranks::to_u32;
 
 /// A value that was put or returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Datum {
+pub enum InternedValue {
     /// An interned string.
     Text(u32),
     /// An interned non-string value.
     Other(u32),
 }
 
-impl Datum {
-    pub(crate) fn of(value: ValueRef<'_>, numbers: &mut Numbers) -> Option<Datum> {
+impl InternedValue {
+    pub(crate) fn of(value: ValueRef<'_>, numbers: &mut Numbers) -> Option<InternedValue> {
         match value.packed().as_string() {
-            Some(text) => Some(Datum::Text(text)),
+            Some(text) => Some(InternedValue::Text(text)),
             None if value.is_null() => None,
-            None => Some(Datum::Other(numbers.of(value))),
+            None => Some(InternedValue::Other(numbers.of(value))),
         }
     }
 }
@@ -39,13 +39,13 @@ impl Datum {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum KvOp {
     /// A get that returned this value.
-    Get(Option<Datum>),
+    Get(Option<InternedValue>),
     /// Sets this value.
-    Put(Datum),
+    Put(InternedValue),
     /// Appends this interned string to the value.
     Append(u32),
     /// Replaces the first value with the second.
-    Cas(Option<Datum>, Datum),
+    Cas(Option<InternedValue>, InternedValue),
     /// Removes the value.
     Delete,
 }
@@ -62,12 +62,12 @@ pub(super) fn check_string_key(ops: &[Timed<KvOp>], strings: &Strings) -> Shortc
         .iter()
         .map(|timed| accessed_string(timed.op).map_or(0..0, |text| strings.place(text)))
         .collect();
-    let texts: Vec<Text<'_>> = indices
+    let texts: Vec<ComparableStr<'_>> = indices
         .into_iter()
-        .map(|index| Text::new(strings.at(index)))
+        .map(|index| ComparableStr::new(strings.at(index)))
         .collect();
     match WriteIndex::of(ops, &texts) {
-        Some(written) => Blocks::new(ops, &texts, written).check_linearizability(),
+        Some(written) => StringKeyChecker::new(ops, &texts, written).check_linearizability(),
         None => Shortcut::None,
     }
 }
@@ -75,23 +75,23 @@ pub(super) fn check_string_key(ops: &[Timed<KvOp>], strings: &Strings) -> Shortc
 /// The interned string that an operation reads or writes.
 fn accessed_string(op: KvOp) -> Option<u32> {
     match op {
-        KvOp::Get(Some(Datum::Text(text))) | KvOp::Put(Datum::Text(text)) | KvOp::Append(text) => {
-            Some(text)
-        }
-        KvOp::Get(_) | KvOp::Put(Datum::Other(_)) | KvOp::Cas(..) | KvOp::Delete => None,
+        KvOp::Get(Some(InternedValue::Text(text)))
+        | KvOp::Put(InternedValue::Text(text))
+        | KvOp::Append(text) => Some(text),
+        KvOp::Get(_) | KvOp::Put(InternedValue::Other(_)) | KvOp::Cas(..) | KvOp::Delete => None,
     }
 }
 
 /// A string with its first eight bytes inline, which decide most comparisons.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Text<'o> {
+struct ComparableStr<'o> {
     start: u64,
     text: &'o str,
 }
 
-impl<'o> Text<'o> {
+impl<'o> ComparableStr<'o> {
     #[inline]
-    fn new(text: &'o str) -> Text<'o> {
+    fn new(text: &'o str) -> ComparableStr<'o> {
         let start = match text.as_bytes().first_chunk() {
             Some(bytes) => u64::from_be_bytes(*bytes),
             None => {
@@ -100,14 +100,14 @@ impl<'o> Text<'o> {
                 u64::from_be_bytes(bytes)
             }
         };
-        Text { start, text }
+        ComparableStr { start, text }
     }
 }
 
 /// A string that was put or appended, and the index of the operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct StringWrite<'o> {
-    text: Text<'o>,
+    text: ComparableStr<'o>,
     is_append: bool,
     index: usize,
 }
@@ -123,7 +123,7 @@ struct WriteIndex<'o> {
 }
 
 impl<'o> WriteIndex<'o> {
-    fn of(ops: &[Timed<KvOp>], texts: &[Text<'o>]) -> Option<WriteIndex<'o>> {
+    fn of(ops: &[Timed<KvOp>], texts: &[ComparableStr<'o>]) -> Option<WriteIndex<'o>> {
         let mut written = WriteIndex {
             texts: Vec::new(),
             others: FxHashMap::default(),
@@ -133,9 +133,9 @@ impl<'o> WriteIndex<'o> {
         for (index, timed) in ops.iter().enumerate() {
             let is_append = match timed.op {
                 KvOp::Get(_) => continue,
-                KvOp::Put(Datum::Text(_)) => false,
+                KvOp::Put(InternedValue::Text(_)) => false,
                 KvOp::Append(_) => true,
-                KvOp::Put(Datum::Other(value)) => {
+                KvOp::Put(InternedValue::Other(value)) => {
                     if written.others.insert(value, index).is_some() {
                         return None;
                     }
@@ -170,7 +170,7 @@ impl<'o> WriteIndex<'o> {
     }
 
     /// The position of the first write whose string is a prefix of `text`.
-    fn find_prefix_write(&self, text: Text<'_>) -> Option<usize> {
+    fn find_prefix_write(&self, text: ComparableStr<'_>) -> Option<usize> {
         let is_before = |written: &StringWrite<'_>| written.text <= text;
         let last = self.texts.partition_point(is_before).checked_sub(1)?;
         let found = self.texts[last].text;
@@ -180,23 +180,23 @@ impl<'o> WriteIndex<'o> {
     }
 
     /// The write at position `at`, if it is a put.
-    fn put_at(&self, at: usize) -> Option<StringWrite<'o>> {
+    fn put_at_position(&self, at: usize) -> Option<StringWrite<'o>> {
         Some(self.texts[at]).filter(|text| !text.is_append)
     }
 
     /// The appends of the string at position `at`.
-    fn appends_at(&self, at: usize) -> &[StringWrite<'o>] {
+    fn appends_at_position(&self, at: usize) -> &[StringWrite<'o>] {
         let text = self.texts[at].text;
         let end = self.texts[at..]
             .iter()
             .take_while(|other| other.text == text);
         let end = at + end.count();
-        &self.texts[at + usize::from(self.put_at(at).is_some())..end]
+        &self.texts[at + usize::from(self.put_at_position(at).is_some())..end]
     }
 }
 
 /// The initial value or a put, and the strings appended to it.
-struct Block<'o> {
+struct AppendBlock<'o> {
     /// The longest value that was read.
     text: &'o str,
     reader: usize,
@@ -212,12 +212,12 @@ struct RepeatedAppend {
     stage: u32,
 }
 
-struct Blocks<'o> {
+struct StringKeyChecker<'o> {
     ops: &'o [Timed<KvOp>],
-    texts: &'o [Text<'o>],
+    texts: &'o [ComparableStr<'o>],
     written: WriteIndex<'o>,
     /// The puts that some get observed, each with its appends.
-    blocks: Vec<Block<'o>>,
+    blocks: Vec<AppendBlock<'o>>,
     /// Maps the index of a put plus one to its position in `blocks`; entry 0 is for the initial
     /// value.
     block_at: Vec<Option<u32>>,
@@ -231,9 +231,13 @@ struct Blocks<'o> {
     has_guessed: bool,
 }
 
-impl<'o> Blocks<'o> {
-    fn new(ops: &'o [Timed<KvOp>], texts: &'o [Text<'o>], written: WriteIndex<'o>) -> Blocks<'o> {
-        Blocks {
+impl<'o> StringKeyChecker<'o> {
+    fn new(
+        ops: &'o [Timed<KvOp>],
+        texts: &'o [ComparableStr<'o>],
+        written: WriteIndex<'o>,
+    ) -> StringKeyChecker<'o> {
+        StringKeyChecker {
             ops,
             texts,
             written,
@@ -250,7 +254,9 @@ impl<'o> Blocks<'o> {
     fn check_linearizability(mut self) -> Shortcut {
         for index in 0..self.ops.len() {
             let read = match self.ops[index].op {
-                KvOp::Get(Some(Datum::Other(value))) => self.add_non_string_read(index, value),
+                KvOp::Get(Some(InternedValue::Other(value))) => {
+                    self.add_non_string_read(index, value)
+                }
                 KvOp::Get(_) => self.add_string_read(index),
                 _ => Ok(()),
             };
@@ -260,7 +266,7 @@ impl<'o> Blocks<'o> {
                 Ok(()) => {}
             }
         }
-        if !self.match_equal_appends() {
+        if !self.match_duplicate_appends() {
             return Shortcut::None;
         }
         for index in 0..self.ops.len() {
@@ -274,7 +280,7 @@ impl<'o> Blocks<'o> {
                 self.add_staged_op(index, block, stage);
             }
         }
-        match order::find_conflict(&mut self.placed) {
+        match order::find_real_time_conflict(&mut self.placed) {
             None => Shortcut::Linearizable,
             Some(_) if self.has_guessed => Shortcut::None,
             Some(conflict) => explain_order_conflict(conflict, self.reads_proving_order(conflict)),
@@ -283,7 +289,7 @@ impl<'o> Blocks<'o> {
 
     /// Matches appends of equal strings to their occurrences in reads, greedily in invocation order
     /// and subject to real time. Returns whether every occurrence was matched.
-    fn match_equal_appends(&mut self) -> bool {
+    fn match_duplicate_appends(&mut self) -> bool {
         if self.shared.is_empty() {
             return true;
         }
@@ -320,7 +326,7 @@ impl<'o> Blocks<'o> {
         let window = |shared: &RepeatedAppend| windows[&shared.block][shared.stage as usize];
         shared.sort_by_key(|shared| (shared.text, window(shared)[1], shared.stage));
         for seen in shared.chunk_by(|a, b| a.text == b.text) {
-            let appends = self.written.appends_at(seen[0].text).iter();
+            let appends = self.written.appends_at_position(seen[0].text).iter();
             let mut appends: Vec<usize> = appends.map(|append| append.index).collect();
             if appends.len() > EQUAL_MAX {
                 return false;
@@ -367,13 +373,17 @@ impl<'o> Blocks<'o> {
         });
     }
 
-    fn block(&self, number: u32) -> Option<&Block<'o>> {
+    fn block(&self, number: u32) -> Option<&AppendBlock<'o>> {
         let at = self.block_at[number as usize]?;
         self.blocks.get(at as usize)
     }
 
     /// The position of a block in `blocks`, after inserting it if it is new.
-    fn block_index_or_insert(&mut self, number: u32, new: impl FnOnce() -> Block<'o>) -> usize {
+    fn block_index_or_insert(
+        &mut self,
+        number: u32,
+        new: impl FnOnce() -> AppendBlock<'o>,
+    ) -> usize {
         let next = to_u32(self.blocks.len());
         let at = *self.block_at[number as usize].get_or_insert(next);
         if at == next {
@@ -393,16 +403,16 @@ impl<'o> Blocks<'o> {
             self.begun = self.written.find_prefix_write(self.texts[index]);
         }
         let first = self.begun;
-        let put = first.and_then(|first| self.written.put_at(first));
+        let put = first.and_then(|first| self.written.put_at_position(first));
         if let (Some(first), Some(_)) = (first, put)
             && self.ops[index].call < self.written.first_put
         {
             // The first string may instead have been appended to the empty initial value.
-            self.has_guessed |= !self.written.appends_at(first).is_empty();
+            self.has_guessed |= !self.written.appends_at_position(first).is_empty();
         }
         let number = put.map_or(FIRST, |put| to_u32(put.index) + 1);
         let begun = put.map_or("", |put| put.text.text);
-        let new = || Block {
+        let new = || AppendBlock {
             text: begun,
             reader: index,
             lengths: vec![begun.len()],
@@ -411,14 +421,14 @@ impl<'o> Blocks<'o> {
         let block = &self.blocks[at];
         if !block.text.starts_with(text) {
             if !text.starts_with(block.text) {
-                return Err(violation_core(vec![block.reader, index], |ops_text| {
+                return Err(violation_from_ops(vec![block.reader, index], |ops_text| {
                     format!(
                         "{} and {} diverge: neither result is a prefix of the other",
                         ops_text[0], ops_text[1]
                     )
                 }));
             }
-            self.extend_block(index, number, at)?;
+            self.extend_block_with_appends(index, number, at)?;
         }
         let lengths = &self.blocks[at].lengths;
         let appends = lengths
@@ -429,13 +439,20 @@ impl<'o> Blocks<'o> {
     }
 
     /// Records the appends that extend a block's longest value to the value of this get.
-    fn extend_block(&mut self, index: usize, number: u32, block_at: usize) -> Result<(), Core> {
+    fn extend_block_with_appends(
+        &mut self,
+        index: usize,
+        number: u32,
+        block_at: usize,
+    ) -> Result<(), Core> {
         let text = self.texts[index].text;
         let block = &mut self.blocks[block_at];
         let mut at = block.text.len();
         while at < text.len() {
-            let next = self.written.find_prefix_write(Text::new(&text[at..]));
-            let appends = next.map_or(&[][..], |next| self.written.appends_at(next));
+            let next = self
+                .written
+                .find_prefix_write(ComparableStr::new(&text[at..]));
+            let appends = next.map_or(&[][..], |next| self.written.appends_at_position(next));
             let (Some(next), Some(append)) = (next, appends.first()) else {
                 return Err(impossible_string_violation(index));
             };
@@ -454,7 +471,7 @@ impl<'o> Blocks<'o> {
             if let Some((other, _)) = other {
                 let mut indices = vec![append.index, index];
                 indices.extend(self.block(other).map(|block| block.reader));
-                return Err(violation_core(indices, |ops_text| {
+                return Err(violation_from_ops(indices, |ops_text| {
                     format!(
                         "{} appears at two different positions, in {}",
                         ops_text[0],
@@ -470,11 +487,11 @@ impl<'o> Blocks<'o> {
 
     fn add_non_string_read(&mut self, index: usize, value: u32) -> Result<(), Core> {
         let Some(&put) = self.written.others.get(&value) else {
-            return Err(violation_core(vec![index], |ops_text| {
+            return Err(violation_from_ops(vec![index], |ops_text| {
                 format!("{} observed a value that was never written", ops_text[0])
             }));
         };
-        let new = || Block {
+        let new = || AppendBlock {
             text: "",
             reader: index,
             lengths: Vec::new(),
@@ -486,7 +503,7 @@ impl<'o> Blocks<'o> {
 }
 
 fn impossible_string_violation(get: usize) -> Core {
-    violation_core(vec![get], |ops_text| {
+    violation_from_ops(vec![get], |ops_text| {
         format!(
             "{} observed a string that no sequence of puts and appends produces",
             ops_text[0]
@@ -494,7 +511,7 @@ fn impossible_string_violation(get: usize) -> Core {
     })
 }
 
-fn violation_core(indices: Vec<usize>, why: ExplainFn) -> Core {
+fn violation_from_ops(indices: Vec<usize>, why: ExplainFn) -> Core {
     Core {
         places: indices,
         why,

@@ -212,9 +212,9 @@ fn assign_unobserved_tokens(
 fn explain_token_shortage(
     by_token: &[(i64, usize)],
     unseen: &[TokenBounds],
-    late: usize,
+    unassigned: usize,
 ) -> TokenViolation {
-    let most = unseen[late].most;
+    let most = unseen[unassigned].most;
     let mut pressing: Vec<&TokenBounds> = unseen.iter().filter(|one| one.most <= most).collect();
     pressing.sort_by_key(|one| Reverse(one.least));
     let below = |token: i128| by_token.partition_point(|known| i128::from(known.0) < token) as i128;

@@ -43,7 +43,7 @@ pub enum VersionedOp {
 
 impl VersionedOp {
     /// The state after the operation; `None` if it is impossible in the given state.
-    pub(crate) fn apply(self, (value, revision): State) -> Option<State> {
+    pub(crate) fn next_state(self, (value, revision): State) -> Option<State> {
         match self {
             VersionedOp::Read(read, at) => {
                 (read == value && revision.may_equal(at)).then_some((value, Revision::Is(at)))

@@ -6,11 +6,11 @@ use history::{History, Meaning};
 use verdict::ties::Ties;
 use verdict::{Budget, Counterexample};
 
-use crate::check::explain_most_severe;
+use crate::check::explain_worst_violation;
 use crate::decide::{self, Decision};
 use crate::explain;
 use crate::model::{Model, Timed};
-use crate::parts::{self, Part};
+use crate::parts::{self, Subhistory};
 
 /// Finds one counterexample for each kind of violation. Each key is checked without reads, and then
 /// with the reads of each function, so that stale reads cannot hide a broken `cas` or another kind
@@ -31,13 +31,13 @@ pub(crate) fn find_violations<M: Model>(history: &History, budget: &Budget) -> V
     };
     let mut kinds = BTreeSet::new();
     let mut all = Vec::new();
-    for part in parts::parse_and_split(&model, history, budget).unwrap_or_default() {
+    for part in parts::parse_subhistories(&model, history, budget).unwrap_or_default() {
         for kept in part.ops.iter().map(read_function).collect::<BTreeSet<_>>() {
             let ops = part
                 .ops
                 .iter()
                 .filter(|timed| [None, kept].contains(&read_function(timed)));
-            let part = Part {
+            let part = Subhistory {
                 key: part.key,
                 ops: ops.cloned().collect(),
             };
@@ -61,13 +61,13 @@ pub(crate) fn find_violations<M: Model>(history: &History, budget: &Budget) -> V
 fn find_counterexample<M: Model>(
     history: &History,
     model: &M,
-    part: &Part<M::Op>,
+    part: &Subhistory<M::Op>,
     budget: &Budget,
 ) -> Option<Counterexample> {
-    match decide::check_part(model, part, budget) {
+    match decide::check_subhistory(model, part, budget) {
         Decision::Linearizable | Decision::Exhausted { .. } => None,
         failure => {
-            explain_most_severe(history, model, std::slice::from_ref(part), budget)
+            explain_worst_violation(history, model, std::slice::from_ref(part), budget)
                 .unwrap_or_else(|| explain::explain_failure(history, model, part, &failure, budget))
                 .counterexample
         }

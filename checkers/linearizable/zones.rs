@@ -69,7 +69,7 @@ impl Action {
 /// Checks a register. Inconclusive unless all written values differ from each other and from the
 /// initial value.
 pub(super) fn check_register(ops: &[Timed<Action>]) -> Shortcut {
-    let Some(mut clusters) = Clusters::of(ops) else {
+    let Some(mut clusters) = ValueClusters::of(ops) else {
         return Shortcut::None;
     };
     let forked = clusters.link_cas_chains();
@@ -80,18 +80,18 @@ pub(super) fn check_register(ops: &[Timed<Action>]) -> Shortcut {
         .or_else(|| clusters.find_conflict_between_chains());
     match conflict {
         Some(indices) => Shortcut::Answers(indices),
-        None if clusters.are_cas_failures_justified() => Shortcut::Linearizable,
+        None if clusters.can_all_failed_cas_mismatch() => Shortcut::Linearizable,
         None => Shortcut::None,
     }
 }
 
 /// The write and the reads of one value, summarized by their first completion and last invocation.
 #[derive(Debug, Clone, Copy)]
-struct Cluster {
+struct ValueCluster {
     /// The index of the operation that wrote the value.
     write: u32,
-    first_return: Bound,
-    last_call: Bound,
+    first_return: ZoneBound,
+    last_call: ZoneBound,
     /// If a cas wrote this value, the cluster of the value that it replaced.
     before: u32,
     /// If a cas replaced this value, the cluster of the new value.
@@ -103,7 +103,7 @@ struct Cluster {
 /// A time, and the index of the operation that determines it, if any. Times are event indices plus
 /// one, so that the initial write completes at 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Bound {
+struct ZoneBound {
     at: u32,
     index: u32,
 }
@@ -111,13 +111,13 @@ struct Bound {
 /// Marks an absent operation or cluster.
 const ABSENT: u32 = u32::MAX;
 
-const EMPTY: Cluster = Cluster {
+const EMPTY: ValueCluster = ValueCluster {
     write: ABSENT,
-    first_return: Bound {
+    first_return: ZoneBound {
         at: NEVER,
         index: ABSENT,
     },
-    last_call: Bound {
+    last_call: ZoneBound {
         at: 0,
         index: ABSENT,
     },
@@ -138,23 +138,23 @@ struct Zone {
     root: u32,
 }
 
-struct Clusters<'o> {
+struct ValueClusters<'o> {
     ops: &'o [Timed<Action>],
-    all: Vec<Cluster>,
+    all: Vec<ValueCluster>,
     /// The cluster index of each value, if the values are too sparse to be indices themselves.
     indices: Option<FxHashMap<Val, u32>>,
 }
 
-impl<'o> Clusters<'o> {
+impl<'o> ValueClusters<'o> {
     /// Groups the operations by value; `None` if a value is written twice.
-    fn of(ops: &'o [Timed<Action>]) -> Option<Clusters<'o>> {
+    fn of(ops: &'o [Timed<Action>]) -> Option<ValueClusters<'o>> {
         let last = ops.iter().map(|timed| match timed.op {
             Action::Read(value) | Action::Write(value) | Action::NotValue(value) => value,
             Action::Cas(old, new) => old.max(new),
         });
         let last = last.max().unwrap_or(INITIAL) as usize;
         let dense = last < 4 * ops.len() + 64;
-        let mut clusters = Clusters {
+        let mut clusters = ValueClusters {
             ops,
             all: vec![EMPTY; if dense { last + 1 } else { 1 }],
             indices: (!dense).then(|| FxHashMap::from_iter([(INITIAL, FIRST)])),
@@ -180,10 +180,10 @@ impl<'o> Clusters<'o> {
             }
             let (call, ret) = (timed.call + 1, timed.ret.saturating_add(1));
             if ret < cluster.first_return.at {
-                cluster.first_return = Bound { at: ret, index };
+                cluster.first_return = ZoneBound { at: ret, index };
             }
             if call > cluster.last_call.at {
-                cluster.last_call = Bound { at: call, index };
+                cluster.last_call = ZoneBound { at: call, index };
             }
         }
         Some(clusters)
@@ -199,7 +199,7 @@ impl<'o> Clusters<'o> {
         }
     }
 
-    fn cluster_of(&self, value: Val) -> Option<&Cluster> {
+    fn cluster_of(&self, value: Val) -> Option<&ValueCluster> {
         let index = match &self.indices {
             None => value,
             Some(indices) => *indices.get(&value)?,
@@ -207,13 +207,13 @@ impl<'o> Clusters<'o> {
         self.all.get(index as usize)
     }
 
-    fn completion_of(&self, index: u32) -> u32 {
+    fn completion_time_of(&self, index: u32) -> u32 {
         self.ops[index as usize].ret
     }
 
     /// The index of a completed operation that proves that the operation at `index` took effect;
     /// possibly `index` itself.
-    fn op_proving_effect(&self, index: u32) -> u32 {
+    fn completed_witness_of(&self, index: u32) -> u32 {
         let Timed { op, ret, .. } = self.ops[index as usize];
         match op {
             Action::Write(value) | Action::Cas(_, value) if ret == NEVER => self
@@ -247,7 +247,7 @@ impl<'o> Clusters<'o> {
                 } else {
                     let both = [self.all[after as usize].witness, witness];
                     let known = |both: [u32; 2]| {
-                        both.map(|index| self.completion_of(index))
+                        both.map(|index| self.completion_time_of(index))
                             .into_iter()
                             .max()
                     };
@@ -257,7 +257,7 @@ impl<'o> Clusters<'o> {
                 at = before;
             }
         }
-        forked.map(|both| self.ops_proving_effects(both))
+        forked.map(|both| self.completed_witnesses_of(both))
     }
 
     /// Finds the earliest observation of a value whose write had not been invoked, and returns the
@@ -271,12 +271,12 @@ impl<'o> Clusters<'o> {
             Some(write) => cluster.first_return.at <= write.call,
         });
         let shown = unwritten.map(|cluster| cluster.witness);
-        let first = shown.min_by_key(|&index| self.completion_of(index));
-        first.map(|index| self.ops_proving_effects([index]))
+        let first = shown.min_by_key(|&index| self.completion_time_of(index));
+        first.map(|index| self.completed_witnesses_of([index]))
     }
 
     /// The clusters in the cas chain that starts at `root`.
-    fn cas_chain(&self, root: u32) -> impl Iterator<Item = &Cluster> {
+    fn cas_chain(&self, root: u32) -> impl Iterator<Item = &ValueCluster> {
         let at = |at: u32| self.all.get(at as usize);
         std::iter::successors(at(root), move |cluster| at(cluster.after))
     }
@@ -299,13 +299,14 @@ impl<'o> Clusters<'o> {
             for (stage, cluster) in self.cas_chain(root).enumerate() {
                 if stage > 0 && cluster.first_return.at < last_call.at {
                     let ends = [cluster.first_return.index, last_call.index];
-                    return Some(self.ops_proving_effects(ends));
+                    return Some(self.completed_witnesses_of(ends));
                 }
                 last_call = last_call.max(cluster.last_call);
                 linked += usize::from(stage > 0);
             }
         }
-        let is_linked = |cluster: &&Cluster| cluster.before != ABSENT && cluster.witness != ABSENT;
+        let is_linked =
+            |cluster: &&ValueCluster| cluster.before != ABSENT && cluster.witness != ABSENT;
         if self.all.iter().filter(is_linked).count() == linked {
             return None;
         }
@@ -318,7 +319,7 @@ impl<'o> Clusters<'o> {
             }
         }
         let all = self.all.iter().zip(in_circle).filter(|&(_, is)| is);
-        Some(self.ops_proving_effects(all.map(|(cluster, _)| cluster.witness)))
+        Some(self.completed_witnesses_of(all.map(|(cluster, _)| cluster.witness)))
     }
 
     /// Finds two cas chains whose zones conflict, and returns the operations that prove it.
@@ -331,9 +332,12 @@ impl<'o> Clusters<'o> {
                 && zone.from < around.to
                 && (zone.forward || zone.to < around.to)
             {
-                let bounds = [self.chain_bounds(around.root), self.chain_bounds(zone.root)];
+                let bounds = [
+                    self.chain_zone_bounds(around.root),
+                    self.chain_zone_bounds(zone.root),
+                ];
                 let bounds = bounds.as_flattened().iter().map(|bound| bound.index);
-                return Some(self.ops_proving_effects(bounds));
+                return Some(self.completed_witnesses_of(bounds));
             }
             if zone.forward {
                 open = Some(zone);
@@ -346,7 +350,7 @@ impl<'o> Clusters<'o> {
     /// initial value.
     fn zones(&self) -> Vec<Zone> {
         let zones = self.chain_roots().filter_map(|root| {
-            let [first_return, last_call] = self.chain_bounds(root).map(|bound| bound.at);
+            let [first_return, last_call] = self.chain_zone_bounds(root).map(|bound| bound.at);
             (first_return != NEVER && last_call != 0).then(|| Zone {
                 from: first_return.min(last_call),
                 to: first_return.max(last_call),
@@ -360,7 +364,7 @@ impl<'o> Clusters<'o> {
     }
 
     /// The first completion and the last invocation in the cas chain that starts at `root`.
-    fn chain_bounds(&self, root: u32) -> [Bound; 2] {
+    fn chain_zone_bounds(&self, root: u32) -> [ZoneBound; 2] {
         let bounds = [EMPTY.first_return, EMPTY.last_call];
         self.cas_chain(root)
             .fold(bounds, |[first_return, last_call], cluster| {
@@ -374,12 +378,14 @@ impl<'o> Clusters<'o> {
     /// The completed operations that prove that the operations at `indices` took effect. For a
     /// clearer counterexample, the result also has the writes of their values that had completed by
     /// then.
-    fn ops_proving_effects(&self, indices: impl IntoIterator<Item = u32>) -> Vec<usize> {
+    fn completed_witnesses_of(&self, indices: impl IntoIterator<Item = u32>) -> Vec<usize> {
         let indices = indices.into_iter().filter(|&index| index != ABSENT);
-        let mut witnesses: Vec<u32> = indices.map(|index| self.op_proving_effect(index)).collect();
+        let mut witnesses: Vec<u32> = indices
+            .map(|index| self.completed_witness_of(index))
+            .collect();
         let last = witnesses
             .iter()
-            .map(|&index| self.completion_of(index))
+            .map(|&index| self.completion_time_of(index))
             .max();
         let writes = witnesses.iter().filter_map(|&index| {
             let (Action::Read(value) | Action::Write(value) | Action::Cas(_, value)) =
@@ -388,7 +394,7 @@ impl<'o> Clusters<'o> {
                 return None;
             };
             let write = self.cluster_of(value)?.write;
-            (write != ABSENT && Some(self.completion_of(write)) <= last).then_some(write)
+            (write != ABSENT && Some(self.completion_time_of(write)) <= last).then_some(write)
         });
         witnesses.extend(writes.collect::<Vec<u32>>());
         witnesses.sort_unstable();
@@ -398,11 +404,11 @@ impl<'o> Clusters<'o> {
 
     /// Whether, in every linearization, each failed cas overlaps a time at which the register did
     /// not hold its expected value.
-    fn are_cas_failures_justified(&self) -> bool {
+    fn can_all_failed_cas_mismatch(&self) -> bool {
         let others = self.ops.iter().filter_map(|timed| match timed.op {
             Action::NotValue(INITIAL) => Some((&self.all[FIRST as usize], timed)),
             Action::NotValue(value) => {
-                let happened = |cluster: &&Cluster| cluster.witness != ABSENT;
+                let happened = |cluster: &&ValueCluster| cluster.witness != ABSENT;
                 Some((self.cluster_of(value).filter(happened)?, timed))
             }
             _ => None,
@@ -436,7 +442,7 @@ impl<'o> Clusters<'o> {
             .filter(|&root| root != FIRST)
             .map(|root| {
                 let write = self.all[root as usize].write;
-                let [first_return, _] = self.chain_bounds(root);
+                let [first_return, _] = self.chain_zone_bounds(root);
                 (self.ops[write as usize].call + 1, first_return.at)
             });
         let mut blocks: Vec<(u32, u32)> = blocks.collect();

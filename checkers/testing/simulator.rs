@@ -87,7 +87,7 @@ pub fn history(load: Load) -> History {
         lists: vec![Vec::new(); KEYS],
         builder: HistoryBuilder::new(history::Header::new("append", &["append"])),
     };
-    simulator.run();
+    simulator.run_transactions();
     simulator.builder.finish()
 }
 
@@ -119,7 +119,7 @@ impl Simulator {
         (self.random >> 33) % limit
     }
 
-    fn run(&mut self) {
+    fn run_transactions(&mut self) {
         let mut open: Vec<Option<OpenTransaction>> = (0..self.load.clients).map(|_| None).collect();
         let mut begun = 0;
         while begun < self.load.txns || open.iter().any(Option::is_some) {

@@ -34,7 +34,7 @@ pub const CLIENTS: Param = Param {
 impl Actors {
     /// Derives the threads from the header's `threads`.
     pub fn of(history: &History) -> Actors {
-        let threads = thread_count(history);
+        let threads = client_thread_count(history);
         let mut number_of: FxHashMap<Process, u32> = FxHashMap::default();
         let of_process = processes(history).map(|process| {
             let next = u32::try_from(number_of.len()).unwrap_or(u32::MAX);
@@ -75,7 +75,7 @@ impl Actors {
 pub fn node<'h>(history: &'h History, process: &Process) -> Option<(&'h str, bool)> {
     let nodes = history.header.params.get("clients")?.as_object()?;
     let of_thread =
-        || nodes.get(&first_process_of_thread(process, thread_count(history)).to_string());
+        || nodes.get(&first_process_of_thread(process, client_thread_count(history)).to_string());
     let node = nodes.get(&process.to_string()).or_else(of_thread)?;
     let is_alone = nodes.values().filter(|&other| other == node).count() == 1;
     node.as_str().map(|node| (node, is_alone))
@@ -86,7 +86,7 @@ fn processes(history: &History) -> impl Iterator<Item = &Process> {
     ids.map(|id| history.process_name(id))
 }
 
-fn thread_count(history: &History) -> Option<u64> {
+fn client_thread_count(history: &History) -> Option<u64> {
     let threads = history.header.param_u64("threads");
     threads.filter(|&threads| threads > 0)
 }

@@ -188,9 +188,9 @@ impl Checked {
         self.find_count(Some(subject), name)
     }
 
-    fn find_count(&self, of: Option<&str>, name: &str) -> Option<u64> {
+    fn find_count(&self, subject: Option<&str>, name: &str) -> Option<u64> {
         let mut counts = self.counts.iter();
-        let found = counts.find(|count| count.name == name && count.of.as_deref() == of);
+        let found = counts.find(|count| count.name == name && count.of.as_deref() == subject);
         found.map(|count| count.number)
     }
 }

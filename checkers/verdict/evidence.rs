@@ -43,7 +43,7 @@ impl Evidence {
 pub fn weigh(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
     match checked.verdict {
         Verdict::Valid => downgrade_pass_without_evidence(checker, history, checked),
-        Verdict::Invalid => downgrade_violation_if_damaged(checker, history, checked),
+        Verdict::Invalid => downgrade_violation_if_history_damaged(checker, history, checked),
         Verdict::Unknown(_) => checked,
     }
 }
@@ -72,7 +72,7 @@ fn downgrade_pass_without_evidence(
     checked.open(why)
 }
 
-fn downgrade_violation_if_damaged(
+fn downgrade_violation_if_history_damaged(
     checker: &dyn Checker,
     history: &History,
     checked: Checked,

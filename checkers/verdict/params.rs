@@ -28,7 +28,7 @@ pub struct Param {
 pub enum Takes {
     /// A number of milliseconds, 0 or more.
     Ms,
-    /// A whole number, 0 or more.
+    /// A non-negative integer.
     Count,
     /// `true` or `false`.
     Flag,
@@ -36,7 +36,7 @@ pub enum Takes {
     Word(&'static [&'static str]),
     /// A list of names.
     Names,
-    /// A list of whole numbers.
+    /// A list of non-negative integers.
     Numbers,
     /// A list of pairs `[from, to]` of milliseconds.
     Spans,
@@ -210,7 +210,7 @@ impl Param {
         Err(ParamError::Value {
             name: self.name,
             expected: self.takes.describe(),
-            found: abbreviate(value),
+            found: abbreviate_value(value),
             suggestion: suggestion.map(str::to_owned),
         })
     }
@@ -235,7 +235,7 @@ pub fn in_force(checker: &dyn Checker, header: &Header) -> Vec<Setting> {
         let given = header.params.get(param.name);
         Setting {
             name: param.name.to_owned(),
-            value: given.map_or_else(|| param.default.to_owned(), abbreviate),
+            value: given.map_or_else(|| param.default.to_owned(), abbreviate_value),
             given: given.is_some(),
         }
     };
@@ -243,7 +243,7 @@ pub fn in_force(checker: &dyn Checker, header: &Header) -> Vec<Setting> {
 }
 
 /// Formats a value for display. A long one is truncated or replaced by its size.
-fn abbreviate(value: &Value) -> String {
+fn abbreviate_value(value: &Value) -> String {
     const CHARS_MAX: usize = 60;
     match value {
         Value::String(text) if text.chars().count() <= CHARS_MAX => return text.clone(),
@@ -293,7 +293,10 @@ mod tests {
 
     #[test]
     fn long_values_are_abbreviated() {
-        assert_eq!(abbreviate(&(0..1000).collect::<Value>()), "1000 items");
-        assert_eq!(abbreviate(&json!("é".repeat(70))).chars().count(), 63);
+        assert_eq!(
+            abbreviate_value(&(0..1000).collect::<Value>()),
+            "1000 items"
+        );
+        assert_eq!(abbreviate_value(&json!("é".repeat(70))).chars().count(), 63);
     }
 }

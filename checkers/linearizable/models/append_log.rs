@@ -176,9 +176,9 @@ fn check_against_longest_read(
                 2 * u32::try_from(list.len()).unwrap_or(NEVER)
             }
         };
-        stages.add(stage, index);
+        stages.add_op(stage, index);
     }
-    match stages.find_conflict() {
+    match stages.find_real_time_conflict() {
         None => Shortcut::Linearizable,
         Some(conflict) => explain_order_conflict(conflict, longest.map(|(reader, _)| reader)),
     }

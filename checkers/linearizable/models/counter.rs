@@ -131,12 +131,16 @@ pub enum CounterOp {
 }
 
 /// The first operation, in completion order, that cannot be linearized when all increments equal
-/// `by`. Increments take effect as late as possible, and a pending read matches as soon as the
-/// counter has its value.
-fn first_unlinearizable_op(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize> {
+/// `increment`. Increments take effect as late as possible, and a pending read matches as soon as
+/// the counter has its value.
+fn first_unlinearizable_op(
+    ops: &[Timed<CounterOp>],
+    initial: i64,
+    increment: i64,
+) -> Option<usize> {
     let seen = |value: i64| {
         let difference = i128::from(value) - i128::from(initial);
-        (difference % i128::from(by) == 0).then_some(difference / i128::from(by))
+        (difference % i128::from(increment) == 0).then_some(difference / i128::from(increment))
     };
     let mut count: i128 = 0;
     let mut happened = vec![false; ops.len()];

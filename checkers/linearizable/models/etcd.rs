@@ -6,7 +6,7 @@ use history::{Header, History, Outcome, ValueRef};
 use verdict::numbers::Numbers;
 
 use crate::etcd::{
-    self, Answer, Comparison, EtcdOp, INITIAL_REVISION, KeyState, Request, Store, TxnOp,
+    self, Comparison, EtcdOp, INITIAL_REVISION, KeyState, Request, Response, Store, TxnOp,
     TxnOpResult,
 };
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
@@ -100,7 +100,7 @@ impl Model for Etcd {
         if !revision.is_none_or(may_be) {
             return None;
         }
-        let (next, response_part) = store.apply(&op.request);
+        let (next, response_part) = store.apply_request(&op.request);
         let fits = op
             .answer
             .as_ref()
@@ -196,7 +196,7 @@ fn parse_txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
     })
 }
 
-fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Option<Answer> {
+fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Option<Response> {
     let mut response_part = |part: ValueRef<'_>| {
         let entries = list_field(part, "kvs").filter_map(|entry| {
             let held = KeyState {
@@ -218,7 +218,7 @@ fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Optio
         "revoke" => Vec::new(),
         _ => vec![response_part(output)],
     };
-    Some(Answer {
+    Some(Response {
         revision: integer_field(output, "revision")
             .filter(|&revision| revision >= INITIAL_REVISION)?,
         succeeded: f != "txn" || output.get("succeeded")?.as_bool()?,

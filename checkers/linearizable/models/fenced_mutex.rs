@@ -4,13 +4,13 @@ use history::{Header, History};
 use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
-use super::owner_aware_mutex::{self, Owners, Tokens};
+use super::owner_aware_mutex::{self, OwnerSource, Tokens};
 use crate::cores::{Kind, OwnedOp};
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
 
 /// A lock with owners, whose every grant carries a larger token than all before.
 pub struct FencedMutex {
-    owners: Owners,
+    owners: OwnerSource,
 }
 
 impl Model for FencedMutex {
@@ -30,13 +30,13 @@ impl Model for FencedMutex {
 
     fn of_header(_: &Header) -> Result<FencedMutex, String> {
         Ok(FencedMutex {
-            owners: Owners::Threads,
+            owners: OwnerSource::Threads,
         })
     }
 
     fn knowing(self, history: &History) -> FencedMutex {
         FencedMutex {
-            owners: Owners::of(history),
+            owners: OwnerSource::of(history),
         }
     }
 

@@ -9,7 +9,7 @@ use verdict::params::{self, Param};
 
 use super::register::as_pair;
 use crate::model::{CounterexampleOp, Effect, Model, RecordedOp, Shortcut, Timed};
-use crate::strings::{self, Datum, KvOp};
+use crate::strings::{self, InternedValue, KvOp};
 use crate::zones::{self, Action, INITIAL};
 
 /// A map of keys to values.
@@ -18,7 +18,7 @@ pub struct Kv {
     /// The history's interned strings.
     strings: Arc<Strings>,
     /// The empty string, which counts as an absent value.
-    empty: Option<Datum>,
+    empty: Option<InternedValue>,
 }
 
 impl Model for Kv {
@@ -37,7 +37,7 @@ impl Model for Kv {
                                   Otherwise by search.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
-    type State = Option<Content>;
+    type State = Option<StoredValue>;
     type Op = KvOp;
 
     fn of_header(_: &Header) -> Result<Kv, String> {
@@ -47,7 +47,7 @@ impl Model for Kv {
     fn knowing(self, history: &History) -> Kv {
         Kv {
             strings: history.strings(),
-            empty: history.find_string("").map(Datum::Text),
+            empty: history.find_string("").map(InternedValue::Text),
         }
     }
 
@@ -58,9 +58,9 @@ impl Model for Kv {
     ) -> Result<Option<KvOp>, String> {
         let op = match (recorded.f, recorded.output()) {
             ("get", None) => None,
-            ("get", Some(answer)) => Some(KvOp::Get(Datum::of(answer, numbers))),
+            ("get", Some(answer)) => Some(KvOp::Get(InternedValue::of(answer, numbers))),
             ("put", _) => {
-                let value = Datum::of(recorded.input, numbers).ok_or("it puts null")?;
+                let value = InternedValue::of(recorded.input, numbers).ok_or("it puts null")?;
                 Some(KvOp::Put(value))
             }
             ("append", _) => {
@@ -69,8 +69,8 @@ impl Model for Kv {
             }
             ("cas", _) => {
                 let (old, new) = as_pair(recorded.input).ok_or("its argument is not [old, new]")?;
-                let new = Datum::of(new, numbers).ok_or("its new value is null")?;
-                Some(KvOp::Cas(Datum::of(old, numbers), new))
+                let new = InternedValue::of(new, numbers).ok_or("its new value is null")?;
+                Some(KvOp::Cas(InternedValue::of(old, numbers), new))
             }
             ("delete", _) => Some(KvOp::Delete),
             _ => return recorded.unknown("`get`, `put`, `append`, `cas` and `delete`"),
@@ -83,17 +83,17 @@ impl Model for Kv {
     }
 
     fn effect(&self, op: &KvOp) -> Effect<Self::State> {
-        let content = |value: Option<Datum>| value.map(|value| self.to_content(value));
+        let content = |value: Option<InternedValue>| value.map(|value| self.to_stored_value(value));
         // A read of an empty string matches both an absent value and an empty one.
         let is_vague =
-            |value: Option<Datum>| value.is_some_and(|value| self.is_empty_string(value));
+            |value: Option<InternedValue>| value.is_some_and(|value| self.is_empty_string(value));
         match *op {
-            KvOp::Put(value) => Effect::Overwrites(Some(self.to_content(value))),
+            KvOp::Put(value) => Effect::Overwrites(Some(self.to_stored_value(value))),
             KvOp::Delete => Effect::Overwrites(None),
             KvOp::Get(value) if is_vague(value) => Effect::Passive,
             KvOp::Get(value) => Effect::Observes(content(value)),
             KvOp::Cas(old, new) if !is_vague(old) => {
-                Effect::Moves(content(old), Some(self.to_content(new)))
+                Effect::Moves(content(old), Some(self.to_stored_value(new)))
             }
             KvOp::Append(_) | KvOp::Cas(..) => Effect::Any,
         }
@@ -101,28 +101,28 @@ impl Model for Kv {
 
     fn heap_bytes(state: &Self::State) -> usize {
         match state {
-            Some(Content::Text(text)) => text.len(),
-            Some(Content::Other(_)) | None => 0,
+            Some(StoredValue::Text(text)) => text.len(),
+            Some(StoredValue::Other(_)) | None => 0,
         }
     }
 
     fn step(&self, state: &Self::State, op: &KvOp) -> Option<Self::State> {
         match *op {
             KvOp::Get(value) => self.matches_value(state, value).then(|| state.clone()),
-            KvOp::Put(value) => Some(Some(self.to_content(value))),
+            KvOp::Put(value) => Some(Some(self.to_stored_value(value))),
             KvOp::Append(text) => {
                 let text = self.strings.get(text);
                 match state {
-                    None => Some(Some(Content::Text(text.into()))),
-                    Some(Content::Text(before)) => {
-                        Some(Some(Content::Text([before, text].concat().into())))
+                    None => Some(Some(StoredValue::Text(text.into()))),
+                    Some(StoredValue::Text(before)) => {
+                        Some(Some(StoredValue::Text([before, text].concat().into())))
                     }
-                    Some(Content::Other(_)) => None,
+                    Some(StoredValue::Other(_)) => None,
                 }
             }
             KvOp::Cas(old, new) => self
                 .matches_value(state, old)
-                .then(|| Some(self.to_content(new))),
+                .then(|| Some(self.to_stored_value(new))),
             KvOp::Delete => Some(None),
         }
     }
@@ -145,7 +145,8 @@ impl Model for Kv {
 
     fn why(&self, shown: &[CounterexampleOp<KvOp>], _: &[Timed<KvOp>]) -> Option<String> {
         let [append, get] = shown else { return None };
-        let (KvOp::Append(text), KvOp::Get(Some(Datum::Text(seen)))) = (append.op, get.op) else {
+        let (KvOp::Append(text), KvOp::Get(Some(InternedValue::Text(seen)))) = (append.op, get.op)
+        else {
             return None;
         };
         let (text, seen) = (self.strings.get(text), self.strings.get(seen));
@@ -161,7 +162,7 @@ impl Model for Kv {
 
 /// The value of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Content {
+pub enum StoredValue {
     /// A string, to which more can be appended.
     Text(Arc<str>),
     /// A non-string value.
@@ -169,28 +170,28 @@ pub enum Content {
 }
 
 impl Kv {
-    fn to_content(&self, value: Datum) -> Content {
+    fn to_stored_value(&self, value: InternedValue) -> StoredValue {
         match value {
-            Datum::Text(text) => Content::Text(self.strings.get(text).into()),
-            Datum::Other(value) => Content::Other(value),
+            InternedValue::Text(text) => StoredValue::Text(self.strings.get(text).into()),
+            InternedValue::Other(value) => StoredValue::Other(value),
         }
     }
 
-    fn is_empty_string(&self, value: Datum) -> bool {
+    fn is_empty_string(&self, value: InternedValue) -> bool {
         self.empty == Some(value)
     }
 
     /// Whether the state matches a returned or expected value.
-    fn matches_value(&self, state: &Option<Content>, seen: Option<Datum>) -> bool {
+    fn matches_value(&self, state: &Option<StoredValue>, seen: Option<InternedValue>) -> bool {
         match (state, seen) {
             (None, None) => true,
             (Some(_), None) => false,
             // An empty string counts as absent.
             (None, Some(seen)) => self.is_empty_string(seen),
-            (Some(Content::Text(text)), Some(Datum::Text(seen))) => {
+            (Some(StoredValue::Text(text)), Some(InternedValue::Text(seen))) => {
                 **text == *self.strings.get(seen)
             }
-            (Some(Content::Other(value)), Some(Datum::Other(seen))) => *value == seen,
+            (Some(StoredValue::Other(value)), Some(InternedValue::Other(seen))) => *value == seen,
             (Some(_), Some(_)) => false,
         }
     }
@@ -198,12 +199,12 @@ impl Kv {
     /// Converts the operations to register actions; `None` if any appends, deletes or writes an
     /// empty string.
     fn to_register_actions(&self, ops: &[Timed<KvOp>]) -> Option<Vec<Timed<Action>>> {
-        let number = |value: Datum| match value {
+        let number = |value: InternedValue| match value {
             value if self.is_empty_string(value) => Some(INITIAL),
-            Datum::Text(text) => text.checked_mul(2)?.checked_add(1),
-            Datum::Other(value) => value.checked_mul(2)?.checked_add(2),
+            InternedValue::Text(text) => text.checked_mul(2)?.checked_add(1),
+            InternedValue::Other(value) => value.checked_mul(2)?.checked_add(2),
         };
-        let seen = |value: Option<Datum>| value.map_or(Some(INITIAL), number);
+        let seen = |value: Option<InternedValue>| value.map_or(Some(INITIAL), number);
         let left = |value| number(value).filter(|&value| value != INITIAL);
         let mut actions = Vec::with_capacity(ops.len());
         for &Timed { op, call, ret } in ops {

@@ -6,7 +6,7 @@ use verdict::params::{self, Param};
 use verdict::words;
 
 use crate::model::{CounterexampleOp, ExplainFn, Model, RecordedOp, Shortcut, Timed};
-use crate::permits::{self, Kind, OverfullInterval, PermitOp};
+use crate::permits::{self, Kind, OverCapacityInterval, PermitOp};
 
 /// A lock without owners, like Knossos' `mutex`.
 pub struct Mutex;
@@ -124,9 +124,9 @@ pub(super) fn check_permits_fast_path<O>(
     let Some(failing) = permits::first_unlinearizable_op(&units, permits) else {
         return Shortcut::Linearizable;
     };
-    permits::find_overfull_interval(&units, permits, failing)
+    permits::find_over_capacity_interval(&units, permits, failing)
         .map_or(Shortcut::At(failing), |interval| {
-            explain_overfull_interval(kind(&ops[failing].op), failing, interval, permits)
+            explain_over_capacity(kind(&ops[failing].op), failing, interval, permits)
         })
 }
 
@@ -134,10 +134,10 @@ pub(super) fn check_permits_fast_path<O>(
 const DESCRIBED_MAX: usize = 4;
 
 /// Explains why the operation at `failing` is impossible, given the operations shortly before it.
-fn explain_overfull_interval(
+fn explain_over_capacity(
     op: LockOp,
     failing: usize,
-    interval: OverfullInterval,
+    interval: OverCapacityInterval,
     permits: u64,
 ) -> Shortcut {
     let others = interval.happened.iter().filter(|&&index| index != failing);

@@ -10,7 +10,7 @@ use crate::model::{Answer, Core, ExplainFn, Model, NEVER, RecordedOp, Shortcut, 
 
 /// A non-reentrant lock that only its holder may release.
 pub struct OwnerAwareMutex {
-    owners: Owners,
+    owners: OwnerSource,
 }
 
 impl Model for OwnerAwareMutex {
@@ -32,13 +32,13 @@ impl Model for OwnerAwareMutex {
 
     fn of_header(_: &Header) -> Result<OwnerAwareMutex, String> {
         Ok(OwnerAwareMutex {
-            owners: Owners::Threads,
+            owners: OwnerSource::Threads,
         })
     }
 
     fn knowing(self, history: &History) -> OwnerAwareMutex {
         OwnerAwareMutex {
-            owners: Owners::of(history),
+            owners: OwnerSource::of(history),
         }
     }
 
@@ -68,21 +68,21 @@ impl Model for OwnerAwareMutex {
 
 /// How the owner of a lock operation is identified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Owners {
+pub(super) enum OwnerSource {
     /// By the invoking thread.
     Threads,
     /// By a name in the argument.
     Named,
 }
 
-impl Owners {
+impl OwnerSource {
     /// Identifies owners by name if every operation has one, and otherwise by thread, as when
     /// releases have no argument.
-    pub(super) fn of(history: &History) -> Owners {
+    pub(super) fn of(history: &History) -> OwnerSource {
         let mut recorded = history.ops_of(&["acquire", "release"]);
         match recorded.all(|op| owner_name(op.input()).is_some()) {
-            true => Owners::Named,
-            false => Owners::Threads,
+            true => OwnerSource::Named,
+            false => OwnerSource::Threads,
         }
     }
 }
@@ -102,7 +102,7 @@ impl OwnedOp {
     pub(super) fn parse(
         recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
-        owners: Owners,
+        owners: OwnerSource,
         tokens: Tokens,
     ) -> Result<Option<OwnedOp>, String> {
         let kind = match (recorded.f, recorded.answer) {
@@ -119,7 +119,7 @@ impl OwnedOp {
             ("release", _) => Kind::Release,
             _ => return recorded.unknown("`acquire` and `release`"),
         };
-        let named = owner_name(recorded.input).filter(|_| owners == Owners::Named);
+        let named = owner_name(recorded.input).filter(|_| owners == OwnerSource::Named);
         let owner = named.map_or(recorded.owner, |name| numbers.of(name));
         Ok(
             (!recorded.failed() && !is_refused_acquire(recorded))

@@ -4,14 +4,14 @@ use history::{Header, History};
 use verdict::numbers::Numbers;
 use verdict::params::{self, Param, Takes};
 
-use super::owner_aware_mutex::{self, Owners, Tokens};
+use super::owner_aware_mutex::{self, OwnerSource, Tokens};
 use crate::cores::{Kind, OwnedOp};
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
 
 /// A lock that its holder may reacquire, and must release as many times.
 pub struct ReentrantMutex {
     depth_max: u64,
-    owners: Owners,
+    owners: OwnerSource,
 }
 
 impl Model for ReentrantMutex {
@@ -37,13 +37,13 @@ impl Model for ReentrantMutex {
     fn of_header(header: &Header) -> Result<ReentrantMutex, String> {
         super::parse_u64_param(header, "depth_max", u64::MAX).map(|depth_max| ReentrantMutex {
             depth_max,
-            owners: Owners::Threads,
+            owners: OwnerSource::Threads,
         })
     }
 
     fn knowing(self, history: &History) -> ReentrantMutex {
         ReentrantMutex {
-            owners: Owners::of(history),
+            owners: OwnerSource::of(history),
             ..self
         }
     }

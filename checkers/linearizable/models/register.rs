@@ -127,7 +127,9 @@ impl Model for Register {
         readers()
             .find_map(|reader| explain_unwritten_value(reader, all))
             .or_else(|| readers().find_map(|reader| explain_stale_value(shown, reader, all)))
-            .or_else(|| readers().find_map(|reader| explain_forked_cas(shown, reader, all)))
+            .or_else(|| {
+                readers().find_map(|reader| explain_two_cas_from_same_value(shown, reader, all))
+            })
             .or_else(|| readers().find_map(|reader| explain_unorderable_write(shown, reader, all)))
             .or_else(|| explain_non_monotonic_reads(shown))
     }
@@ -254,7 +256,7 @@ fn explain_stale_value(
 }
 
 /// Explains two cas operations that both replaced a value that occurred only once.
-fn explain_forked_cas(
+fn explain_two_cas_from_same_value(
     shown: &[CounterexampleOp<Action>],
     reader: &CounterexampleOp<Action>,
     all: &[Timed<Action>],

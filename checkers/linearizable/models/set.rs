@@ -123,13 +123,13 @@ impl Model for Set {
             }
         }
         match (asks, reads) {
-            (false, _) => check_grow_only(ops),
+            (false, _) => check_grow_only_set(ops),
             (true, false)
                 if ops
                     .iter()
                     .all(|timed| self.part(&timed.op) == self.part(&ops[0].op)) =>
             {
-                check_grow_only(ops)
+                check_grow_only_set(ops)
             }
             _ => Shortcut::None,
         }
@@ -151,7 +151,7 @@ pub enum SetOp {
 
 /// Checks a grow-only set. A membership test counts as a read of that one value or of the empty
 /// set.
-fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
+fn check_grow_only_set(ops: &[Timed<SetOp>]) -> Shortcut {
     let mut reads: Vec<(&[u32], usize)> = Vec::new();
     for (index, timed) in ops.iter().enumerate() {
         match &timed.op {
@@ -189,7 +189,7 @@ fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
     }
     let mut stages = Stages::new(ops, 2 * level as usize + 3);
     for (&(_, index), level) in reads.iter().zip(levels) {
-        stages.add(2 * level + 1, ranks::to_u32(index));
+        stages.add_op(2 * level + 1, ranks::to_u32(index));
     }
     let mut again: Vec<(u32, usize)> = Vec::new();
     for (index, timed) in ops.iter().enumerate() {
@@ -203,10 +203,10 @@ fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
             Some(seen) if seen.is_added => again.push((2 * seen.level, index)),
             Some(seen) => {
                 seen.is_added = true;
-                stages.add(2 * seen.level, ranks::to_u32(index));
+                stages.add_op(2 * seen.level, ranks::to_u32(index));
             }
             None if timed.ret == NEVER => {}
-            None => stages.add(2 * level + 2, ranks::to_u32(index)),
+            None => stages.add_op(2 * level + 2, ranks::to_u32(index)),
         }
     }
     let added = |&value: &u32| values[value as usize].is_added;
@@ -216,14 +216,14 @@ fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
         });
     }
     let conflict = stages
-        .find_conflict()
+        .find_real_time_conflict()
         .or_else(|| find_repeated_add_missed_by_read(&stages, &again));
     let Some(conflict) = conflict else {
         return Shortcut::Linearizable;
     };
     // For two adds, a read between them shows their order.
     let between = match conflict {
-        Conflict::Stages(_, earlier) => stages.first_completion(earlier.stage + 1),
+        Conflict::Stages(_, earlier) => stages.first_completed_op(earlier.stage + 1),
         Conflict::Blocks(_) => None,
     };
     explain_order_conflict(conflict, between)
@@ -252,13 +252,13 @@ fn sorted_difference<'l>(all: &'l [u32], before: &'l [u32]) -> impl Iterator<Ite
 /// value.
 fn find_repeated_add_missed_by_read(
     stages: &Stages<'_, SetOp>,
-    again: &[(u32, usize)],
+    repeated_adds: &[(u32, usize)],
 ) -> Option<Conflict> {
-    if again.is_empty() {
+    if repeated_adds.is_empty() {
         return None;
     }
     let before = stages.last_invoked_before_each_stage();
-    again.iter().find_map(|&(stage, index)| {
+    repeated_adds.iter().find_map(|&(stage, index)| {
         let add = stages.staged_op(stage, index);
         let last = before[stage as usize]?;
         (add.ret < last.call).then_some(Conflict::Stages(add, last))

@@ -104,20 +104,20 @@ impl Model for UnorderedQueue {
 }
 
 /// The possible contents of the queue after an operation.
-fn possible_contents_after(inside: &[u32], op: QueueOp) -> Vec<Vec<u32>> {
-    let without = |at: usize| [&inside[..at], &inside[at + 1..]].concat();
+fn possible_contents_after(contents: &[u32], op: QueueOp) -> Vec<Vec<u32>> {
+    let without = |at: usize| [&contents[..at], &contents[at + 1..]].concat();
     match op {
         QueueOp::Enqueue(value) => {
-            let at = inside.partition_point(|&other| other < value);
-            vec![[&inside[..at], &[value], &inside[at..]].concat()]
+            let at = contents.partition_point(|&other| other < value);
+            vec![[&contents[..at], &[value], &contents[at..]].concat()]
         }
         QueueOp::Dequeue(value) => {
-            let at = inside.binary_search(&value);
+            let at = contents.binary_search(&value);
             at.into_iter().map(without).collect()
         }
-        QueueOp::FindEmpty if inside.is_empty() => vec![Vec::new()],
+        QueueOp::FindEmpty if contents.is_empty() => vec![Vec::new()],
         QueueOp::FindEmpty => Vec::new(),
-        QueueOp::MaybeDequeue => (0..inside.len()).map(without).collect(),
+        QueueOp::MaybeDequeue => (0..contents.len()).map(without).collect(),
     }
 }
 
@@ -147,7 +147,7 @@ fn check_delivery_counts(ops: &[Timed<QueueOp>]) -> Shortcut {
     let Some((indices, units, failing)) = first else {
         return Shortcut::Linearizable;
     };
-    let Some(interval) = permits::find_overfull_interval(units, u64::MAX, failing) else {
+    let Some(interval) = permits::find_over_capacity_interval(units, u64::MAX, failing) else {
         return Shortcut::At(indices[failing]);
     };
     let others = interval.happened.into_iter().filter(|&at| at != failing);

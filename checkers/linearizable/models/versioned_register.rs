@@ -105,7 +105,7 @@ impl Model for VersionedRegister {
     }
 
     fn step(&self, state: &Self::State, op: &VersionedOp) -> Option<Self::State> {
-        op.apply(*state)
+        op.next_state(*state)
     }
 
     fn shortcut(&self, ops: &[Timed<VersionedOp>]) -> Shortcut {

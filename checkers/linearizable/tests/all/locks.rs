@@ -23,14 +23,14 @@ enum SeededBug {
     DoubleRelease,
 }
 
-struct Clients {
+struct LockClients {
     events: Vec<Event>,
     /// The current process of each thread.
     process: Vec<u64>,
     token: u64,
 }
 
-impl Clients {
+impl LockClients {
     fn push_event(&mut self, thread: usize, kind: Kind, f: &str, value: Value) {
         let process = Process::Number(self.process[thread]);
         let time = self.events.len() as u64;
@@ -56,7 +56,7 @@ impl Clients {
 
 /// A history of threads that hold a lock in turn, with a seeded bug near the end.
 fn lock_history(model: &str, bug: SeededBug) -> History {
-    let mut clients = Clients {
+    let mut clients = LockClients {
         events: Vec::new(),
         process: (0..THREADS).collect(),
         token: 0,
@@ -84,7 +84,7 @@ fn build_history(model: &str, events: Vec<Event>) -> History {
     crate::made::build(header, events)
 }
 
-fn check(history: &History) -> Checked {
+fn check_linearizability(history: &History) -> Checked {
     verdict::run(&Linearizable, history, &Budget::unlimited())
 }
 
@@ -93,12 +93,12 @@ fn a_lock_violation_is_explained_without_search() {
     let locks = MODELS.iter().map(|model| model.name);
     let locks = locks.filter(|name| name.contains("mutex") || *name == "semaphore");
     for model in locks {
-        let good = check(&lock_history(model, SeededBug::None));
+        let good = check_linearizability(&lock_history(model, SeededBug::None));
         assert_eq!(good.verdict, Verdict::Valid, "{model}");
         assert_eq!(good.counted("keys_by_shortcut"), Some(1), "{model}");
         for bug in [SeededBug::DoubleGrant, SeededBug::DoubleRelease] {
             let history = lock_history(model, bug);
-            let bad = check(&history);
+            let bad = check_linearizability(&history);
             assert_eq!(bad.verdict, Verdict::Invalid, "{model}");
             assert_eq!(bad.counted("keys_by_shortcut"), Some(1), "{model}");
             let are_left_out = |note: &String| note.contains("are shown");
@@ -110,7 +110,7 @@ fn a_lock_violation_is_explained_without_search() {
             );
             let part = crate::counterexample_history(&history, &counterexample);
             assert_eq!(
-                check(&part).verdict,
+                check_linearizability(&part).verdict,
                 Verdict::Invalid,
                 "{model}: {counterexample:?}"
             );

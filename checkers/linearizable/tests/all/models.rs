@@ -7,7 +7,7 @@ use verdict::{Budget, Checked, Reason, Verdict};
 
 use crate::script;
 
-pub fn check(model: &str, text: &str) -> Checked {
+pub fn check_script(model: &str, text: &str) -> Checked {
     let text = format!("param model \"{model}\"\n{text}");
     let history = script::history("", &text);
     verdict::run(&Linearizable, &history, &Budget::unlimited())
@@ -251,14 +251,14 @@ const MODEL_CASES: &[ModelCase] = &[
 #[test]
 fn every_model_accepts_its_valid_history_and_explains_its_invalid_one() {
     for case in MODEL_CASES {
-        let checked = check(case.model, case.good);
+        let checked = check_script(case.model, case.good);
         assert_eq!(checked.verdict, Verdict::Valid, "{}", case.model);
         let ops = checked.counts.iter().filter(|count| count.name == "ops");
         let completed: u64 = ops.map(|count| count.number).sum();
         assert!(completed > 0, "{}", case.model);
         let (from, to) = case.replace;
         assert!(case.good.contains(from), "{}", case.model);
-        let checked = check(case.model, &case.good.replace(from, to));
+        let checked = check_script(case.model, &case.good.replace(from, to));
         assert_eq!(checked.verdict, Verdict::Invalid, "{}", case.model);
         let counterexample = checked.counterexample.expect("a counterexample");
         assert_eq!(counterexample.summary, case.expected, "{}", case.model);
@@ -282,7 +282,7 @@ fn the_model_comes_from_the_parameter_or_the_workload() {
         found.verdict,
         Verdict::Unknown(Reason::NotApplicable(_))
     ));
-    let found = check("fifo-quue", text);
+    let found = check_script("fifo-quue", text);
     let Verdict::Unknown(Reason::Parameter(refused)) = found.verdict else {
         panic!("expected a refusal, got {:?}", found.verdict);
     };
@@ -355,7 +355,7 @@ fn a_malformed_operation_is_reported_with_its_event() {
             "append-log" => "append L 1 -> null",
             _ => "add L 1 -> null",
         };
-        let found = check(model, &format!("0-1 A {first}\n2-3 B {line}"));
+        let found = check_script(model, &format!("0-1 A {first}\n2-3 B {line}"));
         let Verdict::Unknown(Reason::Coverage(text)) = found.verdict else {
             panic!("{line}: {:?}", found.verdict);
         };

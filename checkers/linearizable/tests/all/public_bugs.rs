@@ -5,7 +5,7 @@ use linearizable::Linearizable;
 use serde_json::{Value, json};
 use verdict::{Budget, Verdict};
 
-use crate::models::check;
+use crate::models::check_script;
 
 /// Knossos' mutex has no owners: the model decides whether a non-holder may release.
 #[test]
@@ -14,9 +14,9 @@ fn release_by_a_non_holder_is_valid_only_without_owners() {
         0-1 P1 acquire L null -> null
         2-3 P2 release L null -> null
         4-5 P3 acquire L null -> null"#;
-    assert_eq!(check("mutex", text).verdict, Verdict::Valid);
+    assert_eq!(check_script("mutex", text).verdict, Verdict::Valid);
     for model in ["owner-aware-mutex", "reentrant-mutex"] {
-        let found = check(model, text);
+        let found = check_script(model, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{model}");
         let counterexample = found.counterexample.expect("a counterexample");
         assert_eq!(
@@ -39,7 +39,7 @@ fn an_indeterminate_or_concurrent_acquire_is_valid() {
         3-4 P2 release L null -> null"#;
     for model in ["mutex", "owner-aware-mutex", "reentrant-mutex", "semaphore"] {
         for text in [unanswered, answered_late] {
-            assert_eq!(check(model, text).verdict, Verdict::Valid, "{model}");
+            assert_eq!(check_script(model, text).verdict, Verdict::Valid, "{model}");
         }
     }
 }
@@ -50,16 +50,19 @@ fn a_counter_read_must_be_a_possible_sum() {
     let text = r#"
         0-9 A read - null -> 1
         1-2 B add - 1 -> fail refused"#;
-    assert_eq!(check("counter", text).verdict, Verdict::Invalid);
+    assert_eq!(check_script("counter", text).verdict, Verdict::Invalid);
     let open = text.replace("fail refused", "info timeout");
-    assert_eq!(check("counter", &open).verdict, Verdict::Valid);
+    assert_eq!(check_script("counter", &open).verdict, Verdict::Valid);
     let different = r#"
         0-9 A read - null -> 1
         1-9 B add - 2 -> 2
         2-9 C add - -1 -> -1"#;
-    assert_eq!(check("counter", different).verdict, Verdict::Valid);
+    assert_eq!(check_script("counter", different).verdict, Verdict::Valid);
     let impossible = different.replace("-1 -> -1", "-2 -> -2");
-    assert_eq!(check("counter", &impossible).verdict, Verdict::Invalid);
+    assert_eq!(
+        check_script("counter", &impossible).verdict,
+        Verdict::Invalid
+    );
 }
 
 /// yugabyte/jepsen#135: a value enqueued once must not be delivered twice.
@@ -70,7 +73,7 @@ fn a_duplicate_delivery_is_a_violation() {
         2-3 B dequeue q null -> 1
         4-5 B dequeue q null -> 1"#;
     for model in ["fifo-queue", "unordered-queue"] {
-        let found = check(model, text);
+        let found = check_script(model, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{model}");
         let summary = found.counterexample.expect("a counterexample").summary;
         assert!(summary.contains("delivered the same value"), "{summary}");
@@ -87,9 +90,13 @@ fn an_indeterminate_dequeue_may_remove_a_value() {
         6-7 C dequeue q null -> 2
         8-9 C dequeue q null -> null"#;
     for model in ["fifo-queue", "unordered-queue"] {
-        assert_eq!(check(model, text).verdict, Verdict::Valid, "{model}");
+        assert_eq!(check_script(model, text).verdict, Verdict::Valid, "{model}");
         let answered = text.replace("null -> info crashed", "null -> null");
-        assert_eq!(check(model, &answered).verdict, Verdict::Invalid, "{model}");
+        assert_eq!(
+            check_script(model, &answered).verdict,
+            Verdict::Invalid,
+            "{model}"
+        );
     }
 }
 
@@ -101,12 +108,12 @@ fn revisions_determine_the_order_of_writes() {
         0-9 B write k 2 -> {"revision":2}
         0-9 C write k 3 -> {"revision":3}
         10-11 D read k null -> {"value":1,"revision":4}"#;
-    let found = check("versioned-register", text);
+    let found = check_script("versioned-register", text);
     assert_eq!(found.verdict, Verdict::Valid);
     assert_eq!(found.counted("keys_by_shortcut"), Some(1));
     let other = text.replace(r#"{"value":1,"#, r#"{"value":2,"#);
     assert_eq!(
-        check("versioned-register", &other).verdict,
+        check_script("versioned-register", &other).verdict,
         Verdict::Invalid
     );
 }
@@ -126,8 +133,8 @@ fn revisions_decide_a_large_history_without_search() {
 }
 
 /// Checks a versioned register on which every third update is indeterminate, and half of those take
-/// effect. The read after update number `wrong` returns an unwritten value.
-fn check_with_indeterminate_writes(wrong: Option<u64>) -> verdict::Checked {
+/// effect. The read after update number `bad_read_after` returns an unwritten value.
+fn check_with_indeterminate_writes(bad_read_after: Option<u64>) -> verdict::Checked {
     let mut builder = HistoryBuilder::new(Header::new("versioned-register", &[]));
     let (mut value, mut revision, mut time) = (Value::Null, 0u64, 0);
     let mut push = |process: u64, kind, f: &str, value: Value| {
@@ -152,8 +159,8 @@ fn check_with_indeterminate_writes(wrong: Option<u64>) -> verdict::Checked {
             true => push(process, Kind::Ok, f, answer),
             false => push(process, Kind::Info, f, Value::Null),
         }
-        let seen = match wrong {
-            Some(wrong) if wrong == change => json!(7),
+        let seen = match bad_read_after {
+            Some(bad_read_after) if bad_read_after == change => json!(7),
             _ => value.clone(),
         };
         push(0, Kind::Invoke, "read", Value::Null);

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::{Reason, Verdict};
 
-use super::models::{model_ops, objects, simulated};
+use super::models::{model_oracle_ops, objects, simulated};
 use super::orders::{OracleOp, has_linearization};
-use super::registers::register_ops;
+use super::registers::register_oracle_ops;
 use super::{check, is_invalid};
 use crate::made::{build, cases, events, header, register_steps};
 
@@ -76,7 +76,7 @@ proptest! {
     #[test]
     fn registers_match_the_oracle_with_clock_error(steps in register_steps(10), params in clock_params(), process_per_op in any::<bool>()) {
         let sample = build(header("register", params), register_events(&steps, process_per_op));
-        assert_matches_oracle(&sample, &register_ops(&sample), &Value::Null)?;
+        assert_matches_oracle(&sample, &register_oracle_ops(&sample), &Value::Null)?;
     }
 
     #[test]
@@ -98,7 +98,7 @@ proptest! {
             event.time = event.time / at_once * 1_000_000;
         }
         let sample = build(header("", params.clone()), all);
-        let ops = model_ops(object, &params, &sample);
+        let ops = model_oracle_ops(object, &params, &sample);
         assert_matches_oracle(&sample, &ops, &objects::initial_state(object))?;
     }
 }

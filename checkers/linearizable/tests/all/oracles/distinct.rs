@@ -13,9 +13,9 @@ use crate::made::{Step, build, cases, events, header, register_steps};
 
 /// For each operation, whether it takes effect at its invocation rather than its completion, and
 /// whether its response is corrupted.
-type Choices = Vec<(bool, bool)>;
+type SimulationChoices = Vec<(bool, bool)>;
 
-fn timings_and_corruptions() -> impl Strategy<Value = Choices> {
+fn simulation_choices() -> impl Strategy<Value = SimulationChoices> {
     let wrong = prop::bool::weighted(0.04);
     prop::collection::vec((any::<bool>(), wrong), 20)
 }
@@ -28,7 +28,7 @@ struct PendingOp {
     happened: Option<Option<Value>>,
 }
 
-fn apply_register_op_once(f: &str, state: &mut Value, open: &mut PendingOp) {
+fn apply_op_unless_applied(f: &str, state: &mut Value, open: &mut PendingOp) {
     open.happened.get_or_insert_with(|| match f {
         "read" => Some(state.clone()),
         "write" => Some(std::mem::replace(state, open.input.clone())),
@@ -38,7 +38,11 @@ fn apply_register_op_once(f: &str, state: &mut Value, open: &mut PendingOp) {
 }
 
 /// Simulates clients of one register, with a distinct value for each write and cas.
-fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) -> Vec<Event> {
+fn simulate_register(
+    params: &Value,
+    mut steps: Vec<Step>,
+    choices: &SimulationChoices,
+) -> Vec<Event> {
     let initial = params.get("initial").cloned().unwrap_or(Value::Null);
     let mut written = vec![initial.clone()];
     for step in &mut steps {
@@ -68,7 +72,7 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
             };
             asked += 1;
             if choices[one.at].0 {
-                apply_register_op_once(&event.f, &mut state, &mut one);
+                apply_op_unless_applied(&event.f, &mut state, &mut one);
             }
             open[process] = Some(one);
             continue;
@@ -78,7 +82,7 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
         };
         let is_wrong = choices[one.at].1;
         match event.kind {
-            Kind::Ok => apply_register_op_once(&event.f, &mut state, &mut one),
+            Kind::Ok => apply_op_unless_applied(&event.f, &mut state, &mut one),
             // A failure after the operation took effect is recorded as indeterminate.
             Kind::Fail if one.happened.is_some() => event.kind = Kind::Info,
             _ => {}
@@ -93,7 +97,7 @@ fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) ->
     all
 }
 
-fn build_history(params: &Value, steps: Vec<Step>, choices: &Choices) -> History {
+fn build_history(params: &Value, steps: Vec<Step>, choices: &SimulationChoices) -> History {
     let events = simulate_register(params, steps, choices);
     build(header("register", params.clone()), events)
 }
@@ -127,7 +131,7 @@ proptest! {
     fn distinct_writes_match_the_oracle(
         params in register_params(),
         mut steps in register_steps(14),
-        choices in timings_and_corruptions(),
+        choices in simulation_choices(),
     ) {
         steps.retain(|step| step.f != "cas");
         assert_matches_oracle(&build_history(&params, steps, &choices))?;
@@ -137,7 +141,7 @@ proptest! {
     fn distinct_writes_and_cas_match_the_oracle(
         params in register_params(),
         mut steps in register_steps(14),
-        choices in timings_and_corruptions(),
+        choices in simulation_choices(),
         more in any::<u16>(),
     ) {
         // Turn some writes into cas operations, so that chains form.
@@ -154,7 +158,7 @@ proptest! {
     #[test]
     fn distinct_writes_and_failed_cas_match_the_oracle(
         steps in register_steps(14),
-        choices in timings_and_corruptions(),
+        choices in simulation_choices(),
     ) {
         let params = json!({"cas_fail": "observation"});
         let history = build_history(&params, steps, &choices);
@@ -166,7 +170,7 @@ proptest! {
     fn reported_metrics_do_not_depend_on_the_algorithm(
         params in register_params(),
         mut steps in register_steps(20),
-        choices in timings_and_corruptions(),
+        choices in simulation_choices(),
     ) {
         steps.retain(|step| step.f != "cas");
         let one = build_history(&params, steps, &choices);

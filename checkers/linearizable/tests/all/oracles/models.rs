@@ -18,7 +18,7 @@ use objects::Call;
 use simulated::{Scenario, scenarios};
 
 /// The operations that may have taken effect, with the transitions of the reference `object`.
-pub(super) fn model_ops<'o>(
+pub(super) fn model_oracle_ops<'o>(
     object: &'o str,
     params: &'o Value,
     history: &History,
@@ -45,7 +45,7 @@ pub(super) fn model_ops<'o>(
 }
 
 fn oracle_is_linearizable(object: &str, params: &Value, history: &History) -> bool {
-    let ops = model_ops(object, params, history);
+    let ops = model_oracle_ops(object, params, history);
     has_linearization(history, &ops, &objects::initial_state(object))
 }
 

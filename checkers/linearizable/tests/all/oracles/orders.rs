@@ -16,17 +16,17 @@ pub struct OracleOp<'o> {
 }
 
 /// Whether a completion definitely precedes an invocation.
-fn completes_before_invocation(history: &History, answer: usize, invoked: usize) -> bool {
+fn completes_before_invocation(history: &History, completion: usize, invocation: usize) -> bool {
     let event = |at: usize| -> EventRef<'_> { history.event(at) };
-    if event(answer).process_id() == event(invoked).process_id() {
-        return answer < invoked;
+    if event(completion).process_id() == event(invocation).process_id() {
+        return completion < invocation;
     }
     let error = history.header.param_ms("clock_error_ms").unwrap_or(0);
-    let (end, begin) = (event(answer).time() + error, event(invoked).time());
+    let (end, begin) = (event(completion).time() + error, event(invocation).time());
     match history.header.param_str("ties") {
         Some("concurrent") => end < begin,
         _ if error > 0 => end <= begin,
-        _ => answer < invoked,
+        _ => completion < invocation,
     }
 }
 

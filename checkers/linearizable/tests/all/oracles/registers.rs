@@ -14,7 +14,7 @@ use crate::made::{Answer, build, cases, events, header, history, register_steps}
 /// Maps the register's value to the next one; `None` if the operation is impossible.
 type Effect = Box<dyn Fn(&Value) -> Option<Value>>;
 
-pub(super) fn register_ops(history: &History) -> Vec<OracleOp<'static>> {
+pub(super) fn register_oracle_ops(history: &History) -> Vec<OracleOp<'static>> {
     let is = |param: &str, word: &str| history.header.param_str(param) == Some(word);
     let failed_cas_observes = is("cas_fail", "observation");
     let mut found = Vec::new();
@@ -56,7 +56,7 @@ pub(super) fn register_ops(history: &History) -> Vec<OracleOp<'static>> {
 
 pub fn oracle_is_linearizable(history: &History) -> bool {
     let initial = history.header.params.get("initial").unwrap_or(&Value::Null);
-    has_linearization(history, &register_ops(history), initial)
+    has_linearization(history, &register_oracle_ops(history), initial)
 }
 
 proptest! {

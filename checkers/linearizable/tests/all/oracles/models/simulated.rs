@@ -108,19 +108,19 @@ fn apply_operation(
     object: &str,
     params: &Value,
     state: &mut Value,
-    one: &mut PendingOp,
+    pending: &mut PendingOp,
     step: &ClientStep,
 ) {
-    let answers = candidate_responses(object, params, state, &one.call, step);
+    let answers = candidate_responses(object, params, state, &pending.call, step);
     for answer in answers {
-        one.call.output = Some(answer);
-        if let Some(next) = objects::next_states(object, params, state, &one.call).first() {
+        pending.call.output = Some(answer);
+        if let Some(next) = objects::next_states(object, params, state, &pending.call).first() {
             *state = next.clone();
-            one.happened = true;
+            pending.happened = true;
             return;
         }
     }
-    one.call.output = None;
+    pending.call.output = None;
 }
 
 fn candidate_responses(
