@@ -61,7 +61,7 @@ pub(crate) struct Blocks<'t> {
 }
 
 impl<'t> Blocks<'t> {
-    pub(crate) fn of(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
+    pub(crate) fn parse_index(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
         let version = read_big_endian(text, 6, 4)?;
         if version > 1 {
             return Err(error_at_offset(
@@ -108,7 +108,7 @@ impl<'t> Blocks<'t> {
         })
     }
 
-    pub(crate) fn get(&self, number: u32) -> Result<Block, Error> {
+    pub(crate) fn block_by_number(&self, number: u32) -> Result<Block, Error> {
         match self.offsets.get(&number) {
             Some(&offset) => self.block_at(offset),
             None => Err(error_at_offset(
@@ -124,7 +124,7 @@ impl<'t> Blocks<'t> {
 
     /// The number of the history block, if the test refers to one.
     pub(crate) fn history_block(&self) -> Result<Option<u32>, Error> {
-        let root = self.get(self.root)?;
+        let root = self.block_by_number(self.root)?;
         let start = match root.kind {
             BlockKind::PartOfMap => root.start + 4,
             _ => root.start,

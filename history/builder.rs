@@ -1,8 +1,8 @@
 //! Builds a [`History`] event by event, pairing every completion with its invocation.
 //!
-//! All readers write through [`HistoryBuilder::append`], with names already interned. An invoked
-//! transaction's micro-operations are buffered until it completes: if the completion is the same
-//! transaction with its reads filled in, only that copy is stored.
+//! All readers write through [`HistoryBuilder::append_row`], with names already interned. An
+//! invoked transaction's micro-operations are buffered until it completes: if the completion is the
+//! same transaction with its reads filled in, only that copy is stored.
 
 use rustc_hash::FxHashMap;
 
@@ -40,7 +40,7 @@ enum KeyName {
 
 /// An event whose names are interned as ids.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Row {
+pub(crate) struct EventRow {
     pub(crate) time: u64,
     pub(crate) process: u32,
     pub(crate) kind: Kind,
@@ -94,7 +94,7 @@ impl HistoryBuilder {
     /// invokes an operation while another is open.
     pub fn push(&mut self, event: &Event) -> Result<(), Error> {
         let txn = (event.f == TXN).then(|| self.history.values.pack_txn(&event.value));
-        let row = Row {
+        let row = EventRow {
             time: event.time,
             process: self.intern_process(&event.process),
             kind: event.kind,
@@ -110,10 +110,10 @@ impl HistoryBuilder {
                     .unwrap_or_else(|| self.history.values.pack(&event.value)),
             ),
         };
-        self.append(row)
+        self.append_row(row)
     }
 
-    pub(crate) fn append(&mut self, row: Row) -> Result<(), Error> {
+    pub(crate) fn append_row(&mut self, row: EventRow) -> Result<(), Error> {
         let index = self.history.len();
         let inconsistent = |message: String| Error::Inconsistent { index, message };
         if row.time < self.history.end() {
@@ -134,10 +134,10 @@ impl HistoryBuilder {
         history.kinds.push(row.kind);
         history.fs.push(u64::from(row.function));
         history.processes.push(u64::from(row.process));
-        history.nodes.put(index, row.node);
-        history.keys.put(index, row.key);
+        history.nodes.set_id(index, row.node);
+        history.keys.set_id(index, row.key);
         history.packed.push(value.bits());
-        history.errors.put(index, row.error);
+        history.errors.set_id(index, row.error);
         history.partners.push(partner);
         Ok(())
     }
@@ -150,7 +150,7 @@ impl HistoryBuilder {
         kind: Kind,
         txn: Packed,
     ) -> Result<(), Error> {
-        let invoke = Row {
+        let invoke = EventRow {
             time: self.history.end(),
             process,
             kind: Kind::Invoke,
@@ -160,13 +160,13 @@ impl HistoryBuilder {
             error: None,
             value: Some(txn.to_invocation()),
         };
-        self.append(invoke)?;
+        self.append_row(invoke)?;
         let value = if kind == Kind::Ok {
             Some(txn)
         } else {
             invoke.value
         };
-        self.append(Row {
+        self.append_row(EventRow {
             kind,
             value,
             ..invoke
@@ -216,7 +216,7 @@ impl HistoryBuilder {
                 ),
                 _ => (self.history.keys.get(index), value),
             };
-            keys.put(index, key);
+            keys.set_id(index, key);
             packed.push(value.bits());
         }
         self.history.keys = keys;
@@ -257,7 +257,7 @@ impl HistoryBuilder {
     }
 
     /// Finds the invocation that an event completes, and links it to the event.
-    fn pair_with_invocation(&mut self, this: u32, row: &Row) -> Result<u32, String> {
+    fn pair_with_invocation(&mut self, this: u32, row: &EventRow) -> Result<u32, String> {
         let history = &self.history;
         let process = &history.process_names[row.process as usize];
         let is_client = !matches!(process, Process::Name(name)
@@ -295,7 +295,7 @@ impl HistoryBuilder {
 
     /// Returns the value to store for an event. An invoked transaction is buffered, and gets a
     /// placeholder until it completes.
-    fn value_to_store(&mut self, row: &Row, partner: u32) -> Packed {
+    fn value_to_store(&mut self, row: &EventRow, partner: u32) -> Packed {
         let Some(value) = row.value else {
             return match partner {
                 NONE => Packed::NULL,

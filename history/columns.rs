@@ -121,7 +121,7 @@ impl IdColumn {
     pub(crate) fn collect(rows: impl IntoIterator<Item = Option<u32>>) -> IdColumn {
         let mut column = IdColumn::default();
         for (row, id) in rows.into_iter().enumerate() {
-            column.put(row, id);
+            column.set_id(row, id);
         }
         column
     }
@@ -137,7 +137,7 @@ impl IdColumn {
 
     /// Sets the id of a row. Rows must be set in increasing order.
     #[inline]
-    pub(crate) fn put(&mut self, row: usize, number: Option<u32>) {
+    pub(crate) fn set_id(&mut self, row: usize, number: Option<u32>) {
         let Some(number) = number else {
             return;
         };
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn empty_sparse_column_uses_no_memory() {
         let mut column = IdColumn::default();
-        (0..1000).for_each(|row| column.put(row, None));
+        (0..1000).for_each(|row| column.set_id(row, None));
         assert_eq!(column.heap_bytes(), 0);
     }
 }

@@ -23,7 +23,7 @@ pub fn pack(text: &[u8]) -> Vec<u8> {
 /// If the file cannot be read or is corrupt.
 pub fn read_unpacked(path: &std::path::Path) -> io::Result<Vec<u8>> {
     let bytes = std::fs::read(path)?;
-    let Some(unpack) = decompressor(&bytes) else {
+    let Some(unpack) = detect_decompressor(&bytes) else {
         return Ok(bytes);
     };
     let mut text = Vec::new();
@@ -38,7 +38,7 @@ type Input<'r> = Box<dyn Read + 'r>;
 
 /// The constructor of a decompressor for input that starts with `begin`; `None` if it is not
 /// compressed.
-pub(crate) fn decompressor<'r>(begin: &[u8]) -> Option<fn(Input<'r>) -> Input<'r>> {
+pub(crate) fn detect_decompressor<'r>(begin: &[u8]) -> Option<fn(Input<'r>) -> Input<'r>> {
     match begin {
         _ if begin.starts_with(ZSTD) => Some(|packed| Box::new(ZstdReader::new(packed))),
         _ if begin.starts_with(GZIP) => Some(|packed| Box::new(MultiGzDecoder::new(packed))),
@@ -62,7 +62,7 @@ impl<R: Read> ZstdReader<R> {
     }
 
     /// Advances to the next frame, past skippable ones. Returns whether there is one.
-    fn next_frame(&mut self) -> io::Result<bool> {
+    fn advance_to_next_frame(&mut self) -> io::Result<bool> {
         while !self.packed.fill_buf()?.is_empty() {
             match self.decoder.reset(&mut self.packed) {
                 Ok(()) => return Ok(true),
@@ -73,14 +73,14 @@ impl<R: Read> ZstdReader<R> {
                     let mut skipped = (&mut self.packed).take(u64::from(length));
                     io::copy(&mut skipped, &mut io::sink())?;
                 }
-                Err(error) => return Err(self.convert_error(error)?),
+                Err(error) => return Err(self.classify_decoder_error(error)?),
             }
         }
         Ok(false)
     }
 
     /// Converts a decoder error; [`io::ErrorKind::UnexpectedEof`] if the input is truncated.
-    fn convert_error(&mut self, error: FrameDecoderError) -> io::Result<io::Error> {
+    fn classify_decoder_error(&mut self, error: FrameDecoderError) -> io::Result<io::Error> {
         Ok(match self.packed.fill_buf()?.is_empty() {
             true => io::Error::new(io::ErrorKind::UnexpectedEof, error),
             false => io::Error::other(error),
@@ -92,7 +92,7 @@ impl<R: Read> ZstdReader<R> {
         while self.decoder.can_collect() == 0 && !self.decoder.is_finished() {
             let step = BlockDecodingStrategy::UptoBlocks(1);
             if let Err(error) = self.decoder.decode_blocks(&mut self.packed, step) {
-                return Err(self.convert_error(error)?);
+                return Err(self.classify_decoder_error(error)?);
             }
         }
         let count = self.decoder.read(buffer)?;
@@ -116,7 +116,7 @@ impl<R: Read> Read for ZstdReader<R> {
                     count => return Ok(count),
                 }
             }
-            if !self.next_frame()? {
+            if !self.advance_to_next_frame()? {
                 return Ok(0);
             }
             self.in_frame = true;

@@ -58,10 +58,10 @@ impl History {
                 order.push(at);
             }
         }
-        self.permuted(&order)
+        self.with_events_reordered(&order)
     }
 
-    fn permuted(&self, order: &[usize]) -> History {
+    fn with_events_reordered(&self, order: &[usize]) -> History {
         let mut new_index = vec![NONE; order.len()];
         for (at, &event) in (0..).zip(order) {
             new_index[event] = at;

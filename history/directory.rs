@@ -22,27 +22,27 @@ const SUFFIXES: &[&str] = &[".zst", "", ".gz"];
 pub(crate) const OPERATIONS: &str = "operations.json";
 
 #[derive(Debug)]
-pub(crate) enum Location {
+pub(crate) enum HistoryLocation {
     File(PathBuf),
     /// One history file per client, as in etcd's robustness tests.
     Clients(Vec<PathBuf>),
 }
 
-impl Location {
+impl HistoryLocation {
     /// Locates the history at `path`, which is a file or a directory.
     ///
     /// # Errors
     /// [`Error::Io`] if the directory has no history.
-    pub(crate) fn of(path: &Path) -> Result<Location, Error> {
+    pub(crate) fn find(path: &Path) -> Result<HistoryLocation, Error> {
         if !path.is_dir() {
-            return Ok(Location::File(path.to_owned()));
+            return Ok(HistoryLocation::File(path.to_owned()));
         }
         if let Some(file) = history_file_in(path) {
-            return Ok(Location::File(file));
+            return Ok(HistoryLocation::File(file));
         }
         let clients = client_files_in(path);
         match clients.is_empty() {
-            false => Ok(Location::Clients(clients)),
+            false => Ok(HistoryLocation::Clients(clients)),
             true => Err(Error::Io {
                 path: path.display().to_string(),
                 source: std::io::Error::new(
@@ -59,7 +59,7 @@ impl Location {
 
 /// Whether a directory directly contains a history.
 pub fn has_history(directory: &Path) -> bool {
-    directory.is_dir() && Location::of(directory).is_ok()
+    directory.is_dir() && HistoryLocation::find(directory).is_ok()
 }
 
 /// Lists the accepted file names for an error message.
@@ -101,7 +101,7 @@ pub(crate) struct ResultsFile {
 
 impl ResultsFile {
     /// Recognizes a results file by its name and first bytes.
-    pub(crate) fn of(file: &Path, begin: &[u8]) -> Option<ResultsFile> {
+    pub(crate) fn detect(file: &Path, begin: &[u8]) -> Option<ResultsFile> {
         let name = file.file_name()?.to_str()?;
         let valid = parse_jepsen_verdict(begin);
         if name == "result.json" {
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn results_files_are_distinguished_from_histories() {
         let of = |name: &str, text: &str| {
-            ResultsFile::of(Path::new(name), text.as_bytes()).map(|results| results.description)
+            ResultsFile::detect(Path::new(name), text.as_bytes()).map(|results| results.description)
         };
         let found = "a Jepsen results file";
         assert_eq!(

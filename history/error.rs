@@ -16,7 +16,7 @@ pub enum Error {
     Malformed {
         /// One-based line of the file.
         line: usize,
-        /// One-based column in bytes; 0 if the error concerns the whole line.
+        /// One-based column in bytes; 0 if the error concerns the entire line.
         column: usize,
         /// A description of the expected and the actual input.
         message: String,

@@ -21,7 +21,7 @@ pub(crate) const WELL_KNOWN: &[&str] = &[
 ];
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Fields {
+pub(crate) struct ExtraFields {
     /// The names of the fields to keep.
     pub(crate) names: Vec<String>,
     /// Event, index into `names`, and value; sorted by event.
@@ -33,7 +33,7 @@ pub(crate) struct Fields {
     pub(crate) mapped: Vec<String>,
 }
 
-impl Fields {
+impl ExtraFields {
     /// The index of a field in `names`; `None` if the field is not retained.
     pub(crate) fn field_index(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|kept| kept == name)

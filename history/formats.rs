@@ -13,7 +13,7 @@ use std::path::Path;
 
 pub use crate::format::{Format, Options, Read};
 
-use crate::directory::{Location, ResultsFile};
+use crate::directory::{HistoryLocation, ResultsFile};
 use crate::error::Error;
 use crate::format::Reader;
 use crate::history::History;
@@ -66,14 +66,14 @@ pub fn read_path_mapped(path: &Path, options: &Options, mapping: &Mapping) -> Re
             .or(mapping.has_key_rule().then_some(false)),
         ..options.clone()
     };
-    let file = match Location::of(path)? {
-        Location::File(file) => file,
-        Location::Clients(files) => {
+    let file = match HistoryLocation::find(path)? {
+        HistoryLocation::File(file) => file,
+        HistoryLocation::Clients(files) => {
             return apply_mapping(etcd::read_client_files(&files, options)?, mapping);
         }
     };
     let source = Source::open(&file)?;
-    let Some(results) = ResultsFile::of(&file, source.buffered()) else {
+    let Some(results) = ResultsFile::detect(&file, source.buffered()) else {
         return read_source(source, options, mapping);
     };
     let (history, note) = results.sibling_history(&file)?;

@@ -1,7 +1,7 @@
 //! Decodes Fressian, a binary encoding of Clojure values, directly into packed values.
 //!
 //! Types that JSON lacks map to their closest equivalent, as for EDN in [`crate::syntax`]. Every
-//! value starts with a one-byte code, which is the whole encoding of small values:
+//! value starts with a one-byte code, which is the entire encoding of small values:
 //!
 //! ```text
 //! 00..3f, ff      an integer from -1 to 63      d0..d9   bytes
@@ -32,7 +32,7 @@ pub(crate) struct Tag {
     pub(crate) fields: usize,
 }
 
-pub(crate) enum Length {
+pub(crate) enum ListLength {
     Known(usize),
     /// The list ends at an end marker.
     Closed,
@@ -68,7 +68,7 @@ impl<'t> Fressian<'t> {
     }
 
     /// Marks the start of an event, from which the size limit is measured.
-    pub(crate) fn begin_event(&mut self) {
+    pub(crate) fn mark_event_start(&mut self) {
         self.event = self.at;
     }
 
@@ -204,7 +204,7 @@ impl<'t> Fressian<'t> {
     }
 
     /// Reads the start of a list if one comes next, and returns its length.
-    pub(crate) fn read_list_start(&mut self) -> Decoded<Option<Length>> {
+    pub(crate) fn read_list_start(&mut self) -> Decoded<Option<ListLength>> {
         let start = self.at;
         let code = self.read_byte()?;
         let length = self.read_list_length(code)?;
@@ -214,26 +214,26 @@ impl<'t> Fressian<'t> {
         Ok(length)
     }
 
-    fn read_list_length(&mut self, code: u8) -> Decoded<Option<Length>> {
+    fn read_list_length(&mut self, code: u8) -> Decoded<Option<ListLength>> {
         Ok(match code {
-            0xe4..=0xeb => Some(Length::Known(usize::from(code - 0xe4))),
-            0xec => Some(Length::Known(self.read_length()?)),
-            0xed => Some(Length::Closed),
-            0xee => Some(Length::Open),
+            0xe4..=0xeb => Some(ListLength::Known(usize::from(code - 0xe4))),
+            0xec => Some(ListLength::Known(self.read_length()?)),
+            0xed => Some(ListLength::Closed),
+            0xee => Some(ListLength::Open),
             _ => None,
         })
     }
 
     /// Whether the list has another item after `done` items. Consumes the end marker.
-    pub(crate) fn has_next_item(&mut self, length: &Length, done: usize) -> bool {
+    pub(crate) fn has_next_item(&mut self, length: &ListLength, done: usize) -> bool {
         match length {
-            Length::Known(length) => done < *length,
-            Length::Closed | Length::Open if self.text.get(self.at) == Some(&END) => {
+            ListLength::Known(length) => done < *length,
+            ListLength::Closed | ListLength::Open if self.text.get(self.at) == Some(&END) => {
                 self.at += 1;
                 false
             }
-            Length::Closed => true,
-            Length::Open => !self.is_at_end(),
+            ListLength::Closed => true,
+            ListLength::Open => !self.is_at_end(),
         }
     }
 
@@ -255,7 +255,7 @@ impl<'t> Fressian<'t> {
             return Ok(values.pack_list(&items));
         }
         if let Some(tag) = self.read_tag_body(code, values, depth)? {
-            return self.read_tagged(&tag, values, depth);
+            return self.read_tagged_value(&tag, values, depth);
         }
         match code {
             0xf5 | 0xf6 => Ok(Packed::bool(code == 0xf5)),
@@ -288,7 +288,7 @@ impl<'t> Fressian<'t> {
                 Ok(values.pack_list(&items.collect::<Vec<Packed>>()))
             }
             0xb0..=0xb5 => {
-                let length = Length::Known(self.read_length()?);
+                let length = ListLength::Known(self.read_length()?);
                 let items = self.read_items(&length, values, depth)?;
                 Ok(values.pack_list(&items))
             }
@@ -313,7 +313,7 @@ impl<'t> Fressian<'t> {
 
     fn read_items(
         &mut self,
-        length: &Length,
+        length: &ListLength,
         values: &mut Values,
         depth: usize,
     ) -> Decoded<Vec<Packed>> {
@@ -358,7 +358,12 @@ impl<'t> Fressian<'t> {
         }
     }
 
-    fn read_tagged(&mut self, tag: &Tag, values: &mut Values, depth: usize) -> Decoded<Packed> {
+    fn read_tagged_value(
+        &mut self,
+        tag: &Tag,
+        values: &mut Values,
+        depth: usize,
+    ) -> Decoded<Packed> {
         let start = self.at;
         let name = tag.name.as_str();
         if matches!(name, "bigint" | "bigdec" | "uuid") {
@@ -380,7 +385,7 @@ impl<'t> Fressian<'t> {
                 }
             };
         }
-        let fields = self.read_items(&Length::Known(tag.fields), values, depth)?;
+        let fields = self.read_items(&ListLength::Known(tag.fields), values, depth)?;
         let word = |at: usize, values: &Values| {
             let field = fields.get(at).copied().unwrap_or(Packed::NULL);
             values.view(field).as_str().map(str::to_owned)

@@ -1,10 +1,10 @@
-//! A history in memory: compact columns, and views of single events and whole operations.
+//! A history in memory: compact columns, and views of single events and of operations.
 //!
 //! ```text
 //! event      0        1        2        3     ...
 //! times    [ 0      | 100ms  | 1s     | 1.1s  ]   as wide as the last one needs
 //! kinds    [ invoke | ok     | invoke | ok    ]   one byte
-//! partner  [ 1      | 0      | 3      | 2     ]   u32, NONE where an event has no partner
+//! partner  [ 1      | 0      | 3      | 2     ]   u32, the matching event or NONE
 //! f, process, node, key, value, error: indices into side tables, in columns of
 //! minimal width, which are empty if unused
 //! ```
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use crate::columns::{IdColumn, IntColumn};
 use crate::damage::Damage;
 use crate::event::{Kind, Process};
-use crate::fields::Fields;
+use crate::fields::ExtraFields;
 use crate::header::Header;
 use crate::symbols::{Strings, Symbols};
 use crate::txn::{Mop, Word};
@@ -47,7 +47,7 @@ pub struct History {
     pub(crate) values: Values,
     pub(crate) damage: Option<Damage>,
     pub(crate) is_imported: bool,
-    pub(crate) fields: Fields,
+    pub(crate) fields: ExtraFields,
 }
 
 impl History {

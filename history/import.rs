@@ -15,10 +15,10 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::builder::{HistoryBuilder, Row, TXN};
+use crate::builder::{EventRow, HistoryBuilder, TXN};
 use crate::error::Error;
 use crate::event::{Kind, Process};
-use crate::fields::Fields;
+use crate::fields::ExtraFields;
 use crate::header::Header;
 use crate::history::History;
 use crate::symbols::Symbols;
@@ -71,18 +71,18 @@ pub(crate) struct Importer {
     named: FxHashMap<u32, ProcessSlot>,
     /// The process ids assigned to pending invocations without a process, grouped by what they
     /// call.
-    anonymous: FxHashMap<CallKey, Vec<u32>>,
+    anonymous: FxHashMap<InvocationKey, Vec<u32>>,
     last_time: Option<u64>,
     /// Whether the input records invocations or only completions; `None` before the first
     /// operation.
     has_invocations: Option<bool>,
-    fields: Fields,
+    fields: ExtraFields,
     shape: PairEvidence,
 }
 
 /// The part of an operation that matches a completion to its invocation.
 #[derive(Debug, PartialEq, Eq, Hash)]
-enum CallKey {
+enum InvocationKey {
     Of(Option<u32>),
     Txn(Vec<Mop>),
 }
@@ -102,7 +102,7 @@ const TABLE_MAX: u64 = 1 << 16;
 impl Importer {
     /// An importer that keeps the fields with these names.
     pub(crate) fn new(field_names: &[String]) -> Importer {
-        let mut fields = Fields::default();
+        let mut fields = ExtraFields::default();
         fields.names = field_names.to_vec();
         Importer {
             builder: HistoryBuilder::new(Header::new("", &[])),
@@ -150,17 +150,17 @@ impl Importer {
     }
 
     /// Appends an event. Fails with a message if the event is invalid.
-    pub(crate) fn push(&mut self, draft: &RawEvent) -> Result<(), String> {
-        let kind = draft.kind.ok_or("missing type")?;
+    pub(crate) fn push(&mut self, raw: &RawEvent) -> Result<(), String> {
+        let kind = raw.kind.ok_or("missing type")?;
         if self.has_invocations != Some(true)
-            && let Some(txn) = self.completion_only_txn(draft, kind)?
+            && let Some(txn) = self.completion_only_txn(raw, kind)?
         {
-            return self.push_completion_only_txn(draft, kind, txn);
+            return self.push_completion_only_txn(raw, kind, txn);
         }
-        let (process, kind) = match draft.process {
+        let (process, kind) = match raw.process {
             Some(label) => self.resolve_process(label, kind),
-            None if kind == Kind::Invoke => (self.new_anonymous_process(draft), kind),
-            None => match self.match_anonymous_invocation(draft, kind)? {
+            None if kind == Kind::Invoke => (self.new_anonymous_process(raw), kind),
+            None => match self.match_anonymous_invocation(raw, kind)? {
                 Some(process) => (process, kind),
                 None => return Ok(()),
             },
@@ -169,48 +169,48 @@ impl Importer {
             Kind::Invoke => None,
             _ => self.builder.open_invocation(process),
         };
-        let function = self.resolve_function(draft, open)?;
-        let value = self.coerce_empty_txn(draft.value, function);
-        let key = draft.key.map(|key| self.builder.intern_key(key));
+        let function = self.resolve_function(raw, open)?;
+        let value = self.coerce_empty_txn(raw.value, function);
+        let key = raw.key.map(|key| self.builder.intern_key(key));
         let invoked = open.and_then(|open| self.builder.history().keys.get(open));
         let key = key.or(invoked);
         let value = match (open, kind) {
             (Some(_), Kind::Info) => None,
             _ => value,
         };
-        if draft.is_final {
+        if raw.is_final {
             self.fields.finals.push(self.len());
         }
-        for (name, value) in &draft.fields {
+        for (name, value) in &raw.fields {
             self.fields.push(self.len(), *name, value.clone());
         }
         if kind == Kind::Info
-            && let Some((name, value)) = self.field_index("value").zip(draft.value)
+            && let Some((name, value)) = self.field_index("value").zip(raw.value)
         {
             let value = self.values().view(value).to_json();
             self.fields.push(self.len(), name, value);
         }
-        let time = self.next_timestamp(draft.time);
+        let time = self.next_timestamp(raw.time);
         if open.is_some() || kind == Kind::Invoke {
             self.detect_key_value_pairs(kind, function, value);
         }
-        let row = Row {
+        let row = EventRow {
             time,
             process,
             kind,
             function,
-            node: draft.node,
+            node: raw.node,
             key,
-            error: draft.error,
+            error: raw.error,
             value: value.or((open.is_none()).then_some(Packed::NULL)),
         };
-        self.builder.append(row).map_err(Error::into_message)
+        self.builder.append_row(row).map_err(Error::into_message)
     }
 
     /// Like [`Importer::push`], but reports a failure as a syntax error at byte `offset`.
-    pub(crate) fn push_or_syntax_error(&mut self, draft: &RawEvent, offset: usize) -> Parsed<()> {
+    pub(crate) fn push_or_syntax_error(&mut self, raw: &RawEvent, offset: usize) -> Parsed<()> {
         let index = self.len();
-        self.push(draft).map_err(|message| {
+        self.push(raw).map_err(|message| {
             SyntaxError::Invalid(Box::new((offset, format!("operation {index}: {message}"))))
         })
     }
@@ -218,13 +218,13 @@ impl Importer {
     /// The event's transaction, if the input records transactions only by their completions.
     fn completion_only_txn(
         &mut self,
-        draft: &RawEvent,
+        raw: &RawEvent,
         kind: Kind,
     ) -> Result<Option<Packed>, String> {
-        if self.is_nemesis(draft.process) {
+        if self.is_nemesis(raw.process) {
             return Ok(None);
         }
-        let txn = draft.value.filter(|value| value.is_txn());
+        let txn = raw.value.filter(|value| value.is_txn());
         let txn = txn.filter(|_| kind != Kind::Invoke);
         match *self.has_invocations.get_or_insert(txn.is_none()) {
             false if txn.is_none() && kind != Kind::Info => Err(
@@ -240,11 +240,11 @@ impl Importer {
     /// Appends a transaction that was recorded only by its completion.
     fn push_completion_only_txn(
         &mut self,
-        draft: &RawEvent,
+        raw: &RawEvent,
         kind: Kind,
         txn: Packed,
     ) -> Result<(), String> {
-        let process = match draft.process {
+        let process = match raw.process {
             Some(label) => self.resolve_process(label, Kind::Invoke).0,
             None => {
                 let name = Process::Name(format!("op{}", self.len()));
@@ -253,7 +253,7 @@ impl Importer {
         };
         self.shape.pairs = false;
         let appended = self.builder.append_completion_only_txn(process, kind, txn);
-        if let (Some(label), Kind::Info) = (draft.process, kind) {
+        if let (Some(label), Kind::Info) = (raw.process, kind) {
             self.retire_process(label);
         }
         appended.map_err(Error::into_message)
@@ -338,11 +338,11 @@ impl Importer {
         }
     }
 
-    fn new_anonymous_process(&mut self, draft: &RawEvent) -> u32 {
+    fn new_anonymous_process(&mut self, raw: &RawEvent) -> u32 {
         let name = Process::Name(format!("op{}", self.len()));
         let process = self.builder.intern_process(&name);
-        let call_key = self.invocation_match_key(draft);
-        self.anonymous.entry(call_key).or_default().push(process);
+        let match_key = self.invocation_match_key(raw);
+        self.anonymous.entry(match_key).or_default().push(process);
         process
     }
 
@@ -350,11 +350,11 @@ impl Importer {
     /// completion; `None` for an unmatched `info`.
     fn match_anonymous_invocation(
         &mut self,
-        draft: &RawEvent,
+        raw: &RawEvent,
         kind: Kind,
     ) -> Result<Option<u32>, String> {
-        let call_key = self.invocation_match_key(draft);
-        let open = self.anonymous.entry(call_key).or_default();
+        let match_key = self.invocation_match_key(raw);
+        let open = self.anonymous.entry(match_key).or_default();
         match (open.pop(), open.is_empty()) {
             (Some(process), true) => Ok(Some(process)),
             (Some(process), false) => {
@@ -368,25 +368,25 @@ impl Importer {
 
     /// The key that matches a completion to its invocation: a transaction without its read results,
     /// or otherwise the function.
-    fn invocation_match_key(&mut self, draft: &RawEvent) -> CallKey {
-        let Some(txn) = draft.value.filter(|value| value.is_txn()) else {
-            return CallKey::Of(draft.function);
+    fn invocation_match_key(&mut self, raw: &RawEvent) -> InvocationKey {
+        let Some(txn) = raw.value.filter(|value| value.is_txn()) else {
+            return InvocationKey::Of(raw.function);
         };
         let blank = |&mop: &Mop| match mop.kind() {
             MopKind::Read => Mop::new(MopKind::Read, mop.key(), MopValue::Nil),
             _ => mop,
         };
-        CallKey::Txn(self.values().mops_of(txn).iter().map(blank).collect())
+        InvocationKey::Txn(self.values().mops_of(txn).iter().map(blank).collect())
     }
 
-    fn resolve_function(&mut self, draft: &RawEvent, open: Option<usize>) -> Result<u32, String> {
-        if let Some(function) = draft.function {
+    fn resolve_function(&mut self, raw: &RawEvent, open: Option<usize>) -> Result<u32, String> {
+        if let Some(function) = raw.function {
             return Ok(function);
         }
         if let Some(open) = open {
             return Ok(self.builder.history().fs.get(open) as u32);
         }
-        if draft.value.is_some_and(Packed::is_txn) {
+        if raw.value.is_some_and(Packed::is_txn) {
             return Ok(self.builder.intern_function(TXN));
         }
         Err("missing function, and the value is not a transaction".to_owned())

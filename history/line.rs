@@ -4,7 +4,7 @@
 //! to 18 digits. Other lines fall back to `serde_json`; both parsers agree on the lines accepted
 //! here.
 
-use crate::builder::{HistoryBuilder, Row, TXN};
+use crate::builder::{EventRow, HistoryBuilder, TXN};
 use crate::event::{Kind, Process};
 use crate::symbols::Symbols;
 use crate::txn::{Mop, MopKind, MopValue, Word};
@@ -26,14 +26,14 @@ pub(crate) struct LineReader {
 /// A parsed event: its index, its columns, and the length of its line including the newline.
 pub(crate) struct ParsedEvent {
     pub(crate) index: u64,
-    pub(crate) row: Row,
+    pub(crate) row: EventRow,
     pub(crate) taken: usize,
 }
 
 impl LineReader {
     /// Parses the first line of `text`; `None` if it is incomplete or needs the general parser.
     #[inline]
-    pub(crate) fn read(
+    pub(crate) fn try_parse_event(
         &mut self,
         text: &[u8],
         builder: &mut HistoryBuilder,
@@ -83,7 +83,7 @@ impl LineReader {
             false => None,
         };
         at.expect_literal(b"}\n")?;
-        let row = Row {
+        let row = EventRow {
             time,
             process,
             kind,

@@ -127,40 +127,39 @@ impl OpReader {
     fn parse_map(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
         let start = cursor.offset();
         cursor.advance();
-        let mut draft = RawEvent::default();
+        let mut raw = RawEvent::default();
         while cursor.peek("a key or the end of the operation")? != b'}' {
             let key = cursor.parse_name("a key of an operation")?;
             cursor.expect_colon()?;
             match &*key {
-                "type" => draft.kind = Some(parse_kind(cursor)?),
-                "f" => draft.function = self.parse_function(cursor)?,
-                "process" => draft.process = self.parse_process(cursor)?,
+                "type" => raw.kind = Some(parse_kind(cursor)?),
+                "f" => raw.function = self.parse_function(cursor)?,
+                "process" => raw.process = self.parse_process(cursor)?,
                 "time" => {
-                    draft.time = cursor.parse_integer_or_nil("a time in integer nanoseconds")?
+                    raw.time = cursor.parse_integer_or_nil("a time in integer nanoseconds")?
                 }
                 "value" => {
                     let values = self.importer.values();
-                    draft.value = Some(parse_value(cursor, values, &mut self.values)?);
+                    raw.value = Some(parse_value(cursor, values, &mut self.values)?);
                 }
-                "key" => draft.key = Some(self.values.read(cursor, self.importer.values())?),
-                "error" => draft.error = self.parse_error(cursor)?,
+                "key" => raw.key = Some(self.values.read(cursor, self.importer.values())?),
+                "error" => raw.error = self.parse_error(cursor)?,
                 other => {
                     cursor.peek("a value")?;
                     let start = cursor.offset();
                     cursor.skip_value()?;
-                    draft.is_final |= other == "final?" && cursor.text_since(start) == b"true";
+                    raw.is_final |= other == "final?" && cursor.text_since(start) == b"true";
                     if other != "index"
                         && let Some(name) = self.importer.field_index(other)
                     {
-                        draft
-                            .fields
+                        raw.fields
                             .extend(parse_skipped_value(cursor, start).map(|value| (name, value)));
                     }
                 }
             }
         }
         cursor.advance();
-        self.importer.push_or_syntax_error(&draft, start)
+        self.importer.push_or_syntax_error(&raw, start)
     }
 
     fn parse_function(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {
@@ -324,10 +323,10 @@ fn parse_word(
 /// Whether `text` starts with operation maps in this dialect.
 pub(crate) fn starts_with_operations(text: &[u8], dialect: Dialect) -> bool {
     let mut cursor = Cursor::new(text, dialect);
-    try_detect_operations(&mut cursor, dialect).unwrap_or(false)
+    try_starts_with_operations(&mut cursor, dialect).unwrap_or(false)
 }
 
-fn try_detect_operations(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
+fn try_starts_with_operations(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
     let mut byte = cursor.peek(EXPECTED_OP)?;
     if byte == b'[' || byte == b'(' && dialect == Dialect::Edn {
         cursor.advance();

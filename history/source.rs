@@ -67,7 +67,7 @@ impl<'r> Source<'r> {
             field_names: Vec::new(),
         };
         source.fill_buffer()?;
-        if let Some(decompressor) = compression::decompressor(&source.buffer) {
+        if let Some(decompressor) = compression::detect_decompressor(&source.buffer) {
             let begin = std::io::Cursor::new(std::mem::take(&mut source.buffer));
             let rest = std::mem::replace(&mut source.input, Box::new(std::io::empty()));
             source.input = decompressor(Box::new(begin.chain(rest)));

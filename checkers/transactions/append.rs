@@ -27,7 +27,7 @@ use verdict::{
 
 use explain::Explainer;
 use level::LevelCheck;
-use lists::Lists;
+use lists::ListVersions;
 
 /// Checks list-append transactions against an isolation level.
 pub struct Append;
@@ -140,7 +140,7 @@ fn check_level(
 ) -> Result<(Checked, Vec<Counterexample>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
-    let mut lists = Lists::of(txns)?;
+    let mut lists = ListVersions::of(txns)?;
     let findings = reads::find_read_anomalies(txns, &lists);
     lists.resolve_indeterminate_txns(txns, &findings.committed_info);
     lists.updates.clone_from(&findings.updates);
@@ -158,7 +158,7 @@ fn check_level(
     };
     let mut report = Report::default();
     for (&kind, cases) in &findings.cases {
-        report.add(
+        report.add_anomaly(
             kind.into(),
             cases.count,
             explainer.explain_anomaly(kind, &cases.first),

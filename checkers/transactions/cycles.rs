@@ -11,7 +11,7 @@ use verdict::{Budget, Exhausted};
 use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::dsg::{Dsg, Subgraph};
 use super::graph::{Dep, Deps, Graph};
-use super::walk::{Component, Cycle, CycleClass, Limits, NONE, SearchOutcome};
+use super::walk::{Component, Cycle, CycleClass, NONE, SearchLimits, SearchOutcome};
 
 /// A cycle anomaly and its shortest known cycle.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ const GROUPS: [(&[Dep], &[CycleClass]); 3] = [
 ];
 
 /// The ww, wr and rw edge kinds, plus the session and real-time kinds that `needs` includes.
-pub(crate) fn edge_kinds(needs: OrderKind) -> Deps {
+pub(crate) fn edge_kinds_for(needs: OrderKind) -> Deps {
     Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw]).union(order_edge_kinds(needs))
 }
 
@@ -89,12 +89,16 @@ pub(crate) fn find_cycles_by_class(
             return Ok(());
         };
         let mut local_ids = vec![NONE; subgraph.graph.len()];
-        let mut limits = Limits::new(budget);
+        let mut limits = SearchLimits::new(budget);
         for &(deps, classes) in sought {
             if !cycles.found.is_empty() {
                 break;
             }
-            for members in subgraph.graph.strong_components(deps).cyclic_members() {
+            for members in subgraph
+                .graph
+                .strong_components(deps)
+                .nontrivial_components()
+            {
                 let mut component =
                     extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 let txns = component.txns.iter();
@@ -104,7 +108,7 @@ pub(crate) fn find_cycles_by_class(
                     if let SearchOutcome::Found { cycle, .. } = &result {
                         cycles.each.push(cycle.clone());
                     }
-                    cycles.add(anomaly, result);
+                    cycles.record_search_outcome(anomaly, result);
                 }
             }
         }
@@ -126,7 +130,10 @@ fn cyclic_subgraph(dsg: &Dsg, budget: &Budget) -> Result<Option<Subgraph>, Exhau
     budget.hold(dsg.graph.heap_bytes() + 4 * subgraph.graph.heap_bytes())?;
     budget.spend(subgraph.graph.len() as u64)?;
     // Most remaining vertices are merely reachable from a cycle.
-    let cyclic = subgraph.graph.strong_components(ALL).cyclic_members();
+    let cyclic = subgraph
+        .graph
+        .strong_components(ALL)
+        .nontrivial_components();
     let vertex = |member: &u32| subgraph.members.get(*member as usize).copied();
     let mut members: Vec<u32> = cyclic.iter().flatten().filter_map(vertex).collect();
     members.sort_unstable();
@@ -148,12 +155,16 @@ fn search_all_classes(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result
             }
             let deps = Deps::of(deps).union(order_edge_kinds(needs));
             budget.spend(subgraph.graph.len() as u64)?;
-            let mut limits = Limits::new(budget);
-            for members in subgraph.graph.strong_components(deps).cyclic_members() {
+            let mut limits = SearchLimits::new(budget);
+            for members in subgraph
+                .graph
+                .strong_components(deps)
+                .nontrivial_components()
+            {
                 let component = extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 for &class in &sought {
                     let result = component.shortest_cycle(class, needs, &mut limits)?;
-                    cycles.add(class.anomaly_kind().with_order(needs), result);
+                    cycles.record_search_outcome(class.anomaly_kind().with_order(needs), result);
                 }
             }
         }
@@ -206,7 +217,7 @@ impl Cycles {
         self.found.iter().any(|found| found.anomaly.kind == kind)
     }
 
-    fn add(&mut self, anomaly: Anomaly, result: SearchOutcome) {
+    fn record_search_outcome(&mut self, anomaly: Anomaly, result: SearchOutcome) {
         let (cycle, is_shortest) = match result {
             SearchOutcome::None => return,
             SearchOutcome::GaveUp => {

@@ -39,7 +39,7 @@ impl Dsg {
     /// Repeatedly removes vertices without predecessors, including real-time ones (Kahn 1962).
     /// Returns the rest: the vertices on or reachable from a cycle. Empty if the graph is acyclic.
     pub(crate) fn unsortable_vertices(&self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
-        let mut kahn = Kahn::new(self);
+        let mut kahn = KahnSort::new(self);
         kahn.release_realtime_successors(0, true);
         for set in self.txn_count()..self.graph.len() {
             kahn.enqueue_if_ready(set);
@@ -152,7 +152,7 @@ pub(crate) struct Subgraph {
     pub(crate) graph: Graph,
 }
 
-struct Kahn<'d> {
+struct KahnSort<'d> {
     dsg: &'d Dsg,
     /// The in-degree of each vertex, counting only remaining vertices; [`NONE`] once it is removed.
     in_degree: Vec<u32>,
@@ -164,8 +164,8 @@ struct Kahn<'d> {
     ready: Vec<u32>,
 }
 
-impl<'d> Kahn<'d> {
-    fn new(dsg: &'d Dsg) -> Kahn<'d> {
+impl<'d> KahnSort<'d> {
+    fn new(dsg: &'d Dsg) -> KahnSort<'d> {
         let mut in_degree = vec![0; dsg.graph.len()];
         for edge in dsg.graph.all_edges() {
             in_degree[edge.target() as usize] += 1;
@@ -174,7 +174,7 @@ impl<'d> Kahn<'d> {
         for &from in &dsg.after {
             blockers[from as usize] += 1;
         }
-        Kahn {
+        KahnSort {
             dsg,
             in_degree,
             blockers,
@@ -269,7 +269,7 @@ mod tests {
             prop_assert_eq!(left.is_empty(), !expected.contains(&true));
             let subgraph = graph.subgraph(left);
             let mut found = [false; 9];
-            for members in subgraph.graph.strong_components(ALL).cyclic_members() {
+            for members in subgraph.graph.strong_components(ALL).nontrivial_components() {
                 for member in members {
                     if let Some(&vertex) = subgraph.members.get(member as usize) {
                         found[vertex as usize] = true;

@@ -8,7 +8,7 @@ use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::CycleAnomaly;
 use super::graph::Dep;
 use super::input::{NEVER, Transactions};
-use super::report::Instance;
+use super::report::AnomalyInstance;
 
 /// The number of trailing elements shown of a list.
 const ELEMENTS_MAX: usize = 6;
@@ -76,7 +76,7 @@ impl<'h> Transactions<'h> {
 pub(crate) fn anomaly_counterexample(
     txns: &Transactions<'_>,
     kind: AnomalyKind,
-    case: &Instance,
+    case: &AnomalyInstance,
     action: &str,
     other: &str,
 ) -> Counterexample {

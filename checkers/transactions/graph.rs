@@ -191,7 +191,7 @@ impl Graph {
 
     /// The strongly connected components under the edge kinds `deps` (Tarjan 1972, iterative).
     pub(crate) fn strong_components(&self, deps: Deps) -> Components {
-        Tarjan::new(self, deps).run()
+        TarjanScc::new(self, deps).find_components()
     }
 }
 
@@ -205,7 +205,7 @@ pub(crate) struct Components {
 impl Components {
     /// The sorted vertices of each component that has at least two vertices, ordered by first
     /// vertex.
-    pub(crate) fn cyclic_members(&self) -> Vec<Vec<u32>> {
+    pub(crate) fn nontrivial_components(&self) -> Vec<Vec<u32>> {
         let mut sizes = vec![0u32; self.count as usize];
         for &component in &self.of {
             sizes[component as usize] += 1;
@@ -229,7 +229,7 @@ impl Components {
     }
 }
 
-struct Tarjan<'g> {
+struct TarjanScc<'g> {
     graph: &'g Graph,
     deps: Deps,
     /// The low-link of each vertex: 0 if unvisited, [`DONE`] once its component is finished.
@@ -245,9 +245,9 @@ struct Tarjan<'g> {
 
 const DONE: u32 = u32::MAX;
 
-impl<'g> Tarjan<'g> {
-    fn new(graph: &'g Graph, deps: Deps) -> Tarjan<'g> {
-        Tarjan {
+impl<'g> TarjanScc<'g> {
+    fn new(graph: &'g Graph, deps: Deps) -> TarjanScc<'g> {
+        TarjanScc {
             graph,
             deps,
             low: vec![0; graph.len()],
@@ -259,7 +259,7 @@ impl<'g> Tarjan<'g> {
         }
     }
 
-    fn run(mut self) -> Components {
+    fn find_components(mut self) -> Components {
         for root in 0..self.graph.len() {
             if self.low[root] == 0 {
                 self.enter_vertex(to_id(root));
@@ -368,7 +368,7 @@ mod tests {
                     prop_assert!(!there || found.of[a] >= found.of[b]);
                 }
             }
-            for members in found.cyclic_members() {
+            for members in found.nontrivial_components() {
                 prop_assert!(members.len() > 1 && members.is_sorted());
             }
         }
@@ -397,6 +397,6 @@ mod tests {
         });
         let found = built.strong_components(ALL);
         assert_eq!(found.count, 1);
-        assert_eq!(found.cyclic_members()[0].len(), count as usize);
+        assert_eq!(found.nontrivial_components()[0].len(), count as usize);
     }
 }

@@ -51,7 +51,7 @@ impl<'h> Transactions<'h> {
         let mut session_of: Vec<u32> = vec![NEVER; history.process_count()];
         for event in history.events() {
             if event.kind() == Kind::Invoke && event.f() == "txn" {
-                all.add(event, &mut session_of)?;
+                all.add_event(event, &mut session_of)?;
             }
         }
         all.assign_key_ids();
@@ -66,7 +66,7 @@ impl<'h> Transactions<'h> {
         (txns.len() > 0).then_some(txns).ok_or_else(empty)
     }
 
-    fn add(&mut self, event: EventRef<'h>, session_of: &mut [u32]) -> Result<(), String> {
+    fn add_event(&mut self, event: EventRef<'h>, session_of: &mut [u32]) -> Result<(), String> {
         let op = event.op();
         let (outcome, index) = (op.outcome(), event.index());
         let invoked = op.input().txn_range();
@@ -164,10 +164,10 @@ impl<'h> Transactions<'h> {
     }
 
     fn assign_key_ids(&mut self) {
-        let most = self.history.mops().len();
+        let dense_limit = self.history.mops().len();
         for txn in 0..to_id(self.len()) {
             for mop in self.mops(txn) {
-                self.keys.add(mop.key(), most);
+                self.keys.intern(mop.key(), dense_limit);
             }
         }
     }
@@ -201,12 +201,12 @@ impl Keys {
         }
     }
 
-    /// Assigns an id to a new key. Integer keys below `most` are stored in an array, others in a
-    /// hash map.
-    fn add(&mut self, word: Word, most: usize) {
+    /// Assigns an id to a new key. Integer keys below `dense_limit` are stored in an array, others
+    /// in a hash map.
+    fn intern(&mut self, word: Word, dense_limit: usize) {
         let next = to_id(self.words.len());
         let slot = match word.as_small() {
-            Some(int) if (int as usize) < most => {
+            Some(int) if (int as usize) < dense_limit => {
                 let int = int as usize;
                 if self.small.len() <= int {
                     self.small.resize(int + 1, NEVER);

@@ -22,15 +22,15 @@ pub(crate) struct Level {
 /// The level to check if the header names none.
 pub(crate) const DEFAULT: &str = "strict-serializable";
 
-const fn data_anomaly(kind: AnomalyKind) -> Anomaly {
+const fn data_only_anomaly(kind: AnomalyKind) -> Anomaly {
     kind.with_order(OrderKind::Data)
 }
 
 /// The three parts of Adya's G1.
 const G1: [Anomaly; 3] = [
-    data_anomaly(AnomalyKind::G1a),
-    data_anomaly(AnomalyKind::G1b),
-    data_anomaly(AnomalyKind::G1c),
+    data_only_anomaly(AnomalyKind::G1a),
+    data_only_anomaly(AnomalyKind::G1b),
+    data_only_anomaly(AnomalyKind::G1c),
 ];
 
 /// All levels, weaker ones before stronger ones.
@@ -40,9 +40,9 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &["PL-1"],
         implies: &[],
         forbids: &[
-            data_anomaly(AnomalyKind::G0),
-            data_anomaly(AnomalyKind::DuplicateElements),
-            data_anomaly(AnomalyKind::CyclicVersions),
+            data_only_anomaly(AnomalyKind::G0),
+            data_only_anomaly(AnomalyKind::DuplicateElements),
+            data_only_anomaly(AnomalyKind::CyclicVersions),
         ],
     },
     Level {
@@ -79,31 +79,31 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "monotonic-view",
         aliases: &["PL-2L"],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(AnomalyKind::GMonotonic)],
+        forbids: &[data_only_anomaly(AnomalyKind::GMonotonic)],
     },
     Level {
         name: "monotonic-snapshot-read",
         aliases: &["PL-MSR"],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(AnomalyKind::GMsr)],
+        forbids: &[data_only_anomaly(AnomalyKind::GMsr)],
     },
     Level {
         name: "monotonic-atomic-view",
         aliases: &[],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(AnomalyKind::ObservedVanishes)],
+        forbids: &[data_only_anomaly(AnomalyKind::ObservedVanishes)],
     },
     Level {
         name: "cursor-stability",
         aliases: &["PL-CS"],
         implies: &["read-committed"],
-        forbids: &[data_anomaly(AnomalyKind::LostUpdate)],
+        forbids: &[data_only_anomaly(AnomalyKind::LostUpdate)],
     },
     Level {
         name: "consistent-view",
         aliases: &["PL-2+"],
         implies: &["cursor-stability", "monotonic-view"],
-        forbids: &[data_anomaly(AnomalyKind::GSingle)],
+        forbids: &[data_only_anomaly(AnomalyKind::GSingle)],
     },
     // PL-FCV forbids G-SIb: cycles with one anti-dependency that may include start dependencies.
     // Start points are not observable, and if all precede every commit, G-SIb is G-single.
@@ -117,48 +117,48 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "update-serializable",
         aliases: &["PL-3U"],
         implies: &["forward-consistent-view"],
-        forbids: &[data_anomaly(AnomalyKind::GUpdate)],
+        forbids: &[data_only_anomaly(AnomalyKind::GUpdate)],
     },
     Level {
         name: "read-atomic",
         aliases: &[],
         implies: &["monotonic-atomic-view"],
         forbids: &[
-            data_anomaly(AnomalyKind::Internal),
-            data_anomaly(AnomalyKind::FutureRead),
-            data_anomaly(AnomalyKind::FracturedRead),
+            data_only_anomaly(AnomalyKind::Internal),
+            data_only_anomaly(AnomalyKind::FutureRead),
+            data_only_anomaly(AnomalyKind::FracturedRead),
         ],
     },
     Level {
         name: "causal-cerone",
         aliases: &["causal"],
         implies: &["read-atomic"],
-        forbids: &[data_anomaly(AnomalyKind::CausalityViolation)],
+        forbids: &[data_only_anomaly(AnomalyKind::CausalityViolation)],
     },
     Level {
         name: "ROLA",
         aliases: &[],
         implies: &["read-atomic"],
-        forbids: &[data_anomaly(AnomalyKind::LostUpdate)],
+        forbids: &[data_only_anomaly(AnomalyKind::LostUpdate)],
     },
     // Without session order, PSI forbids exactly G1 and G-single (Cerone and Gotsman 2018).
     Level {
         name: "parallel-snapshot-isolation",
         aliases: &[],
         implies: &["causal-cerone", "ROLA"],
-        forbids: &[data_anomaly(AnomalyKind::GSingle)],
+        forbids: &[data_only_anomaly(AnomalyKind::GSingle)],
     },
     Level {
         name: "prefix",
         aliases: &[],
         implies: &["causal-cerone"],
-        forbids: &[data_anomaly(AnomalyKind::PrefixViolation)],
+        forbids: &[data_only_anomaly(AnomalyKind::PrefixViolation)],
     },
     Level {
         name: "repeatable-read",
         aliases: &["PL-2.99"],
         implies: &["cursor-stability", "monotonic-atomic-view"],
-        forbids: &[data_anomaly(AnomalyKind::G2Item)],
+        forbids: &[data_only_anomaly(AnomalyKind::G2Item)],
     },
     Level {
         name: "snapshot-isolation",
@@ -169,7 +169,7 @@ pub(crate) static LEVELS: &[Level] = &[
             "parallel-snapshot-isolation",
             "prefix",
         ],
-        forbids: &[data_anomaly(AnomalyKind::GNonadjacent)],
+        forbids: &[data_only_anomaly(AnomalyKind::GNonadjacent)],
     },
     Level {
         name: "strong-session-snapshot-isolation",
@@ -198,8 +198,8 @@ pub(crate) static LEVELS: &[Level] = &[
             "update-serializable",
         ],
         forbids: &[
-            data_anomaly(AnomalyKind::G2),
-            data_anomaly(AnomalyKind::NoSerialOrder),
+            data_only_anomaly(AnomalyKind::G2),
+            data_only_anomaly(AnomalyKind::NoSerialOrder),
         ],
     },
     Level {
@@ -335,21 +335,24 @@ mod tests {
             );
             assert_eq!(names.join(" "), expected, "{anomaly}");
         };
-        check(data_anomaly(AnomalyKind::G0), "read-uncommitted");
-        check(data_anomaly(AnomalyKind::G1c), "read-committed");
-        check(data_anomaly(AnomalyKind::DirtyUpdate), "read-committed");
+        check(data_only_anomaly(AnomalyKind::G0), "read-uncommitted");
+        check(data_only_anomaly(AnomalyKind::G1c), "read-committed");
         check(
-            data_anomaly(AnomalyKind::GSingle),
+            data_only_anomaly(AnomalyKind::DirtyUpdate),
+            "read-committed",
+        );
+        check(
+            data_only_anomaly(AnomalyKind::GSingle),
             "consistent-view parallel-snapshot-isolation repeatable-read",
         );
         check(
-            data_anomaly(AnomalyKind::GNonadjacent),
+            data_only_anomaly(AnomalyKind::GNonadjacent),
             "repeatable-read snapshot-isolation",
         );
-        check(data_anomaly(AnomalyKind::G2Item), "repeatable-read");
-        check(data_anomaly(AnomalyKind::G2), "serializable");
+        check(data_only_anomaly(AnomalyKind::G2Item), "repeatable-read");
+        check(data_only_anomaly(AnomalyKind::G2), "serializable");
         check(
-            data_anomaly(AnomalyKind::LostUpdate),
+            data_only_anomaly(AnomalyKind::LostUpdate),
             "cursor-stability ROLA",
         );
         check(
@@ -360,7 +363,7 @@ mod tests {
             AnomalyKind::GSingle.with_order(OrderKind::Realtime),
             "strong-snapshot-isolation",
         );
-        check(data_anomaly(AnomalyKind::Internal), "read-atomic");
+        check(data_only_anomaly(AnomalyKind::Internal), "read-atomic");
     }
 
     #[test]

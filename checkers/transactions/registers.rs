@@ -1,7 +1,7 @@
 //! Matches each register read to the transaction that wrote its value.
 //!
 //! Values are unique per key, so a value identifies its write. If a value that two transactions
-//! wrote is read, the history is [`Registers::ambiguous`]. The same pass finds aborted,
+//! wrote is read, the history is [`RegisterTxns::ambiguous`]. The same pass finds aborted,
 //! intermediate and garbage reads, and internal inconsistencies.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use verdict::params::{INITIAL, NIL_READS};
 use super::anomalies::AnomalyKind;
 use super::id::to_id;
 use super::input::{NEVER, Transactions};
-use super::report::{Instance, Instances};
+use super::report::{AnomalyInstance, AnomalyInstances};
 
 /// The pseudo-transaction that wrote the initial values.
 pub(crate) const INIT: u32 = NEVER;
@@ -31,7 +31,7 @@ pub(crate) struct Read {
 
 /// A read of a value that two transactions wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ambiguous {
+pub(crate) struct AmbiguousRead {
     pub(crate) reader: u32,
     pub(crate) key: u32,
     pub(crate) mop: Mop,
@@ -41,7 +41,7 @@ pub(crate) struct Ambiguous {
 
 /// The external reads and final writes of register transactions.
 #[derive(Default)]
-pub(crate) struct Registers {
+pub(crate) struct RegisterTxns {
     /// Whether each transaction is known to have committed: it is `ok`, or one of its writes was
     /// read.
     pub(crate) committed: Vec<bool>,
@@ -52,8 +52,8 @@ pub(crate) struct Registers {
     /// The previous committed transaction in each transaction's session; [`NEVER`] if there is
     /// none.
     pub(crate) previous: Vec<u32>,
-    pub(crate) cases: BTreeMap<AnomalyKind, Instances>,
-    pub(crate) ambiguous: Option<Ambiguous>,
+    pub(crate) cases: BTreeMap<AnomalyKind, AnomalyInstances>,
+    pub(crate) ambiguous: Option<AmbiguousRead>,
     pub(crate) read_count: u64,
     key_count: usize,
 }
@@ -70,12 +70,12 @@ pub(crate) enum Malformed {
 /// The encoding of `null`; other values are encoded by [`history::Word::bits`].
 const NIL: u32 = u32::MAX;
 
-impl Registers {
+impl RegisterTxns {
     /// Matches each read to its write.
     ///
     /// # Errors
     /// If a micro-operation appends to a list or reads one.
-    pub(crate) fn of(txns: &Transactions<'_>) -> Result<Registers, Malformed> {
+    pub(crate) fn of(txns: &Transactions<'_>) -> Result<RegisterTxns, Malformed> {
         let mut scan = ReadMatcher::new(txns);
         for txn in (0..).take(txns.len()) {
             scan.record_writes(txn)?;
@@ -97,12 +97,12 @@ impl Registers {
         txns: &Transactions<'_>,
         committed: Vec<bool>,
         mut add: impl FnMut(u32, &mut Vec<Read>, &mut Vec<u32>),
-    ) -> Registers {
-        let mut found = Registers {
+    ) -> RegisterTxns {
+        let mut found = RegisterTxns {
             previous: session_predecessors(txns, &committed),
             committed,
             key_count: txns.keys.len(),
-            ..Registers::default()
+            ..RegisterTxns::default()
         };
         found.read_starts.push(0);
         found.write_starts.push(0);
@@ -123,12 +123,12 @@ impl Registers {
 
     /// Keeps only the transactions `txns`, and drops reads of other transactions' writes. `keys`
     /// lists all keys that they access. Transactions and keys are renumbered.
-    pub(crate) fn restrict_to(&self, txns: &[u32], keys: &[u32]) -> Registers {
+    pub(crate) fn restrict_to(&self, txns: &[u32], keys: &[u32]) -> RegisterTxns {
         let new_id = |txn: u32| txns.binary_search(&txn).map_or(NEVER, to_id);
         let key = |key: u32| to_id(keys.partition_point(|&other| other < key));
-        let mut found = Registers {
+        let mut found = RegisterTxns {
             key_count: keys.len(),
-            ..Registers::default()
+            ..RegisterTxns::default()
         };
         found.read_starts.push(0);
         found.write_starts.push(0);
@@ -226,7 +226,7 @@ fn session_predecessors(txns: &Transactions<'_>, committed: &[bool]) -> Vec<u32>
 struct ReadMatcher<'a, 'h> {
     txns: &'a Transactions<'h>,
     writers: WriterTable,
-    found: Registers,
+    found: RegisterTxns,
     /// The encoded initial value; `None` if it does not occur in the history.
     initial: Option<u32>,
     nil_is_unknown: bool,
@@ -249,14 +249,14 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
         let writes = mops.filter(|mop| mop.kind() == MopKind::Write).count();
         let reads = (0..to_id(count)).map(|txn| txns.mops(txn).len());
         let reads = reads.sum::<usize>() - writes;
-        let mut found = Registers {
+        let mut found = RegisterTxns {
             committed: Vec::with_capacity(count),
             read_starts: Vec::with_capacity(count + 1),
             reads: Vec::with_capacity(reads),
             write_starts: Vec::with_capacity(count + 1),
             writes: Vec::with_capacity(writes),
             key_count: txns.keys.len(),
-            ..Registers::default()
+            ..RegisterTxns::default()
         };
         found.read_starts.push(0);
         found.write_starts.push(0);
@@ -273,7 +273,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
         }
     }
 
-    fn record_anomaly(&mut self, kind: AnomalyKind, case: Instance) {
+    fn record_anomaly(&mut self, kind: AnomalyKind, case: AnomalyInstance) {
         case.record(kind, &mut self.found.cases);
     }
 
@@ -313,7 +313,8 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
         }
         let first = self.found.writes.len();
         for at in (0..mops.len()).rev() {
-            let Some(value) = encode_value(mops[at]).filter(|_| mops[at].kind() == MopKind::Write)
+            let Some(value) =
+                encode_scalar_value(mops[at]).filter(|_| mops[at].kind() == MopKind::Write)
             else {
                 continue;
             };
@@ -326,7 +327,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
             if is_last {
                 self.found.writes.push(key);
             }
-            let writer = Writer::of(txn, outcome, !is_last);
+            let writer = Writer::new(txn, outcome, !is_last);
             self.writers.insert(key, value, writer);
         }
         if outcome == Outcome::Fail {
@@ -343,7 +344,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
             if mop.kind() == MopKind::Read {
                 self.found.read_count += 1;
                 let list = Malformed::List(self.txns.invoke[txn as usize]);
-                self.check_read(txn, mops, at, encode_value(*mop).ok_or(list)?);
+                self.check_read(txn, mops, at, encode_scalar_value(*mop).ok_or(list)?);
             }
         }
         Ok(())
@@ -354,19 +355,19 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
             return;
         }
         let (mop, key) = (mops[at], self.keys[at]);
-        let case = |other| Instance::new(txn, other, key, single_value(mop));
+        let case = |other| AnomalyInstance::new(txn, other, key, scalar_value(mop));
         if let Some(before) = mops.get(self.before[at] as usize) {
             let was_read = before.kind() == MopKind::Read;
             let is_uninformative =
-                was_read && encode_value(*before) == Some(NIL) && self.nil_is_unknown;
-            if encode_value(*before) != Some(value) && !is_uninformative {
+                was_read && encode_scalar_value(*before) == Some(NIL) && self.nil_is_unknown;
+            if encode_scalar_value(*before) != Some(value) && !is_uninformative {
                 self.record_anomaly(AnomalyKind::Internal, case(None));
             } else if !was_read {
                 return;
             }
         }
         let writer = self.writers.find(key, value);
-        let ambiguous = |writers| Ambiguous {
+        let ambiguous = |writers| AmbiguousRead {
             reader: txn,
             key,
             mop,
@@ -417,7 +418,7 @@ impl<'a, 'h> ReadMatcher<'a, 'h> {
 }
 
 /// Encodes a value as an integer that is unique within the history; `None` for a list.
-fn encode_value(mop: Mop) -> Option<u32> {
+fn encode_scalar_value(mop: Mop) -> Option<u32> {
     match mop.value() {
         MopValue::Nil => Some(NIL),
         MopValue::One(word) => Some(word.bits()),
@@ -425,7 +426,7 @@ fn encode_value(mop: Mop) -> Option<u32> {
     }
 }
 
-fn single_value(mop: Mop) -> Option<history::Word> {
+fn scalar_value(mop: Mop) -> Option<history::Word> {
     match mop.value() {
         MopValue::One(word) => Some(word),
         _ => None,
@@ -438,7 +439,7 @@ fn initial_value(history: &History) -> Option<u32> {
     let Some(value) = declared.filter(|value| !value.is_null()) else {
         return Some(NIL);
     };
-    let mut words = history.mops().iter().filter_map(|mop| single_value(*mop));
+    let mut words = history.mops().iter().filter_map(|mop| scalar_value(*mop));
     let is_initial = |word: &history::Word| match word.as_small() {
         Some(small) => value.as_u64() == Some(u64::from(small)),
         None => history.word(*word).to_json() == *value,
@@ -460,7 +461,7 @@ const FLAGS: u32 = TWICE | INTERMEDIATE | FAILED;
 const FREE: Writer = Writer(u32::MAX);
 
 impl Writer {
-    fn of(txn: u32, outcome: Outcome, is_intermediate: bool) -> Writer {
+    fn new(txn: u32, outcome: Outcome, is_intermediate: bool) -> Writer {
         let failed = if outcome == Outcome::Fail { FAILED } else { 0 };
         let intermediate = if is_intermediate { INTERMEDIATE } else { 0 };
         Writer(txn | failed | intermediate)

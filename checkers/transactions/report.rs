@@ -14,7 +14,7 @@ use super::levels::{self, LEVEL, Level};
 
 /// An instance of a non-cycle anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Instance {
+pub(crate) struct AnomalyInstance {
     /// The transaction that exhibits the anomaly.
     pub(crate) txn: u32,
     pub(crate) other: Option<u32>,
@@ -23,9 +23,14 @@ pub(crate) struct Instance {
     pub(crate) element: Option<Word>,
 }
 
-impl Instance {
-    pub(crate) fn new(txn: u32, other: Option<u32>, key: u32, element: Option<Word>) -> Instance {
-        Instance {
+impl AnomalyInstance {
+    pub(crate) fn new(
+        txn: u32,
+        other: Option<u32>,
+        key: u32,
+        element: Option<Word>,
+    ) -> AnomalyInstance {
+        AnomalyInstance {
             txn,
             other,
             key,
@@ -34,17 +39,23 @@ impl Instance {
     }
 
     /// Counts this instance of the anomaly `kind`, and keeps it as the example if it is the first.
-    pub(crate) fn record(self, kind: AnomalyKind, all: &mut BTreeMap<AnomalyKind, Instances>) {
+    pub(crate) fn record(
+        self,
+        kind: AnomalyKind,
+        all: &mut BTreeMap<AnomalyKind, AnomalyInstances>,
+    ) {
         let (count, first) = (0, self);
-        all.entry(kind).or_insert(Instances { count, first }).count += 1;
+        all.entry(kind)
+            .or_insert(AnomalyInstances { count, first })
+            .count += 1;
     }
 }
 
 /// The number of instances of an anomaly, and the first instance.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Instances {
+pub(crate) struct AnomalyInstances {
     pub(crate) count: u64,
-    pub(crate) first: Instance,
+    pub(crate) first: AnomalyInstance,
 }
 
 pub(crate) const SESSION_ORDER: Param = Param {
@@ -72,7 +83,7 @@ impl Criterion {
     }
 
     /// Drops the `-process` suffix of an anomaly if session order always applies.
-    fn normalize_anomaly(self, anomaly: Anomaly) -> Anomaly {
+    fn strip_process_suffix(self, anomaly: Anomaly) -> Anomaly {
         match anomaly.needs {
             OrderKind::Process if self.sessions => anomaly.kind.with_order(OrderKind::Data),
             _ => anomaly,
@@ -91,7 +102,7 @@ impl Criterion {
     }
 
     pub(crate) fn forbids(self, anomaly: Anomaly) -> bool {
-        self.level.forbids(self.normalize_anomaly(anomaly))
+        self.level.forbids(self.strip_process_suffix(anomaly))
     }
 }
 
@@ -109,7 +120,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn add(&mut self, anomaly: Anomaly, count: u64, example: Counterexample) {
+    pub(crate) fn add_anomaly(&mut self, anomaly: Anomaly, count: u64, example: Counterexample) {
         self.entries.insert(anomaly, Entry { count, example });
     }
 
@@ -120,7 +131,7 @@ impl Report {
         explain: impl Fn(&super::cycles::CycleAnomaly) -> Counterexample,
     ) {
         for found in &cycles.found {
-            self.add(found.anomaly, found.components, explain(found));
+            self.add_anomaly(found.anomaly, found.components, explain(found));
             if !found.is_shortest {
                 self.notes.push(format!(
                     "{}: the search for a shorter cycle was abandoned",
@@ -139,8 +150,12 @@ impl Report {
     }
 
     /// Whether a forbidden anomaly was found or the budget is exhausted.
-    pub(crate) fn is_conclusive(&self, spec: Criterion) -> bool {
-        self.exhausted.is_some() || self.entries.keys().any(|&anomaly| spec.forbids(anomaly))
+    pub(crate) fn has_violation_or_exhaustion(&self, criterion: Criterion) -> bool {
+        self.exhausted.is_some()
+            || self
+                .entries
+                .keys()
+                .any(|&anomaly| criterion.forbids(anomaly))
     }
 
     /// Clears the undecided anomalies, after another check has proved that the level holds.
@@ -149,18 +164,18 @@ impl Report {
     }
 
     /// One counterexample for each anomaly that the level forbids.
-    pub(crate) fn violations(&self, spec: Criterion) -> Vec<Counterexample> {
+    pub(crate) fn violations(&self, criterion: Criterion) -> Vec<Counterexample> {
         let entries = self.entries.iter();
-        let forbidden = entries.filter(|(anomaly, _)| spec.forbids(**anomaly));
+        let forbidden = entries.filter(|(anomaly, _)| criterion.forbids(**anomaly));
         forbidden.map(|(_, entry)| entry.example.clone()).collect()
     }
 
-    pub(crate) fn into_checked(self, spec: Criterion) -> Checked {
-        let broken = |anomaly: &Anomaly| spec.forbids(*anomaly);
+    pub(crate) fn into_checked(self, criterion: Criterion) -> Checked {
+        let broken = |anomaly: &Anomaly| criterion.forbids(*anomaly);
         let worst = self.entries.keys().copied().find(broken);
         let mut result = match worst {
             Some(worst) => Checked::invalid(self.entries[&worst].example.clone()),
-            None => self.verdict_without_violation(spec),
+            None => self.verdict_without_violation(criterion),
         };
         for (anomaly, entry) in &self.entries {
             result = result.with(Count::number("anomalies", entry.count).of(&anomaly.to_string()));
@@ -171,7 +186,7 @@ impl Report {
         let normalized = Vec::from_iter(
             self.entries
                 .keys()
-                .map(|&found| spec.normalize_anomaly(found)),
+                .map(|&found| criterion.strip_process_suffix(found)),
         );
         let out = levels::weakest_violated_levels(&normalized);
         if !out.is_empty() {
@@ -185,8 +200,8 @@ impl Report {
         self.notes.into_iter().fold(result, Checked::note)
     }
 
-    fn verdict_without_violation(&self, spec: Criterion) -> Checked {
-        let undecided = self.undecided.iter().find(|open| spec.forbids(**open));
+    fn verdict_without_violation(&self, criterion: Criterion) -> Checked {
+        let undecided = self.undecided.iter().find(|open| criterion.forbids(**open));
         Checked::unknown(match (self.exhausted, undecided) {
             (Some(limit @ Exhausted::Memory(_)), _) => Reason::Memory(limit.to_string()),
             (Some(limit), _) => Reason::Budget(format!("{limit} while searching for cycles")),

@@ -28,7 +28,7 @@ pub(crate) fn set_vertex_count(writers: usize) -> usize {
 
 /// Adds the edges from the auxiliary set vertices, numbered from `first`, to the writers that they
 /// represent.
-pub(crate) fn add_member_edges(
+pub(crate) fn add_set_member_edges(
     writers: impl ExactSizeIterator<Item = u32>,
     first: u32,
     edges: &mut Edges,

@@ -131,15 +131,15 @@ pub(crate) enum SearchOutcome {
 }
 
 /// Counts visited edges against the search limit and the budget.
-pub(crate) struct Limits<'b> {
+pub(crate) struct SearchLimits<'b> {
     budget: &'b Budget,
     visits: u64,
     uncharged: u64,
 }
 
-impl<'b> Limits<'b> {
-    pub(crate) fn new(budget: &'b Budget) -> Limits<'b> {
-        Limits {
+impl<'b> SearchLimits<'b> {
+    pub(crate) fn new(budget: &'b Budget) -> SearchLimits<'b> {
+        SearchLimits {
             budget,
             visits: 0,
             uncharged: 0,
@@ -177,7 +177,7 @@ impl Component<'_> {
         &self,
         class: CycleClass,
         needs: OrderKind,
-        limits: &mut Limits<'_>,
+        limits: &mut SearchLimits<'_>,
     ) -> Result<SearchOutcome, Exhausted> {
         if needs == OrderKind::Realtime
             && let Some(cycle) = self.find_short_realtime_cycle(class, limits)?
@@ -191,7 +191,7 @@ impl Component<'_> {
         if starts.is_empty() {
             return Ok(SearchOutcome::None);
         }
-        CycleSearch::new(self, class).run(&starts, limits)
+        CycleSearch::new(self, class).find_shortest_cycle(&starts, limits)
     }
 
     fn edges(&self) -> impl Iterator<Item = (u32, Edge)> {
@@ -258,7 +258,7 @@ impl Component<'_> {
     fn find_short_realtime_cycle(
         &self,
         class: CycleClass,
-        limits: &mut Limits<'_>,
+        limits: &mut SearchLimits<'_>,
     ) -> Result<Option<Cycle>, Exhausted> {
         let before = |a: u32, b: u32| {
             let (a, b) = (self.txns[a as usize], self.txns[b as usize]);
@@ -342,10 +342,10 @@ impl<'c> CycleSearch<'c> {
     }
 
     /// Searches from each start edge with a doubling depth bound, until the best cycle is minimal.
-    fn run(
+    fn find_shortest_cycle(
         mut self,
         starts: &[(u32, Edge)],
-        limits: &mut Limits<'_>,
+        limits: &mut SearchLimits<'_>,
     ) -> Result<SearchOutcome, Exhausted> {
         let mut best: Option<Vec<(u32, Dep)>> = None;
         let shortest = self.class.min_len();
@@ -400,7 +400,7 @@ impl<'c> CycleSearch<'c> {
         begin: u32,
         first: Edge,
         depth: usize,
-        limits: &mut Limits<'_>,
+        limits: &mut SearchLimits<'_>,
     ) -> Result<Option<Vec<(u32, Dep)>>, Exhausted> {
         if depth == 0 {
             return Ok(None);
@@ -453,7 +453,7 @@ impl<'c> CycleSearch<'c> {
     fn expand_set_vertices(
         &mut self,
         (begin, second): (u32, u32),
-        limits: &mut Limits<'_>,
+        limits: &mut SearchLimits<'_>,
     ) -> Result<Option<Edge>, Exhausted> {
         let modes = self.class.automaton_state_count();
         let mut at = 0;
@@ -488,7 +488,7 @@ impl<'c> CycleSearch<'c> {
     fn advance_frontier(
         &mut self,
         (begin, second): (u32, u32),
-        limits: &mut Limits<'_>,
+        limits: &mut SearchLimits<'_>,
     ) -> Result<Option<Edge>, Exhausted> {
         let modes = self.class.automaton_state_count();
         let component = self.component;

@@ -39,11 +39,11 @@ use super::dsg::Dsg;
 use super::graph::{Dep, Graph};
 use super::id::to_id;
 use super::input::{NEVER, Transactions};
-use super::registers::{INIT, Registers};
+use super::registers::{INIT, RegisterTxns};
 use super::report::Report;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum VisibilityOutcome {
     Satisfied,
     /// The history violates the level: each step must commit before the next, and the last before
     /// the first.
@@ -61,16 +61,16 @@ pub(crate) fn report_visibility_violation(
     budget: &Budget,
     report: &mut Report,
 ) -> Result<(), Exhausted> {
-    let Outcome::Violated(steps) = check_visibility(query, budget)? else {
+    let VisibilityOutcome::Violated(steps) = check_visibility(query, budget)? else {
         return Ok(());
     };
     let mut weaker = OrderKind::ALL
         .into_iter()
         .filter(|&needs| needs < query.needs);
-    // If a weaker check runs out of budget, the violation under the requested order still stands.
+    // If a weaker check runs out of budget, the violation under the requested order is reported.
     let weakest = weaker.find_map(|needs| {
         match check_visibility(VisibilityQuery { needs, ..query }, budget) {
-            Ok(Outcome::Violated(steps)) => Some((needs, steps)),
+            Ok(VisibilityOutcome::Violated(steps)) => Some((needs, steps)),
             _ => None,
         }
     });
@@ -81,27 +81,34 @@ pub(crate) fn report_visibility_violation(
         after: query.after,
         order: query.order,
     };
-    let example = explainer.explain_violation(query.sees, needs, &steps);
-    report.add(query.sees.anomaly_kind().with_order(needs), 1, example);
+    let example = explainer.explain_violation(query.visibility, needs, &steps);
+    report.add_anomaly(
+        query.visibility.anomaly_kind().with_order(needs),
+        1,
+        example,
+    );
     Ok(())
 }
 
 /// Checks the visibility axiom with exactly the ordering constraints in `query.needs`.
-fn check_visibility(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
-    if (query.sees, query.needs) == (Visibility::Past, OrderKind::Data) {
+fn check_visibility(
+    query: VisibilityQuery<'_>,
+    budget: &Budget,
+) -> Result<VisibilityOutcome, Exhausted> {
+    if (query.visibility, query.needs) == (Visibility::Past, OrderKind::Data) {
         return check_without_session_order(query, budget);
     }
     let in_sessions = query.needs > OrderKind::Data;
     let Some(positions) = ready::topological_positions(query.registers, in_sessions, budget)?
     else {
-        return Ok(Outcome::Cyclic);
+        return Ok(VisibilityOutcome::Cyclic);
     };
-    let found = match query.sees {
+    let found = match query.visibility {
         Visibility::Past => causal::derive_constraints(query, budget)?,
         _ => Some(atomic::derive_constraints(query, budget)?),
     };
     let Some(found) = found else {
-        return Ok(Outcome::Cyclic);
+        return Ok(VisibilityOutcome::Cyclic);
     };
     check_constraints(query, &positions, found, budget)
 }
@@ -111,16 +118,17 @@ fn check_visibility(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outco
 fn check_without_session_order(
     query: VisibilityQuery<'_>,
     budget: &Budget,
-) -> Result<Outcome, Exhausted> {
+) -> Result<VisibilityOutcome, Exhausted> {
     let needs = OrderKind::Process;
     let keeps_sessions = query.order.is_none_or(|order| order.keeps_sessions);
     if keeps_sessions
-        && check_visibility(VisibilityQuery { needs, ..query }, budget)? == Outcome::Satisfied
+        && check_visibility(VisibilityQuery { needs, ..query }, budget)?
+            == VisibilityOutcome::Satisfied
     {
-        return Ok(Outcome::Satisfied);
+        return Ok(VisibilityOutcome::Satisfied);
     }
     match ready::topological_positions(query.registers, false, budget)? {
-        None => Ok(Outcome::Cyclic),
+        None => Ok(VisibilityOutcome::Cyclic),
         Some(positions) => {
             let found = causal::derive_sessionless_constraints(query.registers, budget)?;
             check_constraints(query, &positions, found, budget)
@@ -133,12 +141,12 @@ fn check_constraints(
     positions: &[u32],
     found: Vec<Constraint>,
     budget: &Budget,
-) -> Result<Outcome, Exhausted> {
+) -> Result<VisibilityOutcome, Exhausted> {
     if let Some(order) = query.order {
         return Ok(check_version_order(query.registers, order, &found));
     }
     if let Some(initial) = found.iter().find(|before| before.second == INIT) {
-        return Ok(Outcome::Violated(vec![Step {
+        return Ok(VisibilityOutcome::Violated(vec![Step {
             txn: initial.first,
             why: StepReason::VisibleTo(initial.reader),
         }]));
@@ -149,7 +157,7 @@ fn check_constraints(
         .iter()
         .all(|before| position(before.first) < position(before.second))
     {
-        return Ok(Outcome::Satisfied);
+        return Ok(VisibilityOutcome::Satisfied);
     }
     find_constraint_cycle(query, found, budget)
 }
@@ -157,10 +165,10 @@ fn check_constraints(
 /// Finds a constraint that contradicts the known version order, preferring one that comes from a
 /// direct read.
 fn check_version_order(
-    registers: &Registers,
+    registers: &RegisterTxns,
     order: VersionOrder<'_>,
     found: &[Constraint],
-) -> Outcome {
+) -> VisibilityOutcome {
     let missed = |before: &Constraint| {
         let reads = registers.reads(before.reader).iter();
         let mut reads = reads.filter(|read| read.writer == before.second);
@@ -173,7 +181,7 @@ fn check_version_order(
     };
     let mut violated = found.iter().filter_map(missed);
     let Some(first) = violated.next() else {
-        return Outcome::Satisfied;
+        return VisibilityOutcome::Satisfied;
     };
     let direct = is_direct(&first).then_some(first);
     let (before, key) = direct.or_else(|| violated.find(is_direct)).unwrap_or(first);
@@ -186,7 +194,7 @@ fn check_version_order(
         why: StepReason::Earlier(key),
     };
     let is_initial = before.second == INIT;
-    Outcome::Violated(if is_initial {
+    VisibilityOutcome::Violated(if is_initial {
         vec![seen]
     } else {
         vec![seen, earlier]
@@ -198,7 +206,7 @@ fn find_constraint_cycle(
     query: VisibilityQuery<'_>,
     mut found: Vec<Constraint>,
     budget: &Budget,
-) -> Result<Outcome, Exhausted> {
+) -> Result<VisibilityOutcome, Exhausted> {
     let registers = query.registers;
     found.sort_unstable_by_key(|before| (before.first, before.second, before.reader));
     found.dedup_by_key(|before| (before.first, before.second));
@@ -231,7 +239,7 @@ fn find_constraint_cycle(
     let Some(shortest) = shortest else {
         return match cycles.exhausted {
             Some(exhausted) => Err(exhausted),
-            None if cycles.undecided.is_empty() => Ok(Outcome::Satisfied),
+            None if cycles.undecided.is_empty() => Ok(VisibilityOutcome::Satisfied),
             None => Err(Exhausted::Steps),
         };
     };
@@ -246,5 +254,7 @@ fn find_constraint_cycle(
         };
         Step { txn, why }
     };
-    Ok(Outcome::Violated((0..steps.len()).map(step).collect()))
+    Ok(VisibilityOutcome::Violated(
+        (0..steps.len()).map(step).collect(),
+    ))
 }

@@ -21,7 +21,7 @@ use crate::dsg::Dsg;
 use crate::graph::{Dep, Edges, Graph};
 use crate::id::to_id;
 use crate::input::{NEVER, Ties, Transactions};
-use crate::registers::{INIT, Malformed, Registers};
+use crate::registers::{INIT, Malformed, RegisterTxns};
 use crate::report::{Criterion, Report, SESSION_ORDER, common_metrics, with_common_counts};
 use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
@@ -34,7 +34,7 @@ use verdict::{
 use explain::Explainer;
 use order::OrderOutcome;
 use points::{OrderQuery, TxnModel};
-use versions::{Assumptions, LINEARIZABLE_KEYS, SEQUENTIAL_KEYS, Versions, WFR_KEYS};
+use versions::{LINEARIZABLE_KEYS, SEQUENTIAL_KEYS, VersionAssumptions, Versions, WFR_KEYS};
 
 /// Checks read-write register transactions against an isolation level.
 pub struct Wr;
@@ -147,38 +147,38 @@ enum CheckError {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Method {
+enum CheckMethod {
     Cycles,
     Visibility(Visibility),
     Order(TxnModel),
 }
 
-impl Method {
-    fn of(criterion: Criterion) -> Method {
+impl CheckMethod {
+    fn for_criterion(criterion: Criterion) -> CheckMethod {
         match criterion.level().name {
             "read-uncommitted"
             | "strong-session-read-uncommitted"
             | "strong-read-uncommitted"
             | "read-committed"
             | "strong-session-read-committed"
-            | "strong-read-committed" => Method::Cycles,
-            "monotonic-atomic-view" => Method::Visibility(Visibility::Observed),
-            "read-atomic" => Method::Visibility(Visibility::Read),
-            "causal-cerone" => Method::Visibility(Visibility::Past),
-            "prefix" => Method::Order(TxnModel::Two),
+            | "strong-read-committed" => CheckMethod::Cycles,
+            "monotonic-atomic-view" => CheckMethod::Visibility(Visibility::Observed),
+            "read-atomic" => CheckMethod::Visibility(Visibility::Read),
+            "causal-cerone" => CheckMethod::Visibility(Visibility::Past),
+            "prefix" => CheckMethod::Order(TxnModel::Two),
             "update-serializable"
             | "repeatable-read"
             | "serializable"
             | "strong-session-serializable"
-            | "strict-serializable" => Method::Order(TxnModel::One),
-            _ => Method::Order(TxnModel::Disjoint),
+            | "strict-serializable" => CheckMethod::Order(TxnModel::One),
+            _ => CheckMethod::Order(TxnModel::Disjoint),
         }
     }
 }
 
 struct LevelCheck<'a, 'h> {
     txns: &'a Transactions<'h>,
-    registers: &'a Registers,
+    registers: &'a RegisterTxns,
     after: &'a [u32],
     criterion: Criterion,
     needs: OrderKind,
@@ -194,11 +194,14 @@ fn check_level(
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let header = &txns.history.header;
-    let (criterion, sources) = (Criterion::of(header), Assumptions::of(header));
-    let (method, needs) = (Method::of(criterion), criterion.strongest_order());
-    let registers = Registers::of(txns)?;
-    let is_order = matches!(method, Method::Order(_));
-    let in_real_time = is_order || needs == OrderKind::Realtime || sources.linearizable;
+    let (criterion, assumptions) = (Criterion::of(header), VersionAssumptions::of(header));
+    let (method, needs) = (
+        CheckMethod::for_criterion(criterion),
+        criterion.strongest_order(),
+    );
+    let registers = RegisterTxns::of(txns)?;
+    let is_order = matches!(method, CheckMethod::Order(_));
+    let in_real_time = is_order || needs == OrderKind::Realtime || assumptions.linearizable;
     let after = match in_real_time {
         true => txns.realtime_successors(Ties::of(header)),
         false => vec![to_id(txns.len()); txns.len()],
@@ -213,13 +216,13 @@ fn check_level(
         budget,
         report: Report::default(),
     };
-    let dependencies = check.check_cycles(method, sources)?;
+    let dependencies = check.check_cycles(method, assumptions)?;
     let mut undecided = None;
-    if !check.report.is_conclusive(criterion) {
+    if !check.report.has_violation_or_exhaustion(criterion) {
         match method {
-            Method::Cycles => {}
-            Method::Visibility(sees) => check.check_visibility(sees)?,
-            Method::Order(points) => undecided = check.search_for_valid_order(points),
+            CheckMethod::Cycles => {}
+            CheckMethod::Visibility(visibility) => check.check_visibility(visibility)?,
+            CheckMethod::Order(points) => undecided = check.search_for_valid_order(points),
         }
     }
     let undecided = undecided.or(check.ambiguity_reason());
@@ -235,7 +238,7 @@ fn check_level(
 }
 
 /// Removes the real-time successors of transactions that are not known to have committed.
-fn drop_uncommitted_successors(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
+fn drop_uncommitted_successors(mut after: Vec<u32>, registers: &RegisterTxns) -> Vec<u32> {
     let none = to_id(after.len());
     for (after, committed) in after.iter_mut().zip(&registers.committed) {
         if !committed {
@@ -247,11 +250,15 @@ fn drop_uncommitted_successors(mut after: Vec<u32>, registers: &Registers) -> Ve
 
 impl LevelCheck<'_, '_> {
     /// Reports non-cycle anomalies and dependency cycles. Returns the number of dependencies.
-    fn check_cycles(&mut self, method: Method, sources: Assumptions) -> Result<u64, Exhausted> {
-        let is_needed = matches!(method, Method::Order(_)) || sources.any_declared();
+    fn check_cycles(
+        &mut self,
+        method: CheckMethod,
+        assumptions: VersionAssumptions,
+    ) -> Result<u64, Exhausted> {
+        let is_needed = matches!(method, CheckMethod::Order(_)) || assumptions.any_declared();
         let versions = is_needed.then(|| {
             let session = &self.txns.session;
-            Versions::of(self.registers, sources, self.after, session)
+            Versions::of(self.registers, assumptions, self.after, session)
         });
         let dsg = Dsg {
             graph: dependency_graph(self.registers, versions.as_ref()),
@@ -270,11 +277,11 @@ impl LevelCheck<'_, '_> {
         };
         for (&kind, cases) in &self.registers.cases {
             let example = explainer.explain_anomaly(kind, &cases.first);
-            self.report.add(kind.into(), cases.count, example);
+            self.report.add_anomaly(kind.into(), cases.count, example);
         }
         if let Some(versions) = &versions {
-            for (kind, count, example) in explainer.version_anomalies(versions, sources) {
-                self.report.add(kind.into(), count, example);
+            for (kind, count, example) in explainer.version_anomalies(versions, assumptions) {
+                self.report.add_anomaly(kind.into(), count, example);
             }
         }
         let txns = self.txns;
@@ -287,17 +294,17 @@ impl LevelCheck<'_, '_> {
     }
 
     /// Decides a weak level exactly, by its visibility axiom.
-    fn check_visibility(&mut self, sees: Visibility) -> Result<(), Exhausted> {
+    fn check_visibility(&mut self, visibility: Visibility) -> Result<(), Exhausted> {
         // Skip the check if the level allows this anomaly under the orders that apply.
         if !self
             .criterion
-            .forbids(sees.anomaly_kind().with_order(self.needs))
+            .forbids(visibility.anomaly_kind().with_order(self.needs))
         {
             return Ok(());
         }
         let query = weak::VisibilityQuery {
             registers: self.registers,
-            sees,
+            visibility,
             needs: self.needs,
             session: &self.txns.session,
             after: self.after,
@@ -327,7 +334,7 @@ impl LevelCheck<'_, '_> {
         }
         // Report a causality violation in preference to a missing order.
         let limit = self.check_visibility(Visibility::Past).err();
-        if self.report.is_conclusive(self.criterion) {
+        if self.report.has_violation_or_exhaustion(self.criterion) {
             return None;
         }
         let kind = points.anomaly_kind();
@@ -337,7 +344,7 @@ impl LevelCheck<'_, '_> {
             let (subset, needs) = witness::minimal_unorderable_subset(query, txns, self.budget);
             let query = subset.restrict_query(OrderQuery { needs, ..query });
             let example = explain::explain_unorderable_txns(self.txns, &subset, query);
-            self.report.add(kind.with_order(needs), 1, example);
+            self.report.add_anomaly(kind.with_order(needs), 1, example);
             return None;
         }
         Some(self.undecided_reason(&found, points, limit))
@@ -393,7 +400,7 @@ impl LevelCheck<'_, '_> {
     }
 }
 
-fn dependency_graph(registers: &Registers, versions: Option<&Versions<'_>>) -> Graph {
+fn dependency_graph(registers: &RegisterTxns, versions: Option<&Versions<'_>>) -> Graph {
     let (sets, add_versions) = versions.map(Versions::dependency_edge_builder).unzip();
     Graph::build(registers.len() + sets.unwrap_or(0), |edges: &mut Edges| {
         for txn in (0..).take(registers.len()) {

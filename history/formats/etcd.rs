@@ -39,19 +39,19 @@ impl Format for Etcd {
 
 impl Reader for Etcd {
     fn read(&self, source: &mut Source<'_>, _: &Options) -> Result<History, Error> {
-        let mut operations = Operations::default();
-        operations.read(source)?;
+        let mut operations = ImportedOps::default();
+        operations.read_client_file(source)?;
         build_history(operations.all)
     }
 }
 
 pub(super) fn read_client_files(files: &[PathBuf], options: &Options) -> Result<Read, Error> {
-    let mut operations = Operations::default();
+    let mut operations = ImportedOps::default();
     let mut damage = None;
     for file in files {
         let mut source = Source::open(file)?;
         source.set_memory_limit(options.bytes_max);
-        operations.read(&mut source).map_err(|error| {
+        operations.read_client_file(&mut source).map_err(|error| {
             let mut parts = file.iter().rev().map(|part| part.display().to_string());
             let name = parts.next().unwrap_or_default();
             let directory = parts.next().unwrap_or_default();
@@ -233,14 +233,14 @@ struct ImportedOp {
 }
 
 #[derive(Default)]
-struct Operations {
+struct ImportedOps {
     all: Vec<ImportedOp>,
     /// The total size of the input, as an estimate of the memory that the operations' values use.
     bytes: usize,
 }
 
-impl Operations {
-    fn read(&mut self, source: &mut Source<'_>) -> Result<(), Error> {
+impl ImportedOps {
+    fn read_client_file(&mut self, source: &mut Source<'_>) -> Result<(), Error> {
         let text = source.read_to_end()?;
         self.bytes += text.len();
 

@@ -68,7 +68,7 @@ impl<'t> OpReader<'t, '_, '_> {
     /// Reads all operations of the file. Returns a description of the truncation if some are
     /// missing.
     fn read_all_ops(&mut self) -> Result<Option<Damage>, Error> {
-        let blocks = Blocks::of(self.text)?;
+        let blocks = Blocks::parse_index(self.text)?;
         let mut missing = 0;
         if let Some(history) = blocks.history_block()? {
             missing = self.read_block(&blocks, history)?;
@@ -95,12 +95,12 @@ impl<'t> OpReader<'t, '_, '_> {
         let is_any = at < self.text.len();
         while at + blocks.header_len < self.text.len() {
             if read_big_endian(self.text, at, 8)? == 0 {
-                self.read_stream(self.text, at + blocks.header_len)?;
+                self.read_op_stream(self.text, at + blocks.header_len)?;
                 break;
             }
             let block = blocks.block_at(at)?;
             if block.kind == BlockKind::Values {
-                self.read_stream(&self.text[..block.end], block.start)?;
+                self.read_op_stream(&self.text[..block.end], block.start)?;
             }
             at = block.end;
         }
@@ -109,16 +109,16 @@ impl<'t> OpReader<'t, '_, '_> {
 
     /// Reads the operations of a block. Returns the number of missing ones.
     fn read_block(&mut self, blocks: &Blocks<'t>, number: u32) -> Result<u64, Error> {
-        let block = blocks.get(number)?;
+        let block = blocks.block_by_number(number)?;
         let text = &self.text[..block.end];
         let before = self.importer.len();
         match block.kind {
             BlockKind::Value => {
-                self.read_list(text, block.start)?;
+                self.read_op_list(text, block.start)?;
                 Ok(0)
             }
             BlockKind::Values => {
-                let stopped = self.read_stream(text, block.start)?;
+                let stopped = self.read_op_stream(text, block.start)?;
                 stopped.map_or(Ok(0), |at| Err(convert_decode_error(at)))
             }
             BlockKind::List => {
@@ -127,7 +127,7 @@ impl<'t> OpReader<'t, '_, '_> {
                 let mut known = FxHashSet::default();
                 while at < block.end {
                     let part = read_big_endian(text, at + 8, 4)? as u32;
-                    let of_part = blocks.get(part)?;
+                    let of_part = blocks.block_by_number(part)?;
                     if !matches!(of_part.kind, BlockKind::Value | BlockKind::Values) {
                         return Err(error_at_offset(
                             at + 8,
@@ -153,7 +153,7 @@ impl<'t> OpReader<'t, '_, '_> {
     }
 
     /// Reads a list of operations; `nil` is an empty list.
-    fn read_list(&mut self, text: &[u8], start: usize) -> Result<(), Error> {
+    fn read_op_list(&mut self, text: &[u8], start: usize) -> Result<(), Error> {
         let mut data = Fressian::new(text, start);
         let Some(length) = data.read_list_start().map_err(convert_decode_error)? else {
             let value = data
@@ -174,7 +174,7 @@ impl<'t> OpReader<'t, '_, '_> {
     }
 
     /// Reads a stream of operations. Returns the decoding error that stopped it early, if any.
-    fn read_stream(&mut self, text: &[u8], start: usize) -> Result<Option<DecodeError>, Error> {
+    fn read_op_stream(&mut self, text: &[u8], start: usize) -> Result<Option<DecodeError>, Error> {
         let mut data = Fressian::new(text, start);
         while !data.is_at_end() {
             self.check_memory(&data)?;
@@ -192,7 +192,7 @@ impl<'t> OpReader<'t, '_, '_> {
     }
 
     fn read_op(&mut self, data: &mut Fressian<'_>) -> Decoded<()> {
-        data.begin_event();
+        data.mark_event_start();
         let start = data.offset();
         let index = self.importer.len();
         let before = self.importer.values().checkpoint();
@@ -200,8 +200,8 @@ impl<'t> OpReader<'t, '_, '_> {
             return data.error_at(start, "expected an operation");
         };
         let parsed = match (tag.name.as_str(), tag.fields) {
-            (OP, 7) => self.read_record(data)?,
-            ("map", 1) => self.read_map(data)?,
+            (OP, 7) => self.read_op_record(data)?,
+            ("map", 1) => self.read_op_map(data)?,
             (other, _) => {
                 return data.error_at(start, format!("expected an operation, found `{other}`"));
             }
@@ -212,7 +212,7 @@ impl<'t> OpReader<'t, '_, '_> {
         });
         let pushed = self
             .build_raw_event(&parsed, value)
-            .and_then(|draft| self.importer.push(&draft));
+            .and_then(|raw| self.importer.push(&raw));
         if let Err(message) = pushed {
             return data.error_at(start, format!("operation {index}: {message}"));
         }
@@ -225,7 +225,7 @@ impl<'t> OpReader<'t, '_, '_> {
     }
 
     /// Reads an operation record, which newer versions write with its fields in a fixed order.
-    fn read_record(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
+    fn read_op_record(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
         let values = self.importer.values();
         data.read_integer()?;
         let mut parsed = OpFields {
@@ -248,7 +248,7 @@ impl<'t> OpReader<'t, '_, '_> {
         Ok(parsed)
     }
 
-    fn read_map(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
+    fn read_op_map(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
         let start = data.offset();
         let Some(length) = data.read_list_start()? else {
             return data.error_at(start, "expected the entries of a map");

@@ -61,7 +61,7 @@ impl Reader for Log {
                 let whole = [&text[start..], b"\n"].concat();
                 let mut cursor = Cursor::new(&whole, Dialect::Edn);
                 let read = parse_raw_event(&mut cursor, &mut importer, &mut values);
-                match read.and_then(|draft| importer.push_or_syntax_error(&draft, 0)) {
+                match read.and_then(|raw| importer.push_or_syntax_error(&raw, 0)) {
                     Ok(()) => {}
                     Err(SyntaxError::Invalid(invalid)) => {
                         return Err(source.syntax_error(start + invalid.0, invalid.1));
@@ -97,7 +97,7 @@ fn parse_raw_event(
     let function = importer
         .builder()
         .intern_function(&cursor.parse_name("a function")?);
-    let mut draft = RawEvent {
+    let mut raw = RawEvent {
         process: Some(process),
         kind: Some(kind),
         function: Some(function),
@@ -109,14 +109,14 @@ fn parse_raw_event(
         if byte == b':' && matches!(kind, Kind::Fail | Kind::Info) {
             error = Some(cursor.parse_name("an error")?.into_owned());
         } else {
-            draft.value = Some(ops::parse_value(cursor, importer.values(), values)?);
+            raw.value = Some(ops::parse_value(cursor, importer.values(), values)?);
         }
     }
     if error.is_none() && cursor.peek("an error").is_ok() {
         error = Some(cursor.remaining_text());
     }
-    draft.error = error.map(|error| importer.builder().intern_error(&error));
-    Ok(draft)
+    raw.error = error.map(|error| importer.builder().intern_error(&error));
+    Ok(raw)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The native format, `history.jsonl`: a header, then one event per line.
 //!
-//! A last line that is torn (no line end, or no whole JSON object) is dropped with a warning: that
-//! is what a crash leaves. Anything else that is not an event is an error with line and column.
-//! A torn last frame of a compressed file is treated like a torn last line.
+//! A last line that is torn (no line end, or no complete JSON object) is dropped with a warning:
+//! that is what a crash leaves. Anything else that is not an event is an error with line and
+//! column. A torn last frame of a compressed file is treated like a torn last line.
 //!
 //! If the header has `"end": "marked"`, the last event must be the observer's `end`. A history
 //! without that event was truncated at a line boundary, for example because the run was killed.
@@ -108,9 +108,9 @@ fn read_lines_fast(
 ) -> Result<(), Error> {
     let mut taken = 0;
     let mut result = Ok(());
-    while let Some(scanned) = lines.read(&source.buffered()[taken..], builder) {
+    while let Some(scanned) = lines.try_parse_event(&source.buffered()[taken..], builder) {
         result = check_event_index(Some(scanned.index), *index)
-            .and_then(|()| builder.append(scanned.row).map_err(Error::into_message));
+            .and_then(|()| builder.append_row(scanned.row).map_err(Error::into_message));
         if result.is_err() {
             break;
         }

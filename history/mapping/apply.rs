@@ -28,7 +28,7 @@ impl Mapping {
         if self.functions.is_empty() && self.fields.is_empty() {
             return Ok(Vec::new());
         }
-        let warnings = self.validate(history)?;
+        let warnings = self.check_rules_match_history(history)?;
         let invocations: Vec<usize> = history.ops().map(|op| op.invoke.index()).collect();
         locks::mark_refusals_as_failed(history, self);
         if !self.fields.is_empty() {
@@ -62,7 +62,7 @@ impl Mapping {
     }
 
     /// The meaning of an operation's function after renaming.
-    pub(super) fn meaning(&self, op: Op<'_>) -> Meaning {
+    pub(super) fn mapped_meaning(&self, op: Op<'_>) -> Meaning {
         let name = self.mapped_function(op.f()).unwrap_or(op.f());
         op.invoke.history().header.meaning(name)
     }
@@ -73,7 +73,7 @@ impl Mapping {
         target != Some(IGNORE) && names.contains(&Some(&rule.function))
     }
 
-    fn validate(&self, history: &History) -> Result<Vec<String>, MappingError> {
+    fn check_rules_match_history(&self, history: &History) -> Result<Vec<String>, MappingError> {
         let of_clients = history
             .events()
             .filter(|event| !event.is_nemesis() && !event.is_observer());
@@ -128,7 +128,7 @@ impl Mapping {
         };
         for &invoke in invocations {
             let op = history.event(invoke).op();
-            let meaning = self.meaning(op);
+            let meaning = self.mapped_meaning(op);
             let rules = self
                 .fields
                 .iter()
@@ -169,7 +169,7 @@ fn field_values(op: Op<'_>, rule: &FieldRule) -> FieldValues {
 
 /// Removes a mapped field from the operation's values, so that it is not interpreted twice.
 fn remove_field(history: &mut History, invoke: usize, rule: &FieldRule, found: &FieldValues) {
-    for (event, own) in history.event_and_partner(invoke).zip(found) {
+    for (event, own) in history.events_of_operation(invoke).zip(found) {
         // A result may replace the key or owner that the invocation had at the same path.
         let is_result =
             matches!(rule.role, "key" | "owner") && found[0].is_some() && *own != found[0];
@@ -205,7 +205,7 @@ impl MappedColumns {
         rule: &FieldRule,
         found: &FieldValues,
     ) -> Result<(), MappingError> {
-        let events = history.event_and_partner(invoke);
+        let events = history.events_of_operation(invoke);
         let first = found.iter().flatten().next();
         match (rule.role, first) {
             ("value", _) => {
@@ -256,7 +256,7 @@ impl MappedColumns {
                 let is_ok = history.event(invoke).op().is_ok();
                 for (event, value) in events.zip([argument, found[1].as_ref().filter(|_| is_ok)]) {
                     let Some(value) = value else { continue };
-                    let (name, value) = value_entry_for_role(role, value).ok_or_else(|| {
+                    let (name, value) = stored_name_and_value(role, value).ok_or_else(|| {
                         rule.to_error(format!(
                             "the operation of event {invoke} has {value}; expected an integer"
                         ))
@@ -270,7 +270,7 @@ impl MappedColumns {
 }
 
 /// The name and value under which a mapped field is stored; `None` if the value has the wrong type.
-fn value_entry_for_role(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
+fn stored_name_and_value(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
     if role == "leader" {
         return Some((role, value.clone()));
     }
@@ -290,7 +290,7 @@ fn value_entry_for_role(role: &'static str, value: &Value) -> Option<(&'static s
 /// Turns an operation into standalone events that no checker reads.
 fn ignore_operation(history: &mut History, invoke: usize) {
     history.rename_function(invoke, "ignored");
-    for event in history.event_and_partner(invoke) {
+    for event in history.events_of_operation(invoke) {
         history.kinds[event] = Kind::Info;
         history.partners[event] = NONE;
     }
@@ -338,16 +338,16 @@ fn convert_to_leader_observation(history: &mut History, invoke: usize) -> Result
 }
 
 impl History {
-    /// An event, followed by its partner if it has one.
-    pub(super) fn event_and_partner(&self, event: usize) -> impl Iterator<Item = usize> + use<> {
+    /// An event, followed by its matching invocation or completion, if any.
+    pub(super) fn events_of_operation(&self, event: usize) -> impl Iterator<Item = usize> + use<> {
         let partner = self.event(event).partner().map(EventRef::index);
         std::iter::once(event).chain(partner)
     }
 
-    /// Sets the function of an event and of its partner.
+    /// Sets the function of an event and of its matching invocation or completion.
     pub(crate) fn rename_function(&mut self, event: usize, function: &str) {
         let id = self.function_names.intern(function);
-        for event in self.event_and_partner(event) {
+        for event in self.events_of_operation(event) {
             self.fs.set(event, id.into());
         }
     }

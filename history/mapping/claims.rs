@@ -27,7 +27,7 @@ pub(super) fn rewrite_as_cas(history: &mut History, claims: &[usize]) {
             history.kinds[event] = Kind::Fail;
         }
         history.rename_function(invoke, "cas");
-        for event in history.event_and_partner(invoke) {
+        for event in history.events_of_operation(invoke) {
             history.set_value(event, &json!([null, value]));
         }
     }

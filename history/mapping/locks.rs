@@ -43,7 +43,7 @@ pub(super) fn mark_refusals_as_failed(history: &mut History, mapping: &Mapping) 
     let returns_handle = |op: Op<'_>| {
         let handle = op.output().filter(|result| *result != op.input());
         let handle = handle.and_then(|result| result.as_str());
-        mapping.meaning(op) == Meaning::Acquire
+        mapping.mapped_meaning(op) == Meaning::Acquire
             && handle.is_some_and(|text| !["", "false"].contains(&text))
     };
     let has_handles = history.ops().any(returns_handle);
@@ -51,7 +51,7 @@ pub(super) fn mark_refusals_as_failed(history: &mut History, mapping: &Mapping) 
         let result = op.output()?;
         let is_false = !is_grant(result) || result.as_str() == Some("false");
         let is_blank = (result.is_null() || result.as_str() == Some("")) && result != op.input();
-        let is_refused = match mapping.meaning(op) {
+        let is_refused = match mapping.mapped_meaning(op) {
             Meaning::Acquire | Meaning::Renew => is_false || has_handles && is_blank,
             Meaning::Release => is_false,
             _ => false,

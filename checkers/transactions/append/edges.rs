@@ -4,7 +4,7 @@
 //! the next element on a read that did not see it (rw). Unobserved appends follow all observed
 //! ones. Elements of transactions that failed are skipped.
 //!
-//! Every reader of the whole list precedes every unobserved appender, which takes a quadratic
+//! Every reader of the entire list precedes every unobserved appender, which takes a quadratic
 //! number of edges. If that is large, set vertices represent the appenders. There are two per
 //! append, since a transaction can be both reader and appender and must not precede itself:
 //!
@@ -16,7 +16,7 @@
 use history::{MopKind, MopValue, Outcome};
 use rustc_hash::FxHashMap;
 
-use super::lists::Lists;
+use super::lists::ListVersions;
 use super::reads::IncompatibleRead;
 use crate::graph::{Dep, Edges, Graph};
 use crate::id::to_id;
@@ -25,13 +25,13 @@ use crate::sets;
 
 pub(crate) fn dependency_graph(
     txns: &Transactions<'_>,
-    lists: &Lists,
+    lists: &ListVersions,
     incompatible: &[IncompatibleRead],
 ) -> Graph {
     let rw_edges = UnobservedEdges::of(txns, lists, incompatible, txns.len());
     Graph::build(txns.len() + rw_edges.sets, |edges| {
         add_ww_edges(lists, edges);
-        rw_edges.add_member_edges(lists, edges);
+        rw_edges.add_set_member_edges(lists, edges);
         add_session_edges(txns, lists, edges);
         for read in incompatible {
             if let Some(writer) = read.last {
@@ -50,9 +50,10 @@ pub(crate) fn dependency_graph(
     })
 }
 
-/// Replaces the anti-dependencies of `graph` with edges that order each of [`Lists::updates`]
-/// before the other unobserved appends to its key. A cycle then shows a lost update.
-pub(super) fn lost_update_graph(graph: &Graph, lists: &Lists) -> Graph {
+/// Replaces the anti-dependencies of `graph` with edges that order each of
+/// [`ListVersions::updates`] before the other unobserved appends to its key. A cycle then shows a
+/// lost update.
+pub(super) fn lost_update_graph(graph: &Graph, lists: &ListVersions) -> Graph {
     Graph::build(graph.len(), |edges| {
         for from in (0..).take(graph.len()) {
             for edge in graph.outgoing(from) {
@@ -102,14 +103,14 @@ pub(super) fn for_each_prefix_read(
 }
 
 /// Adds a ww edge between the writers of consecutive elements.
-pub(super) fn add_ww_edges(lists: &Lists, edges: &mut Edges) {
+pub(super) fn add_ww_edges(lists: &ListVersions, edges: &mut Edges) {
     for_each_ww_edge(lists, |_, before, writer| {
         edges.add(before, writer, Dep::Ww)
     });
 }
 
 /// Calls `each` with the key and both writers of consecutive elements, if the writers differ.
-pub(super) fn for_each_ww_edge(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
+pub(super) fn for_each_ww_edge(lists: &ListVersions, mut each: impl FnMut(u32, u32, u32)) {
     let mut each = |key, before, writer| {
         if before != writer {
             each(key, before, writer);
@@ -140,7 +141,7 @@ pub(super) fn for_each_ww_edge(lists: &Lists, mut each: impl FnMut(u32, u32, u32
 }
 
 /// Adds a session edge between consecutive committed transactions of each session.
-fn add_session_edges(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) {
+fn add_session_edges(txns: &Transactions<'_>, lists: &ListVersions, edges: &mut Edges) {
     let mut last = vec![NEVER; txns.session_count as usize];
     for txn in (0..).take(txns.len()) {
         if lists.is_committed(txns, txn) {
@@ -153,7 +154,7 @@ fn add_session_edges(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) 
     }
 }
 
-/// Anti-dependencies from readers of a whole list to its unobserved appends. Each key uses either
+/// Anti-dependencies from readers of an entire list to its unobserved appends. Each key uses either
 /// direct edges or set vertices.
 pub(super) struct UnobservedEdges {
     first_set: FxHashMap<u32, Option<u32>>,
@@ -166,7 +167,7 @@ impl UnobservedEdges {
     /// `first`.
     pub(super) fn of(
         txns: &Transactions<'_>,
-        lists: &Lists,
+        lists: &ListVersions,
         incompatible: &[IncompatibleRead],
         first: usize,
     ) -> UnobservedEdges {
@@ -205,7 +206,7 @@ impl UnobservedEdges {
     }
 
     /// Adds the edges from each auxiliary set vertex to the writers that it represents.
-    pub(super) fn add_member_edges(&self, lists: &Lists, edges: &mut Edges) {
+    pub(super) fn add_set_member_edges(&self, lists: &ListVersions, edges: &mut Edges) {
         let mut keys: Vec<(u32, u32)> = self
             .first_set
             .iter()
@@ -214,14 +215,14 @@ impl UnobservedEdges {
         keys.sort_unstable();
         for (key, first) in keys {
             let unobserved = lists.unobserved_appends(key);
-            sets::add_member_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
+            sets::add_set_member_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
         }
     }
 
-    /// Adds the rw edges of `txn`, which read the whole list of `key`, starting at vertex `from`.
+    /// Adds the rw edges of `txn`, which read the entire list of `key`, starting at vertex `from`.
     pub(super) fn add_rw_edges(
         &self,
-        lists: &Lists,
+        lists: &ListVersions,
         (txn, from): (u32, u32),
         key: u32,
         edges: &mut Edges,

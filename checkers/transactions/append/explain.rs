@@ -3,21 +3,25 @@
 use history::{MopKind, MopValue, Word};
 use verdict::Counterexample;
 
-use super::lists::Lists;
+use super::lists::ListVersions;
 use crate::anomalies::AnomalyKind;
 use crate::explain::{TxnNames, anomaly_counterexample};
 use crate::graph::Dep;
 use crate::input::Transactions;
-use crate::report::Instance;
+use crate::report::AnomalyInstance;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
-    pub(crate) lists: &'a Lists,
+    pub(crate) lists: &'a ListVersions,
 }
 
 impl<'h> Explainer<'_, 'h> {
-    pub(crate) fn explain_anomaly(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
+    pub(crate) fn explain_anomaly(
+        self,
+        kind: AnomalyKind,
+        case: &AnomalyInstance,
+    ) -> Counterexample {
         let txns = self.txns;
         let mut names = TxnNames::default();
         let (txn, other) = (
@@ -80,7 +84,7 @@ impl<'h> Explainer<'_, 'h> {
         anomaly_counterexample(txns, kind, case, &action, &other_action)
     }
 
-    fn did_other_txn_read_same_version(self, case: &Instance) -> bool {
+    fn did_other_txn_read_same_version(self, case: &AnomalyInstance) -> bool {
         let mut lists = case.other.into_iter().flat_map(|txn| self.lists_read(txn));
         lists.any(|(key, list)| key == case.key && list.last().copied() == case.element)
     }

@@ -4,7 +4,7 @@ use history::MopKind;
 use verdict::{Budget, Exhausted};
 
 use super::explain::Explainer;
-use super::lists::Lists;
+use super::lists::ListVersions;
 use super::register_view::RegisterView;
 use super::{edges, orders, snapshots};
 use crate::anomalies::{AnomalyKind, OrderKind};
@@ -29,7 +29,7 @@ enum Requirement {
 }
 
 /// The additional requirements of a level; empty if the general checks decide it.
-fn requirements(level: &str) -> &'static [Requirement] {
+fn extra_requirements(level: &str) -> &'static [Requirement] {
     match level {
         "monotonic-view" => &[Requirement::Cycles(CycleClass::GMonotonic)],
         "monotonic-snapshot-read" => &[Requirement::Cycles(CycleClass::GMsr)],
@@ -58,7 +58,7 @@ fn requirements(level: &str) -> &'static [Requirement] {
 
 pub(super) struct LevelCheck<'a, 'h> {
     pub(super) txns: &'a Transactions<'h>,
-    pub(super) lists: &'a Lists,
+    pub(super) lists: &'a ListVersions,
     pub(super) dsg: &'a Dsg,
     pub(super) criterion: Criterion,
     pub(super) budget: &'a Budget,
@@ -86,12 +86,12 @@ impl LevelCheck<'_, '_> {
         {
             return Ok(());
         }
-        for &requirement in requirements(self.criterion.level().name) {
-            if self.report.is_conclusive(self.criterion) {
+        for &requirement in extra_requirements(self.criterion.level().name) {
+            if self.report.has_violation_or_exhaustion(self.criterion) {
                 return Ok(());
             }
             match requirement {
-                Requirement::Visibility(sees) => self.check_visibility(sees)?,
+                Requirement::Visibility(visibility) => self.check_visibility(visibility)?,
                 Requirement::Updates => self.check_lost_updates(),
                 Requirement::Cycles(class) => self.check_cycles(class)?,
             }
@@ -106,7 +106,7 @@ impl LevelCheck<'_, '_> {
         all.filter(move |&needs| needs <= strongest)
     }
 
-    fn check_visibility(&mut self, sees: Visibility) -> Result<(), Exhausted> {
+    fn check_visibility(&mut self, visibility: Visibility) -> Result<(), Exhausted> {
         let view = RegisterView::of(self.txns, self.lists);
         let order = Some(weak::VersionOrder {
             positions: &view.positions,
@@ -117,7 +117,7 @@ impl LevelCheck<'_, '_> {
         let after = vec![to_id(self.txns.len()); self.txns.len()];
         let query = weak::VisibilityQuery {
             registers: &view.registers,
-            sees,
+            visibility,
             needs: self.criterion.strongest_order(),
             session: &self.txns.session,
             after: &after,
@@ -128,7 +128,7 @@ impl LevelCheck<'_, '_> {
         weak::report_visibility_violation(self.txns, query, self.budget, &mut self.report)
     }
 
-    /// Finds lost updates among unobserved appends. A transaction that read a whole list and
+    /// Finds lost updates among unobserved appends. A transaction that read an entire list and
     /// appended to it must be the next writer, and that order must not create a cycle.
     fn check_lost_updates(&mut self) {
         let dsg = Dsg {
@@ -136,12 +136,12 @@ impl LevelCheck<'_, '_> {
             after: vec![to_id(self.txns.len()); self.txns.len()],
         };
         for needs in self.applicable_orders() {
-            let sought = [(cycles::edge_kinds(needs), &[CycleClass::LostUpdate][..])];
+            let sought = [(cycles::edge_kinds_for(needs), &[CycleClass::LostUpdate][..])];
             let anomaly = AnomalyKind::LostUpdate.with_order(needs);
             let found =
                 cycles::find_cycles_by_class(&dsg, &sought, anomaly, |_| false, self.budget);
             self.report_cycles(&found);
-            if self.report.is_conclusive(self.criterion) {
+            if self.report.has_violation_or_exhaustion(self.criterion) {
                 break;
             }
         }
@@ -154,7 +154,7 @@ impl LevelCheck<'_, '_> {
         if !matches!(class, CycleClass::GSingle | CycleClass::GNonadjacent) {
             for needs in self.applicable_orders() {
                 self.report_cycles(&self.find_cycles(self.dsg, self.lists, (class, needs)));
-                if self.report.is_conclusive(self.criterion) {
+                if self.report.has_violation_or_exhaustion(self.criterion) {
                     return Ok(());
                 }
             }
@@ -177,7 +177,7 @@ impl LevelCheck<'_, '_> {
 
     /// Returns cycles of `class` if every order of the unobserved appends has such a cycle.
     fn cycles_in_every_append_order(&self, class: CycleClass, needs: OrderKind) -> Cycles {
-        let find = |lists: &Lists| {
+        let find = |lists: &ListVersions| {
             let dsg = Dsg {
                 graph: edges::dependency_graph(self.txns, lists, &[]),
                 after: self.dsg.after.clone(),
@@ -192,7 +192,7 @@ impl LevelCheck<'_, '_> {
     fn find_cycles(
         &self,
         dsg: &Dsg,
-        lists: &Lists,
+        lists: &ListVersions,
         (class, needs): (CycleClass, OrderKind),
     ) -> Cycles {
         let anomaly = class.anomaly_kind().with_order(needs);
@@ -201,7 +201,7 @@ impl LevelCheck<'_, '_> {
         if lists.has_order {
             sought.push((circular, &[CycleClass::G0][..]));
         }
-        let among = cycles::edge_kinds(needs);
+        let among = cycles::edge_kinds_for(needs);
         match class {
             CycleClass::GSingle => sought.push((among, &[CycleClass::GSingle])),
             CycleClass::GNonadjacent => {

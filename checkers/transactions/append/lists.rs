@@ -45,7 +45,7 @@ impl Writer {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Lists {
+pub(crate) struct ListVersions {
     /// The longest read of each key, as a range of the elements of the history.
     longest: Vec<(u32, u32)>,
     /// The offset of each key in `writers`.
@@ -105,13 +105,13 @@ pub(crate) enum Malformed {
 
 pub(crate) type Append = (Word, u32);
 
-impl Lists {
-    /// Infers the version order of every list. Call [`Lists::resolve_indeterminate_txns`]
+impl ListVersions {
+    /// Infers the version order of every list. Call [`ListVersions::resolve_indeterminate_txns`]
     /// afterwards.
     ///
     /// # Errors
     /// If a micro-operation is not valid on a list, or an element is appended twice.
-    pub(crate) fn of(txns: &Transactions<'_>) -> Result<Lists, Malformed> {
+    pub(crate) fn of(txns: &Transactions<'_>) -> Result<ListVersions, Malformed> {
         assert!(txns.len() < VERTICES_MAX, "{} transactions", txns.len());
         let (longest, mut ends) = collect_key_stats(txns)?;
         let appends = appends_by_key(txns, &mut ends);
@@ -122,7 +122,7 @@ impl Lists {
             total += len;
         }
         starts.push(total);
-        let mut lists = Lists {
+        let mut lists = ListVersions {
             longest,
             starts,
             writers: Vec::with_capacity(total as usize),
@@ -175,7 +175,7 @@ impl Lists {
         let (start, len) = self.longest[key as usize];
         for (at, &word) in (0..).zip(txns.list_elements(start, len)) {
             let writer = match index.mark_observed(appends, word, at) {
-                Lookup::Found(position) => {
+                AppendLookup::Found(position) => {
                     let txn = appends[position].1;
                     let again = appends.get(position + 1).is_some_and(|next| next.1 == txn);
                     let outcome = txns.outcome[txn as usize];
@@ -184,11 +184,11 @@ impl Lists {
                     }
                     Writer::new(txn, again, outcome == Outcome::Fail)
                 }
-                Lookup::Duplicate => {
+                AppendLookup::Duplicate => {
                     self.repeated.push((key, at));
                     Writer::NONE
                 }
-                Lookup::Garbage => {
+                AppendLookup::Garbage => {
                     self.garbage.push((key, at));
                     Writer::NONE
                 }
@@ -273,7 +273,7 @@ impl Lists {
 
     /// A copy that orders each key's unobserved appends: read-modify-writes first, then by
     /// completion.
-    pub(crate) fn with_unobserved_appends_ordered(&self, txns: &Transactions<'_>) -> Lists {
+    pub(crate) fn with_unobserved_appends_ordered(&self, txns: &Transactions<'_>) -> ListVersions {
         let mut lists = self.clone();
         lists.has_order = true;
         lists.unobserved.sort_by_key(|&(key, txn)| {
@@ -284,7 +284,7 @@ impl Lists {
     }
 
     /// Finds a key on which the unobserved append of `second` directly follows that of `first`.
-    pub(crate) fn adjacent_pair(
+    pub(crate) fn find_consecutive_appends(
         &self,
         txns: &Transactions<'_>,
         first: u32,
@@ -301,7 +301,7 @@ impl Lists {
     }
 
     /// Swaps two adjacent unobserved appends.
-    pub(crate) fn swap_pair(&mut self, AppendPair { key, first, .. }: AppendPair) {
+    pub(crate) fn swap_appends(&mut self, AppendPair { key, first, .. }: AppendPair) {
         let start = self.unobserved.partition_point(|&(other, _)| other < key);
         let index = self
             .unobserved_appends(key)
@@ -383,7 +383,7 @@ struct AppendIndex {
 
 const UNOBSERVED: u32 = u32::MAX;
 
-enum Lookup {
+enum AppendLookup {
     Found(usize),
     Duplicate,
     Garbage,
@@ -420,16 +420,16 @@ impl AppendIndex {
         slot
     }
 
-    fn mark_observed(&mut self, appends: &[Append], word: Word, at: u32) -> Lookup {
+    fn mark_observed(&mut self, appends: &[Append], word: Word, at: u32) -> AppendLookup {
         match self.table[self.find_slot(appends, word)] {
-            0 => Lookup::Garbage,
+            0 => AppendLookup::Garbage,
             found => {
                 let index = found as usize - 1;
                 if self.positions[index] != UNOBSERVED {
-                    return Lookup::Duplicate;
+                    return AppendLookup::Duplicate;
                 }
                 self.positions[index] = at;
-                Lookup::Found(index)
+                AppendLookup::Found(index)
             }
         }
     }

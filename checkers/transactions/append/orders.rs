@@ -14,7 +14,7 @@
 //! failure does not depend on the reversed pair, the other pairs are skipped. The worst case is
 //! exponential.
 
-use super::lists::{AppendPair, Lists};
+use super::lists::{AppendPair, ListVersions};
 use crate::cycles::Cycles;
 use crate::graph::Dep;
 use crate::input::Transactions;
@@ -29,8 +29,8 @@ const ROUNDS_MAX: usize = 1 << 6;
 /// otherwise. `find` searches one order for cycles.
 pub(super) fn find_unavoidable_cycles(
     txns: &Transactions<'_>,
-    lists: &Lists,
-    find: impl Fn(&Lists) -> Cycles,
+    lists: &ListVersions,
+    find: impl Fn(&ListVersions) -> Cycles,
 ) -> Cycles {
     let mut search = OrderSearch {
         txns,
@@ -45,7 +45,7 @@ pub(super) fn find_unavoidable_cycles(
         if cycles.found.is_empty() {
             return cycles;
         }
-        if !search.swap_pairs_greedily(&cycles) {
+        if !search.swap_appends_greedily(&cycles) {
             break;
         }
     }
@@ -59,7 +59,7 @@ pub(super) fn find_unavoidable_cycles(
 
 struct OrderSearch<'a, 'h, F> {
     txns: &'a Transactions<'h>,
-    lists: Lists,
+    lists: ListVersions,
     find: F,
     /// Pairs of appends that were swapped and must not be swapped back.
     reversed: Vec<AppendPair>,
@@ -67,14 +67,14 @@ struct OrderSearch<'a, 'h, F> {
     first: Option<Cycles>,
 }
 
-impl<F: Fn(&Lists) -> Cycles> OrderSearch<'_, '_, F> {
+impl<F: Fn(&ListVersions) -> Cycles> OrderSearch<'_, '_, F> {
     /// Swaps one pair of appends in each cycle, but no pair twice. Returns whether any was swapped.
-    fn swap_pairs_greedily(&mut self, cycles: &Cycles) -> bool {
+    fn swap_appends_greedily(&mut self, cycles: &Cycles) -> bool {
         let before = self.reversed.len();
         for cycle in &cycles.each {
-            let pairs = self.adjacent_pairs(cycle);
+            let pairs = self.swappable_appends_in(cycle);
             if let Some(pair) = pairs.into_iter().find(|pair| !self.reversed.contains(pair)) {
-                self.lists.swap_pair(pair);
+                self.lists.swap_appends(pair);
                 self.reversed.push(pair.reversed());
             }
         }
@@ -99,7 +99,7 @@ impl<F: Fn(&Lists) -> Cycles> OrderSearch<'_, '_, F> {
                 ..Cycles::default()
             });
         }
-        let pairs = self.adjacent_pairs(&found.cycle);
+        let pairs = self.swappable_appends_in(&found.cycle);
         // A cycle of only ww and wr edges merely shows that this order is impossible.
         if found.cycle.steps.iter().any(|&(_, dep)| dep == Dep::Rw) {
             self.first.get_or_insert(cycles);
@@ -112,9 +112,9 @@ impl<F: Fn(&Lists) -> Cycles> OrderSearch<'_, '_, F> {
             }
             let reversed = pair.reversed();
             self.reversed.push(reversed);
-            self.lists.swap_pair(pair);
+            self.lists.swap_appends(pair);
             let refuted = self.find_unavoidable_cycles()?;
-            self.lists.swap_pair(reversed);
+            self.lists.swap_appends(reversed);
             self.reversed.pop();
             let Some(mut others) = refuted else {
                 return Ok(None);
@@ -129,11 +129,14 @@ impl<F: Fn(&Lists) -> Cycles> OrderSearch<'_, '_, F> {
     }
 
     /// The pairs of adjacent unobserved appends that a cycle depends on.
-    fn adjacent_pairs(&self, cycle: &Cycle) -> Vec<AppendPair> {
+    fn swappable_appends_in(&self, cycle: &Cycle) -> Vec<AppendPair> {
         let steps = &cycle.steps;
         let next = |at: usize| steps[(at + 1) % steps.len()].0;
         let writes = (0..steps.len()).filter(|&at| steps[at].1 == Dep::Ww);
-        let pair = |at: usize| self.lists.adjacent_pair(self.txns, steps[at].0, next(at));
+        let pair = |at: usize| {
+            self.lists
+                .find_consecutive_appends(self.txns, steps[at].0, next(at))
+        };
         writes.filter_map(pair).collect()
     }
 }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use history::{Mop, MopKind, MopValue, Outcome, Word};
 use rustc_hash::FxHashMap;
 
-use super::lists::{Lists, Writer};
+use super::lists::{ListVersions, Writer};
 use crate::anomalies::AnomalyKind;
 use crate::id::to_id;
 use crate::input::{NEVER, Transactions};
-use crate::report::{Instance, Instances};
+use crate::report::{AnomalyInstance, AnomalyInstances};
 
 /// A read that is not a prefix of the longest read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct IncompatibleRead {
 /// The anomalies and constraints derived from reads alone.
 #[derive(Default)]
 pub(crate) struct ReadFindings {
-    pub(crate) cases: BTreeMap<AnomalyKind, Instances>,
+    pub(crate) cases: BTreeMap<AnomalyKind, AnomalyInstances>,
     /// The reads that are not a prefix of the longest read, sorted by transaction and
     /// micro-operation.
     pub(crate) incompatible: Vec<IncompatibleRead>,
@@ -38,7 +38,7 @@ pub(crate) struct ReadFindings {
     pub(crate) reads: u64,
 }
 
-pub(crate) fn find_read_anomalies(txns: &Transactions<'_>, lists: &Lists) -> ReadFindings {
+pub(crate) fn find_read_anomalies(txns: &Transactions<'_>, lists: &ListVersions) -> ReadFindings {
     let mut scan = ReadChecker {
         txns,
         lists,
@@ -63,7 +63,7 @@ pub(crate) fn find_read_anomalies(txns: &Transactions<'_>, lists: &Lists) -> Rea
 
 struct ReadChecker<'a, 'h> {
     txns: &'a Transactions<'h>,
-    lists: &'a Lists,
+    lists: &'a ListVersions,
     findings: ReadFindings,
     /// For each key, the first position with an aborted transaction's element.
     failed: FxHashMap<u32, u32>,
@@ -83,7 +83,7 @@ struct ReadChecker<'a, 'h> {
 const SHORT: usize = 16;
 
 impl<'h> ReadChecker<'_, 'h> {
-    fn record_anomaly(&mut self, kind: AnomalyKind, case: Instance) {
+    fn record_anomaly(&mut self, kind: AnomalyKind, case: AnomalyInstance) {
         case.record(kind, &mut self.findings.cases);
     }
 
@@ -100,11 +100,11 @@ impl<'h> ReadChecker<'_, 'h> {
         for &(key, at) in &self.lists.repeated {
             let element = self.longest_read(key)[at as usize];
             let txn = self.reader_of_longest_list(key);
-            let case = Instance::new(txn, None, key, Some(element));
+            let case = AnomalyInstance::new(txn, None, key, Some(element));
             self.record_anomaly(AnomalyKind::DuplicateElements, case);
         }
         for &(key, (element, txn)) in &self.lists.reordered {
-            let case = Instance::new(txn, None, key, Some(element));
+            let case = AnomalyInstance::new(txn, None, key, Some(element));
             self.record_anomaly(AnomalyKind::IncompatibleOrder, case);
         }
         for key in (0..).take(self.lists.len()) {
@@ -117,7 +117,7 @@ impl<'h> ReadChecker<'_, 'h> {
                     && self.txns.outcome[txn as usize] == Outcome::Ok
                 {
                     let element = self.longest_read(key)[position as usize];
-                    let case = Instance::new(txn, dirty.txn(), key, Some(element));
+                    let case = AnomalyInstance::new(txn, dirty.txn(), key, Some(element));
                     self.record_anomaly(AnomalyKind::DirtyUpdate, case);
                     aborted = None;
                 }
@@ -203,7 +203,7 @@ impl<'h> ReadChecker<'_, 'h> {
     fn check_read(&mut self, txn: u32, mops: &[Mop], at: usize, key: u32) {
         self.findings.reads += 1;
         let list = self.txns.list_read(mops[at]);
-        let case = |other, element| Instance::new(txn, other, key, element);
+        let case = |other, element| AnomalyInstance::new(txn, other, key, element);
         if self.is_internally_inconsistent(mops, at, list) {
             self.record_anomaly(AnomalyKind::Internal, case(None, list.last().copied()));
         }
@@ -239,17 +239,23 @@ impl<'h> ReadChecker<'_, 'h> {
         }
         if let Some(&last) = list.last() {
             let writer = self.lists.writers(key)[list.len() - 1];
-            self.check_last_element(txn, mops, at, case(writer.txn(), Some(last)), writer);
+            self.check_future_or_intermediate_read(
+                txn,
+                mops,
+                at,
+                case(writer.txn(), Some(last)),
+                writer,
+            );
         }
     }
 
     /// Checks the last element of a read for future reads and intermediate reads (G1b).
-    fn check_last_element(
+    fn check_future_or_intermediate_read(
         &mut self,
         txn: u32,
         mops: &[Mop],
         at: usize,
-        case: Instance,
+        case: AnomalyInstance,
         writer: Writer,
     ) {
         if writer.txn() == Some(txn) {
@@ -304,7 +310,7 @@ impl<'h> ReadChecker<'_, 'h> {
             let element = len
                 .checked_sub(1)
                 .map(|at| self.longest_read(key)[at as usize]);
-            let case = Instance::new(txn, Some(other), key, element);
+            let case = AnomalyInstance::new(txn, Some(other), key, element);
             self.record_anomaly(AnomalyKind::LostUpdate, case);
         }
     }
@@ -320,7 +326,7 @@ impl<'h> ReadChecker<'_, 'h> {
             let list = self
                 .txns
                 .list_read(self.txns.mops(read.txn)[read.at as usize]);
-            let case = |other, element| Instance::new(read.txn, other, read.key, element);
+            let case = |other, element| AnomalyInstance::new(read.txn, other, read.key, element);
             let longest = self.reader_of_longest_list(read.key);
             let differ = self.longest_read(read.key).iter().zip(list);
             let differing = differ.into_iter().find(|(a, b)| a != b).map(|(_, b)| *b);

@@ -3,13 +3,13 @@
 
 use history::{MopKind, MopValue, Outcome};
 
-use super::lists::Lists;
+use super::lists::ListVersions;
 use crate::input::Transactions;
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 
 /// List transactions viewed as register transactions with a known version order.
 pub(super) struct RegisterView {
-    pub(super) registers: Registers,
+    pub(super) registers: RegisterTxns,
     /// The position of each version in its list.
     pub(super) positions: Vec<u32>,
 }
@@ -18,10 +18,10 @@ pub(super) struct RegisterView {
 const LAST: u32 = u32::MAX;
 
 impl RegisterView {
-    pub(super) fn of(txns: &Transactions<'_>, lists: &Lists) -> RegisterView {
+    pub(super) fn of(txns: &Transactions<'_>, lists: &ListVersions) -> RegisterView {
         let committed = (0..).take(txns.len());
         let committed = committed.map(|txn| lists.is_committed(txns, txn)).collect();
-        let registers = Registers::from_accesses(txns, committed, |txn, reads, writes| {
+        let registers = RegisterTxns::from_accesses(txns, committed, |txn, reads, writes| {
             for mop in txns.mops(txn) {
                 let key = txns.keys.id(mop.key());
                 let len = match (mop.kind(), mop.value()) {

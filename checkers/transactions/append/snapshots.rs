@@ -16,7 +16,7 @@ use history::{Mop, MopKind, MopValue};
 use verdict::Budget;
 
 use super::edges::{self, UnobservedEdges};
-use super::lists::Lists;
+use super::lists::ListVersions;
 use crate::anomalies::OrderKind;
 use crate::cycles::{self, Cycles};
 use crate::dsg::Dsg;
@@ -27,7 +27,7 @@ use crate::walk::{Cycle, CycleClass};
 
 pub(super) fn find_cycles(
     txns: &Transactions<'_>,
-    lists: &Lists,
+    lists: &ListVersions,
     (class, needs): (CycleClass, OrderKind),
     budget: &Budget,
 ) -> Cycles {
@@ -49,7 +49,7 @@ pub(super) fn find_cycles(
 /// vertex represents its commit.
 struct PointGraph<'a, 'h> {
     txns: &'a Transactions<'h>,
-    lists: &'a Lists,
+    lists: &'a ListVersions,
     class: CycleClass,
     /// The transaction that each read or write vertex belongs to, sorted.
     of: Vec<u32>,
@@ -58,7 +58,11 @@ struct PointGraph<'a, 'h> {
 }
 
 impl<'a, 'h> PointGraph<'a, 'h> {
-    fn of(txns: &'a Transactions<'h>, lists: &'a Lists, class: CycleClass) -> PointGraph<'a, 'h> {
+    fn of(
+        txns: &'a Transactions<'h>,
+        lists: &'a ListVersions,
+        class: CycleClass,
+    ) -> PointGraph<'a, 'h> {
         let mut points = PointGraph {
             txns,
             lists,
@@ -99,7 +103,7 @@ impl<'a, 'h> PointGraph<'a, 'h> {
         let rw_edges = UnobservedEdges::of(self.txns, self.lists, &[], vertices);
         let graph = Graph::build(vertices + rw_edges.sets, |edges| {
             edges::add_ww_edges(self.lists, edges);
-            rw_edges.add_member_edges(self.lists, edges);
+            rw_edges.add_set_member_edges(self.lists, edges);
             let mut last = vec![NEVER; self.txns.session_count as usize];
             let mut next = to_id(self.txns.len());
             for txn in (0..).take(self.txns.len()) {

@@ -9,7 +9,7 @@ use super::query::{Constraint, Visibility, VisibilityQuery};
 use super::ready::SPEND_EVERY;
 use crate::anomalies::OrderKind;
 use crate::input::NEVER;
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 
 pub(super) fn derive_constraints(
     query: VisibilityQuery<'_>,
@@ -25,21 +25,21 @@ pub(super) fn derive_constraints(
     };
     let mut steps = 0;
     for txn in (0..).take(registers.len()) {
-        steps += scan.add_txn_constraints(txn, query.sees);
+        steps += scan.add_txn_constraints(txn, query.visibility);
         if txn % SPEND_EVERY == 0 {
             budget.spend(steps + u64::from(SPEND_EVERY))?;
             budget.hold(registers.heap_bytes() + 12 * scan.found.capacity() as u64)?;
             steps = 0;
         }
     }
-    if query.sees == Visibility::Read && query.needs > OrderKind::Data {
+    if query.visibility == Visibility::Read && query.needs > OrderKind::Data {
         scan.add_session_constraints(query.session);
     }
     Ok(scan.found)
 }
 
 struct ConstraintFinder<'r> {
-    registers: &'r Registers,
+    registers: &'r RegisterTxns,
     reader: u32,
     /// Key and index of each read of the current transaction, sorted.
     by_key: Vec<(u32, u32)>,
@@ -51,7 +51,7 @@ struct ConstraintFinder<'r> {
 impl ConstraintFinder<'_> {
     /// Derives commit-order constraints from one transaction's reads. Returns the budget steps
     /// used.
-    fn add_txn_constraints(&mut self, txn: u32, sees: Visibility) -> u64 {
+    fn add_txn_constraints(&mut self, txn: u32, visibility: Visibility) -> u64 {
         let reads = self.registers.reads(txn);
         if reads.len() < 2 {
             return 1;
@@ -71,7 +71,7 @@ impl ConstraintFinder<'_> {
         let mut steps = reads.len() as u64;
         for at in 0..self.observed.len() {
             let (other, since) = self.observed[at];
-            let since = if sees == Visibility::Observed {
+            let since = if visibility == Visibility::Observed {
                 since + 1
             } else {
                 0

@@ -20,7 +20,7 @@ use super::ready::{SPEND_EVERY, TopoSort};
 use crate::anomalies::OrderKind;
 use crate::id::to_id;
 use crate::input::NEVER;
-use crate::registers::{INIT, Registers};
+use crate::registers::{INIT, RegisterTxns};
 
 /// Derives the constraints that the causal order does not already imply, keeping only the last
 /// writer of each session. Returns `None` if the causal order is cyclic.
@@ -64,8 +64,8 @@ pub(super) fn derive_constraints(
 struct ClockSweep<'a> {
     query: VisibilityQuery<'a>,
     sessions: Sessions,
-    writes: Writes,
-    clocks: Clocks,
+    writes: WritersByKey,
+    clocks: VectorClocks,
     /// The join of the clocks of all real-time predecessors of the current transaction.
     ended: Vec<u32>,
     clock: Vec<u32>,
@@ -77,12 +77,12 @@ impl<'a> ClockSweep<'a> {
     fn new(query: VisibilityQuery<'a>, budget: &Budget) -> Result<ClockSweep<'a>, Exhausted> {
         let sessions = Sessions::of(query.registers, query.session);
         let width = sessions.starts.len() - 1;
-        let writes = Writes::of(query.registers, &sessions);
+        let writes = WritersByKey::of(query.registers, &sessions);
         budget.hold(query.registers.heap_bytes() + 12 * writes.positions.len() as u64)?;
         Ok(ClockSweep {
             query,
             writes,
-            clocks: Clocks::new(query.registers, width),
+            clocks: VectorClocks::new(query.registers, width),
             ended: vec![0; width],
             clock: vec![0; width],
             sessions,
@@ -107,7 +107,7 @@ impl<'a> ClockSweep<'a> {
     /// dependency.
     fn save_realtime_clock(&mut self, txn: u32) {
         if self.query.needs == OrderKind::Realtime {
-            self.clocks.set(txn, &self.ended);
+            self.clocks.set_clock(txn, &self.ended);
         }
     }
 
@@ -138,9 +138,9 @@ impl<'a> ClockSweep<'a> {
         for writer in others() {
             self.clocks.release_reference(writer);
         }
-        let (session, position) = self.sessions.position(self.query.session, txn);
+        let (session, position) = self.sessions.session_and_position(self.query.session, txn);
         self.clock[session] = position + 1;
-        self.clocks.set(txn, &self.clock);
+        self.clocks.set_clock(txn, &self.clock);
         self.clocks.drop_if_unused(txn);
     }
 
@@ -149,7 +149,7 @@ impl<'a> ClockSweep<'a> {
     fn add_read_constraints(&mut self, reader: u32, key: u32, writer: u32) {
         let known = (writer != INIT).then(|| self.clocks.clock_of(writer));
         self.steps += 1;
-        for block in self.writes.blocks_of(key) {
+        for block in self.writes.session_groups_of(key) {
             let block = &mut self.writes.blocks[block];
             let session = block.session as usize;
             let (upto, from) = (self.clock[session], known.map_or(0, |row| row[session]));
@@ -164,7 +164,7 @@ impl<'a> ClockSweep<'a> {
                 continue;
             };
             self.found.push(Constraint {
-                first: self.sessions.txn(session, position),
+                first: self.sessions.txn_at(session, position),
                 second: writer,
                 reader,
             });
@@ -187,7 +187,7 @@ struct Sessions {
 }
 
 impl Sessions {
-    fn of(registers: &Registers, session: &[u32]) -> Sessions {
+    fn of(registers: &RegisterTxns, session: &[u32]) -> Sessions {
         let committed = || {
             (0..)
                 .zip(session)
@@ -215,11 +215,11 @@ impl Sessions {
         }
     }
 
-    fn position(&self, session: &[u32], txn: u32) -> (usize, u32) {
+    fn session_and_position(&self, session: &[u32], txn: u32) -> (usize, u32) {
         (session[txn as usize] as usize, self.positions[txn as usize])
     }
 
-    fn txn(&self, session: usize, position: u32) -> u32 {
+    fn txn_at(&self, session: usize, position: u32) -> u32 {
         self.txns[(self.starts[session] + position) as usize]
     }
 }
@@ -254,15 +254,15 @@ impl SessionWrites {
 }
 
 /// The writers of each key, grouped by session and in session order.
-struct Writes {
+struct WritersByKey {
     /// For each key, the index of its first entry in `blocks`.
     starts: Vec<u32>,
     blocks: Vec<SessionWrites>,
     positions: Vec<u32>,
 }
 
-impl Writes {
-    fn of(registers: &Registers, sessions: &Sessions) -> Writes {
+impl WritersByKey {
+    fn of(registers: &RegisterTxns, sessions: &Sessions) -> WritersByKey {
         let keys = registers.key_count();
         let mut ends = vec![0u32; keys + 1];
         for &key in sessions
@@ -286,7 +286,7 @@ impl Writes {
                 }
             }
         }
-        let mut writes = Writes {
+        let mut writes = WritersByKey {
             starts: vec![0],
             blocks: Vec::new(),
             positions: written.iter().map(|&(_, position)| position).collect(),
@@ -309,13 +309,13 @@ impl Writes {
         writes
     }
 
-    fn blocks_of(&self, key: u32) -> std::ops::Range<usize> {
+    fn session_groups_of(&self, key: u32) -> std::ops::Range<usize> {
         self.starts[key as usize] as usize..self.starts[key as usize + 1] as usize
     }
 }
 
 /// The vector clocks of the transactions that are still referenced.
-struct Clocks {
+struct VectorClocks {
     width: usize,
     numbers: Vec<u32>,
     free: Vec<u32>,
@@ -325,8 +325,8 @@ struct Clocks {
     uses: Vec<u32>,
 }
 
-impl Clocks {
-    fn new(registers: &Registers, width: usize) -> Clocks {
+impl VectorClocks {
+    fn new(registers: &RegisterTxns, width: usize) -> VectorClocks {
         let mut uses = vec![0; registers.len()];
         let writers = registers.all_reads().iter().map(|read| read.writer);
         for other in writers.chain(registers.previous.iter().copied()) {
@@ -334,7 +334,7 @@ impl Clocks {
                 uses[other as usize] += 1;
             }
         }
-        Clocks {
+        VectorClocks {
             width,
             numbers: Vec::new(),
             free: Vec::new(),
@@ -358,7 +358,7 @@ impl Clocks {
         &self.numbers[start..start + self.width]
     }
 
-    fn set(&mut self, txn: u32, clock: &[u32]) {
+    fn set_clock(&mut self, txn: u32, clock: &[u32]) {
         let row = &mut self.row[txn as usize];
         if *row == NEVER {
             *row = self.free.pop().unwrap_or_else(|| {
@@ -389,7 +389,7 @@ const STEPS_MAX: u64 = 1 << 30;
 
 /// Derives the constraints without session order, by searching backwards from each reader.
 pub(super) fn derive_sessionless_constraints(
-    registers: &Registers,
+    registers: &RegisterTxns,
     budget: &Budget,
 ) -> Result<Vec<Constraint>, Exhausted> {
     let mut found = Vec::new();

@@ -8,12 +8,12 @@ use crate::anomalies::OrderKind;
 use crate::explain::{TxnNames, cycle_text, describe_write};
 use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
-    pub(crate) registers: &'a Registers,
+    pub(crate) registers: &'a RegisterTxns,
     pub(crate) after: &'a [u32],
     pub(crate) order: Option<VersionOrder<'a>>,
 }
@@ -24,11 +24,11 @@ const BETWEEN_MAX: usize = 4;
 impl Explainer<'_, '_> {
     pub(crate) fn explain_violation(
         self,
-        sees: Visibility,
+        visibility: Visibility,
         needs: OrderKind,
         steps: &[Step],
     ) -> Counterexample {
-        let anomaly = sees.anomaly_kind().with_order(needs);
+        let anomaly = visibility.anomaly_kind().with_order(needs);
         let mut names = TxnNames::default();
         let mut story = Story::default();
         if let [step] = steps {
@@ -36,8 +36,8 @@ impl Explainer<'_, '_> {
                 unreachable!("only a read of the initial value needs no other transaction");
             };
             let text = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
-            self.add_row(&mut story, &mut names, step.txn, "wrote first");
-            let note = self.add_row(&mut story, &mut names, reader, &text);
+            self.add_txn_note(&mut story, &mut names, step.txn, "wrote first");
+            let note = self.add_txn_note(&mut story, &mut names, reader, &text);
             return story.finish(format!("{anomaly}: {note}"));
         }
         let order: Vec<String> = steps.iter().map(|step| names.name_of(step.txn)).collect();
@@ -55,7 +55,7 @@ impl Explainer<'_, '_> {
                 }
             };
             if at + 1 < ROWS_MAX || at + 1 == steps.len() {
-                self.add_row(&mut story, &mut names, txn, &text);
+                self.add_txn_note(&mut story, &mut names, txn, &text);
             }
         }
         story.finish(format!(
@@ -65,7 +65,7 @@ impl Explainer<'_, '_> {
     }
 
     /// Adds a row that describes `txn`, and returns its text.
-    fn add_row(self, story: &mut Story, names: &mut TxnNames, txn: u32, text: &str) -> String {
+    fn add_txn_note(self, story: &mut Story, names: &mut TxnNames, txn: u32, text: &str) -> String {
         let event = self.txns.event(txn);
         let note = format!("{} ({}) {text}", names.name_of(txn), words::who(event));
         story.add(event, note.clone());

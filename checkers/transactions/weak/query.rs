@@ -2,7 +2,7 @@
 
 use crate::anomalies::{AnomalyKind, OrderKind};
 use crate::graph::Dep;
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 
 /// Which other transactions are visible to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,8 +27,8 @@ impl Visibility {
 
 #[derive(Clone, Copy)]
 pub(crate) struct VisibilityQuery<'a> {
-    pub(crate) registers: &'a Registers,
-    pub(crate) sees: Visibility,
+    pub(crate) registers: &'a RegisterTxns,
+    pub(crate) visibility: Visibility,
     /// The ordering constraints that apply. Real-time order affects only [`Visibility::Past`].
     pub(crate) needs: OrderKind,
     pub(crate) session: &'a [u32],
@@ -49,7 +49,12 @@ pub(crate) struct VersionOrder<'a> {
 
 impl VersionOrder<'_> {
     /// Whether `txn` wrote a later version of the key than the one that `read` returned.
-    pub(crate) fn wrote_later_version(self, registers: &Registers, txn: u32, read: Read) -> bool {
+    pub(crate) fn wrote_later_version(
+        self,
+        registers: &RegisterTxns,
+        txn: u32,
+        read: Read,
+    ) -> bool {
         let Some(version) = registers.written_version(txn, read.key) else {
             return false;
         };

@@ -3,7 +3,7 @@
 use verdict::{Budget, Exhausted};
 
 use crate::input::NEVER;
-use crate::registers::{INIT, Registers};
+use crate::registers::{INIT, RegisterTxns};
 
 /// The number of transactions processed between budget checks.
 pub(super) const SPEND_EVERY: u32 = 1 << 14;
@@ -11,7 +11,7 @@ pub(super) const SPEND_EVERY: u32 = 1 << 14;
 /// An incremental topological sort. Transactions are offered in invocation order, and each is
 /// emitted after its read dependencies and session predecessor.
 pub(crate) struct TopoSort<'r> {
-    registers: &'r Registers,
+    registers: &'r RegisterTxns,
     in_sessions: bool,
     emitted: Vec<bool>,
     /// For each transaction, the head of the list of transactions that wait for it, linked through
@@ -22,7 +22,7 @@ pub(crate) struct TopoSort<'r> {
 }
 
 impl<'r> TopoSort<'r> {
-    pub(crate) fn new(registers: &'r Registers, in_sessions: bool) -> TopoSort<'r> {
+    pub(crate) fn new(registers: &'r RegisterTxns, in_sessions: bool) -> TopoSort<'r> {
         TopoSort {
             registers,
             in_sessions,
@@ -76,7 +76,7 @@ impl<'r> TopoSort<'r> {
 
 /// The position of each transaction in a topological order; `None` if there is a cycle.
 pub(super) fn topological_positions(
-    registers: &Registers,
+    registers: &RegisterTxns,
     in_sessions: bool,
     budget: &Budget,
 ) -> Result<Option<Vec<u32>>, Exhausted> {

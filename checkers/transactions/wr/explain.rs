@@ -8,24 +8,28 @@ use verdict::words::{self, ROWS_MAX, Story};
 
 use super::points::{OrderQuery, TxnModel};
 use super::proof::{self, Proof, Step, StepReason};
-use super::versions::{Assumptions, Versions};
-use super::witness::Subset;
+use super::versions::{VersionAssumptions, Versions};
+use super::witness::TxnSubset;
 use crate::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use crate::explain::{TxnNames, anomaly_counterexample, describe_write};
 use crate::graph::Dep;
 use crate::input::Transactions;
-use crate::registers::{Ambiguous, INIT, Registers};
-use crate::report::Instance;
+use crate::registers::{AmbiguousRead, INIT, RegisterTxns};
+use crate::report::AnomalyInstance;
 
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a, 'h> {
     pub(super) txns: &'a Transactions<'h>,
-    pub(super) registers: &'a Registers,
+    pub(super) registers: &'a RegisterTxns,
     pub(super) versions: Option<&'a Versions<'a>>,
 }
 
 impl Explainer<'_, '_> {
-    pub(super) fn explain_anomaly(self, kind: AnomalyKind, case: &Instance) -> Counterexample {
+    pub(super) fn explain_anomaly(
+        self,
+        kind: AnomalyKind,
+        case: &AnomalyInstance,
+    ) -> Counterexample {
         let mut names = TxnNames::default();
         let (txn, other) = (
             names.name_of(case.txn),
@@ -61,7 +65,7 @@ impl Explainer<'_, '_> {
     pub(super) fn version_anomalies(
         self,
         versions: &Versions<'_>,
-        sources: Assumptions,
+        assumptions: VersionAssumptions,
     ) -> Vec<(AnomalyKind, u64, Counterexample)> {
         let mut found = Vec::new();
         let updates = versions.updates.chunk_by(|a, b| a.0 == b.0);
@@ -71,8 +75,8 @@ impl Explainer<'_, '_> {
             found.push((AnomalyKind::LostUpdate, 1 + lost.count() as u64, rendered));
         }
         let shortest = versions.cycles.iter().min_by_key(|cycle| cycle.len());
-        if let Some(cycle) = shortest.filter(|_| sources.any_declared()) {
-            let rendered = self.explain_cyclic_versions(versions, cycle, sources);
+        if let Some(cycle) = shortest.filter(|_| assumptions.any_declared()) {
+            let rendered = self.explain_cyclic_versions(versions, cycle, assumptions);
             found.push((
                 AnomalyKind::CyclicVersions,
                 versions.cycles.len() as u64,
@@ -110,7 +114,7 @@ impl Explainer<'_, '_> {
         self,
         versions: &Versions<'_>,
         cycle: &[u32],
-        sources: Assumptions,
+        assumptions: VersionAssumptions,
     ) -> Counterexample {
         let mut story = Story::default();
         let mut rendered = Vec::new();
@@ -125,7 +129,7 @@ impl Explainer<'_, '_> {
             story.add(event, format!("{} wrote {wrote}", words::who(event)));
             rendered.push(wrote);
         }
-        let of = match (sources.linearizable, sources.sequential) {
+        let of = match (assumptions.linearizable, assumptions.sequential) {
             (true, _) => "real time, sessions and transactions",
             (false, true) => "sessions and transactions",
             (false, false) => "transactions",
@@ -201,7 +205,7 @@ impl Explainer<'_, '_> {
 /// otherwise by listing their micro-operations.
 pub(super) fn explain_unorderable_txns(
     txns: &Transactions<'_>,
-    subset: &Subset,
+    subset: &TxnSubset,
     query: OrderQuery<'_>,
 ) -> Counterexample {
     let anomaly = query.points.anomaly_kind().with_order(query.needs);
@@ -211,7 +215,7 @@ pub(super) fn explain_unorderable_txns(
             subset,
             query,
         };
-        return explainer.explain(&proof);
+        return explainer.explain_proof(&proof);
     }
     let mut story = Story::default();
     for &txn in subset.txns.iter().take(ROWS_MAX) {
@@ -244,12 +248,12 @@ fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
 /// Renders a proof that no valid transaction order exists.
 struct ProofExplainer<'a, 'h> {
     txns: &'a Transactions<'h>,
-    subset: &'a Subset,
+    subset: &'a TxnSubset,
     query: OrderQuery<'a>,
 }
 
 impl ProofExplainer<'_, '_> {
-    fn explain(&self, proof: &Proof) -> Counterexample {
+    fn explain_proof(&self, proof: &Proof) -> Counterexample {
         let mut names = TxnNames::default();
         let cycle = proof.cycle.iter();
         let mut cycle: Vec<String> = cycle.map(|&at| self.point_name(&mut names, at)).collect();
@@ -343,7 +347,7 @@ impl ProofExplainer<'_, '_> {
     }
 }
 
-pub(super) fn explain_ambiguity(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
+pub(super) fn explain_ambiguity(txns: &Transactions<'_>, ambiguous: &AmbiguousRead) -> String {
     let value = txns.mop_value_text(ambiguous.mop);
     let key = txns.key_text(ambiguous.key);
     let event = |txn: u32| txns.event(txn).index();

@@ -19,7 +19,7 @@
 
 use verdict::{Budget, Exhausted};
 
-use super::points::{Alternatives, OrderQuery, Precedence, TxnModel};
+use super::points::{OrderQuery, OrderingChoice, Precedence, TxnModel};
 use super::schedule::{Premises, Schedule};
 use crate::anomalies::OrderKind;
 use crate::input::NEVER;
@@ -52,7 +52,7 @@ pub(super) fn find_order(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome
     let members = (0..).take(registers.len());
     let members = members.filter(|&txn| registers.committed[txn as usize]);
     let mut after = query.after.to_vec();
-    let Some(txns) = initial_order(query, members.clone(), &mut after) else {
+    let Some(txns) = sort_txns_topologically(query, members.clone(), &mut after) else {
         return OrderOutcome::None(members.collect());
     };
     let schedule = Schedule::new(query, &txns, after);
@@ -69,14 +69,14 @@ pub(super) fn find_order(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome
         restart_after: RESTART_AFTER,
     };
     match held.and_then(|()| budget.spend(txns.len() as u64)) {
-        Ok(()) => search.run(budget),
-        Err(limit) => search.gave_up_outcome(Some(limit)),
+        Ok(()) => search.find_valid_order(budget),
+        Err(limit) => search.undecided_outcome(Some(limit)),
     }
 }
 
 /// Sorts the transactions topologically, as close to invocation order as possible; `None` if their
 /// dependencies are cyclic.
-fn initial_order(
+fn sort_txns_topologically(
     query: OrderQuery<'_>,
     members: impl Iterator<Item = u32>,
     after: &mut [u32],
@@ -119,11 +119,11 @@ struct OrderSearch<'a> {
 }
 
 impl OrderSearch<'_> {
-    fn run(mut self, budget: &Budget) -> OrderOutcome {
+    fn find_valid_order(mut self, budget: &Budget) -> OrderOutcome {
         let mut charged = 0;
         while let Some(&point) = self.schedule.order.get(self.done) {
             let Some(alternatives) = self.find_conflict(point) else {
-                self.apply_point(point);
+                self.execute_point(point);
                 continue;
             };
             if let Err(txns) = self.resolve_conflict(alternatives) {
@@ -133,21 +133,21 @@ impl OrderSearch<'_> {
                 let spent = budget.spend(self.schedule.visits - charged);
                 charged = self.schedule.visits;
                 if spent.is_err() || charged > VISITS_MAX {
-                    return self.gave_up_outcome(spent.err());
+                    return self.undecided_outcome(spent.err());
                 }
             }
         }
         OrderOutcome::Order(self.schedule.order)
     }
 
-    fn gave_up_outcome(&self, limit: Option<Exhausted>) -> OrderOutcome {
+    fn undecided_outcome(&self, limit: Option<Exhausted>) -> OrderOutcome {
         OrderOutcome::GaveUp {
             ordered: self.committed_max,
             limit,
         }
     }
 
-    fn apply_point(&mut self, point: u32) {
+    fn execute_point(&mut self, point: u32) {
         let (txn, _, commits) = self.query.decode_point(point);
         self.done += 1;
         if !commits {
@@ -178,7 +178,7 @@ impl OrderSearch<'_> {
 
     /// If the transaction has a stale read or write conflict at `point`, returns the two orderings
     /// that would resolve it.
-    fn find_conflict(&self, point: u32) -> Option<Alternatives> {
+    fn find_conflict(&self, point: u32) -> Option<OrderingChoice> {
         let registers = self.query.registers;
         let (txn, reads, _) = self.query.decode_point(point);
         if reads {
@@ -194,7 +194,7 @@ impl OrderSearch<'_> {
         let others = registers.written_keys(txn).iter();
         let mut others = others.map(|&key| self.current[key as usize]);
         let overlaps = |&other: &u32| {
-            other != INIT && self.schedule.position(other) > self.schedule.position(begin)
+            other != INIT && self.schedule.index_of(other) > self.schedule.index_of(begin)
         };
         let other = others.find(overlaps)?;
         Some(self.query.write_write_orderings(other, txn))
@@ -215,8 +215,8 @@ impl OrderSearch<'_> {
 
     /// Enforces one of two alternative orderings, backtracking if needed. If no choice remains,
     /// fails with a set of transactions that has no valid order.
-    fn resolve_conflict(&mut self, alternatives: Alternatives) -> Result<(), Vec<u32>> {
-        let Alternatives { one, mut other } = alternatives;
+    fn resolve_conflict(&mut self, alternatives: OrderingChoice) -> Result<(), Vec<u32>> {
+        let OrderingChoice { one, mut other } = alternatives;
         let Err(mut conflict) = self.add_precedence(one, Premises::default(), other) else {
             return Ok(());
         };
@@ -224,7 +224,7 @@ impl OrderSearch<'_> {
         if self.conflicts > self.restart_after {
             self.conflicts = 0;
             self.restart_after += self.restart_after / 2;
-            self.schedule.restart();
+            self.schedule.undo_all_decisions();
             return Ok(());
         }
         loop {
@@ -236,7 +236,7 @@ impl OrderSearch<'_> {
             }
             let Some(last) = conflict.links.pop_last() else {
                 if self.query.needs < OrderKind::Realtime && !conflict.began.is_empty() {
-                    self.schedule.relax_realtime(&conflict.began);
+                    self.schedule.drop_realtime_constraints(&conflict.began);
                     return Ok(());
                 }
                 return Err(conflict.txns.into_iter().collect());
@@ -253,8 +253,8 @@ impl OrderSearch<'_> {
         premises: Premises,
         other: Option<Precedence>,
     ) -> Result<(), Premises> {
-        let to = self.schedule.position(pair.1);
-        if to < self.schedule.position(pair.0) {
+        let to = self.schedule.index_of(pair.1);
+        if to < self.schedule.index_of(pair.0) {
             self.rewind_to(to);
         }
         self.schedule.add_precedence(pair, premises, other)

@@ -2,7 +2,7 @@
 
 use crate::anomalies::{AnomalyKind, OrderKind};
 use crate::id::to_id;
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 
 /// A constraint that the first read or commit point precedes the second.
 pub(super) type Precedence = (u32, u32);
@@ -33,7 +33,7 @@ impl TxnModel {
 /// The transactions to order, and the constraints that apply.
 #[derive(Clone, Copy)]
 pub(super) struct OrderQuery<'a> {
-    pub(super) registers: &'a Registers,
+    pub(super) registers: &'a RegisterTxns,
     pub(super) points: TxnModel,
     pub(super) needs: OrderKind,
     /// For each transaction, its first real-time successor.
@@ -67,7 +67,12 @@ impl OrderQuery<'_> {
 
     /// The two possible orderings if `other` also wrote the key of `read`: the read precedes that
     /// write, or that write precedes the version read.
-    pub(super) fn read_write_orderings(self, reader: u32, read: Read, other: u32) -> Alternatives {
+    pub(super) fn read_write_orderings(
+        self,
+        reader: u32,
+        read: Read,
+        other: u32,
+    ) -> OrderingChoice {
         let is_disjoint = self.points == TxnModel::Disjoint;
         // Writers of the same key must not overlap.
         let one = match is_disjoint && self.registers.written_version(reader, read.key).is_some() {
@@ -78,13 +83,13 @@ impl OrderQuery<'_> {
             true => (other, self.read_point(read.writer)),
             false => (other, read.writer),
         });
-        Alternatives { one, other }
+        OrderingChoice { one, other }
     }
 
     /// The two possible orderings of two writers of one key: one must commit before the other
     /// begins.
-    pub(super) fn write_write_orderings(self, first: u32, second: u32) -> Alternatives {
-        Alternatives {
+    pub(super) fn write_write_orderings(self, first: u32, second: u32) -> OrderingChoice {
+        OrderingChoice {
             one: (first, self.read_point(second)),
             other: Some((second, self.read_point(first))),
         }
@@ -93,7 +98,7 @@ impl OrderQuery<'_> {
 
 /// Two ordering constraints, of which one must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Alternatives {
+pub(super) struct OrderingChoice {
     pub(super) one: Precedence,
     pub(super) other: Option<Precedence>,
 }

@@ -2,14 +2,14 @@
 //! form a cycle.
 //!
 //! The premises are read dependencies, session order and real-time order. A read, or a pair of
-//! writes, allows two orderings ([`Alternatives`]); if one is ruled out, the other follows. This
+//! writes, allows two orderings ([`OrderingChoice`]); if one is ruled out, the other follows. This
 //! nearly always suffices for small sets. No proof is produced if a case split would be needed.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use verdict::words::ROWS_MAX;
 
-use super::points::{Alternatives, OrderQuery, Precedence, TxnModel};
+use super::points::{OrderQuery, OrderingChoice, Precedence, TxnModel};
 use crate::anomalies::OrderKind;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
@@ -87,7 +87,7 @@ pub(super) fn find_proof(query: OrderQuery<'_>) -> Option<Proof> {
 /// The proof steps for each of two alternative orderings whose counterpart would create a cycle.
 fn forced_ordering_steps(
     steps: &[Step],
-    (alternatives, why): (Alternatives, StepReason),
+    (alternatives, why): (OrderingChoice, StepReason),
 ) -> impl Iterator<Item = Step> {
     let pairs = [
         (Some(alternatives.one), alternatives.other),
@@ -135,7 +135,7 @@ fn proof_premises(query: OrderQuery<'_>) -> Vec<Step> {
 
 /// The two possible orderings for each read and competing write, and for each pair of conflicting
 /// writes.
-fn all_ordering_choices(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
+fn all_ordering_choices(query: OrderQuery<'_>) -> Vec<(OrderingChoice, StepReason)> {
     let registers = query.registers;
     let writers = |key: u32| {
         let txns = (0..).take(registers.len());

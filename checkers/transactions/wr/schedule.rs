@@ -110,7 +110,7 @@ impl<'a> Schedule<'a> {
         (24 * self.positions.len() + 8 * self.began.len()) as u64
     }
 
-    pub(super) fn position(&self, point: u32) -> usize {
+    pub(super) fn index_of(&self, point: u32) -> usize {
         self.positions[point as usize] as usize
     }
 
@@ -122,7 +122,7 @@ impl<'a> Schedule<'a> {
         premises: Premises,
         other: Option<Precedence>,
     ) -> Result<(), Premises> {
-        if self.position(pair.0) > self.position(pair.1) {
+        if self.index_of(pair.0) > self.index_of(pair.1) {
             if self.creates_cycle(pair) {
                 return Err(self.cycle_premises(pair));
             }
@@ -150,7 +150,7 @@ impl<'a> Schedule<'a> {
 
     /// Stops enforcing the real-time predecessors of `txns`, and drops all added constraints, which
     /// may depend on them.
-    pub(super) fn relax_realtime(&mut self, txns: &BTreeSet<u32>) {
+    pub(super) fn drop_realtime_constraints(&mut self, txns: &BTreeSet<u32>) {
         for &txn in txns {
             self.began[txn as usize] = 0;
         }
@@ -160,7 +160,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Removes all precedence constraints that depend on a search decision.
-    pub(super) fn restart(&mut self) {
+    pub(super) fn undo_all_decisions(&mut self) {
         let links = std::mem::take(&mut self.links);
         for link in &links {
             self.latest[link.pair.1 as usize] = NONE;
@@ -187,7 +187,7 @@ impl<'a> Schedule<'a> {
     /// Whether ordering `from` before `to` creates a cycle. Marks the points between them that must
     /// precede `from`.
     fn creates_cycle(&mut self, (from, to): Precedence) -> bool {
-        let (low, high) = (self.position(to), self.position(from));
+        let (low, high) = (self.index_of(to), self.index_of(from));
         self.visits += (high - low) as u64;
         self.round += 1;
         self.rounds[from as usize] = self.round;
@@ -267,7 +267,7 @@ impl<'a> Schedule<'a> {
 
     /// Moves `from` and its marked predecessors before `to`, keeping their relative order.
     fn move_predecessors_earlier(&mut self, (from, to): Precedence) {
-        let (low, high) = (self.position(to), self.position(from));
+        let (low, high) = (self.index_of(to), self.index_of(from));
         let mut next = low;
         self.rest.clear();
         for position in low..=high {

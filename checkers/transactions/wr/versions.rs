@@ -21,7 +21,7 @@ use verdict::params::{Param, Takes};
 use crate::graph::{Dep, Deps, Edges, Graph};
 use crate::id::to_id;
 use crate::input::NEVER;
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 use crate::sets;
 
 const fn flag_param(name: &'static str, about: &'static str) -> Param {
@@ -52,16 +52,16 @@ pub(super) const LINEARIZABLE_KEYS: Param = flag_param(
 
 /// The declared assumptions from which version order may be inferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Assumptions {
+pub(super) struct VersionAssumptions {
     pub(super) wfr: bool,
     pub(super) sequential: bool,
     pub(super) linearizable: bool,
 }
 
-impl Assumptions {
-    pub(super) fn of(header: &Header) -> Assumptions {
+impl VersionAssumptions {
+    pub(super) fn of(header: &Header) -> VersionAssumptions {
         let is_set = |param: Param| header.params.get(param.name) == Some(&true.into());
-        Assumptions {
+        VersionAssumptions {
             wfr: is_set(WFR_KEYS),
             sequential: is_set(SEQUENTIAL_KEYS),
             linearizable: is_set(LINEARIZABLE_KEYS),
@@ -74,7 +74,7 @@ impl Assumptions {
 }
 
 pub(super) struct Versions<'r> {
-    registers: &'r Registers,
+    registers: &'r RegisterTxns,
     /// Edges from versions to later versions. Initial values are numbered after all written
     /// versions.
     pub(super) order: Graph,
@@ -92,8 +92,8 @@ pub(super) struct Versions<'r> {
 
 impl<'r> Versions<'r> {
     pub(super) fn of(
-        registers: &'r Registers,
-        sources: Assumptions,
+        registers: &'r RegisterTxns,
+        assumptions: VersionAssumptions,
         after: &[u32],
         session: &[u32],
     ) -> Versions<'r> {
@@ -109,19 +109,19 @@ impl<'r> Versions<'r> {
             reader_starts: Vec::new(),
             readers: Vec::new(),
             cycles: Vec::new(),
-            has_ww: sources.any_declared(),
+            has_ww: assumptions.any_declared(),
             updates: Vec::new(),
         };
         versions.index_readers();
         let mut pairs = Vec::new();
         versions.order_by_read_modify_writes(&mut pairs);
-        if sources.sequential {
+        if assumptions.sequential {
             versions.order_by_sessions(session, &mut pairs);
         }
-        if sources.linearizable {
+        if assumptions.linearizable {
             versions.order_by_real_time(after, &mut pairs);
         }
-        versions.build_order(&pairs);
+        versions.build_version_order(&pairs);
         versions
     }
 
@@ -273,13 +273,15 @@ impl<'r> Versions<'r> {
     }
 
     /// Builds the version order from `pairs`, omitting keys on which it is cyclic.
-    fn build_order(&mut self, pairs: &[(u32, u32)]) {
+    fn build_version_order(&mut self, pairs: &[(u32, u32)]) {
         let all = Graph::build(self.len(), |edges| {
             for &(from, to) in pairs {
                 edges.add(from, to, Dep::Ww);
             }
         });
-        self.cycles = all.strong_components(Deps::of(&[Dep::Ww])).cyclic_members();
+        self.cycles = all
+            .strong_components(Deps::of(&[Dep::Ww]))
+            .nontrivial_components();
         let mut is_cyclic = vec![false; self.registers.key_count()];
         for &version in self.cycles.iter().flatten() {
             is_cyclic[self.key_of(version) as usize] = true;
@@ -348,7 +350,7 @@ impl<'r> Versions<'r> {
                     Some(&(_, first)) => {
                         let mut later: Vec<u32> = later().collect();
                         later.sort_unstable();
-                        sets::add_member_edges(later.iter().copied(), first, edges);
+                        sets::add_set_member_edges(later.iter().copied(), first, edges);
                         for &reader in self.readers(version) {
                             let own = later.binary_search(&reader).ok();
                             sets::add_rw_edges(reader, own, later.len(), first, edges);

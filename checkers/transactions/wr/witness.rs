@@ -8,7 +8,7 @@ use super::points::{OrderQuery, TxnModel};
 use crate::anomalies::OrderKind;
 use crate::id::to_id;
 use crate::input::NEVER;
-use crate::registers::{INIT, Read, Registers};
+use crate::registers::{INIT, Read, RegisterTxns};
 
 /// The state of a transaction while an order is replayed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,16 +63,16 @@ pub(super) fn is_valid_order(query: OrderQuery<'_>, order: &[u32]) -> bool {
 }
 
 /// A subset of the transactions, renumbered.
-pub(super) struct Subset {
+pub(super) struct TxnSubset {
     pub(super) txns: Vec<u32>,
     /// The original id of each key that the subset accesses.
     pub(super) keys: Vec<u32>,
-    registers: Registers,
+    registers: RegisterTxns,
     after: Vec<u32>,
 }
 
-impl Subset {
-    pub(super) fn of(query: OrderQuery<'_>, txns: &[u32]) -> Subset {
+impl TxnSubset {
+    pub(super) fn of(query: OrderQuery<'_>, txns: &[u32]) -> TxnSubset {
         let after = |&txn: &u32| {
             let first = query.after[txn as usize];
             to_id(txns.partition_point(|&other| other < first))
@@ -84,7 +84,7 @@ impl Subset {
         let mut keys: Vec<u32> = keys.collect();
         keys.sort_unstable();
         keys.dedup();
-        Subset {
+        TxnSubset {
             registers: query.registers.restrict_to(txns, &keys),
             after: txns.iter().map(after).collect(),
             txns: txns.to_vec(),
@@ -108,11 +108,11 @@ pub(super) fn minimal_unorderable_subset(
     query: OrderQuery<'_>,
     txns: &[u32],
     budget: &Budget,
-) -> (Subset, OrderKind) {
+) -> (TxnSubset, OrderKind) {
     const TESTS_MAX: usize = 500;
-    let all = Subset::of(query, txns);
+    let all = TxnSubset::of(query, txns);
     let without_order = |needs, positions: &[u32]| {
-        let subset = Subset::of(all.restrict_query(query), positions);
+        let subset = TxnSubset::of(all.restrict_query(query), positions);
         let query = subset.restrict_query(OrderQuery { needs, ..query });
         match order::find_order(query, budget) {
             OrderOutcome::None(left) => {
@@ -130,5 +130,5 @@ pub(super) fn minimal_unorderable_subset(
         .filter(|&needs| needs < query.needs);
     let needs = weaker.find(|&needs| without_order(needs, &positions).is_some());
     let txns: Vec<u32> = positions.iter().map(|&at| txns[at as usize]).collect();
-    (Subset::of(query, &txns), needs.unwrap_or(query.needs))
+    (TxnSubset::of(query, &txns), needs.unwrap_or(query.needs))
 }

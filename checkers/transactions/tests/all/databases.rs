@@ -106,7 +106,7 @@ const LEVELS: [&str; 6] = [
     "strict-serializable",
 ];
 
-fn any_load() -> impl Strategy<Value = Load> {
+fn any_simulated_load() -> impl Strategy<Value = Load> {
     (0usize..5, 5u64..80, 1u64..8, 2u64..9, any::<u64>()).prop_map(
         |(database, txns, clients, appends_per_key, seed)| Load {
             database: DATABASES[database],
@@ -158,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases().cases / 20, ..cases() })]
 
     #[test]
-    fn renaming_does_not_change_the_result(load in any_load()) {
+    fn renaming_does_not_change_the_result(load in any_simulated_load()) {
         let simulated = simulator::history(load);
         let other = list_append_history(events(&simulated).into_iter().map(rename_process_and_values).collect());
         for level in LEVELS {
@@ -170,7 +170,7 @@ proptest! {
 
     /// An indeterminate transaction whose appends were never read may have aborted.
     #[test]
-    fn unobserved_indeterminate_transaction_does_not_change_the_verdict(load in any_load(), at in any::<prop::sample::Index>()) {
+    fn unobserved_indeterminate_transaction_does_not_change_the_verdict(load in any_simulated_load(), at in any::<prop::sample::Index>()) {
         let simulated = simulator::history(load);
         let mut more = events(&simulated);
         let at = at.index(more.len());
@@ -184,7 +184,7 @@ proptest! {
 
     /// Delaying a completion only removes real-time constraints.
     #[test]
-    fn delayed_completions_add_no_violation(load in any_load(), pick in any::<prop::sample::Index>()) {
+    fn delayed_completions_add_no_violation(load in any_simulated_load(), pick in any::<prop::sample::Index>()) {
         let simulated = simulator::history(load);
         let before = events(&simulated);
         let completions: Vec<usize> = (0..before.len()).filter(|&at| before[at].kind == Kind::Ok).collect();
@@ -205,7 +205,7 @@ proptest! {
 
     /// Uncertain real-time order only removes constraints.
     #[test]
-    fn ties_and_clock_errors_add_no_violation(load in any_load(), error in 0u64..20) {
+    fn ties_and_clock_errors_add_no_violation(load in any_simulated_load(), error in 0u64..20) {
         let simulated = simulator::history(load);
         let mut loose = simulated.clone();
         let params = &mut loose.header.params;
@@ -218,7 +218,7 @@ proptest! {
 
     /// A history that satisfies a level satisfies every level that it implies.
     #[test]
-    fn stronger_levels_reject_more_histories(load in any_load()) {
+    fn stronger_levels_reject_more_histories(load in any_simulated_load()) {
         let simulated = simulator::history(load);
         let verdicts: Vec<bool> = LEVELS[2..].iter().map(|level| is_invalid(&simulated, level)).collect();
         prop_assert!(verdicts.is_sorted(), "{:?}", verdicts);
@@ -226,7 +226,7 @@ proptest! {
 
     /// Concurrent checks give a byte-identical result.
     #[test]
-    fn concurrent_checks_give_identical_results(load in any_load()) {
+    fn concurrent_checks_give_identical_results(load in any_simulated_load()) {
         let simulated = simulator::history(load);
         let result_json = |history: &History| serde_json::to_string(&check_at_level(history, "strict-serializable")).expect("JSON");
         let alone = result_json(&simulated);

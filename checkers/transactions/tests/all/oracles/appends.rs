@@ -90,7 +90,7 @@ impl<'t> Lists<'t> {
 
     /// The writer and element of each version in the longest read, without duplicates and aborted
     /// appends.
-    fn versions(&self, key: u64) -> Vec<(usize, u64)> {
+    fn observed_versions(&self, key: u64) -> Vec<(usize, u64)> {
         let list = self.longest_read(key);
         let committed = |(at, element): (usize, &u64)| {
             let writer = *self.writers.get(&(key, *element))?;
@@ -152,7 +152,7 @@ impl<'t> Lists<'t> {
     /// Whether `b` appended an element directly after an element of `a`.
     fn has_ww_edge(&self, a: usize, b: usize) -> bool {
         self.appends(b).into_iter().any(|(key, element)| {
-            let versions = self.versions(key);
+            let versions = self.observed_versions(key);
             let position = versions.iter().position(|&(_, other)| other == element);
             let is_garbled = position.is_none() && self.longest_read(key).contains(&element);
             let position = position.unwrap_or(versions.len());
@@ -164,7 +164,7 @@ impl<'t> Lists<'t> {
     fn has_wr_edge(&self, a: usize, b: usize) -> bool {
         self.reads(b).into_iter().any(|(key, list)| {
             if self.longest_read(key).starts_with(list) {
-                let versions = self.versions(key);
+                let versions = self.observed_versions(key);
                 let seen = versions.iter().rfind(|(_, element)| list.contains(element));
                 return seen.is_some_and(|&(writer, _)| writer == a);
             }
@@ -179,7 +179,7 @@ impl<'t> Lists<'t> {
             if !self.longest_read(key).starts_with(list) {
                 return false;
             }
-            let versions = self.versions(key);
+            let versions = self.observed_versions(key);
             let next = versions.iter().find(|(_, element)| !list.contains(element));
             match next {
                 Some(&(writer, _)) => writer == b,
@@ -285,7 +285,7 @@ pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
             match mop {
                 Mop::Append(key, element) => known.entry(*key).or_default().1.push(*element),
                 Mop::Read(key, list) => {
-                    check_read(lists, at, position, (*key, list), &mut found);
+                    collect_read_anomalies(lists, at, position, (*key, list), &mut found);
                     let own = lists.elements_appended(at, *key);
                     let others = lists.without_own_appends(at, (*key, list));
                     // An own element amid others counts only if it is read before the first append.
@@ -315,7 +315,7 @@ pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
         }
     }
     for ((key, list), txns) in &updates {
-        let versions = lists.versions(*key);
+        let versions = lists.observed_versions(*key);
         let next = versions.iter().find(|(_, element)| !list.contains(element));
         let is_lost = match next {
             Some((writer, _)) => txns.iter().any(|txn| txn != writer),
@@ -350,7 +350,7 @@ pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
     found
 }
 
-fn check_read(
+fn collect_read_anomalies(
     lists: &Lists<'_>,
     txn: usize,
     position: usize,

@@ -148,7 +148,7 @@ impl Execution<'_> {
     }
 
     /// The session and real-time predecessors of a transaction, where those orders apply.
-    fn predecessors(&self, txn: usize) -> Vec<usize> {
+    fn enforced_predecessors(&self, txn: usize) -> Vec<usize> {
         let (sessions, realtime) = self.orders;
         let predecessors =
             |&other: &usize| other != txn && precedes(self.txns, other, txn, sessions, realtime);
@@ -179,7 +179,7 @@ impl Execution<'_> {
     }
 
     fn must_precede(&self, a: usize, b: usize) -> bool {
-        self.predecessors(b).contains(&a)
+        self.enforced_predecessors(b).contains(&a)
     }
 
     fn has_dependency(&self, a: usize, b: usize) -> bool {
@@ -214,7 +214,7 @@ impl Execution<'_> {
     fn is_read_atomic(&self) -> bool {
         self.respects_visibility(|txn, _| {
             let read = self.reads[txn].iter().filter_map(|other| other.writer);
-            read.chain(self.predecessors(txn)).collect()
+            read.chain(self.enforced_predecessors(txn)).collect()
         })
     }
 
@@ -226,7 +226,7 @@ impl Execution<'_> {
     fn is_monotonic_view(&self) -> bool {
         let depends = |a, b| self.has_dependency(a, b);
         self.respects_visibility(|txn, read| {
-            let mut from = self.predecessors(txn);
+            let mut from = self.enforced_predecessors(txn);
             for (position, mop) in self.txns[txn].mops[..read.position].iter().enumerate() {
                 match mop {
                     Mop::Read(..) => {
@@ -265,7 +265,7 @@ impl Execution<'_> {
 
     fn is_monotonic_snapshot_read(&self) -> bool {
         self.order.iter().all(|&txn| {
-            let mut at = self.earliest_snapshot_including(self.predecessors(txn));
+            let mut at = self.earliest_snapshot_including(self.enforced_predecessors(txn));
             self.reads[txn].iter().all(|read| {
                 let range = self.possible_snapshots(txn, read);
                 at = at.max(*range.start());
@@ -279,7 +279,7 @@ impl Execution<'_> {
     fn has_one_snapshot_per_txn(&self, after: impl Fn(usize) -> usize) -> bool {
         self.order.iter().all(|&txn| {
             let mut least = self
-                .earliest_snapshot_including(self.predecessors(txn))
+                .earliest_snapshot_including(self.enforced_predecessors(txn))
                 .max(after(txn));
             let mut most = self.position[txn];
             for read in &self.reads[txn] {
@@ -387,9 +387,9 @@ fn candidate_commit_orders(
     lists: &Lists<'_>,
     reads: &[Vec<Read>],
     txns: &[Txn],
-    counted: EnforcedOrders,
+    enforced: EnforcedOrders,
 ) -> Vec<Vec<usize>> {
-    let needs = match counted {
+    let needs = match enforced {
         (false, _) => 0,
         (true, false) => 1,
         (true, true) => 2,
@@ -402,7 +402,7 @@ fn candidate_commit_orders(
     if is_uncommitted || is_cycle("G0") || is_cycle("G1c") {
         return Vec::new();
     }
-    let all = commit_orders(lists, reads, txns, counted);
+    let all = commit_orders(lists, reads, txns, enforced);
     assert!(!all.is_empty(), "without a cycle there is an order");
     all
 }

@@ -207,9 +207,9 @@ impl Execution<'_> {
         causal_pairs
     }
 
-    /// Whether `good` accepts some commit order that respects read dependencies, and session and
-    /// real-time order if enabled.
-    fn exists_commit_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
+    /// Whether `accepts` holds for some commit order that respects read dependencies, and session
+    /// and real-time order if enabled.
+    fn exists_commit_order(&self, accepts: impl Fn(&[usize]) -> bool) -> bool {
         let members = self.committed_txns();
         let is_ready = |order: &[usize], next: usize| {
             let mut predecessors = members.iter().filter(|&&a| self.must_precede(a, next));
@@ -219,7 +219,7 @@ impl Execution<'_> {
                 .filter_map(|read| read.2);
             predecessors.all(|a| order.contains(a)) && writers.all(|a| order.contains(&a))
         };
-        exists_permutation(&members, &mut Vec::new(), &is_ready, &good)
+        exists_permutation(&members, &mut Vec::new(), &is_ready, &accepts)
     }
 
     /// Whether, in this order, no read misses a later write that is visible to it.
@@ -292,9 +292,13 @@ impl Execution<'_> {
     }
 
     /// Whether some interleaving of start and commit events lets each transaction read the snapshot
-    /// at its start. With `apart`, writers of one key must not overlap. `events` is the
-    /// interleaving so far.
-    fn has_snapshot_interleaving(&self, apart: bool, events: &mut Vec<usize>) -> bool {
+    /// at its start. With `forbid_write_conflicts`, writers of one key must not overlap. `events`
+    /// is the interleaving so far.
+    fn has_snapshot_interleaving(
+        &self,
+        forbid_write_conflicts: bool,
+        events: &mut Vec<usize>,
+    ) -> bool {
         let members = self.committed_txns();
         if events.len() == 2 * members.len() {
             return true;
@@ -327,7 +331,7 @@ impl Execution<'_> {
                             mop.is_read || self.txns[other].last_write(mop.key).is_none()
                         })
                     };
-                    !apart || since.all(alone)
+                    !forbid_write_conflicts || since.all(alone)
                 }
                 _ => false,
             };
@@ -335,7 +339,7 @@ impl Execution<'_> {
                 return false;
             }
             events.push(txn);
-            let found = self.has_snapshot_interleaving(apart, events);
+            let found = self.has_snapshot_interleaving(forbid_write_conflicts, events);
             events.pop();
             found
         })
@@ -345,18 +349,18 @@ impl Execution<'_> {
 fn exists_permutation(
     members: &[usize],
     order: &mut Vec<usize>,
-    may: &impl Fn(&[usize], usize) -> bool,
-    good: &impl Fn(&[usize]) -> bool,
+    may_come_next: &impl Fn(&[usize], usize) -> bool,
+    accepts: &impl Fn(&[usize]) -> bool,
 ) -> bool {
     if order.len() == members.len() {
-        return good(order);
+        return accepts(order);
     }
     members.iter().any(|&next| {
-        if order.contains(&next) || !may(order, next) {
+        if order.contains(&next) || !may_come_next(order, next) {
             return false;
         }
         order.push(next);
-        let found = exists_permutation(members, order, may, good);
+        let found = exists_permutation(members, order, may_come_next, accepts);
         order.pop();
         found
     })
