@@ -51,7 +51,7 @@ pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> 
     let mut is_refused = false;
     for cell in &mut suite.cells {
         let mut refusals = safety::rejection_reasons(cell, &file).map_err(print_error)?;
-        match machines::assign(&hosts, &cell.roster_with_spares()) {
+        match machines::assign_to_nodes(&hosts, &cell.roster_with_spares()) {
             Ok(assigned) => cell.backend = Backend::Machines(assigned),
             Err(why) if refusals.is_empty() => refusals.push(why),
             Err(_) => {}
@@ -68,7 +68,7 @@ pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> 
     let Some(first) = suite.cells.first() else {
         return Ok(());
     };
-    let attach = Arc::new(file.resolve(first).map_err(print_error)?);
+    let attach = Arc::new(file.to_attached_cluster(first).map_err(print_error)?);
     for cell in &mut suite.cells {
         cell.attach = Some(Arc::clone(&attach));
     }
@@ -77,7 +77,7 @@ pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> 
             .warnings
             .push("`follow-up` is off with `--attach`".to_owned());
     }
-    inspect::check_cluster(suite, &attach).await
+    inspect::check_cluster_is_attachable(suite, &attach).await
 }
 
 /// The servers, and the other hosts restricted to the client role.

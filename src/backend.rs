@@ -44,7 +44,7 @@ pub fn by_name(name: &str, image: Option<&str>, system: &System) -> Option<Backe
 }
 
 /// The backend that an image implies: `vm` for a directory path, otherwise `docker`.
-pub fn implied_by_image(image: &str) -> &'static str {
+pub fn name_implied_by_image(image: &str) -> &'static str {
     if image.starts_with(['/', '.']) {
         VM
     } else {

@@ -92,7 +92,7 @@ pub async fn run(
         warnings: suite.warnings.clone(),
     });
     let (cancel_sink, cancel) = watch::channel(false);
-    let mut runner = Runner {
+    let mut runner = JobRunner {
         jobs,
         cancel: cancel_sink,
         interrupt: interrupt.clone(),
@@ -210,7 +210,7 @@ pub fn new_violations<'r>(dir: &Path, runs: &'r [Run]) -> Vec<&'r Run> {
 }
 
 /// Executes runs in parallel, and cancels them on a signal or at the deadline.
-struct Runner {
+struct JobRunner {
     /// How many runs may be active at once.
     jobs: usize,
     cancel: watch::Sender<bool>,
@@ -219,7 +219,7 @@ struct Runner {
     events: Events,
 }
 
-impl Runner {
+impl JobRunner {
     /// Runs all jobs, and returns each result with its directory in the suite run.
     async fn run(&mut self, jobs: Vec<(String, RunSpec)>) -> Vec<Run> {
         let mut tasks = JoinSet::new();

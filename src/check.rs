@@ -42,7 +42,7 @@ pub struct UnknownChecker {
 }
 
 /// Looks up checkers by name or alias.
-pub fn select(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
+pub fn find_checkers(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
     let find = |name: &String| {
         checkers::find(name).ok_or_else(|| {
             let known = checkers::CHECKERS.iter().map(|checker| checker.name());
@@ -60,14 +60,14 @@ pub fn select_built_in(
     names: &[String],
     header: &Header,
 ) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
-    let custom = custom::from_header(header);
+    let custom = custom::checkers_from_header(header);
     let names = names.iter().filter(|name| !custom.contains_key(*name));
-    select(&names.cloned().collect::<Vec<_>>())
+    find_checkers(&names.cloned().collect::<Vec<_>>())
 }
 
 /// Recomputes the outcome of a stored run from new checker results.
 pub fn rejudge(history: &History, properties: Vec<Property>, run: &RunResult) -> Judgement {
-    let custom = custom::from_header(&history.header);
+    let custom = custom::checkers_from_header(&history.header);
     let expect = run
         .expect
         .as_deref()
@@ -121,7 +121,7 @@ fn run_checker(
 }
 
 /// Runs the checkers, and returns their results in the order in which they were given.
-pub async fn run(
+pub async fn run_checkers(
     history: &Arc<History>,
     selected: &[&'static dyn Checker],
     limits: Limits,
@@ -162,15 +162,15 @@ pub async fn run(
             |name: &String| name == checker.name() || checker.aliases().contains(&name.as_str());
         let asserted = asserts.iter().any(is_its_name);
         properties.extend(
-            checked
-                .into_iter()
-                .map(|checked| to_property(checker.name(), asserted, checked, took, history)),
+            checked.into_iter().map(|checked| {
+                to_property_result(checker.name(), asserted, checked, took, history)
+            }),
         );
     }
     properties
 }
 
-fn to_property(
+fn to_property_result(
     name: &str,
     asserted: bool,
     checked: Checked,

@@ -36,7 +36,7 @@ pub fn read_toml_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, Str
 
 /// Assigns a host to each node, in the order of the nodes. Each server gets its own host; the other
 /// nodes share the least loaded hosts, preferring those without a server.
-pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, String> {
+pub fn assign_to_nodes(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, String> {
     let may_be = |at: usize, role| {
         let roles = &machines[at].roles;
         roles.is_empty() || roles.contains(&role)
@@ -124,23 +124,32 @@ mod tests {
         }
     }
 
-    fn assigned_hosts(text: &str, clients: usize) -> Result<Vec<String>, String> {
-        let assigned = assign(&parse_machines(text), &roster_with_clients(clients))?;
+    fn assign_hosts_from_toml(machines_toml: &str, clients: usize) -> Result<Vec<String>, String> {
+        let assigned = assign_to_nodes(
+            &parse_machines(machines_toml),
+            &roster_with_clients(clients),
+        )?;
         Ok(assigned.into_iter().map(|machine| machine.host).collect())
     }
 
     #[test]
     fn servers_get_their_own_hosts_and_clients_share() {
         let three = "[[machine]]\nhost = 'a'\n[[machine]]\nhost = 'b'\n[[machine]]\nhost = 'c'\n";
-        assert_eq!(assigned_hosts(three, 2).unwrap(), ["a", "b", "c", "c", "c"]);
+        assert_eq!(
+            assign_hosts_from_toml(three, 2).unwrap(),
+            ["a", "b", "c", "c", "c"]
+        );
         let kept = format!("{three}roles = ['server']\n");
-        assert_eq!(assigned_hosts(&kept, 2).unwrap(), ["c", "a", "b", "b", "b"]);
+        assert_eq!(
+            assign_hosts_from_toml(&kept, 2).unwrap(),
+            ["c", "a", "b", "b", "b"]
+        );
         assert!(
-            assigned_hosts("[[machine]]\nhost = 'a'", 1)
+            assign_hosts_from_toml("[[machine]]\nhost = 'a'", 1)
                 .unwrap_err()
                 .contains("2 servers")
         );
-        let machines = assign(&parse_machines(three), &roster_with_clients(1)).unwrap();
+        let machines = assign_to_nodes(&parse_machines(three), &roster_with_clients(1)).unwrap();
         let names = ["n1", "n2", "c1", "vault"];
         assert_eq!(
             find_shared_host(&machines, &names),

@@ -49,7 +49,7 @@ pub fn with_seeded_bugs(suite: &Suite) -> Suite {
     let cells = suite.cells.iter().filter(|cell| cell.expect.is_none());
     let about = "the same plans on a system with seeded bugs";
     let cells = cells.flat_map(mutants_of).collect();
-    suite.derive(format!("{}-power", suite.name), about, cells)
+    suite.with_other_cells(format!("{}-power", suite.name), about, cells)
 }
 
 /// One variant of a cell for each seeded bug that it could detect.
@@ -113,9 +113,9 @@ fn plan_digest(cell: &Cell) -> String {
 }
 
 /// A cell's score from the runs of [`with_seeded_bugs`]; `None` if it had no runs.
-fn score_from_runs(cell: &Cell, ended: &SuiteOutcome) -> Option<MutationScore> {
+fn mutation_score_from_runs(cell: &Cell, outcome: &SuiteOutcome) -> Option<MutationScore> {
     let mut mistakes: BTreeMap<String, DetectionStats> = BTreeMap::new();
-    for Run { dir, result } in ended.night.runs.iter().chain(&ended.night.attempts) {
+    for Run { dir, result } in outcome.night.runs.iter().chain(&outcome.night.attempts) {
         let bug = result.cell.strip_prefix(&cell.id);
         let Some(bug) = bug.and_then(|rest| rest.strip_prefix('/')) else {
             continue;
@@ -132,7 +132,7 @@ fn score_from_runs(cell: &Cell, ended: &SuiteOutcome) -> Option<MutationScore> {
             stats.found += 1;
             let soonest = [
                 stats.after_ms,
-                violation_time_ms(&ended.dir.join(dir), result),
+                violation_time_ms(&outcome.dir.join(dir), result),
             ];
             stats.after_ms = soonest.into_iter().flatten().min();
         }
@@ -164,10 +164,10 @@ impl MutationScores {
     }
 
     /// Adds and returns the scores from the runs of [`with_seeded_bugs`].
-    pub fn update(&mut self, suite: &Suite, ended: &SuiteOutcome) -> Vec<MutationScore> {
+    pub fn record_scores(&mut self, suite: &Suite, outcome: &SuiteOutcome) -> Vec<MutationScore> {
         let mut scores = Vec::new();
         for cell in &suite.cells {
-            if let Some(power) = score_from_runs(cell, ended) {
+            if let Some(power) = mutation_score_from_runs(cell, outcome) {
                 self.0.insert(plan_digest(cell), power.clone());
                 scores.push(power);
             }
@@ -190,7 +190,7 @@ impl MutationScores {
 impl MutationScore {
     /// The names of the bugs that were detected at least once if `found`, or else of the bugs that
     /// were never detected.
-    pub fn bug_names(&self, found: bool) -> Vec<&str> {
+    pub fn bug_names_by_detection(&self, found: bool) -> Vec<&str> {
         let stats = self.mistakes.iter().filter(|(_, stats)| stats.runs > 0);
         let those = stats.filter(|(_, stats)| (stats.found > 0) == found);
         those.map(|(name, _)| name.as_str()).collect()
@@ -198,8 +198,11 @@ impl MutationScore {
 
     /// The score as a sentence: `this plan detects 9 of 12 seeded bugs; missed: dup-ids,
     /// forget-vote, watch-gap`.
-    pub fn sentence(&self) -> String {
-        let (found, missed) = (self.bug_names(true), self.bug_names(false));
+    pub fn summary_sentence(&self) -> String {
+        let (found, missed) = (
+            self.bug_names_by_detection(true),
+            self.bug_names_by_detection(false),
+        );
         let (some, all) = (found.len(), found.len() + missed.len());
         let not = match missed.as_slice() {
             [] => String::new(),
@@ -284,7 +287,7 @@ mod tests {
                 .into(),
         };
         assert_eq!(
-            power.sentence(),
+            power.summary_sentence(),
             "this plan detects 1 of 2 seeded bugs; missed: b"
         );
     }

@@ -115,7 +115,7 @@ impl Progress {
         match what {
             CellEvent::Began { time_limit } => {
                 let cell = CellProgress {
-                    bar: self.bars.as_ref().map(|bars| add_bar(bars, id)),
+                    bar: self.bars.as_ref().map(|bars| add_progress_bar(bars, id)),
                     time_limit: *time_limit,
                     faults: BTreeMap::new(),
                 };
@@ -155,7 +155,7 @@ impl Progress {
             CellEvent::Finished(result) => {
                 self.remove_cell(id);
                 self.print_line(&verdict_line(id, result));
-                for line in error_continuation_lines(result) {
+                for line in error_lines_after_first(result) {
                     self.print_line(&format!("    {line}"));
                 }
             }
@@ -182,7 +182,7 @@ impl Progress {
     }
 }
 
-fn add_bar(bars: &MultiProgress, id: &str) -> ProgressBar {
+fn add_progress_bar(bars: &MultiProgress, id: &str) -> ProgressBar {
     let bar = bars.add(ProgressBar::new_spinner());
     let style = ProgressStyle::with_template("{spinner} {prefix}  {wide_msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
@@ -192,7 +192,7 @@ fn add_bar(bars: &MultiProgress, id: &str) -> ProgressBar {
 }
 
 /// The lines of stage errors after the first, which the result's sentence omits.
-fn error_continuation_lines(result: &RunResult) -> impl Iterator<Item = &str> {
+fn error_lines_after_first(result: &RunResult) -> impl Iterator<Item = &str> {
     let errors = result
         .harness
         .iter()

@@ -106,7 +106,7 @@ impl AttachFile {
     }
 
     /// Builds the [`AttachedCluster`] for the system and the servers of this cell.
-    pub(super) fn resolve(&self, cell: &Cell) -> Result<AttachedCluster, SpecError> {
+    pub(super) fn to_attached_cluster(&self, cell: &Cell) -> Result<AttachedCluster, SpecError> {
         let settings = &self.settings;
         let mut services = BTreeMap::new();
         for (node, host) in cell.roster().servers.into_iter().zip(hosts_of(cell)) {
@@ -131,8 +131,8 @@ impl AttachFile {
             health: HealthCheck {
                 script: settings.health.get_ref().clone(),
                 dir: Path::new(".").join(self.path.parent().unwrap_or(Path::new(""))),
-                every: self.parse_duration_or(settings.health_every.as_ref(), 2)?,
-                timeout: self.parse_duration_or(settings.health_timeout.as_ref(), 10)?,
+                every: self.parse_duration_or_default(settings.health_every.as_ref(), 2)?,
+                timeout: self.parse_duration_or_default(settings.health_timeout.as_ref(), 10)?,
             },
             halted: OnceLock::new(),
         })
@@ -175,7 +175,7 @@ impl AttachFile {
         Ok(services.into_values().collect())
     }
 
-    fn parse_duration_or(
+    fn parse_duration_or_default(
         &self,
         text: Option<&Spanned<String>>,
         default_s: u64,

@@ -29,7 +29,10 @@ fn harness_error(error: impl ToString) -> InspectError {
 }
 
 /// Checks the hosts' markers, the services, the client and the health command.
-pub(super) async fn check_cluster(suite: &Suite, attach: &AttachedCluster) -> Result<(), Exit> {
+pub(super) async fn check_cluster_is_attachable(
+    suite: &Suite,
+    attach: &AttachedCluster,
+) -> Result<(), Exit> {
     // The largest cell uses every host that any cell does.
     let Some(cell) = suite.cells.iter().max_by_key(|cell| hosts_of(cell).len()) else {
         return Ok(());
@@ -51,10 +54,10 @@ pub(super) async fn check_cluster(suite: &Suite, attach: &AttachedCluster) -> Re
         let cluster = cluster::create_attached(&spec, &[], &cell.attached_nodes())
             .await
             .map_err(harness_error)?;
-        deploy::bind_to_cluster(cell, dir.path(), &cluster);
+        deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
             check_key_prefix_support(cell, attach, &cluster, &system_dir).await?;
-            check_services(suite, cell, attach, &cluster).await
+            check_services_are_targetable(suite, cell, attach, &cluster).await
         };
         let checked = checked.await;
         checked.and(cluster.destroy().await.map_err(harness_error))?;
@@ -100,7 +103,7 @@ async fn check_key_prefix_support(
     }
 }
 
-async fn check_services(
+async fn check_services_are_targetable(
     suite: &Suite,
     cell: &Cell,
     attach: &AttachedCluster,
@@ -227,7 +230,7 @@ async fn check_port_ownership(
 async fn inspect_service(
     node: &Node,
     service: &Service,
-    stops: bool,
+    will_be_stopped: bool,
 ) -> Result<Inspection, InspectError> {
     let name = service.control().name;
     let inspection = node.inspect(service.control()).await;
@@ -239,7 +242,7 @@ async fn inspect_service(
         let why = format!("cannot read the log of {name}: {why}; set `log` to its file");
         return Err((Exit::Usage, why));
     }
-    if let Some(script) = service.check_stop.as_ref().filter(|_| stops) {
+    if let Some(script) = service.check_stop.as_ref().filter(|_| will_be_stopped) {
         let remedy =
             "remove `kill` and restarts from the suite, or attach with `start`, `stop` and `pid`";
         if let Err(why) = run_script(node, script).await {

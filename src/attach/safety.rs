@@ -66,8 +66,9 @@ pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<St
         ));
     }
     for (name, running) in file.system_params(&cell.system)?.iter() {
-        let differs =
-            |(other, wanted): &(&str, &Value)| *other == name && !is_same_setting(wanted, running);
+        let differs = |(other, wanted): &(&str, &Value)| {
+            *other == name && !is_same_value_or_duration(wanted, running)
+        };
         if let Some((_, wanted)) = cell.system_params.iter().find(differs) {
             refusals.push(format!(
                 "it assumes `{name} = {wanted}`, but the attach file implies {running}: `system-params` in both must describe the running cluster"
@@ -96,7 +97,7 @@ fn is_restartable_without_hooks(cell: &Cell) -> bool {
         })
 }
 
-fn is_same_setting(one: &Value, other: &Value) -> bool {
+fn is_same_value_or_duration(one: &Value, other: &Value) -> bool {
     let duration = |value: &Value| params::parse_duration(value.as_str()?).ok();
     one == other || duration(one).is_some_and(|ns| Some(ns) == duration(other))
 }

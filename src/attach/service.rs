@@ -210,7 +210,7 @@ mod tests {
 
     /// The error of a service's `check_stop`, where `systemctl show` reports this property.
     #[expect(clippy::disallowed_methods, reason = "runs the script under test")]
-    fn run_stop_check_with_property(
+    fn stop_check_error_for_property(
         table: &str,
         (property, value): (&str, &str),
     ) -> Option<String> {
@@ -231,7 +231,7 @@ mod tests {
     fn a_unit_that_could_not_be_started_again_is_refused() {
         let unit = "unit = 'db'";
         assert_eq!(
-            run_stop_check_with_property(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
+            stop_check_error_for_property(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
             None
         );
         for (property, reason) in [
@@ -244,7 +244,7 @@ mod tests {
             ),
         ] {
             assert!(
-                run_stop_check_with_property(unit, property)
+                stop_check_error_for_property(unit, property)
                     .unwrap()
                     .contains(reason),
                 "{reason}"
@@ -258,14 +258,14 @@ mod tests {
             |start: &str| format!("start = '{start}'\nstop = 'exit 9'\npid = 'x'\nlog = '/l'");
         for start in ["false", "A=1 db", "if x; then y; fi"] {
             assert_eq!(
-                run_stop_check_with_property(&table(start), ("-", "")),
+                stop_check_error_for_property(&table(start), ("-", "")),
                 None,
                 "{start}"
             );
         }
         for start in ["no-such-program start", "/etc/passwd", "if x; then y"] {
             assert!(
-                run_stop_check_with_property(&table(start), ("-", "")).is_some(),
+                stop_check_error_for_property(&table(start), ("-", "")).is_some(),
                 "{start}"
             );
         }

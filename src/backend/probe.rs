@@ -34,12 +34,12 @@ pub(super) fn needs_host_programs(system: &System, image: &str) -> bool {
 /// Wraps a client command to run with the host's programs, if the cluster's image lacks them.
 pub fn wrap_client_command(system: &System, cluster: &Cluster, line: String) -> String {
     match client_uses_host_programs(system, cluster) {
-        true => with_host_programs(&line),
+        true => wrap_in_host_shell(&line),
         false => line,
     }
 }
 
-fn with_host_programs(line: &str) -> String {
+fn wrap_in_host_shell(line: &str) -> String {
     format!(
         "exec {} {}",
         ContainerLauncher::HOST_SHELL.join(" "),
@@ -63,7 +63,7 @@ pub async fn probe_system(
     if version_line
         .iter()
         .chain([&client_line])
-        .all(|line| runs_only_schism(line))
+        .all(|line| is_plain_schism_command(line))
     {
         return system.look(params, exe, within, &here).await;
     }
@@ -108,7 +108,7 @@ pub async fn probe_system(
     privileges.host_view = true;
     let client = match system
         .probe_client(
-            &with_host_programs(&client_line),
+            &wrap_in_host_shell(&client_line),
             within,
             &shell_with(privileges),
         )
@@ -129,7 +129,7 @@ pub async fn probe_system(
 
 /// Whether a command runs only schism itself. Its output is the same in every image, so it needs no
 /// container.
-fn runs_only_schism(line: &str) -> bool {
+fn is_plain_schism_command(line: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || " -".contains(c);
     line.strip_prefix(ContainerLauncher::SCHISM)
         .is_some_and(|args| args.chars().all(is_plain))

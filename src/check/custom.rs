@@ -37,7 +37,7 @@ pub struct CustomChecker {
     pub dir: Option<PathBuf>,
 }
 
-/// Whether the user asked to run custom checkers.
+/// Whether the user opted in to running custom checkers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
     Run,
@@ -66,7 +66,7 @@ enum CheckerOutput {
 }
 
 /// Whether a path stays inside the directory that it is relative to.
-pub fn is_contained_path(path: &str) -> bool {
+pub fn stays_inside_base_dir(path: &str) -> bool {
     Path::new(path)
         .components()
         .all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
@@ -85,7 +85,7 @@ pub fn add_to_header(header: &mut Header, custom: &CustomCheckers) {
 
 /// The custom checkers defined in a history header. Empty if the definitions are malformed, so that
 /// their names are reported as unknown checkers.
-pub fn from_header(header: &Header) -> CustomCheckers {
+pub fn checkers_from_header(header: &Header) -> CustomCheckers {
     let field = header.extra.get(HEADER_FIELD);
     let mut custom = field
         .and_then(|field| CustomCheckers::deserialize(field).ok())
@@ -95,7 +95,7 @@ pub fn from_header(header: &Header) -> CustomCheckers {
 }
 
 /// Runs the checkers one after another, and returns a result for each.
-pub async fn run(
+pub async fn run_checkers(
     history: &History,
     custom: &CustomCheckers,
     asserts: &[String],
@@ -111,7 +111,7 @@ pub async fn run(
                 checker.command
             ))),
         };
-        properties.push(super::to_property(
+        properties.push(super::to_property_result(
             name,
             asserts.contains(name),
             checked,
@@ -124,7 +124,7 @@ pub async fn run(
 
 impl CustomChecker {
     async fn check(&self, history: &History) -> Checked {
-        let checked = match self.execute(history).await {
+        let checked = match self.run_in_temp_dir(history).await {
             Ok(output) => interpret_output(&output, history)
                 .unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))),
             Err(error) if error.kind() == io::ErrorKind::TimedOut => Checked::unknown(
@@ -141,11 +141,11 @@ impl CustomChecker {
         checked.note(format!("custom checker: {}", self.command))
     }
 
-    async fn execute(&self, history: &History) -> io::Result<process::Output> {
+    async fn run_in_temp_dir(&self, history: &History) -> io::Result<process::Output> {
         let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
         let dir = tempfile::tempdir()?;
         for (name, text) in &self.sources {
-            if !is_contained_path(name) {
+            if !stays_inside_base_dir(name) {
                 return Err(io::Error::other(format!(
                     "`{name}` is outside its directory"
                 )));
@@ -163,7 +163,7 @@ impl CustomChecker {
         input.rewind()?;
         tokio::time::timeout(
             Duration::from_nanos(timeout),
-            process::run(
+            process::run_script(
                 &self.command,
                 self.dir.as_deref().unwrap_or(dir.path()),
                 input,

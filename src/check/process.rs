@@ -31,7 +31,7 @@ fn shell_command(script: &str) -> Command {
 }
 
 /// Runs a script to completion. Dropping the future kills its process group.
-pub(super) async fn run(script: &str, dir: &Path, input: File) -> io::Result<Output> {
+pub(super) async fn run_script(script: &str, dir: &Path, input: File) -> io::Result<Output> {
     // The leader of a new group kills it when its input closes, even if schism was killed.
     let leader = shell_command("read -r _; kill -KILL 0")
         .process_group(0)

@@ -12,7 +12,7 @@ use toml::{Table, Value};
 use crate::cli::CellArgs;
 use crate::suite::{self, Suite};
 
-/// Stands in for the file name in errors.
+/// The placeholder for the file name in errors.
 const ORIGIN: &str = "command line";
 const ID_CHARS_MAX: usize = 100;
 

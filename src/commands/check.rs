@@ -159,9 +159,9 @@ async fn check_history(args: &CheckArgs) -> Exit {
         );
         return Exit::Nothing;
     }
-    let mut properties = check::run(&history, &job.selected, job.limits, &asserts).await;
+    let mut properties = check::run_checkers(&history, &job.selected, job.limits, &asserts).await;
     let permission = args.custom.permission();
-    properties.extend(custom::run(&history, &job.stored, &asserts, permission).await);
+    properties.extend(custom::run_checkers(&history, &job.stored, &asserts, permission).await);
     if let Some(command) = &args.command {
         properties.extend(run_command_as_checker(command, &history, job.limits).await);
     }
@@ -220,12 +220,12 @@ async fn run_command_as_checker(command: &str, history: &History, limits: Limits
     };
     let names = ["custom".to_owned()];
     let checkers = [(names[0].clone(), checker)].into();
-    custom::run(history, &checkers, &names, Permission::Run).await
+    custom::run_checkers(history, &checkers, &names, Permission::Run).await
 }
 
 /// The custom checkers of the header that the arguments select.
 fn selected_custom_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
-    let mut stored = custom::from_header(&history.header);
+    let mut stored = custom::checkers_from_header(&history.header);
     stored.retain(|name, _| uses_default_checkers(args) || args.checker.contains(name));
     if let Some(limit) = &args.time_limit {
         stored
@@ -312,7 +312,7 @@ fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
             path: path(),
             error,
         })?;
-        set_params(&mut read.history, &command_line_params(args), &selected)?;
+        set_header_params(&mut read.history, &command_line_params(args), &selected)?;
     }
     // Tokens that are declared not to fence leave nothing for an inferred `stale-writes` to check.
     let header = &read.history.header;
@@ -362,7 +362,7 @@ fn select_checkers(
         .iter()
         .filter_map(|param| param.split_once('='))
     {
-        set_param(history, name, value);
+        set_header_param(history, name, value);
     }
     let suited = checkers::suited(history);
     history.header.params = recorded;
@@ -377,7 +377,7 @@ fn select_checkers(
 }
 
 /// Sets a header parameter to a JSON value, or else to the text as a string.
-fn set_param(history: &mut History, name: &str, text: &str) {
+fn set_header_param(history: &mut History, name: &str, text: &str) {
     let value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
     history.header.params.insert(name.to_owned(), value);
 }
@@ -420,7 +420,7 @@ fn non_checker_params(history: &History) -> Option<Vec<String>> {
 ///
 /// # Errors
 /// A name that no selected checker declares, or a value that one of them rejects.
-fn set_params(
+fn set_header_params(
     history: &mut History,
     given: &[String],
     selected: &[&'static dyn Checker],
@@ -430,7 +430,7 @@ fn set_params(
             .split_once('=')
             .ok_or_else(|| CheckError::Form(param.clone()))?;
         checkers::params::find(selected, name)?;
-        set_param(history, name, value);
+        set_header_param(history, name, value);
     }
     // Whether a parameter is used may depend on others, especially on `model`.
     for (name, _) in given.iter().filter_map(|param| param.split_once('=')) {

@@ -42,8 +42,8 @@ const RESOURCE: &str = "resource";
 
 /// Tests the client of a system and prints a table of the checks.
 pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
-    let wanted = find_workloads(&args.workload)?;
-    let command = ClientCommand::from_args(&args, &wanted).map_err(usage_error)?;
+    let requested = find_workloads(&args.workload)?;
+    let command = ClientCommand::from_args(&args, &requested).map_err(usage_error)?;
     if command.is_some() {
         command::REAL_SYSTEM.clone_into(&mut args.system);
     }
@@ -60,7 +60,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
             backend::probe_system(&cell.backend, &cell.system, params, &exe, RECONNECT_WITHIN)
                 .await?;
         }
-        test_on_cluster(&cell, &wanted, None)
+        test_on_cluster(&cell, &requested, None)
             .await
             .map_err(Box::from)
     };
@@ -160,7 +160,7 @@ fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String>
     let Some(name) = args
         .backend
         .as_deref()
-        .or(image.map(backend::implied_by_image))
+        .or(image.map(backend::name_implied_by_image))
     else {
         return Ok(cell.backend.clone());
     };
@@ -191,26 +191,26 @@ struct TestCluster<'a> {
 /// Tests the system's own client on a real node, or the shell command `client` in its place.
 async fn test_on_cluster(
     cell: &Cell,
-    wanted: &[&'static dyn Workload],
+    requested: &[&'static dyn Workload],
     client: Option<String>,
 ) -> Result<Vec<CheckResult>, StageError> {
     let mut test_cluster = TestCluster::start(cell).await?;
     if let Some(client) = client {
         test_cluster.client = client;
     }
-    let result = test_cluster.check_workloads(wanted).await;
+    let result = test_cluster.check_workloads(requested).await;
     let TestCluster { cluster, dir, .. } = test_cluster;
     let destroyed = cluster.destroy().await;
     drop(dir);
     let checks = result?;
-    destroyed.map_err(StageError::peer("cluster"))?;
+    destroyed.map_err(StageError::for_component("cluster"))?;
     Ok(checks)
 }
 
 impl TestCluster<'_> {
     async fn start(cell: &Cell) -> Result<TestCluster<'_>, StageError> {
         cell.system.ask_secrets().await?;
-        let dir = tempfile::tempdir().map_err(StageError::file(&std::env::temp_dir()))?;
+        let dir = tempfile::tempdir().map_err(StageError::for_file(&std::env::temp_dir()))?;
         let layout = Layout::new(cell);
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
         let spec = ClusterSpec {
@@ -224,8 +224,8 @@ impl TestCluster<'_> {
 
         let cluster = cluster::create_with(&spec, &backend::node_needs(cell))
             .await
-            .map_err(StageError::peer("cluster"))?;
-        deploy::bind_to_cluster(cell, dir.path(), &cluster);
+            .map_err(StageError::for_component("cluster"))?;
+        deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
         let client = deploy::client_script(
             &cell.system,
             &cell.system_params,
@@ -250,11 +250,15 @@ impl TestCluster<'_> {
 
     async fn check_workloads(
         &mut self,
-        wanted: &[&'static dyn Workload],
+        requested: &[&'static dyn Workload],
     ) -> Result<Vec<CheckResult>, StageError> {
         let mut checks = Vec::new();
         let all: Vec<_> = workloads::driven().collect();
-        for &workload in if wanted.is_empty() { &all[..] } else { wanted } {
+        for &workload in if requested.is_empty() {
+            &all[..]
+        } else {
+            requested
+        } {
             let Some(declared) = workload.client_checks() else {
                 continue;
             };
@@ -273,7 +277,7 @@ impl TestCluster<'_> {
             session.check_unknown_function().await;
             session.run_steps(&declared.steps, slack).await;
             if let Some(other) = declared.resembles.and_then(workloads::find)
-                && wanted.is_empty()
+                && requested.is_empty()
                 && session.has_failed()
                 && missing_required_functions(&session.client.hello().can, other).is_empty()
             {
@@ -292,7 +296,7 @@ impl TestCluster<'_> {
             }
             self.check_clean_exit(session).await;
         }
-        if checks.is_empty() && wanted.is_empty() {
+        if checks.is_empty() && requested.is_empty() {
             self.check_resource_operations(&mut checks).await?;
         }
         Ok(checks)
@@ -365,7 +369,7 @@ impl TestCluster<'_> {
         checks: &ClientChecks,
     ) -> Result<(), StageError> {
         let network = self.cluster.network();
-        let failed = &StageError::peer("network");
+        let failed = &StageError::for_component("network");
         let (healed, mut cut) = (network.clear_matrix(), network.clear_matrix());
         for server in &self.layout.servers {
             cut.set("c1", server, LinkPolicy::CUT).map_err(failed)?;
@@ -374,9 +378,9 @@ impl TestCluster<'_> {
         network.apply(&cut).await.map_err(failed)?;
         let response = session.send_update(checks, 97, SHORT_TIMEOUT).await;
         network.apply(&healed).await.map_err(failed)?;
-        session.expect_no_success("during a partition", &response);
+        session.check_update_did_not_succeed("during a partition", &response);
         session
-            .check_recovery(checks, "after a partition", 97, &response)
+            .check_read_back_and_reconnect(checks, "after a partition", 97, &response)
             .await;
         Ok(())
     }
@@ -393,13 +397,13 @@ impl TestCluster<'_> {
             services.extend(names.into_iter().map(|service| (node, service)));
         }
         for (node, service) in &services {
-            let failed = StageError::service(node, service);
+            let failed = StageError::for_service(node, service);
             node.freeze(service).await.map_err(failed)?;
         }
         let killed = async {
             tokio::time::sleep(SHORT_TIMEOUT / 2).await;
             for (node, service) in &services {
-                let failed = StageError::service(node, service);
+                let failed = StageError::for_service(node, service);
                 let signal = nix::libc::SIGKILL;
                 node.kill(service, signal).await.map_err(failed)?;
             }
@@ -409,7 +413,7 @@ impl TestCluster<'_> {
             tokio::join!(session.send_update(checks, 98, 2 * SHORT_TIMEOUT), killed);
         killed?;
         for (node, service) in &services {
-            let failed = StageError::service(node, service);
+            let failed = StageError::for_service(node, service);
             self.supervisor
                 .restart(node.name(), service)
                 .await
@@ -434,9 +438,9 @@ impl TestCluster<'_> {
             why: "the server did not recover after it was killed".to_owned(),
         })?;
         session.server = self.pick_leader_or_first_server().await;
-        session.expect_no_success("when the server is killed", &response);
+        session.check_update_did_not_succeed("when the server is killed", &response);
         session
-            .check_recovery(checks, "after a restart", 98, &response)
+            .check_read_back_and_reconnect(checks, "after a restart", 98, &response)
             .await;
         Ok(())
     }

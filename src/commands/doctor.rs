@@ -29,7 +29,10 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
     }
     let capabilities = cluster::capabilities(None).await;
     let (statuses, systems) = match &capabilities {
-        Ok(local) => tokio::join!(backends::probe_all(local), probe_installed_systems()),
+        Ok(local) => tokio::join!(
+            backends::probe_all_backends(local),
+            probe_installed_systems()
+        ),
         Err(_) => Default::default(),
     };
     // The probes have cleaned up by now.

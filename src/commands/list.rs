@@ -16,7 +16,7 @@ use crate::suite::{self, built_in::SUITES};
 pub fn list(args: &ListArgs) -> Exit {
     // Skip building the rows, which resolves every suite and is slow.
     if let (ListWhat::Suites, Some(name)) = (args.what, &args.name)
-        && let Some(text) = item_details(args.what, name)
+        && let Some(text) = item_reference_text(args.what, name)
     {
         output::line(text);
         return Exit::Passed;
@@ -32,7 +32,7 @@ pub fn list(args: &ListArgs) -> Exit {
             let known = rows.iter().map(|row| row[0].as_str());
             return super::usage_error(params::Error::unknown(head[0], name, known));
         };
-        match item_details(args.what, name) {
+        match item_reference_text(args.what, name) {
             Some(text) if args.markdown => output::line(text),
             Some(text) => {
                 let width = width.unwrap_or(terminal::WIDTH_DEFAULT);
@@ -58,7 +58,7 @@ pub fn list(args: &ListArgs) -> Exit {
 }
 
 /// The reference text of an item, or the source of a suite.
-fn item_details(what: ListWhat, name: &str) -> Option<String> {
+fn item_reference_text(what: ListWhat, name: &str) -> Option<String> {
     let page = match what {
         ListWhat::Workloads => workloads::docs::markdown(),
         ListWhat::Faults => nemeses::markdown(),

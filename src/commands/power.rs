@@ -4,7 +4,7 @@ mod search;
 
 use report::result::Exit;
 
-use super::prepare::{Selection, load_runnable_suite, run_suite};
+use super::prepare::{SuiteSelection, load_runnable_suite, run_suite};
 use super::{CommandResult, harness_error, parse_duration_flag};
 use crate::batch::Options;
 use crate::cli::PowerArgs;
@@ -16,9 +16,9 @@ use crate::{interrupt, output};
 pub async fn power(args: PowerArgs) -> CommandResult {
     let within = parse_duration_flag("--within", args.within.as_deref())?;
     let interrupt = interrupt::listen();
-    let wanted = Selection {
+    let wanted = SuiteSelection {
         cells: &args.cell,
-        ..Selection::default()
+        ..SuiteSelection::default()
     };
     let suite = load_runnable_suite(&args.spec, &wanted, &interrupt).await?;
     let mutant = with_seeded_bugs(&suite);
@@ -35,7 +35,9 @@ pub async fn power(args: PowerArgs) -> CommandResult {
         ..Options::without_follow_up(args.results.clone())
     };
     if let Some(within_ns) = within {
-        return Ok(search::run_until_all_detected(mutant, &options, within_ns, &interrupt).await);
+        return Ok(
+            search::run_until_all_bugs_detected(mutant, &options, within_ns, &interrupt).await,
+        );
     }
     let ended = run_suite(&mutant, &options, &interrupt, Progress::new(), None).await?;
     // Violations are the goal here, so only a signal changes the exit code.
@@ -43,7 +45,7 @@ pub async fn power(args: PowerArgs) -> CommandResult {
         return Err(ended.exit);
     }
     let mut known = MutationScores::load_for_suite(&args.results, &suite.name);
-    let scores = known.update(&suite, &ended);
+    let scores = known.record_scores(&suite, &ended);
     print_scores(&scores);
     known
         .write(&args.results, &suite.name)
@@ -65,6 +67,6 @@ fn print_scores(plans: &[MutationScore]) {
     let head = ["cell", "seeded bug", "detected", "earliest"];
     super::print_table(&head, rows);
     for power in plans {
-        output::line(format_args!("{}: {}", power.cell, power.sentence()));
+        output::line(format_args!("{}: {}", power.cell, power.summary_sentence()));
     }
 }

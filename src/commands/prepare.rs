@@ -23,7 +23,7 @@ pub(super) const HINT: &str = "hint: `schism doctor` checks this host's prerequi
 
 /// Command-line options that select a suite's cells and override their backend.
 #[derive(Debug, Default)]
-pub(super) struct Selection<'a> {
+pub(super) struct SuiteSelection<'a> {
     /// Substrings of the ids of the selected cells; empty for all cells.
     pub cells: &'a [String],
     /// Overrides the suite's backend.
@@ -38,14 +38,14 @@ pub(super) struct Selection<'a> {
     pub if_installed: bool,
 }
 
-impl Selection<'_> {
+impl SuiteSelection<'_> {
     /// All cells, on the backend that the flags name.
-    pub(super) fn from_backend_args(args: &BackendArgs) -> Selection<'_> {
-        Selection {
+    pub(super) fn from_backend_args(args: &BackendArgs) -> SuiteSelection<'_> {
+        SuiteSelection {
             backend: args.backend.as_deref(),
             machines: args.machines.as_deref(),
             image: args.image.as_deref(),
-            ..Selection::default()
+            ..SuiteSelection::default()
         }
     }
 }
@@ -53,7 +53,7 @@ impl Selection<'_> {
 /// Reads a suite and keeps the selected cells. If this host cannot run them, prints the reasons.
 pub(super) async fn load_runnable_suite(
     spec: &Path,
-    selection: &Selection<'_>,
+    selection: &SuiteSelection<'_>,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
     let suite = super::read_suite(spec)?;
@@ -66,7 +66,7 @@ pub(super) async fn load_runnable_suite(
 /// Assigns the cells to their backend, whose images must exist.
 pub(super) async fn assign_and_check_backends(
     suite: &mut Suite,
-    selection: &Selection<'_>,
+    selection: &SuiteSelection<'_>,
 ) -> Result<(), Exit> {
     assign_backends(suite, selection)?;
     if let Some((file, machines)) = selection.attach.zip(selection.machines) {
@@ -80,7 +80,7 @@ pub(super) async fn assign_and_check_backends(
 /// Keeps the selected cells of a resolved suite. If this host cannot run them, prints the reasons.
 pub(super) async fn select_runnable_cells(
     mut suite: Suite,
-    selection: &Selection<'_>,
+    selection: &SuiteSelection<'_>,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
     select_cells(&mut suite, selection.cells)?;
@@ -174,7 +174,7 @@ fn refuse_unused_image(spec: &Path, suite: &Suite) -> Result<(), Exit> {
 }
 
 /// Applies `--backend`, `--image` and `--machines` to the cells.
-fn assign_backends(suite: &mut Suite, selection: &Selection<'_>) -> Result<(), Exit> {
+fn assign_backends(suite: &mut Suite, selection: &SuiteSelection<'_>) -> Result<(), Exit> {
     let wanted_backend = selection
         .backend
         .or(selection.machines.map(|_| backend::SSH));
@@ -183,7 +183,7 @@ fn assign_backends(suite: &mut Suite, selection: &Selection<'_>) -> Result<(), E
         let implied = selection
             .image
             .filter(|_| own == backend::LOCAL)
-            .map(backend::implied_by_image);
+            .map(backend::name_implied_by_image);
         let name = wanted_backend.or(implied).unwrap_or(own);
         if selection.image.is_some() && !backend::uses_image(name) {
             return Err(usage_error(format_args!(
@@ -221,7 +221,7 @@ fn assign_hosts(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
     let file = file.ok_or_else(missing)?;
     let listed = machines::load(file).map_err(suite::print_error)?;
     for cell in suite.cells.iter_mut().filter(|cell| is_remote(cell)) {
-        let assigned = machines::assign(&listed, &cell.roster_with_spares())
+        let assigned = machines::assign_to_nodes(&listed, &cell.roster_with_spares())
             .map_err(|why| usage_error(format_args!("{}: {why}", file.display())))?;
         cell.backend = Backend::Machines(assigned);
     }

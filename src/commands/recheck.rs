@@ -39,7 +39,7 @@ pub(super) struct Rechecked {
 
 /// Replaces a custom checker's `unknown` result with the recorded result. Returns the reason if the
 /// recorded result could not be confirmed.
-fn restore_recorded_result(
+fn fall_back_to_recorded_result(
     property: &mut Property,
     run: &RunResult,
     permission: Permission,
@@ -79,11 +79,13 @@ pub(super) async fn recheck(
     let selected = check::select_built_in(&history.header.checkers, &history.header)
         .map_err(unreadable_run_error)?;
     let asserts = history.header.asserts.clone().unwrap_or_default();
-    let mut properties = check::run(&history, &selected, Limits::default(), &asserts).await;
+    let mut properties =
+        check::run_checkers(&history, &selected, Limits::default(), &asserts).await;
     let mut unconfirmed = Vec::new();
-    let custom_checkers = custom::from_header(&history.header);
-    for mut property in custom::run(&history, &custom_checkers, &asserts, permission).await {
-        unconfirmed.extend(restore_recorded_result(&mut property, run, permission));
+    let custom_checkers = custom::checkers_from_header(&history.header);
+    for mut property in custom::run_checkers(&history, &custom_checkers, &asserts, permission).await
+    {
+        unconfirmed.extend(fall_back_to_recorded_result(&mut property, run, permission));
         properties.push(property);
     }
     // Publishing the same runs twice gives the same files.

@@ -6,7 +6,7 @@ use chrono::Utc;
 use report::result::Exit;
 use tokio::sync::watch;
 
-use super::prepare::{HINT, Selection, load_runnable_suite, run_suite, select_runnable_cells};
+use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;
 use super::{CommandResult, parse_duration_flag};
 use crate::batch::{self, Options};
@@ -72,11 +72,11 @@ async fn load_selected_suite(
     args: &RunArgs,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
-    let wanted = Selection {
+    let wanted = SuiteSelection {
         cells: &args.cell,
         attach: args.attach.as_deref(),
         if_installed: args.if_installed,
-        ..Selection::from_backend_args(&args.backend)
+        ..SuiteSelection::from_backend_args(&args.backend)
     };
     if let Some(spec) = &args.spec {
         return load_runnable_suite(spec, &wanted, interrupt).await;
@@ -92,17 +92,17 @@ async fn shrink_new_violations(
     suite: &Suite,
     machines: Option<PathBuf>,
     options: &Options,
-    ended: &SuiteOutcome,
+    outcome: &SuiteOutcome,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) {
     let follow_up = options.follow_up.unwrap_or(suite.follow_up);
     if follow_up == 0 {
         return;
     }
-    let new = batch::new_violations(&ended.dir, &ended.night.runs);
+    let new = batch::new_violations(&outcome.dir, &outcome.night.runs);
     let each = follow_up / 2 / (new.len() as u64).max(1);
     for run in new {
-        let left = ended.night.planned.deadline.map(|end| end - Utc::now());
+        let left = outcome.night.planned.deadline.map(|end| end - Utc::now());
         let left = left
             .and_then(|left| left.num_nanoseconds())
             .map(|ns| ns.max(0) as u64);
@@ -112,7 +112,7 @@ async fn shrink_new_violations(
         }
         output::line(format_args!("new violation in {}:", run.result.cell));
         let args = ShrinkArgs {
-            run: ended.dir.join(&run.dir),
+            run: outcome.dir.join(&run.dir),
             within: String::new(),
             custom: CustomCheckerArgs {
                 run_custom_checkers: true,

@@ -96,12 +96,12 @@ impl Server {
     async fn handle(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
         let reply = match reject_invalid_request(&request) {
             Some(reply) => reply,
-            None => self.render(&request).await,
+            None => self.render_reply(&request).await,
         };
         Ok(to_response(reply).await)
     }
 
-    async fn render(&self, request: &Request<Incoming>) -> Reply {
+    async fn render_reply(&self, request: &Request<Incoming>) -> Reply {
         let _slot = self.render_slots.acquire().await;
         let site = Arc::clone(&self.site);
         let (path, query) = (

@@ -8,7 +8,7 @@ use report::night::Night;
 use report::result::Exit;
 use report::results::short_id;
 
-use super::prepare::{Selection, load_runnable_suite, run_suite};
+use super::prepare::{SuiteSelection, load_runnable_suite, run_suite};
 use super::usage_error;
 use crate::batch::{self, Options};
 use crate::cli::ShrinkArgs;
@@ -44,9 +44,9 @@ pub(super) async fn shrink_with_time_limit(
         return Exit::Nothing;
     };
     let plan = args.run.join("plan.toml");
-    let wanted = Selection {
+    let wanted = SuiteSelection {
         machines: args.machines.as_deref(),
-        ..Selection::default()
+        ..SuiteSelection::default()
     };
     let mut suite = match load_runnable_suite(&plan, &wanted, interrupt).await {
         Ok(suite) => suite,
@@ -215,17 +215,17 @@ impl TrialRunner {
     }
 
     /// `Some` if the violation was reproduced, with its time in nanoseconds if that is known.
-    fn reproduced_violation_ns(&self, ended: &SuiteOutcome) -> Option<Option<u64>> {
-        let run = ended.night.runs.first()?;
+    fn reproduced_violation_ns(&self, outcome: &SuiteOutcome) -> Option<Option<u64>> {
+        let run = outcome.night.runs.first()?;
         let mut violated = run.result.violated();
         let is_shown = violated.any(|fingerprint| policy::covers(&self.fingerprint, fingerprint));
-        let after_ms = || violation_time_ms(&ended.dir.join(&run.dir), &run.result);
+        let after_ms = || violation_time_ms(&outcome.dir.join(&run.dir), &run.result);
         is_shown.then(|| after_ms().map(|ms| ms * 1_000_000))
     }
 
     fn single_cell_suite(&self, cell: &Cell) -> Suite {
         let about = "the smallest plan that reproduces a violation";
         self.suite
-            .derive(self.suite.name.clone(), about, vec![cell.clone()])
+            .with_other_cells(self.suite.name.clone(), about, vec![cell.clone()])
     }
 }

@@ -5,7 +5,7 @@ use report::results;
 use tokio::sync::watch;
 
 use super::adhoc;
-use super::prepare::{self, HINT, Selection};
+use super::prepare::{self, HINT, SuiteSelection};
 use super::{CommandResult, harness_error, usage_error};
 use crate::cli::UpArgs;
 use crate::events::Events;
@@ -60,8 +60,11 @@ pub async fn up(args: &UpArgs) -> CommandResult {
 }
 
 async fn prepare_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, Exit> {
-    prepare::assign_and_check_backends(&mut suite, &Selection::from_backend_args(&args.backend))
-        .await?;
+    prepare::assign_and_check_backends(
+        &mut suite,
+        &SuiteSelection::from_backend_args(&args.backend),
+    )
+    .await?;
     for warning in &suite.warnings {
         output::eprintln(format_args!("warning: {warning}"));
     }

@@ -2,13 +2,13 @@
 
 use systems::roles::{SERVERS, is_role_name};
 
-use super::product::Product;
+use super::product::KnownProduct;
 use super::service::Service;
 
 /// Services that run the same command in the same image.
 pub(super) struct ServiceGroup {
     pub(super) role: String,
-    pub(super) product: Option<&'static Product>,
+    pub(super) product: Option<&'static KnownProduct>,
     /// The services, with one copy for each replica. Never empty.
     pub(super) services: Vec<Service>,
 }
@@ -17,7 +17,7 @@ impl ServiceGroup {
     pub(super) fn new(services: Vec<Service>) -> ServiceGroup {
         ServiceGroup {
             role: SERVERS.to_owned(),
-            product: Product::of_service(&services[0]),
+            product: KnownProduct::of_service(&services[0]),
             services,
         }
     }
@@ -25,9 +25,13 @@ impl ServiceGroup {
     fn has_service_related_to(
         &self,
         other: &ServiceGroup,
-        by: impl Fn(&Service, &Service) -> bool,
+        is_related: impl Fn(&Service, &Service) -> bool,
     ) -> bool {
-        let is_used = |theirs| self.services.iter().any(|service| by(service, theirs));
+        let is_used = |theirs| {
+            self.services
+                .iter()
+                .any(|service| is_related(service, theirs))
+        };
         !std::ptr::eq(self, other) && other.services.iter().any(is_used)
     }
 
@@ -84,7 +88,7 @@ impl ServiceGroup {
 }
 
 /// Names the roles and the nodes. The first group is the servers.
-pub(super) fn assign_names(groups: &mut [ServiceGroup]) {
+pub(super) fn assign_role_and_node_names(groups: &mut [ServiceGroup]) {
     // Parameters of built-in clients are template variables too.
     let mut taken = ["wait", "acks"].map(str::to_owned).to_vec();
     for (at, group) in groups.iter_mut().enumerate() {
@@ -112,7 +116,7 @@ pub(super) fn assign_names(groups: &mut [ServiceGroup]) {
 }
 
 /// Whether the servers use each group, directly or through others.
-pub(super) fn needed_by_servers(groups: &[ServiceGroup]) -> Vec<bool> {
+pub(super) fn mark_groups_needed_by_servers(groups: &[ServiceGroup]) -> Vec<bool> {
     let mut needed: Vec<bool> = (0..groups.len()).map(|at| at == 0).collect();
     for _ in groups {
         for (at, group) in groups.iter().enumerate() {

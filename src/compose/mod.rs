@@ -77,7 +77,7 @@ fn convert_compose_text(
     let name = root
         .text_of("name")
         .map(str::to_owned)
-        .or_else(|| variables.get("COMPOSE_PROJECT_NAME"))
+        .or_else(|| variables.value_or_placeholder("COMPOSE_PROJECT_NAME"))
         .unwrap_or(name);
     let mut project = Project {
         dir,
@@ -89,11 +89,11 @@ fn convert_compose_text(
     if let Some(product) = groups[0].product {
         product.adapt_to_built_in_client(&mut groups[0].services, &mut project.omissions);
     }
-    group::assign_names(&mut groups);
+    group::assign_role_and_node_names(&mut groups);
     let hosts = hosts::rename_hosts(&mut groups);
-    project.note_remaining_omissions(path, &root, &groups);
+    project.note_project_level_omissions(path, &root, &groups);
     let references = &project.variables.references;
-    Ok(render::render(
+    Ok(render::render_conversion(
         &groups,
         &hosts,
         references,
@@ -120,12 +120,14 @@ fn resolve_conversion_time_variables(
                 resolve_conversion_time_variables(node, depth + 1, variables)
             })
         }
-        _ => yaml::expand_values(node, &mut |text| Ok(variables.references.resolve(text))),
+        _ => yaml::expand_values(node, &mut |text| {
+            Ok(variables.references.substitute_values(text))
+        }),
     }
 }
 
 impl Project<'_> {
-    fn note_remaining_omissions(
+    fn note_project_level_omissions(
         &mut self,
         path: &Path,
         root: &yaml::Node,

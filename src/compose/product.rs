@@ -8,7 +8,7 @@ use super::service::{Service, image_repository};
 /// A built-in system. Its patterns are matched case-insensitively against the settings of a
 /// service.
 #[derive(Debug)]
-pub(super) struct Product {
+pub(super) struct KnownProduct {
     pub(super) name: &'static str,
     /// The suffixes of the system's image and program names.
     words: &'static [&'static str],
@@ -27,66 +27,70 @@ const REDIS_PORT: &str = r"(?:--port |^port |^(?:redis|valkey)_port_number=)(\d+
 const REDIS_UNSUPPORTED: &str = r"(requirepass|(?:redis|valkey)_password|tls.port)";
 const POSTGRES_PORT: &str = r"(?:\s-p |^pgport=|\s-c port=|^postgresql_port_number=)(\d+)";
 
-const PRODUCTS: &[Product] = &[
-    Product::new("conclave", &["conclave"], 7100),
-    Product::new("etcd", &["etcd"], 2379)
-        .with_port_pattern(r"listen.client.urls[=: ]+\S+?:(\d+)")
-        .with_unsupported_pattern(r"(etcd_root_password|client.urls[=: ]+https)"),
-    Product::new("zookeeper", &["zookeeper"], 2181)
-        .with_port_pattern(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
-        .with_unsupported_pattern(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
-    Product::new("redis-cluster", &["redis-cluster", "valkey-cluster"], 6379)
-        .with_port_pattern(REDIS_PORT)
-        .with_unsupported_pattern(REDIS_UNSUPPORTED)
+const PRODUCTS: &[KnownProduct] = &[
+    KnownProduct::new("conclave", &["conclave"], 7100),
+    KnownProduct::new("etcd", &["etcd"], 2379)
+        .with_port_regex(r"listen.client.urls[=: ]+\S+?:(\d+)")
+        .with_unsupported_setting_regex(r"(etcd_root_password|client.urls[=: ]+https)"),
+    KnownProduct::new("zookeeper", &["zookeeper"], 2181)
+        .with_port_regex(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
+        .with_unsupported_setting_regex(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
+    KnownProduct::new("redis-cluster", &["redis-cluster", "valkey-cluster"], 6379)
+        .with_port_regex(REDIS_PORT)
+        .with_unsupported_setting_regex(REDIS_UNSUPPORTED)
         .with_expected_setup("a cluster that has been created"),
-    Product::new("redis-sentinel", &["redis-sentinel", "valkey-sentinel"], 6379)
-        .with_unsupported_pattern(REDIS_UNSUPPORTED)
+    KnownProduct::new("redis-sentinel", &["redis-sentinel", "valkey-sentinel"], 6379)
+        .with_unsupported_setting_regex(REDIS_UNSUPPORTED)
         .with_expected_setup("a server and a Sentinel on each node"),
-    Product {
+    KnownProduct {
         replica: Some("(replicaof|slaveof|_master_host|_primary_host)"),
-        ..Product::new("redis", &["redis", "valkey"], 6379).with_port_pattern(REDIS_PORT).with_unsupported_pattern(REDIS_UNSUPPORTED)
+        ..KnownProduct::new("redis", &["redis", "valkey"], 6379).with_port_regex(REDIS_PORT).with_unsupported_setting_regex(REDIS_UNSUPPORTED)
     },
-    Product::new("consul", &["consul"], 8500)
-        .with_port_pattern(r"-http-port[= ](\d+)")
-        .with_unsupported_pattern(r"(-https-port|\bacl\b)")
+    KnownProduct::new("consul", &["consul"], 8500)
+        .with_port_regex(r"-http-port[= ](\d+)")
+        .with_unsupported_setting_regex(r"(-https-port|\bacl\b)")
         .with_expected_setup("only servers, which listen with `-client 0.0.0.0`"),
-    Product::new("hashicorp-vault", &["vault"], 8200)
-        .with_port_pattern(r"listen.address[= ]\S*:(\d+)")
-        .with_unsupported_pattern("(tls_cert_file)")
+    KnownProduct::new("hashicorp-vault", &["vault"], 8200)
+        .with_port_regex(r"listen.address[= ]\S*:(\d+)")
+        .with_unsupported_setting_regex("(tls_cert_file)")
         .with_expected_setup("an unsealed cluster, a key-value engine and the secret `token`"),
-    Product::new("kafka", &["kafka", "cp-server", "kafka-native"], 9092)
-        .with_port_pattern(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
-        .with_unsupported_pattern(r"listeners=\S*(sasl_\w+|\bssl)://")
+    KnownProduct::new("kafka", &["kafka", "cp-server", "kafka-native"], 9092)
+        .with_port_regex(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
+        .with_unsupported_setting_regex(r"listeners=\S*(sasl_\w+|\bssl)://")
         .with_expected_setup("`kcat` on this host, the topic `set`, and brokers numbered from 1"),
-    Product::new("mongodb", &["mongo", "mongod", "mongodb"], 27017)
-        .with_port_pattern(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
-        .with_unsupported_pattern("(root_password|--auth|--keyfile|--tlsmode)")
+    KnownProduct::new("mongodb", &["mongo", "mongod", "mongodb"], 27017)
+        .with_port_regex(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
+        .with_unsupported_setting_regex("(root_password|--auth|--keyfile|--tlsmode)")
         .with_expected_setup("an initiated replica set"),
-    Product::new("nats", &["nats"], 4222)
-        .with_port_pattern(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
-        .with_unsupported_pattern("(--auth|--pass|--tls|^authorization)")
+    KnownProduct::new("nats", &["nats"], 4222)
+        .with_port_regex(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
+        .with_unsupported_setting_regex("(--auth|--pass|--tls|^authorization)")
         .with_expected_setup("JetStream, and server names equal to the node names"),
-    Product::new("patroni", &["patroni", "spilo"], 5432)
+    KnownProduct::new("patroni", &["patroni", "spilo"], 5432)
         .with_expected_setup("the user `postgres` without a password, and its tables"),
-    Product {
+    KnownProduct {
         replica: Some("(pg_basebackup|primary_conninfo|replication_mode=(?:slave|replica))"),
-        ..Product::new("postgres", &["postgres", "postgresql"], 5432)
-            .with_port_pattern(POSTGRES_PORT)
+        ..KnownProduct::new("postgres", &["postgres", "postgresql"], 5432)
+            .with_port_regex(POSTGRES_PORT)
             .with_expected_setup("the user `postgres` without a password, and its tables")
     },
-    Product::new("keepalived", &["keepalived"], 8000)
+    KnownProduct::new("keepalived", &["keepalived"], 8000)
         .with_expected_setup("a virtual address, and a service on each node that answers with its name"),
 ];
 
 /// The first capture group of a pattern in a service's settings, matched case-insensitively.
-fn capture_setting(service: &Service, pattern: &str) -> Option<String> {
+fn find_setting_by_regex(service: &Service, pattern: &str) -> Option<String> {
     let pattern = Regex::new(&format!("(?im){pattern}")).expect("a valid pattern");
     Some(pattern.captures(&service.settings)?[1].to_owned())
 }
 
-impl Product {
-    const fn new(name: &'static str, words: &'static [&'static str], default_port: u16) -> Product {
-        Product {
+impl KnownProduct {
+    const fn new(
+        name: &'static str,
+        words: &'static [&'static str],
+        default_port: u16,
+    ) -> KnownProduct {
+        KnownProduct {
             name,
             words,
             default_port,
@@ -97,35 +101,35 @@ impl Product {
         }
     }
 
-    const fn with_port_pattern(self, pattern: &'static str) -> Product {
-        Product {
+    const fn with_port_regex(self, pattern: &'static str) -> KnownProduct {
+        KnownProduct {
             port: Some(pattern),
             ..self
         }
     }
 
-    const fn with_unsupported_pattern(self, pattern: &'static str) -> Product {
-        Product {
+    const fn with_unsupported_setting_regex(self, pattern: &'static str) -> KnownProduct {
+        KnownProduct {
             unsupported: Some(pattern),
             ..self
         }
     }
 
-    const fn with_expected_setup(self, what: &'static str) -> Product {
-        Product {
+    const fn with_expected_setup(self, what: &'static str) -> KnownProduct {
+        KnownProduct {
             expects: Some(what),
             ..self
         }
     }
 
     /// The product of an image or a program, such as `bitnami/etcd:3.5` or `/bin/redis-server`.
-    pub(super) fn from_image_name(name: &str) -> Option<&'static Product> {
+    pub(super) fn from_image_name(name: &str) -> Option<&'static KnownProduct> {
         const EDITIONS: &[&str] = &["server", "community", "enterprise", "stack"];
         let name = image_repository(name).rsplit('/').next()?.to_lowercase();
         let mut words: Vec<&str> = name.split(['-', '_']).collect();
         loop {
             let name = format!("-{}", words.join("-"));
-            let matches = |product: &&Product| {
+            let matches = |product: &&KnownProduct| {
                 product
                     .words
                     .iter()
@@ -141,15 +145,15 @@ impl Product {
     }
 
     /// The product that a service runs, by its program or else its image.
-    pub(super) fn of_service(service: &Service) -> Option<&'static Product> {
+    pub(super) fn of_service(service: &Service) -> Option<&'static KnownProduct> {
         let program = service.plain_argv.iter().find(|word| *word != "entrypoint");
         let product = program
-            .and_then(|word| Product::from_image_name(word))
-            .or(Product::from_image_name(&service.image))?;
+            .and_then(|word| KnownProduct::from_image_name(word))
+            .or(KnownProduct::from_image_name(&service.image))?;
         match product.name == "redis"
-            && capture_setting(service, "(cluster.enabled[= ]yes)").is_some()
+            && find_setting_by_regex(service, "(cluster.enabled[= ]yes)").is_some()
         {
-            true => Product::from_image_name("redis-cluster"),
+            true => KnownProduct::from_image_name("redis-cluster"),
             false => Some(product),
         }
     }
@@ -171,14 +175,14 @@ impl Product {
             service.port = Some(self.client_port(service));
             if matches!(name, "etcd" | "nats") {
                 // The client reports the leader by its member name.
-                service.aliases.extend(capture_setting(
+                service.aliases.extend(find_setting_by_regex(
                     service,
                     r#"(?:\s--?(?:server_)?name[= ]|^etcd_name=|^(?:server_)?name: )['"]?([\w.-]+)"#,
                 ));
             }
             if let Some(found) = self
                 .unsupported
-                .and_then(|pattern| capture_setting(service, pattern))
+                .and_then(|pattern| find_setting_by_regex(service, pattern))
             {
                 omissions.add(&service.name, format!("`{found}`: the built-in client supports neither TLS nor passwords; adapt `client`"));
             }
@@ -190,7 +194,8 @@ impl Product {
             );
         }
         if let Some(replica) = self.replica.filter(|_| services.len() > 1) {
-            services.sort_by_cached_key(|service| capture_setting(service, replica).is_some());
+            services
+                .sort_by_cached_key(|service| find_setting_by_regex(service, replica).is_some());
             omissions.add("client", "it uses only n1, the primary; for failover see the systems `redis-sentinel` and `patroni`");
         }
     }
@@ -198,14 +203,14 @@ impl Product {
     pub(super) fn client_port(&self, service: &Service) -> u16 {
         let port = self
             .port
-            .and_then(|pattern| capture_setting(service, pattern)?.parse().ok());
+            .and_then(|pattern| find_setting_by_regex(service, pattern)?.parse().ok());
         port.unwrap_or(self.default_port)
     }
 
     /// The service's configured election timeout, or else the product's default.
     pub(super) fn election_timeout_ms(&self, service: &Service) -> Option<u64> {
         let number = |name: &str, default: u32| {
-            let text = capture_setting(service, &format!(r"{name}[=: ]+(\d+)"));
+            let text = find_setting_by_regex(service, &format!(r"{name}[=: ]+(\d+)"));
             u64::from(text.and_then(|text| text.parse().ok()).unwrap_or(default))
         };
         match self.name {
@@ -231,8 +236,8 @@ mod tests {
             "postgres-lease",
         ];
         for name in systems::SYSTEMS.iter().map(|system| system.name()) {
-            let product =
-                Product::from_image_name(&format!("schism/{name}")).map(|product| product.name);
+            let product = KnownProduct::from_image_name(&format!("schism/{name}"))
+                .map(|product| product.name);
             assert_eq!(product, Some(name).filter(|_| !others.contains(&name)));
         }
         for (image, name) in [
@@ -243,7 +248,7 @@ mod tests {
             ("provectuslabs/kafka-ui", None),
         ] {
             assert_eq!(
-                Product::from_image_name(image).map(|product| product.name),
+                KnownProduct::from_image_name(image).map(|product| product.name),
                 name,
                 "{image}"
             );

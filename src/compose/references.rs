@@ -25,11 +25,16 @@ pub(super) struct Reference {
 
 /// The references by the names of their shell variables.
 #[derive(Default)]
-pub(super) struct References(pub(super) BTreeMap<String, Reference>);
+pub(super) struct VariableReferences(pub(super) BTreeMap<String, Reference>);
 
-impl References {
+impl VariableReferences {
     /// Registers a reference, and returns its placeholder; an empty value needs none.
-    pub(super) fn add(&mut self, variable: &str, value: String, command: String) -> String {
+    pub(super) fn add_placeholder(
+        &mut self,
+        variable: &str,
+        value: String,
+        command: String,
+    ) -> String {
         if value.is_empty() {
             return String::new();
         }
@@ -61,7 +66,7 @@ impl References {
     }
 
     /// Replaces the references in a text with their values.
-    pub(super) fn resolve(&self, text: &str) -> String {
+    pub(super) fn substitute_values(&self, text: &str) -> String {
         let parts = text.split(REFERENCE_MARK).enumerate();
         let resolved = parts.map(
             |(at, part)| match self.0.get(part.trim_start_matches(SPLIT)) {

@@ -9,10 +9,10 @@ use toml::{Table, Value};
 
 use super::group::{self, ServiceGroup};
 use super::hosts::Hosts;
-use super::product::Product;
+use super::product::KnownProduct;
 use super::project::Omissions;
-use super::references::{REFERENCE_MARK, References, is_credential};
-use super::script::Scripts;
+use super::references::{REFERENCE_MARK, VariableReferences, is_credential};
+use super::script::StartScripts;
 use super::service::Service;
 use super::text::WORD;
 use crate::preflight::clients::missing_required_functions;
@@ -38,10 +38,10 @@ struct ClientDefinition {
     workload: Option<&'static str>,
 }
 
-pub(super) fn render(
+pub(super) fn render_conversion(
     groups: &[ServiceGroup],
     hosts: &Hosts,
-    references: &References,
+    references: &VariableReferences,
     language: Option<&Language>,
     mut omissions: Omissions,
 ) -> Conversion {
@@ -49,12 +49,12 @@ pub(super) fn render(
     let mut client = choose_client(product, language, &mut omissions);
     let keys = &mut client.keys;
     keys.insert("nodes".to_owned(), (servers.len() as i64).into());
-    keys.extend(port_setting(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
+    keys.extend(client_port_setting(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
     let stages = group::start_order(groups);
     if !stages.is_empty() {
         keys.insert("start-order".to_owned(), stages.into());
     }
-    let mut scripts = Scripts::new(groups);
+    let mut scripts = StartScripts::new(groups);
     let mut system = client.keys.to_string() + &render_services(groups, &mut scripts);
     let hosts = Table::try_from(hosts).expect("lists of strings");
     system += &render_table("hosts", hosts);
@@ -110,7 +110,7 @@ fn render_table(name: &str, entries: Table) -> String {
 }
 
 /// The value of `port`: one client port if all servers share it, or else a list.
-fn port_setting(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
+fn client_port_setting(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
     let Some(first) = servers.iter().find_map(|server| server.port) else {
         omissions.add(
             &servers[0].name,
@@ -129,7 +129,7 @@ fn port_setting(servers: &[Service], omissions: &mut Omissions) -> Option<Value>
 }
 
 /// Renders `start` if there are only servers, or else `[services]` and `[roles]`.
-fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String {
+fn render_services(groups: &[ServiceGroup], scripts: &mut StartScripts<'_>) -> String {
     let mut start = |group: &ServiceGroup| {
         format!(
             "start = {}\n",
@@ -140,7 +140,7 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String
         return start(servers);
     }
     let mut text = format!("\n[services.server]\n{}", start(&groups[0]));
-    let needed = group::needed_by_servers(groups);
+    let needed = group::mark_groups_needed_by_servers(groups);
     for (group, is_needed) in groups.iter().zip(needed).skip(1) {
         let role = &group.role;
         let mut keys = Table::new();
@@ -165,7 +165,7 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut Scripts<'_>) -> String
 fn render_secrets_and_environment(
     groups: &[ServiceGroup],
     used: &BTreeSet<String>,
-    references: &References,
+    references: &VariableReferences,
     is_public: impl Fn(&str) -> bool,
     omissions: &mut Omissions,
 ) -> String {
@@ -200,7 +200,7 @@ fn render_secrets_and_environment(
 fn note_variables_with_static_addresses(
     groups: &[ServiceGroup],
     used: &BTreeSet<String>,
-    references: &References,
+    references: &VariableReferences,
     omissions: &mut Omissions,
 ) {
     let services = groups.iter().flat_map(|group| &group.services);
@@ -223,7 +223,7 @@ fn note_variables_with_static_addresses(
 
 /// Chooses the product's built-in client, or else a client scaffold.
 fn choose_client(
-    product: Option<&Product>,
+    product: Option<&KnownProduct>,
     language: Option<&Language>,
     omissions: &mut Omissions,
 ) -> ClientDefinition {
@@ -318,7 +318,7 @@ fn multiline_string(text: &str) -> String {
 /// inside the image.
 fn render_suite(
     servers: &[Service],
-    product: Option<&Product>,
+    product: Option<&KnownProduct>,
     built_in_workload: Option<&str>,
 ) -> String {
     let (image, nodes) = (Value::from(servers[0].image.as_str()), servers.len());
@@ -355,7 +355,7 @@ asserts = {}
         Some(product) if nodes > 2 && product.name == "zookeeper" => {
             cell("killed-leader", r#"fault = "kill", target = "leader""#)
         }
-        product if nodes > 2 && !product.is_some_and(Product::has_one_primary) => {
+        product if nodes > 2 && !product.is_some_and(KnownProduct::has_one_primary) => {
             cell("isolated-leader", r#"fault = "cut", target = "isolate""#)
         }
         _ => cell("paused", r#"fault = "freeze", target = "n1""#),

@@ -15,15 +15,15 @@ use super::text::WORD;
 const CONTAINER_GUARD: &str = "command -v entrypoint >/dev/null || { echo 'this system needs its image: use the docker or podman backend' >&2; exit 1; }\n";
 
 /// The start scripts of a system, and the files and references that they use.
-pub(super) struct Scripts<'a> {
+pub(super) struct StartScripts<'a> {
     groups: &'a [ServiceGroup],
     pub(super) files: BTreeMap<String, String>,
     pub(super) references: BTreeSet<String>,
 }
 
-impl<'g> Scripts<'g> {
-    pub(super) fn new(groups: &'g [ServiceGroup]) -> Scripts<'g> {
-        Scripts {
+impl<'g> StartScripts<'g> {
+    pub(super) fn new(groups: &'g [ServiceGroup]) -> StartScripts<'g> {
+        StartScripts {
             groups,
             files: BTreeMap::new(),
             references: BTreeSet::new(),
@@ -62,7 +62,9 @@ impl<'g> Scripts<'g> {
         variables: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> String {
         variables
-            .map(|(name, value)| format!("export {name}=") + &self.shell_word(value) + "\n")
+            .map(|(name, value)| {
+                format!("export {name}=") + &self.shell_word_template(value) + "\n"
+            })
             .collect()
     }
 
@@ -71,10 +73,13 @@ impl<'g> Scripts<'g> {
         let mut words: Vec<_> = service
             .argv
             .iter()
-            .map(|word| self.shell_word(word))
+            .map(|word| self.shell_word_template(word))
             .collect();
         for (target, text) in &service.files {
-            let (file, path) = (self.add_file(target, text), self.shell_word(target));
+            let (file, path) = (
+                self.add_mounted_file(target, text),
+                self.shell_word_template(target),
+            );
             let is_script = text.starts_with("#!");
             // An argument can point into the node's directory, which any USER may read.
             if let Some(word) = words.iter_mut().find(|word| **word == path && !is_script) {
@@ -95,7 +100,10 @@ impl<'g> Scripts<'g> {
             script += ": >mounted\n";
         }
         if let Some(dir) = &service.working_dir {
-            script += &format!("mkdir -p {0} && cd {0} || exit\n", self.shell_word(dir));
+            script += &format!(
+                "mkdir -p {0} && cd {0} || exit\n",
+                self.shell_word_template(dir)
+            );
         }
         if service
             .argv
@@ -117,7 +125,7 @@ impl<'g> Scripts<'g> {
     }
 
     /// Adds an entry to `[files]`, and returns its name.
-    fn add_file(&mut self, target: &str, text: &str) -> String {
+    fn add_mounted_file(&mut self, target: &str, text: &str) -> String {
         let text = self.text_to_template(text);
         let base = target
             .rsplit('/')
@@ -133,7 +141,7 @@ impl<'g> Scripts<'g> {
     }
 
     /// A template for one shell word.
-    fn shell_word(&mut self, text: &str) -> String {
+    fn shell_word_template(&mut self, text: &str) -> String {
         let mut word = String::new();
         for (index, part) in text.split(REFERENCE_MARK).enumerate() {
             let name = part.trim_start_matches(SPLIT);

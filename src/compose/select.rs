@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::error::{ComposeError, FLATTEN};
 use super::group::ServiceGroup;
-use super::product::Product;
+use super::product::KnownProduct;
 use super::project::Project;
 use super::service::{Service, repository_or_build_context};
 use super::text::WORD;
@@ -138,7 +138,7 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
     let service = &replicas[0];
     let is_alike = |group: &&mut ServiceGroup| {
         let other = &group.services[0];
-        let has_one_primary = group.product.is_some_and(Product::has_one_primary);
+        let has_one_primary = group.product.is_some_and(KnownProduct::has_one_primary);
         other.origin == service.origin
             && (has_one_primary
                 || identifying_command_words(other) == identifying_command_words(service))

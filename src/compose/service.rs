@@ -31,7 +31,7 @@ pub(super) struct Service {
     pub(super) aliases: Vec<String>,
     pub(super) addresses: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
-    /// The full command line. The word `entrypoint` stands for the image's ENTRYPOINT.
+    /// The full command line. The word `entrypoint` denotes the image's ENTRYPOINT.
     pub(super) argv: Vec<String>,
     /// `argv` with references resolved. It may contain secrets, and must not be written anywhere.
     pub(super) plain_argv: Vec<String>,
@@ -162,7 +162,7 @@ impl Project<'_> {
             qualified_names: self.qualified_names(&aliases, node),
             plain_argv: argv
                 .iter()
-                .map(|word| self.variables.references.resolve(word))
+                .map(|word| self.variables.references.substitute_values(word))
                 .collect(),
             settings: String::new(),
             image: node
@@ -189,7 +189,7 @@ impl Project<'_> {
         service.settings = self
             .variables
             .references
-            .resolve(&service.settings_as_text());
+            .substitute_values(&service.settings_as_text());
         self.note_plaintext_credentials(&service);
         Ok(vec![service; replica_count(node)?])
     }
@@ -250,7 +250,7 @@ impl Project<'_> {
         let count = split(line)?.len();
         for at in (1..parts.len()).step_by(2) {
             let reference = format!("{mark}{}{mark}", parts[at]);
-            let value = self.variables.references.resolve(&reference);
+            let value = self.variables.references.substitute_values(&reference);
             let spaced = value.replace(|c: char| !c.is_whitespace(), "x");
             let (before, after) = (parts[..at].join(&mark), parts[at + 1..].join(&mark));
             if split(&(before + &spaced + &after))?.len() > count {
@@ -282,7 +282,7 @@ impl Project<'_> {
         let assignments = node.get("environment").map(parse_environment).transpose()?;
         for (name, value) in assignments.unwrap_or_default() {
             let value = value.map(str::to_owned);
-            if let Some(value) = value.or_else(|| self.variables.get(name)) {
+            if let Some(value) = value.or_else(|| self.variables.value_or_placeholder(name)) {
                 environment.insert(name.to_owned(), value);
             } else {
                 environment.remove(name);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::error::FLATTEN;
-use super::references::References;
+use super::references::VariableReferences;
 use super::text::read_text;
 
 const NESTING_MAX: usize = 32;
@@ -19,7 +19,7 @@ pub(super) struct Variables {
     project_file: Option<PathBuf>,
     /// Whether variables expand to references instead of values.
     is_referring: bool,
-    pub(super) references: References,
+    pub(super) references: VariableReferences,
     /// Variables that were used without a value or a default.
     pub(super) unset: BTreeSet<String>,
 }
@@ -43,7 +43,7 @@ pub fn value_in_env_files(name: &str, files: &[PathBuf]) -> Result<String, Strin
 }
 
 /// The command that prints a variable of environment files.
-fn print_variable_command<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
+fn command_that_prints_variable<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
     let files = files.map(|file| systems::quote(&file.to_string_lossy()));
     let words: Vec<String> = std::iter::once(systems::quote(name)).chain(files).collect();
     format!(r#""$SCHISM" env-file {}"#, words.join(" "))
@@ -95,7 +95,7 @@ impl Variables {
         Ok(variables)
     }
 
-    pub(super) fn get(&mut self, name: &str) -> Option<String> {
+    pub(super) fn value_or_placeholder(&mut self, name: &str) -> Option<String> {
         let in_file = self.from_files.get(name);
         let value = std::env::var(name).ok().or(in_file.cloned())?;
         if !self.is_referring || LITERAL.contains(&name) {
@@ -105,10 +105,10 @@ impl Variables {
         if in_file.is_some() {
             command += &format!(
                 " || {}",
-                print_variable_command(name, self.project_file.as_deref().into_iter())
+                command_that_prints_variable(name, self.project_file.as_deref().into_iter())
             );
         }
-        Some(self.references.add(name, value, command))
+        Some(self.references.add_placeholder(name, value, command))
     }
 
     /// The entries of a service's `env_file`, as references.
@@ -121,8 +121,9 @@ impl Variables {
         self.is_referring = true;
         let project_file = self.project_file.as_deref().filter(|file| *file != path);
         let refer = |(variable, value): (String, String)| {
-            let command = print_variable_command(&variable, project_file.into_iter().chain([path]));
-            let placeholder = self.references.add(&variable, value, command);
+            let command =
+                command_that_prints_variable(&variable, project_file.into_iter().chain([path]));
+            let placeholder = self.references.add_placeholder(&variable, value, command);
             (variable, placeholder)
         };
         Ok(entries?.into_iter().map(refer).collect())
@@ -135,10 +136,10 @@ impl Variables {
             let (value, rest) = match (rest.strip_prefix('{'), split_variable_name(rest)) {
                 (Some(rest), _) => {
                     let (expression, rest) = split_at_closing_brace(rest)?;
-                    (self.evaluate(expression)?, rest)
+                    (self.evaluate_substitution(expression)?, rest)
                 }
                 (None, ("", rest)) => ("$".to_owned(), rest.strip_prefix('$').unwrap_or(rest)),
-                (None, (name, rest)) => (self.evaluate(name)?, rest),
+                (None, (name, rest)) => (self.evaluate_substitution(name)?, rest),
             };
             expanded += &value;
             text = rest;
@@ -146,10 +147,10 @@ impl Variables {
         Ok(expanded + text)
     }
 
-    fn evaluate(&mut self, expression: &str) -> Result<String, String> {
+    fn evaluate_substitution(&mut self, expression: &str) -> Result<String, String> {
         let (name, rest) = split_variable_name(expression);
         let value = self
-            .get(name)
+            .value_or_placeholder(name)
             .filter(|value| !(value.is_empty() && rest.starts_with(':')));
         let operation = rest
             .strip_prefix(':')
@@ -183,7 +184,10 @@ impl Variables {
             }
             let line = line.strip_prefix("export ").unwrap_or(line);
             let Some((name, value)) = line.split_once(['=', ':']) else {
-                entries.extend(self.get(line).map(|value| (line.to_owned(), value)));
+                entries.extend(
+                    self.value_or_placeholder(line)
+                        .map(|value| (line.to_owned(), value)),
+                );
                 continue;
             };
             let value = self

@@ -40,16 +40,16 @@ pub async fn check_clients(suite: &Suite, may_start: bool) -> ClientReview {
     };
     for cell in suite.cells.iter().filter(|cell| !cell.is_observed()) {
         let system = review.supported_functions(cell, &cell.system, &cell.system_params);
-        if let Some(can) = system.await {
-            let errors = check_system_functions(suite, cell, &can);
+        if let Some(client_functions) = system.await {
+            let errors = check_system_functions(suite, cell, &client_functions);
             review.errors.extend(errors);
         }
         if !cell.has_resource() || cell.resource.is_built_in() {
             continue;
         }
         let resource = review.supported_functions(cell, &cell.resource, &cell.resource_params);
-        if let Some(can) = resource.await {
-            let error = check_resource_functions(suite, cell, &can);
+        if let Some(client_functions) = resource.await {
+            let error = check_resource_functions(suite, cell, &client_functions);
             review.errors.extend(error);
         }
     }
@@ -76,12 +76,12 @@ impl ClientReview {
             system.directory(),
             system.client_line(params, "schism").unwrap_or_default(),
         );
-        if let Some(can) = self.known.get(&key) {
-            return can.clone();
+        if let Some(client_functions) = self.known.get(&key) {
+            return client_functions.clone();
         }
         let exe = own_executable().unwrap_or_else(|_| "schism".to_owned());
         let within = Duration::from_nanos(cell.start_within);
-        let can = match system.probe_without_secrets(params, &exe, within).await {
+        let client_functions = match system.probe_without_secrets(params, &exe, within).await {
             Ok(hello) => {
                 self.errors.extend(system.check_functions(&hello).err());
                 Some(hello.can)
@@ -91,8 +91,8 @@ impl ClientReview {
                 declared.or_else(|| self.warn_functions_unknown(system, &error.to_string()))
             }
         };
-        self.known.insert(key, can.clone());
-        can
+        self.known.insert(key, client_functions.clone());
+        client_functions
     }
 
     fn warn_functions_unknown(&mut self, system: &System, why: &str) -> Option<Vec<String>> {
@@ -105,16 +105,15 @@ impl ClientReview {
     }
 }
 
-/// An error if the protected resource's client lacks a function that lock holders need. `can` lists
-/// the client's functions.
+/// An error if the protected resource's client lacks a function that lock holders need.
 pub(super) fn check_resource_functions(
     suite: &Suite,
     cell: &Cell,
-    can: &[String],
+    client_functions: &[String],
 ) -> Option<SpecError> {
     let header = cell.workload.header_params(&cell.workload_params);
     let needed = [systems::holder::record_function(&header), "get"];
-    let missing = missing_functions(can, needed, false);
+    let missing = missing_functions(client_functions, needed, false);
     let message = format!(
         "the client of {} does not support {}, which a protected resource needs",
         cell.resource.name(),
@@ -123,13 +122,16 @@ pub(super) fn check_resource_functions(
     (!missing.is_empty()).then(|| suite.error_at(cell, Setting::Resource, &message))
 }
 
-/// Errors for the functions that a cell needs and its client lacks. `can` lists the client's
-/// functions.
-pub(super) fn check_system_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Vec<SpecError> {
-    let mut errors = Vec::from_iter(check_workload_functions(suite, cell, can));
+/// Errors for the functions that a cell needs and its client lacks.
+pub(super) fn check_system_functions(
+    suite: &Suite,
+    cell: &Cell,
+    client_functions: &[String],
+) -> Vec<SpecError> {
+    let mut errors = Vec::from_iter(check_workload_functions(suite, cell, client_functions));
     let roster = cell.roster();
     let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
-    if !can.iter().any(|f| f == STATUS)
+    if !client_functions.iter().any(|f| f == STATUS)
         && !cell.is_observed()
         && (needs_leader || !cell.random_faults.is_empty())
     {
@@ -143,9 +145,13 @@ pub(super) fn check_system_functions(suite: &Suite, cell: &Cell, can: &[String])
     errors
 }
 
-fn check_workload_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
+fn check_workload_functions(
+    suite: &Suite,
+    cell: &Cell,
+    client_functions: &[String],
+) -> Option<SpecError> {
     let (workload, params, name) = (cell.workload, &cell.workload_params, cell.system.name());
-    let missing = missing_workload_functions(can, workload, params);
+    let missing = missing_workload_functions(client_functions, workload, params);
     if missing.is_empty() {
         return None;
     }
@@ -153,28 +159,30 @@ fn check_workload_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Optio
         "the client of {name} does not support {}, which the workload {} needs; it supports {}",
         missing.join(", "),
         workload.name(),
-        can.join(", "),
+        client_functions.join(", "),
     );
-    let supported = match supported_workloads(can).join(", ") {
+    let supported = match supported_workloads(client_functions).join(", ") {
         none if none.is_empty() => "none with operations; see `schism docs systems`".to_owned(),
         list => list,
     };
     let supported = format!("workloads that {name} supports: {supported}");
-    Some(match find_param_workaround(can, workload, params) {
-        Some((param, value)) => suite
-            .error_at(cell, Setting::WorkloadParam(param), &message)
-            .help(format!(
-                "set `{param} = {value}` in `workload-params`\n{supported}"
-            )),
-        None => suite
-            .error_at(cell, Setting::Workload, &message)
-            .help(supported),
-    })
+    Some(
+        match find_param_avoiding_missing_functions(client_functions, workload, params) {
+            Some((param, value)) => suite
+                .error_at(cell, Setting::WorkloadParam(param), &message)
+                .help(format!(
+                    "set `{param} = {value}` in `workload-params`\n{supported}"
+                )),
+            None => suite
+                .error_at(cell, Setting::Workload, &message)
+                .help(supported),
+        },
+    )
 }
 
-/// The functions of a workload that are not in `can`.
+/// The functions of a workload that are not in `client_functions`.
 fn missing_workload_functions(
-    can: &[String],
+    client_functions: &[String],
     workload: &dyn Workload,
     params: &Params,
 ) -> Vec<&'static str> {
@@ -186,35 +194,39 @@ fn missing_workload_functions(
     if workload.name() == workloads::STATUS {
         needed.push(STATUS);
     }
-    missing_functions(can, needed, workload.vault(params).is_some())
+    missing_functions(client_functions, needed, workload.vault(params).is_some())
 }
 
 /// The functions that a workload needs and the client lacks; empty if changing one parameter avoids
 /// them all.
-pub fn missing_required_functions(can: &[String], workload: &dyn Workload) -> Vec<&'static str> {
+pub fn missing_required_functions(
+    client_functions: &[String],
+    workload: &dyn Workload,
+) -> Vec<&'static str> {
     let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
-    match find_param_workaround(can, workload, &defaults) {
+    match find_param_avoiding_missing_functions(client_functions, workload, &defaults) {
         Some(_) => Vec::new(),
-        None => missing_workload_functions(can, workload, &defaults),
+        None => missing_workload_functions(client_functions, workload, &defaults),
     }
 }
 
 /// The workloads that run with their defaults, or with one parameter changed.
-fn supported_workloads(can: &[String]) -> Vec<String> {
+fn supported_workloads(client_functions: &[String]) -> Vec<String> {
     let describe = |workload: &dyn Workload| {
         let defaults = Params::resolve(workload.params(), []).ok()?;
-        if missing_workload_functions(can, workload, &defaults).is_empty() {
+        if missing_workload_functions(client_functions, workload, &defaults).is_empty() {
             return Some(workload.name().to_owned());
         }
-        let (param, value) = find_param_workaround(can, workload, &defaults)?;
+        let (param, value) =
+            find_param_avoiding_missing_functions(client_functions, workload, &defaults)?;
         Some(format!("{} (with `{param} = {value}`)", workload.name()))
     };
     workloads::driven().filter_map(describe).collect()
 }
 
-/// Finds a parameter value with which the workload needs only the client functions in `can`.
-fn find_param_workaround(
-    can: &[String],
+/// Finds a parameter value with which the workload needs only `client_functions`.
+fn find_param_avoiding_missing_functions(
+    client_functions: &[String],
     workload: &dyn Workload,
     params: &Params,
 ) -> Option<(&'static str, Value)> {
@@ -223,7 +235,7 @@ fn find_param_workaround(
             let changed = Params::from_iter([(param.name.to_owned(), value.clone())]);
             let changed = params.merged(&changed);
             workload.validate(&changed).is_ok()
-                && missing_workload_functions(can, workload, &changed).is_empty()
+                && missing_workload_functions(client_functions, workload, &changed).is_empty()
         };
         Some((
             param.name,
@@ -290,9 +302,9 @@ mod tests {
 
     #[test]
     fn a_workload_is_supported_if_a_parameter_avoids_the_missing_function() {
-        let can = ["read", "write"].map(str::to_owned);
+        let client_functions = ["read", "write"].map(str::to_owned);
         assert_eq!(
-            supported_workloads(&can),
+            supported_workloads(&client_functions),
             ["register (with `cas-ratio = 0.0`)"]
         );
     }

@@ -92,7 +92,7 @@ pub(super) async fn attach(
             };
             node.start(&follower)
                 .await
-                .map_err(StageError::node(node))?;
+                .map_err(StageError::for_node(node))?;
         }
     }
     Ok(hello)
@@ -109,7 +109,7 @@ pub(super) async fn read_version(
     let Some((node, services)) = attached_servers(attach, cluster).next() else {
         return;
     };
-    let exe = deploy::executable_on(cluster).unwrap_or_default();
+    let exe = deploy::own_executable_on_nodes(cluster).unwrap_or_default();
     let installed = cell
         .system
         .version_line(&cell.system_params, &exe)
@@ -167,7 +167,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
     };
     journal.announce_stage("detach");
     let was_halted = attach.halted.get().is_some();
-    let checks = service_errors(&attach, cluster).await;
+    let checks = attached_service_errors(&attach, cluster).await;
     if let Some(lost) = checks.iter().find(|error| error.refusal().is_none()) {
         exclude_history_from_checking(run, lost, journal);
     }
@@ -220,7 +220,7 @@ pub(super) async fn wait_for_unplanned_disruption(
     let interference = async {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if let Some(error) = service_errors(&attach, cluster).await.first() {
+            if let Some(error) = attached_service_errors(&attach, cluster).await.first() {
                 return error.to_string();
             }
         }
@@ -234,9 +234,12 @@ pub(super) async fn wait_for_unplanned_disruption(
 
 /// The errors of the servers that do not respond, or whose services exited or started without a
 /// fault.
-async fn service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<cluster::Error> {
+async fn attached_service_errors(
+    attach: &AttachedCluster,
+    cluster: &Cluster,
+) -> Vec<cluster::Error> {
     let checks: Vec<_> = attached_servers(attach, cluster)
-        .map(|(node, _)| check_attached_services(node))
+        .map(|(node, _)| check_services_undisturbed(node))
         .collect();
     join_all(checks)
         .await
@@ -245,7 +248,7 @@ async fn service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<clus
         .collect()
 }
 
-async fn check_attached_services(node: &Node) -> Result<(), cluster::Error> {
+async fn check_services_undisturbed(node: &Node) -> Result<(), cluster::Error> {
     let checked = tokio::time::timeout(RESPONSE_WITHIN, node.check_attached()).await;
     checked.unwrap_or_else(|_| Err(cluster::Error::Closed(node.name().to_owned())))
 }

@@ -124,7 +124,7 @@ pub async fn start_and_handshake(
     connected.map_err(|_| TransportError::HandshakeTimeout(within))?
 }
 
-fn check_functions(hello: &ClientHello, functions: &[&str]) -> Result<(), ClientError> {
+fn require_supported_functions(hello: &ClientHello, functions: &[&str]) -> Result<(), ClientError> {
     let unknown = |function: &&str| !hello.can.iter().any(|can| can == *function);
     let missing = functions.iter().copied().filter(unknown);
     let missing: Vec<String> = missing.map(str::to_owned).collect();

@@ -5,7 +5,7 @@ use report::result::FaultOutcome;
 use super::context::RunContext;
 use super::drive::DriveStats;
 use super::host::HostHealth;
-use super::journal::{Abort, Journal, failure_of};
+use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs;
 use super::observed::merge_observed;
 use super::recorder::Recorder;
@@ -62,8 +62,8 @@ pub(super) async fn collect(
     let (recorder, stats) = driver.finish();
     let resource = shared
         .exits
-        .check_resource_exits(healed.events.killed_resources)
-        .map_err(failure_of("drive"));
+        .reject_unplanned_resource_exits(healed.events.killed_resources)
+        .map_err(abort_in_stage("drive"));
     let closed = close_history(run, recorder, &stats, host_health.disk_was_full, journal);
     let is_truncated = matches!(closed, Err(CloseError::Truncated(_)));
     let merged = shared.application.map_or(Ok(()), |log| {
@@ -76,7 +76,7 @@ pub(super) async fn collect(
     };
     let result = closed
         .map_err(Abort::from)
-        .and(merged.map_err(failure_of("record")))
+        .and(merged.map_err(abort_in_stage("record")))
         .and(resource);
     (collected, result)
 }

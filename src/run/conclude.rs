@@ -189,9 +189,10 @@ async fn check_history(
             return unchecked_properties(Reason::Bug(why));
         }
     };
-    let mut properties = check::run(history, &selected, Limits::default(), &run.cell.asserts).await;
+    let mut properties =
+        check::run_checkers(history, &selected, Limits::default(), &run.cell.asserts).await;
     let (own, asserts) = (&run.cell.custom_checkers, &run.cell.asserts);
-    properties.extend(custom::run(history, own, asserts, custom::Permission::Run).await);
+    properties.extend(custom::run_checkers(history, own, asserts, custom::Permission::Run).await);
     journal.record_success("check");
     if is_truncated {
         properties.iter_mut().for_each(downgrade_if_truncated);

@@ -10,7 +10,7 @@ use super::clients::{self, Clients};
 use super::context::RunContext;
 use super::deploy;
 use super::error::StageError;
-use super::journal::{Abort, Journal, failure_of};
+use super::journal::{Abort, Journal, abort_in_stage};
 use super::system::RunningSystem;
 
 /// Starts the clients and completes their handshakes.
@@ -22,7 +22,7 @@ pub(super) async fn connect_clients(
 ) -> Result<Clients, Abort> {
     journal.announce_stage("clients");
     let started = start_clients(run, cluster, system).await;
-    let clients = started.map_err(failure_of("clients"))?;
+    let clients = started.map_err(abort_in_stage("clients"))?;
     journal.record_success("clients");
     Ok(clients)
 }
@@ -83,7 +83,7 @@ fn client_spec(
     spec.env.extend_from_slice(resource.secrets().env());
     let dir = run.dir.join(run.cell.resource_dir());
     let resource = deploy::client_script(resource, params, &dir, cluster)?;
-    let exe = deploy::executable_on(cluster)?;
+    let exe = deploy::own_executable_on_nodes(cluster)?;
     let argv = [&exe, "holder", "--client", client, "--resource", &resource];
     Ok(ServiceSpec {
         argv: argv.map(str::to_owned).to_vec(),

@@ -25,7 +25,7 @@ use serde_json::Value;
 use systems::protocol::{Invoke, ServedBy};
 use tokio::sync::{mpsc, watch};
 use workloads::generator::{Generator, Invocation, Outcome, Update};
-use workloads::{Driver as Script, Step};
+use workloads::{Driver as GeneratorDriver, Step};
 
 use super::clients::{ClientLink, FromClient};
 use super::recorder::Recorder;
@@ -166,10 +166,10 @@ impl Driver {
         stop: impl Future<Output = ()>,
     ) {
         tokio::pin!(stop);
-        let mut script = Script::new(generator, self.threads.len());
+        let mut generator_driver = GeneratorDriver::new(generator, self.threads.len());
         while !self.is_cancelled(cancel) {
-            self.expire_operations(Some(&mut script));
-            let wake = self.invoke_due_operations(&mut script);
+            self.expire_operations(Some(&mut generator_driver));
+            let wake = self.invoke_due_operations(&mut generator_driver);
             self.flush_requests();
             self.recorder.flush_if_due();
             let Some(wake) = wake else { break };
@@ -180,13 +180,15 @@ impl Driver {
             tokio::select! {
                 biased;
                 () = &mut stop => break,
-                Some((client, message)) = self.incoming.recv() => self.handle_client_message(client, message, Some(&mut script)),
+                Some((client, message)) = self.incoming.recv() => {
+                    self.handle_client_message(client, message, Some(&mut generator_driver));
+                }
                 Some(event) = self.external.recv() => self.record_external_event(event),
                 Ok(()) = cancel.changed() => {},
                 () = sleep => {},
             }
             while let Ok((client, message)) = self.incoming.try_recv() {
-                self.handle_client_message(client, message, Some(&mut script));
+                self.handle_client_message(client, message, Some(&mut generator_driver));
             }
             while let Ok(event) = self.external.try_recv() {
                 self.record_external_event(event);
@@ -278,17 +280,17 @@ impl Driver {
 
     /// Invokes all due operations. Returns when to poll the generator again, or `None` if it has
     /// finished.
-    fn invoke_due_operations(&mut self, script: &mut Script) -> Option<u64> {
+    fn invoke_due_operations(&mut self, generator_driver: &mut GeneratorDriver) -> Option<u64> {
         loop {
-            match script.step(self.clock.now()) {
-                Step::Invoke(op) => self.invoke(op, script),
+            match generator_driver.step(self.clock.now()) {
+                Step::Invoke(op) => self.invoke(op, generator_driver),
                 Step::Wait(until) => return Some(until),
                 Step::Done => return None,
             }
         }
     }
 
-    fn invoke(&mut self, op: Invocation, script: &mut Script) {
+    fn invoke(&mut self, op: Invocation, generator_driver: &mut GeneratorDriver) {
         let index = op.thread;
         let thread = &self.threads[index];
         let (client, process) = (thread.client, thread.process);
@@ -312,9 +314,9 @@ impl Driver {
             _ => Delivery::Normal,
         };
         if !matches!(delivery, Delivery::Normal) {
-            script.report(&Update {
+            generator_driver.report(&Update {
                 f: workloads::TARGETED,
-                ..generator_update(&op, now, Outcome::Unasked)
+                ..outcome_update_for_generator(&op, now, Outcome::Unasked)
             });
         }
         let f = op.f;
@@ -384,7 +386,7 @@ impl Driver {
     }
 
     /// Times out the operations whose deadline has passed.
-    fn expire_operations(&mut self, mut script: Option<&mut Script>) {
+    fn expire_operations(&mut self, mut generator_driver: Option<&mut GeneratorDriver>) {
         if self.open == 0 {
             return;
         }
@@ -394,25 +396,30 @@ impl Driver {
                 && open.deadline <= now
             {
                 if self.clients[self.threads[index].client].is_dead {
-                    self.fail_unsent_op(index, script.as_deref_mut());
+                    self.fail_unsent_op(index, generator_driver.as_deref_mut());
                 } else if self.release_barrier(index, Release::Abandoned).is_none() {
-                    self.time_out(index, "no answer", script.as_deref_mut());
+                    self.time_out(index, "no answer", generator_driver.as_deref_mut());
                 }
             }
         }
     }
 
     /// Frees a thread for its next process, and keeps its operation for a late reply.
-    fn time_out(&mut self, index: usize, why: &'static str, script: Option<&mut Script>) {
+    fn time_out(
+        &mut self,
+        index: usize,
+        why: &'static str,
+        generator_driver: Option<&mut GeneratorDriver>,
+    ) {
         let Some(open) = self.threads[index].open.take() else {
             return;
         };
         self.open -= 1;
         self.threads[index].process += self.threads.len() as u64;
-        if let Some(script) = script {
-            script.report(&Update {
+        if let Some(generator_driver) = generator_driver {
+            generator_driver.report(&Update {
                 error: Some(why),
-                ..generator_update(&open.op, self.clock.now(), Outcome::Info)
+                ..outcome_update_for_generator(&open.op, self.clock.now(), Outcome::Info)
             });
         }
         match open.id {
@@ -426,7 +433,7 @@ impl Driver {
         match PauseEvent::parse(&event.value) {
             Some(PauseEvent::Begin(pause)) => {
                 if let Some(is_at_barrier) = self.handle_pause_begin(&pause) {
-                    pause::set_barrier_flag(&mut event.value, is_at_barrier);
+                    pause::mark_pause_at_barrier(&mut event.value, is_at_barrier);
                 }
             }
             Some(PauseEvent::End { fault }) => self.resume_clients(|other| other == fault),
@@ -490,7 +497,7 @@ impl Driver {
 }
 
 /// Builds the update that tells the generator an operation's outcome.
-fn generator_update(op: &Invocation, time: u64, outcome: Outcome) -> Update<'_> {
+fn outcome_update_for_generator(op: &Invocation, time: u64, outcome: Outcome) -> Update<'_> {
     Update {
         time,
         thread: op.thread,

@@ -80,7 +80,7 @@ pub enum StageError {
 
 impl StageError {
     /// Converts an I/O error on this path.
-    pub fn file(path: &Path) -> impl Fn(io::Error) -> StageError {
+    pub fn for_file(path: &Path) -> impl Fn(io::Error) -> StageError {
         move |error| StageError::File {
             path: path.display().to_string(),
             error,
@@ -88,12 +88,12 @@ impl StageError {
     }
 
     /// Converts an error of a node's agent.
-    pub fn node(node: &cluster::Node) -> impl Fn(cluster::Error) -> StageError {
-        StageError::peer(node.name())
+    pub fn for_node(node: &cluster::Node) -> impl Fn(cluster::Error) -> StageError {
+        StageError::for_component(node.name())
     }
 
     /// Converts an error of the node or cluster component with this name.
-    pub fn peer(name: &str) -> impl Fn(cluster::Error) -> StageError {
+    pub fn for_component(name: &str) -> impl Fn(cluster::Error) -> StageError {
         move |error| StageError::Node {
             node: name.to_owned(),
             what: String::new(),
@@ -102,7 +102,10 @@ impl StageError {
     }
 
     /// Converts an error of a node's agent that concerns a service.
-    pub fn service(node: &cluster::Node, service: &str) -> impl Fn(cluster::Error) -> StageError {
+    pub fn for_service(
+        node: &cluster::Node,
+        service: &str,
+    ) -> impl Fn(cluster::Error) -> StageError {
         let (node, what) = (node.name().to_owned(), format!("{service}: "));
         move |error| StageError::Node {
             node: node.clone(),

@@ -105,7 +105,10 @@ impl Exits {
 
     /// Checks that services of the protected resource exited only when a fault killed them.
     /// `killed` lists a service once for each fault that killed it.
-    pub fn check_resource_exits(&self, mut killed: Vec<String>) -> Result<(), StageError> {
+    pub fn reject_unplanned_resource_exits(
+        &self,
+        mut killed: Vec<String>,
+    ) -> Result<(), StageError> {
         let Ok(state) = self.0.lock() else {
             return Ok(());
         };

@@ -48,7 +48,7 @@ impl FailFast {
         let needs_the_end = cell.checker_params.contains_key(log_pattern::MUST);
         let wanted = |name: &&String| !is_known(name) && !cell.custom_checkers.contains_key(*name);
         let checker_names: Vec<String> = cell.asserts.iter().filter(wanted).cloned().collect();
-        let mut checkers = check::select(&checker_names).unwrap_or_default();
+        let mut checkers = check::find_checkers(&checker_names).unwrap_or_default();
         checkers.retain(|checker| {
             expects_none && !needs_the_end && checker.laws().contains(&Law::Lasting)
         });
@@ -141,16 +141,16 @@ mod tests {
 
     use super::*;
 
-    fn parse_cell(more: &str) -> Cell {
+    fn parse_cell(extra_toml: &str) -> Cell {
         let text = format!(
-            "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"ids\"\nsystem = \"conclave\"\n{more}"
+            "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"ids\"\nsystem = \"conclave\"\n{extra_toml}"
         );
         let mut suite = crate::suite::parse("s.toml", &text).unwrap();
         suite.cells.remove(0)
     }
 
-    fn checker_names(more: &str) -> Vec<&'static str> {
-        let fail_fast = FailFast::new(&parse_cell(more), Path::new("x"));
+    fn checker_names(extra_toml: &str) -> Vec<&'static str> {
+        let fail_fast = FailFast::new(&parse_cell(extra_toml), Path::new("x"));
         fail_fast
             .checkers
             .iter()
@@ -173,7 +173,7 @@ mod tests {
     fn violation_is_found_in_an_unfinished_history() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
-        let checkers = check::select(&["unique-ids".to_owned()]).unwrap();
+        let checkers = check::find_checkers(&["unique-ids".to_owned()]).unwrap();
         let violation_in = |ids: &[u64]| {
             let header = Header::new("ids", &[]).with_end();
             let mut writer = HistoryWriter::new(Vec::new(), &header).unwrap();

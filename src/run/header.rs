@@ -56,11 +56,11 @@ pub(super) fn history_header(
     if !run.suite_cell.random_faults.is_empty() {
         set(Obligations::RANDOM_FAULTS, json!(random_fault_ids(run)));
     }
-    let functions = nonstandard_function_meanings(cell.workload, params);
+    let functions = function_semantics_overrides(cell.workload, params);
     if !functions.is_empty() {
         set(FUNCTIONS, Value::Object(functions));
     }
-    map.extend([cell.declaration().operations.to_param()]);
+    map.extend([cell.workload_declaration().operations.to_param()]);
     if cell.is_asserted("stale-writes") {
         map.insert("fencing".to_owned(), json!(true));
     }
@@ -98,7 +98,7 @@ fn random_fault_ids(run: &RunContext) -> Vec<u64> {
 }
 
 /// The semantics of the workload's functions, where checkers cannot infer them from the names.
-fn nonstandard_function_meanings(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
+fn function_semantics_overrides(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
     let functions = workload.functions(params).into_iter();
     functions
         .filter(|&(name, meaning)| Meaning::of_name(name) != meaning)

@@ -72,7 +72,7 @@ impl WaitingFault {
 
 impl HolderState {
     /// The request that a reply completes; `None` if the thread has abandoned it for a newer one.
-    fn matching_request(&self, thread: usize, reply: &Event) -> Option<&LeaseRequest> {
+    fn request_completed_by(&self, thread: usize, reply: &Event) -> Option<&LeaseRequest> {
         self.requests
             .get(&thread)
             .filter(|request| request.process == reply.process)
@@ -152,7 +152,7 @@ impl HolderTracker {
         let key = key_of(write);
         let (_, holder) = state
             .targetable_holders()
-            .find(|(held, holder)| **held == key && holder.matches_event(client, write))?;
+            .find(|(held, holder)| **held == key && holder.is_same_acquisition(client, write))?;
         let expiry_ns = holder.renewed_ns.saturating_add(holder.ttl_ns);
         Some((state.waiting.remove(0), expiry_ns))
     }
@@ -198,7 +198,7 @@ impl HolderTracker {
 
     fn observe_grant(&self, client: &str, thread: usize, event: &Event) -> bool {
         let mut state = self.state();
-        let Some(request) = state.matching_request(thread, event) else {
+        let Some(request) = state.request_completed_by(thread, event) else {
             return false;
         };
         let holder = Holder {
@@ -219,7 +219,7 @@ impl HolderTracker {
 
     fn observe_renew(&self, thread: usize, event: &Event) {
         let mut state = self.state();
-        if let Some(&LeaseRequest { invoked_ns, .. }) = state.matching_request(thread, event)
+        if let Some(&LeaseRequest { invoked_ns, .. }) = state.request_completed_by(thread, event)
             && let Some(lock) = state.locks.get_mut(&key_of(event))
             && let Some(holder) = &mut lock.holder
             && holder.thread == thread
@@ -232,7 +232,7 @@ impl HolderTracker {
     fn clear_holder(&self, client: &str, event: &Event) {
         if let Some(lock) = self.state().locks.get_mut(&key_of(event)) {
             lock.holder
-                .take_if(|holder| holder.matches_event(client, event));
+                .take_if(|holder| holder.is_same_acquisition(client, event));
         }
     }
 
@@ -243,7 +243,7 @@ impl HolderTracker {
 
 impl Holder {
     /// Whether a client's event belongs to this lock acquisition, and not to an earlier one.
-    fn matches_event(&self, client: &str, event: &Event) -> bool {
+    fn is_same_acquisition(&self, client: &str, event: &Event) -> bool {
         let token = &event.value["token"];
         self.client == client && (token.is_null() || *token == self.token)
     }

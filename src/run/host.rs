@@ -45,13 +45,13 @@ pub struct HostHealth {
 }
 
 impl HostHealth {
-    fn record_stall(&mut self, ns: u64, who: &str) {
+    fn record_stall(&mut self, ns: u64, process: &str) {
         if self
             .longest_stall
             .as_ref()
             .is_none_or(|(longest, _)| ns > *longest)
         {
-            self.longest_stall = Some((ns, who.to_owned()));
+            self.longest_stall = Some((ns, process.to_owned()));
         }
     }
 
@@ -142,15 +142,15 @@ impl ProblemLog {
         node: Option<&str>,
         why: &str,
         (from_ns, until_ns): (u64, u64),
-        more: Value,
+        details: Value,
     ) {
         let mut value = json!({
             "why": why,
             "from_ns": from_ns.saturating_sub(self.began_ns),
             "until_ns": until_ns.saturating_sub(self.began_ns),
         });
-        if let (Some(value), Value::Object(more)) = (value.as_object_mut(), more) {
-            value.extend(more);
+        if let (Some(value), Value::Object(details)) = (value.as_object_mut(), details) {
+            value.extend(details);
         }
         let mut event = Event::new(0, Process::observer(), Kind::Info, "host", value);
         event.node = node.map(str::to_owned);
@@ -214,7 +214,7 @@ impl MonitorTask {
             .map(|watched| {
                 let (node, after_ns) = (watched.node.clone(), watched.polled_ns);
                 let is_suspended = watched
-                    .suspensions()
+                    .vm_suspensions()
                     .last()
                     .is_some_and(|last| last.end == u64::MAX);
                 tokio::spawn(async move {
@@ -253,7 +253,7 @@ struct NodeMonitor {
 }
 
 impl NodeMonitor {
-    fn suspensions(&self) -> Vec<Range<u64>> {
+    fn vm_suspensions(&self) -> Vec<Range<u64>> {
         self.guest
             .as_ref()
             .map(Guest::suspensions)
@@ -277,7 +277,7 @@ impl NodeMonitor {
         let name = self.node.name();
         health.clocks_within = health.clocks_within.max(self.node.clock_within());
         let span = (self.polled_ns, vitals.at_ns);
-        let injected = self.suspensions();
+        let injected = self.vm_suspensions();
         let gaps = vitals.gaps.iter().filter(|gap| gap.until_ns > span.0);
         for gap in gaps.flat_map(|&gap| subtract_suspensions(gap, &injected)) {
             let ns = problems.record_stall(Some(name), gap);

@@ -109,7 +109,7 @@ impl SystemFacts {
         journal: &mut Journal,
     ) {
         note_unused_settings(run, cluster, journal).await;
-        let exe = deploy::executable_on(cluster).unwrap_or_default();
+        let exe = deploy::own_executable_on_nodes(cluster).unwrap_or_default();
         let line = run.cell.system.version_line(&run.cell.system_params, &exe);
         let line = line.ok().flatten().unwrap_or_else(|| ":".to_owned());
         let script = format!("(\n{line}\n)\necho '{SEPARATOR}'{DIGESTS}");

@@ -16,7 +16,7 @@ pub(super) enum Abort {
 }
 
 /// Converts an error into the failure of the named stage.
-pub(super) fn failure_of<E: ToString>(stage: &'static str) -> impl Fn(E) -> Abort {
+pub(super) fn abort_in_stage<E: ToString>(stage: &'static str) -> impl Fn(E) -> Abort {
     move |error| Abort::Failed(stage, error.to_string())
 }
 

@@ -9,7 +9,7 @@ use report::terminal;
 use super::context::{RunContext, RunSpec};
 use super::exits::describe_exit;
 use super::identify::SystemFacts;
-use super::journal::{Abort, Journal, failure_of};
+use super::journal::{Abort, Journal, abort_in_stage};
 use super::testbed::Testbed;
 use super::{secrets, system};
 use crate::output;
@@ -53,7 +53,7 @@ async fn serve_commands(
             () = run.until_cancelled() => return Ok(()),
             Some(event) = events.next() => report_node_event(&event.node, event.kind)?,
             stream = listener.accept() => {
-                let stream = stream.map_err(failure_of("cluster"))?;
+                let stream = stream.map_err(abort_in_stage("cluster"))?;
                 sessions.push(session::serve(stream, cluster, run.cell.system.secrets()));
             }
             Some(()) = sessions.next() => {}

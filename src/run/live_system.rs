@@ -75,7 +75,7 @@ impl LiveSystem {
         sink: mpsc::UnboundedSender<Event>,
     ) -> Result<LiveSystem, StageError> {
         let layout = Layout::new(cell);
-        let members = layout.template_servers(cluster);
+        let members = layout.all_server_template_vars(cluster);
         let params = layout
             .system_nodes()
             .map(|node| (node.clone(), cell.system_params.clone()));
@@ -89,7 +89,7 @@ impl LiveSystem {
                 .iter()
                 .map(|node| (node.name().to_owned(), node.clone()))
                 .collect(),
-            executable: deploy::executable_on(cluster)?,
+            executable: deploy::own_executable_on_nodes(cluster)?,
             exits: exits.clone(),
             clients,
             clock,
@@ -108,8 +108,8 @@ impl LiveSystem {
     }
 
     /// The system or resource that runs on a node.
-    pub fn definition(&self, node: &str) -> &System {
-        self.cell.definition(node)
+    pub fn system_on_node(&self, node: &str) -> &System {
+        self.cell.system_on_node(node)
     }
 
     pub fn stop_observers(&self) {
@@ -301,7 +301,7 @@ impl Restart for LiveSystem {
 #[async_trait]
 impl Deployment for LiveSystem {
     fn data_dir(&self, node: &str) -> Option<String> {
-        self.definition(node).data_dir().map(str::to_owned)
+        self.system_on_node(node).data_dir().map(str::to_owned)
     }
 
     fn script(&self, fault: u64, node: &str) -> Result<Action, String> {
@@ -343,7 +343,7 @@ impl Deployment for LiveSystem {
     }
 
     fn may_exit(&self, node: &str, service: &str) -> bool {
-        self.definition(node)
+        self.system_on_node(node)
             .services_on(node)
             .any(|(name, definition)| name == service && !definition.expected_exits().is_empty())
     }

@@ -36,22 +36,22 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The overlap between chunks, so that a match across their boundary is found.
 const OVERLAP_BYTES: usize = 4 << 10;
 
-pub struct Patterns {
+pub struct LogPatterns {
     texts: Vec<String>,
     set: RegexSet,
 }
 
-impl Patterns {
+impl LogPatterns {
     /// The patterns in these parameters of a history's header.
-    fn from_header(header: &Header, params: &[&str]) -> Result<Patterns, StageError> {
+    fn from_header(header: &Header, params: &[&str]) -> Result<LogPatterns, StageError> {
         let named = |param| header.params.get(param).and_then(Value::as_array);
         let named = params.iter().copied().filter_map(named).flatten();
-        Patterns::new(named.filter_map(Value::as_str).map(str::to_owned).collect())
+        LogPatterns::new(named.filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    fn new(texts: Vec<String>) -> Result<Patterns, StageError> {
+    fn new(texts: Vec<String>) -> Result<LogPatterns, StageError> {
         let set = RegexSet::new(&texts)?;
-        Ok(Patterns { texts, set })
+        Ok(LogPatterns { texts, set })
     }
 }
 
@@ -71,15 +71,18 @@ pub async fn scan(
     let mut result = Ok(());
     // The logs of the harness's helpers are not the system's.
     let ours = deploy::HELPERS.map(deploy::log_file);
-    let of_servers = Patterns::from_header(header, &[MUST_NOT, MUST])?;
-    let of_resource = Patterns::from_header(header, &[RESOURCE_MUST_NOT])?;
+    let of_servers = LogPatterns::from_header(header, &[MUST_NOT, MUST])?;
+    let of_resource = LogPatterns::from_header(header, &[RESOURCE_MUST_NOT])?;
     let servers = layout.system_nodes().filter_map(|name| cluster.node(name));
     let resource = cluster.node(VAULT).map(|node| (node, &of_resource));
     for (node, patterns) in servers.map(|node| (node, &of_servers)).chain(resource) {
-        let files = node.find(".log").await.map_err(StageError::node(node))?;
+        let files = node
+            .find(".log")
+            .await
+            .map_err(StageError::for_node(node))?;
         for file in files.into_iter().filter(|file| !ours.contains(file)) {
             let expected = expected_errors.byte_ranges_in_log(node.name(), &file);
-            let definition = cell.definition(node.name());
+            let definition = cell.system_on_node(node.name());
             let read = tokio::time::timeout(
                 READ_WITHIN,
                 scan_log(node, &file, patterns, definition, &expected),
@@ -94,7 +97,7 @@ pub async fn scan(
                         log.to_event_value(&file),
                     ));
                 }
-                Ok(Err(error)) => result = Err(StageError::service(node, &file)(error)),
+                Ok(Err(error)) => result = Err(StageError::for_service(node, &file)(error)),
                 Err(_) => {
                     result = Err(StageError::LogTimeout {
                         node: node.name().to_owned(),
@@ -113,7 +116,7 @@ pub async fn scan(
 async fn scan_log<'p>(
     node: &Node,
     file: &str,
-    patterns: &'p Patterns,
+    patterns: &'p LogPatterns,
     system: &'p System,
     expected: &[(Range<u64>, ExpectedKind)],
 ) -> Result<LogScan<'p>, Error> {
@@ -144,7 +147,7 @@ async fn scan_log<'p>(
 
 /// The state of the scan of one log.
 struct LogScan<'p> {
-    patterns: &'p Patterns,
+    patterns: &'p LogPatterns,
     /// The patterns that are expected to match at the current offset because of a fault.
     excused: &'p [String],
     excused_matches: u64,
@@ -178,7 +181,7 @@ impl PatternMatches {
         }
     }
 
-    fn add(&mut self, number: u64, line: &[u8]) {
+    fn record_match(&mut self, number: u64, line: &[u8]) {
         self.count += 1;
         self.last = number;
         if self.kinds.len() < KINDS_MAX {
@@ -190,7 +193,7 @@ impl PatternMatches {
 }
 
 impl<'p> LogScan<'p> {
-    fn new(patterns: &'p Patterns) -> LogScan<'p> {
+    fn new(patterns: &'p LogPatterns) -> LogScan<'p> {
         LogScan {
             patterns,
             excused: &[],
@@ -210,16 +213,16 @@ impl<'p> LogScan<'p> {
             if self.partial_line.is_empty() && rest.len() <= CHUNK_BYTES {
                 self.scan_line(rest);
             } else {
-                self.extend_line(rest);
+                self.buffer_partial_line(rest);
                 self.end_line();
             }
             chunk = next;
         }
-        self.extend_line(chunk);
+        self.buffer_partial_line(chunk);
     }
 
     /// Appends bytes to the unfinished line, and scans each full chunk.
-    fn extend_line(&mut self, mut more: &[u8]) {
+    fn buffer_partial_line(&mut self, mut more: &[u8]) {
         while self.partial_line.len() + more.len() > CHUNK_BYTES {
             let (now, later) = more.split_at(CHUNK_BYTES - self.partial_line.len());
             self.partial_line.extend_from_slice(now);
@@ -270,7 +273,7 @@ impl<'p> LogScan<'p> {
             }
             let found = self.found[pattern].get_or_insert_default();
             if found.last != self.lines {
-                found.add(self.lines, line);
+                found.record_match(self.lines, line);
             }
         }
     }
@@ -316,7 +319,7 @@ mod tests {
 
     fn scan_text(patterns: &[&str], text: &str, chunk: usize) -> Value {
         let patterns = patterns.iter().map(|&pattern| pattern.to_owned());
-        let patterns = Patterns::new(patterns.collect()).unwrap();
+        let patterns = LogPatterns::new(patterns.collect()).unwrap();
         let mut log = LogScan::new(&patterns);
         for chunk in text.as_bytes().chunks(chunk) {
             log.feed(chunk);
@@ -352,7 +355,7 @@ mod tests {
         let filler = "x".repeat(CHUNK_BYTES - 4);
         let text = format!("{filler}panic: here{filler}{filler}\npanic: there\n");
         let patterns = ["panic: here", "^panic", "^x"].map(str::to_owned);
-        let patterns = Patterns::new(patterns.to_vec()).unwrap();
+        let patterns = LogPatterns::new(patterns.to_vec()).unwrap();
         let mut log = LogScan::new(&patterns);
         for chunk in text.as_bytes().chunks(300_000) {
             log.feed(chunk);

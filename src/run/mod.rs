@@ -119,5 +119,5 @@ async fn test_system(
 }
 
 pub fn make_dir(dir: &Path) -> Result<(), StageError> {
-    std::fs::create_dir_all(dir).map_err(StageError::file(dir))
+    std::fs::create_dir_all(dir).map_err(StageError::for_file(dir))
 }

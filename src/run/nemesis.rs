@@ -64,7 +64,7 @@ impl NemesisTask {
             faults,
             cell.max_harmed,
         )?;
-        let file = File::create(&ledger).map_err(StageError::file(&ledger))?;
+        let file = File::create(&ledger).map_err(StageError::for_file(&ledger))?;
         let clock: nemeses::Clock = Arc::new(move || run_clock.now());
         system.plan.get_or_init(|| plan.faults().to_vec());
         let history = LiveHistory::new(run.history_path(), state.clone());
@@ -166,7 +166,7 @@ impl NemesisTask {
         let joined = self.task.await.map_err(|error| error.to_string());
         let events = std::mem::take(&mut *lock_fault_events(&self.fault_events));
         match joined {
-            Ok((finished, refused)) => healing_report(finished, &refused, events),
+            Ok((finished, refused)) => build_nemesis_report(finished, &refused, events),
             Err(why) => NemesisReport {
                 events,
                 outcomes: Vec::new(),
@@ -180,7 +180,7 @@ fn lock_fault_events(events: &Mutex<FaultEvents>) -> MutexGuard<'_, FaultEvents>
     events.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn healing_report(
+fn build_nemesis_report(
     finished: NemesisOutcome,
     refused: &RefusedHeals,
     events: FaultEvents,
@@ -263,7 +263,10 @@ impl Targets for LiveTargets {
     }
 
     async fn advance_pause(&self, node: &str) -> Option<std::time::Duration> {
-        self.application.as_ref()?.next_resume_duration(node).await
+        self.application
+            .as_ref()?
+            .run_time_until_next_pause(node)
+            .await
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {

@@ -79,7 +79,7 @@ impl Observer {
     }
 
     /// Starts the same client on a spare node, and adds that node to the servers in its handshake.
-    pub fn start_on_spare(
+    pub fn start_on_spare_node(
         &self,
         node: Node,
         within: Duration,

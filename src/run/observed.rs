@@ -27,40 +27,40 @@ use crate::suite::Cell;
 pub use log::ObservedLog;
 use log::POLL;
 pub(super) use merge::merge_observed;
-use source::Source;
+use source::EventReader;
 
 const SILENCE_HINT: &str = "check that the application has work, and that `[events]` prints each line at once (`python3 -u`, `sed -u`)";
 
 /// The running event sources of a cluster.
-pub struct Application {
+pub struct ObservedApplication {
     /// The operations that the sources have reported.
     pub log: ObservedLog,
     stop: watch::Sender<bool>,
     sources: JoinSet<()>,
 }
 
-impl Application {
+impl ObservedApplication {
     /// Starts the sources, and waits for the application's first work. `None` without `[events]`.
     pub async fn start(
         cell: &Cell,
         cluster: &Cluster,
         exits: &Exits,
-    ) -> Result<Option<Application>, StageError> {
+    ) -> Result<Option<ObservedApplication>, StageError> {
         let Some(events) = cell.system.events() else {
             return Ok(None);
         };
-        let (layout, names) = (Layout::new(cell), cell.nodes_on(&events.on));
+        let (layout, names) = (Layout::new(cell), cell.nodes_for_placement(&events.on));
         let log = ObservedLog::new(layout.system_nodes().cloned().collect(), names.len());
         let (stop, mut sources) = (watch::Sender::new(false), JoinSet::new());
         for name in names {
             let node = cluster.node(&name).ok_or(StageError::NoNode(name))?;
-            let definition = NodeDefinition::initial(cell, cluster, node)?;
-            let source = Source::new(cell, &definition, events, &log, exits).await?;
+            let definition = NodeDefinition::at_run_start(cell, cluster, node)?;
+            let source = EventReader::new(cell, &definition, events, &log, exits).await?;
             sources.spawn(source.run(stop.subscribe()));
         }
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
         let deadline = Instant::now() + Duration::from_nanos(cell.start_within);
-        while log.last_work_ns().is_none() && (needs_work || log.holder().is_none()) {
+        while log.last_protected_work_ns().is_none() && (needs_work || log.holder().is_none()) {
             log.ensure_no_error()?;
             deploy::ensure_no_exits(cluster, exits).await?;
             if Instant::now() >= deadline {
@@ -86,7 +86,7 @@ impl Application {
             }
             sleep(POLL).await;
         }
-        Ok(Some(Application { log, stop, sources }))
+        Ok(Some(ObservedApplication { log, stop, sources }))
     }
 
     /// Gives a deposed lock holder time to write after the last fault, and waits for the
@@ -100,7 +100,11 @@ impl Application {
         }
         let since_ns = self.log.now_ns();
         let works = async {
-            while self.log.last_work_ns().is_some_and(|ns| ns < since_ns) {
+            while self
+                .log
+                .last_protected_work_ns()
+                .is_some_and(|ns| ns < since_ns)
+            {
                 sleep(POLL).await;
             }
         };

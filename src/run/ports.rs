@@ -19,7 +19,11 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// One line for each port that is not known to be free, with its node, its host and a remedy.
-pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Result<(), String> {
+pub async fn ensure_ports_free(
+    cell: &Cell,
+    layout: &Layout,
+    cluster: &Cluster,
+) -> Result<(), String> {
     let Backend::Machines(machines) = &cell.backend else {
         return Ok(());
     };
@@ -29,7 +33,10 @@ pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Res
             _ if cell.is_attached(node.name()) => continue,
             Some(role) => role.ports.clone(),
             None if layout.clients.iter().any(|client| client == node.name()) => continue,
-            None => cell.definition(node.name()).ports_of(node.name()).collect(),
+            None => cell
+                .system_on_node(node.name())
+                .ports_of(node.name())
+                .collect(),
         };
         wanted.extend(
             ports

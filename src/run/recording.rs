@@ -16,10 +16,10 @@ use super::drive::{self, Driver};
 use super::exits::Exits;
 use super::header::history_header;
 use super::host::HostMonitor;
-use super::journal::{Abort, Journal, failure_of};
+use super::journal::{Abort, Journal, abort_in_stage};
 use super::live_system::LiveSystem;
 use super::locks::LockInterceptor;
-use super::observed::{Application, ObservedLog};
+use super::observed::{ObservedApplication, ObservedLog};
 use super::recorder::Recorder;
 use super::state::RunState;
 use super::testbed::Testbed;
@@ -30,7 +30,7 @@ pub(super) struct Recording<'a> {
     pub host_monitor: HostMonitor,
     pub shared: SharedState<'a>,
     pub header: Header,
-    pub application: Option<Application>,
+    pub application: Option<ObservedApplication>,
 }
 
 /// The state that the workload, the nemesis and the observers share.
@@ -58,7 +58,7 @@ impl<'a> Recording<'a> {
     ) -> Result<Recording<'a>, Abort> {
         let (cluster, exits) = (&testbed.cluster, &testbed.exits);
         let application = tokio::select! {
-            started = Application::start(&run.cell, cluster, exits) => started.map_err(failure_of("events"))?,
+            started = ObservedApplication::start(&run.cell, cluster, exits) => started.map_err(abort_in_stage("events"))?,
             () = run.until_cancelled() => return Err(Abort::Interrupted),
         };
         let clock = Clock::start();
@@ -91,7 +91,7 @@ impl<'a> Recording<'a> {
                 .map(|application| application.log.clone()),
             clock,
             state: recorder.state.clone(),
-            system: Arc::new(system.map_err(failure_of("drive"))?),
+            system: Arc::new(system.map_err(abort_in_stage("drive"))?),
             sink,
             ok: Arc::default(),
         };

@@ -14,7 +14,7 @@ use super::journal::Journal;
 const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "chown"];
 
 /// Fetches the secrets. Until they are redacted, only this user can open the run's directory.
-pub(super) async fn fetch(run: &RunContext) -> Result<(), String> {
+pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), String> {
     let systems = [&run.cell.system, &run.cell.resource];
     let mut has_secrets = false;
     for system in systems {

@@ -13,7 +13,7 @@ use super::deploy::{self, Observers};
 use super::drive::Driver;
 use super::journal::Journal;
 use super::observe::LeaderTracker;
-use super::observed::Application;
+use super::observed::ObservedApplication;
 use super::recording::{Recording, SharedState};
 use super::workload::Healed;
 use crate::check;
@@ -86,7 +86,7 @@ async fn await_recovery(
     run: &RunContext,
     shared: &SharedState<'_>,
     observers: &Observers,
-    application: Option<&Application>,
+    application: Option<&ObservedApplication>,
     healed: &Healed,
 ) -> Recovery {
     let down = &healed.events.down;
@@ -184,7 +184,11 @@ async fn run_final_reads(
         }
         driver.flush_history();
         let is_answered = driver.stats().ok > before;
-        if is_answered && !driver.record_events_until(final_reads_miss_data(run)).await {
+        if is_answered
+            && !driver
+                .record_events_until(final_reads_lack_expected_data(run))
+                .await
+        {
             break;
         }
         driver
@@ -195,7 +199,7 @@ async fn run_final_reads(
 }
 
 /// Whether the final reads recorded so far miss data that the checkers expect.
-async fn final_reads_miss_data(run: &RunContext) -> bool {
+async fn final_reads_lack_expected_data(run: &RunContext) -> bool {
     let names = run.cell.checkers().into_iter();
     let names = names.filter(|name| checkers::needs(name, Situation::CaughtUp));
     let names: Vec<String> = names.map(str::to_owned).collect();
@@ -204,7 +208,8 @@ async fn final_reads_miss_data(run: &RunContext) -> bool {
 
 /// Whether one of these checkers finds missing data in a history that is still being written.
 async fn checkers_find_missing_data(path: &Path, checkers: &[String]) -> bool {
-    let (Ok(selected), Ok(read)) = (check::select(checkers), history::read_path(path)) else {
+    let (Ok(selected), Ok(read)) = (check::find_checkers(checkers), history::read_path(path))
+    else {
         return false;
     };
     let task = tokio::task::spawn_blocking(move || {

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::error::StageError;
-use super::journal::{Abort, Journal, failure_of};
+use super::journal::{Abort, Journal, abort_in_stage};
 use super::testbed::Testbed;
 use super::{attached, exits, ports};
 use crate::preflight::actions::prepare_node;
@@ -35,10 +35,10 @@ pub(super) async fn start(
     let (cluster, exits, facts) = (&testbed.cluster, &testbed.exits, &mut testbed.facts);
     let (cell, layout) = (&run.cell, &run.layout);
     journal.announce_stage("system");
-    ports::ensure_free(cell, layout, cluster)
+    ports::ensure_ports_free(cell, layout, cluster)
         .await
-        .map_err(failure_of("system"))?;
-    let failure = failure_of::<StageError>("system");
+        .map_err(abort_in_stage("system"))?;
+    let failure = abort_in_stage::<StageError>("system");
     // Prepare for every possible fault: random faults may be drawn again for the granted lease.
     let actions = run.suite_cell.needed_actions().into_iter();
     let actions: Vec<Action> = actions.map(|(_, action)| action).collect();
@@ -99,11 +99,11 @@ async fn prepare_nodes(
         .chain(targets_resource.then_some(VAULT))
         .filter_map(|name| cluster.node(name))
     {
-        let data_dir = run.cell.definition(node.name()).data_dir();
+        let data_dir = run.cell.system_on_node(node.name()).data_dir();
         for action in actions {
             prepare_node(node, action, data_dir)
                 .await
-                .map_err(StageError::node(node))?;
+                .map_err(StageError::for_node(node))?;
         }
     }
     Ok(())

@@ -10,7 +10,7 @@ use super::context::RunContext;
 use super::error::StageError;
 use super::exits::{Exits, watch_exits};
 use super::identify::SystemFacts;
-use super::journal::{Abort, Journal, failure_of};
+use super::journal::{Abort, Journal, abort_in_stage};
 use super::{attached, deploy, secrets};
 use crate::suite::Cell;
 
@@ -30,11 +30,13 @@ pub(super) struct Testbed {
 impl Testbed {
     /// Fetches the secrets, copies the system's files and creates the cluster.
     pub async fn create(run: &RunContext, journal: &mut Journal) -> Result<Testbed, Abort> {
-        secrets::fetch(run).await.map_err(failure_of("system"))?;
+        secrets::fetch_secrets(run)
+            .await
+            .map_err(abort_in_stage("system"))?;
         attached::check_health(&run.cell)
             .await
-            .map_err(failure_of("system"))?;
-        let shared = copy_systems(run).map_err(failure_of("system"))?;
+            .map_err(abort_in_stage("system"))?;
+        let shared = copy_systems(run).map_err(abort_in_stage("system"))?;
         journal.announce_stage("cluster");
         let spec = ClusterSpec {
             nodes: run.layout.node_names(),
@@ -61,10 +63,12 @@ impl Testbed {
         };
         let created = tokio::time::timeout(within, created).await;
         let timed_out = |_| Abort::Failed("cluster", format!("startup timed out after {within:?}"));
-        let cluster = created.map_err(timed_out)?.map_err(failure_of("cluster"))?;
+        let cluster = created
+            .map_err(timed_out)?
+            .map_err(abort_in_stage("cluster"))?;
         journal.record_success("cluster");
         let facts = SystemFacts::of_cluster(run, &cluster);
-        deploy::bind_to_cluster(&run.cell, &run.dir, &cluster);
+        deploy::bind_systems_to_cluster(&run.cell, &run.dir, &cluster);
         Ok(Testbed {
             exits: watch_exits(&cluster),
             cluster,
@@ -132,7 +136,7 @@ fn copy_systems(run: &RunContext) -> Result<Vec<PathBuf>, StageError> {
     if let Some(source) = run.cell.system.directory() {
         let path = run.dir.join(report::published::SYSTEM_SOURCE);
         std::fs::write(&path, source.as_os_str().as_encoded_bytes())
-            .map_err(StageError::file(&path))?;
+            .map_err(StageError::for_file(&path))?;
     }
     systems_with_copy_dirs(&run.cell)
         .map(|(system, dir)| deploy::copy_system(system, &run.dir.join(dir)))

@@ -96,17 +96,23 @@ async fn inject_faults(
     nemesis: &mut RecoveryPhase,
     journal: &mut Journal,
 ) -> Result<(), StageError> {
-    fit_plan_to_lease(run, shared, journal).await;
+    retime_faults_for_granted_lease(run, shared, journal).await;
     let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
     while shared.clock.now() < running.time_limit(shared.clock.now()) {
         run.cell.time_limit = running.time_limit(shared.clock.now());
         run.events.emit(CellEvent::TimeLimit(run.cell.time_limit));
         tokio::time::sleep_until(shared.clock.instant(run.cell.time_limit).into()).await;
     }
-    if !run.cell.declaration().operations.functions.is_empty() {
+    if !run
+        .cell
+        .workload_declaration()
+        .operations
+        .functions
+        .is_empty()
+    {
         let (path, within_ns) = (run.history_path(), run.cell.progress_timeout_ns());
         nemesis
-            .run(&path, within_ns, shared.clock, &shared.sink)
+            .heal_and_await_progress(&path, within_ns, shared.clock, &shared.sink)
             .await;
     }
     Ok(())
@@ -114,7 +120,11 @@ async fn inject_faults(
 
 /// Waits for the first lock grant, unless a fault is due earlier, and adjusts the derived fault
 /// times to the granted lease.
-async fn fit_plan_to_lease(run: &mut RunContext, shared: &SharedState<'_>, journal: &mut Journal) {
+async fn retime_faults_for_granted_lease(
+    run: &mut RunContext,
+    shared: &SharedState<'_>,
+    journal: &mut Journal,
+) {
     let roster = run.cell.roster();
     let due = run.cell.faults.iter().map(|fault| {
         fault.at_ns

@@ -6,7 +6,7 @@ use params::{SpecError, did_you_mean};
 use policy::Known;
 use toml::Spanned;
 
-use super::context::{Context, toml_to_json};
+use super::context::{SuiteResolver, toml_to_json};
 use super::raw::{RawCell, RawKnown, RawKnowns, RawParams};
 use super::usage::SettingUsage;
 use super::{Cell, Expect};
@@ -22,7 +22,7 @@ impl Cell {
     /// or configures.
     pub fn checkers(&self) -> Vec<&'static str> {
         let mut names = self.workload.checkers(&self.workload_params);
-        if !self.declaration().operations.functions.is_empty() {
+        if !self.workload_declaration().operations.functions.is_empty() {
             let missing: Vec<_> = checkers_in_scope(Scope::Clients)
                 .filter(|name| !names.contains(name))
                 .collect();
@@ -65,7 +65,7 @@ impl Cell {
     }
 
     /// Whether `checker-params` has a parameter of this checker.
-    pub(super) fn sets_params_of(&self, checker: &str) -> bool {
+    pub(super) fn sets_checker_params(&self, checker: &str) -> bool {
         self.checker_params
             .keys()
             .any(|param| self.checker_reads_param(checker, param))
@@ -73,9 +73,9 @@ impl Cell {
 
     /// The names of a checker's threshold parameters, if the cell sets none and the checker
     /// therefore cannot fail.
-    fn unset_thresholds(&self, checker: &str) -> Option<&'static [&'static str]> {
+    fn missing_threshold_params(&self, checker: &str) -> Option<&'static [&'static str]> {
         let limits = checkers::declaration(checker)?.limits;
-        (!limits.is_empty() && !self.sets_params_of(checker)).then_some(limits)
+        (!limits.is_empty() && !self.sets_checker_params(checker)).then_some(limits)
     }
 
     fn checker_reads_param(&self, checker: &str, param: &str) -> bool {
@@ -89,7 +89,7 @@ impl Cell {
     }
 }
 
-impl Context<'_> {
+impl SuiteResolver<'_> {
     /// Resolves the cell's `asserts`, `expect`, `known` and `checker-params`.
     pub(super) fn resolve_assertions(
         &self,
@@ -102,8 +102,9 @@ impl Context<'_> {
         if let Some(asserts) = &raw.asserts {
             cell.asserts = self.canonical_checker_names(asserts, cell)?;
             let mut names = cell.asserts.iter();
-            let unlimited = names.find_map(|name| Some((name, cell.unset_thresholds(name)?)));
-            usage.record(asserts.span(), unlimited.is_none(), || {
+            let unlimited =
+                names.find_map(|name| Some((name, cell.missing_threshold_params(name)?)));
+            usage.record_use(asserts.span(), unlimited.is_none(), || {
                 let message = unlimited.map(|(name, limits)| {
                     let limits = limits.join("` or `");
                     format!("`{name}` cannot fail without `{limits}` in `checker-params`")
@@ -112,7 +113,9 @@ impl Context<'_> {
             });
         } else {
             let mut names = cell.checkers();
-            names.retain(|&name| name != "coverage" && cell.unset_thresholds(name).is_none());
+            names.retain(|&name| {
+                name != "coverage" && cell.missing_threshold_params(name).is_none()
+            });
             cell.asserts = names.into_iter().map(str::to_owned).collect();
             cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }
@@ -138,7 +141,7 @@ impl Context<'_> {
                 return Err(self.error_at(version.span(), "expected a version such as \"2.9.21\""));
             }
             let is_used = matches!(cell.expect, Some(Expect::Invalid(_)));
-            usage.record(version.span(), is_used, || {
+            usage.record_use(version.span(), is_used, || {
                 "`fixed-in` needs an expected violation in `expect`".to_owned()
             });
             cell.fixed_in = is_used.then(|| version.get_ref().clone());
@@ -256,7 +259,7 @@ fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut SettingUsage) 
                 checked.join(", ")
             )
         };
-        if !usage.record(name.span(), is_read, why_not) {
+        if !usage.record_use(name.span(), is_read, why_not) {
             cell.checker_params.remove(name.get_ref());
         }
     }
@@ -269,7 +272,7 @@ fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut SettingUsage) 
         let why_not = || {
             "`notice-bound` needs `holder = \"deadline\"`, or `loss-notice` in `asserts`".to_owned()
         };
-        if !usage.record(value.span(), is_read, why_not) {
+        if !usage.record_use(value.span(), is_read, why_not) {
             cell.set_workload_param(param.name, param.default());
         }
     }

@@ -111,7 +111,7 @@ impl Cell {
     }
 
     /// The system or resource that runs on a node.
-    pub fn definition(&self, node: &str) -> &System {
+    pub fn system_on_node(&self, node: &str) -> &System {
         if node == VAULT {
             &self.resource
         } else {
@@ -157,7 +157,7 @@ impl Cell {
     }
 
     /// The servers and role nodes that an `on` key of the system selects.
-    pub fn nodes_on(&self, on: &systems::roles::Placement) -> Vec<String> {
+    pub fn nodes_for_placement(&self, on: &systems::roles::Placement) -> Vec<String> {
         let nodes = self
             .roster()
             .servers

@@ -16,7 +16,7 @@ use super::names::CellIds;
 use super::raw::RawParams;
 
 /// The source text of a suite file, and the state for resolving its cells.
-pub(super) struct Context<'a> {
+pub(super) struct SuiteResolver<'a> {
     pub(super) path: &'a str,
     pub(super) source: &'a str,
     /// The ids of the cells so far.
@@ -30,9 +30,9 @@ pub(super) struct Context<'a> {
 /// A cache key: the system's address in memory, the number of nodes, and the parameters as JSON.
 type Configuration = (*const System, usize, String);
 
-impl<'a> Context<'a> {
-    pub(super) fn new(path: &'a str, source: &'a str) -> Context<'a> {
-        Context {
+impl<'a> SuiteResolver<'a> {
+    pub(super) fn new(path: &'a str, source: &'a str) -> SuiteResolver<'a> {
+        SuiteResolver {
             path,
             source,
             ids: RefCell::default(),
@@ -42,7 +42,7 @@ impl<'a> Context<'a> {
     }
 }
 
-impl Context<'_> {
+impl SuiteResolver<'_> {
     pub(super) fn error_at(&self, span: Range<usize>, message: impl Into<String>) -> SpecError {
         SpecError::at(self.path, self.source, span, message)
     }

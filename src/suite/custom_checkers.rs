@@ -6,9 +6,9 @@ use std::path::Path;
 use params::SpecError;
 use serde::Deserialize;
 
-use super::context::Context;
+use super::context::SuiteResolver;
 use super::raw::RawParams;
-use crate::check::custom::{CustomChecker, CustomCheckers, is_contained_path};
+use crate::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -26,7 +26,7 @@ struct RawChecker {
     sources: Option<BTreeMap<String, String>>,
 }
 
-impl Context<'_> {
+impl SuiteResolver<'_> {
     pub(super) fn custom_checkers(&self, raw: &RawParams) -> Result<CustomCheckers, SpecError> {
         let dir = Path::new(self.path).parent().unwrap_or(Path::new(""));
         let mut custom = CustomCheckers::new();
@@ -89,7 +89,7 @@ impl RawChecker {
             .files
             .iter()
             .chain(sources.keys())
-            .find(|name| !is_contained_path(name))
+            .find(|name| !stays_inside_base_dir(name))
         {
             return Err(format!(
                 "`{name}` is outside the suite's directory: move it there, or use its absolute path in the command"

@@ -88,11 +88,11 @@ impl Cell {
             && self.schedule.derives_op_timeout
             && self.nodes > 1
         {
-            let third_ns = longest_ns.min(self.default_duration_ns()) / 3;
+            let third_ns = longest_ns.min(self.default_fault_duration_ns()) / 3;
             let fitted_ns = third_ns.next_multiple_of(100_000_000).max(least_ns);
             self.op_timeout = self
                 .op_timeout
-                .min(fitted_ns.max(self.declaration().op_timeout_min_ns));
+                .min(fitted_ns.max(self.workload_declaration().op_timeout_min_ns));
         }
     }
 
@@ -122,7 +122,7 @@ impl Cell {
     }
 
     /// The workload's declaration for the cell's parameters.
-    pub fn declaration(&self) -> Declaration {
+    pub fn workload_declaration(&self) -> Declaration {
         let declaration = self.workload.declaration(&self.workload_params);
         declaration.unwrap_or_default()
     }
@@ -148,7 +148,7 @@ impl Cell {
     /// Raises `processes` or `clients` until each server has two writers and, if the workload
     /// reads, one reader.
     fn add_threads_per_server(&mut self, name: &str) {
-        let wanted = self.nodes as u64 * (2 + u64::from(self.declaration().reads_servers));
+        let wanted = self.nodes as u64 * (2 + u64::from(self.workload_declaration().reads_servers));
         let current = self.workload_params.int(name);
         let threads_each =
             self.workload.placement(&self.workload_params).threads() as u64 / current;

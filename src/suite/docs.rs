@@ -7,7 +7,7 @@ use params::Param;
 
 use super::fields;
 
-enum Key {
+enum DocumentedKey {
     /// A key with a default and bounds.
     Bounded(&'static Param),
     /// A key with bounds, and a description of its default.
@@ -16,15 +16,15 @@ enum Key {
     Plain(&'static str, &'static str, &'static str, &'static str),
 }
 
-use Key::{Bounded, Plain, Within};
+use DocumentedKey::{Bounded, Plain, Within};
 
-impl Key {
+impl DocumentedKey {
     fn markdown_row(&self) -> String {
         match self {
             Bounded(param) => {
-                Key::markdown_row_with_bounds(param, &format!("`{}`", param.default()))
+                DocumentedKey::markdown_row_with_bounds(param, &format!("`{}`", param.default()))
             }
-            Within(param, default) => Key::markdown_row_with_bounds(param, default),
+            Within(param, default) => DocumentedKey::markdown_row_with_bounds(param, default),
             Plain(name, example, default, about) => {
                 format!("| `{name} = {example}` | {default} | {about} |")
             }
@@ -39,7 +39,7 @@ impl Key {
 
 const REQUIRED: &str = "required";
 
-const SUITE: &[Key] = &[
+const SUITE: &[DocumentedKey] = &[
     Plain(
         "name",
         "\"nightly\"",
@@ -82,7 +82,7 @@ const SUITE: &[Key] = &[
     ),
 ];
 
-const CELL: &[Key] = &[
+const CELL: &[DocumentedKey] = &[
     Plain(
         "id",
         "\"frozen-holder/naive\"",
@@ -219,7 +219,7 @@ const CELL: &[Key] = &[
     ),
 ];
 
-const FAULT: &[Key] = &[
+const FAULT: &[DocumentedKey] = &[
     Within(
         &fields::AT,
         "2 s after the start, or after the expected end of the previous timed fault; 0 s with `on`",
@@ -271,7 +271,7 @@ const FAULT: &[Key] = &[
     ),
 ];
 
-const KNOWN: &[Key] = &[
+const KNOWN: &[DocumentedKey] = &[
     Plain(
         "fingerprint",
         "\"split-brain:two-leaders-at-once\"",
@@ -288,7 +288,7 @@ const KNOWN: &[Key] = &[
     ),
 ];
 
-const COVERAGE: &[Key] = &[
+const COVERAGE: &[DocumentedKey] = &[
     Plain(
         "min-ok",
         "100",
@@ -303,7 +303,7 @@ const COVERAGE: &[Key] = &[
     ),
 ];
 
-const RANDOM: &[Key] = &[
+const RANDOM: &[DocumentedKey] = &[
     Plain(
         "faults",
         "[\"cut\", \"kill\"]",
@@ -320,7 +320,7 @@ const RANDOM: &[Key] = &[
     ),
 ];
 
-const TABLES: &[(&str, &[Key])] = &[
+const TABLES: &[(&str, &[DocumentedKey])] = &[
     ("The suite", SUITE),
     ("A cell", CELL),
     ("A fault", FAULT),
@@ -425,7 +425,7 @@ mod tests {
     use crate::suite;
 
     /// The keys of a table in the grammar, taken from its error for an unknown key.
-    fn grammar_keys<T: DeserializeOwned>() -> Vec<String> {
+    fn accepted_toml_keys<T: DeserializeOwned>() -> Vec<String> {
         let error = toml::from_str::<T>("no-such-key = 1")
             .err()
             .unwrap()
@@ -438,15 +438,15 @@ mod tests {
     #[test]
     fn documented_keys_match_the_grammar() {
         let grammar = [
-            grammar_keys::<RawSuite>(),
-            grammar_keys::<RawCell>(),
-            grammar_keys::<RawFault>(),
-            grammar_keys::<RawRandom>(),
-            grammar_keys::<RawKnown>(),
-            grammar_keys::<RawCoverage>(),
+            accepted_toml_keys::<RawSuite>(),
+            accepted_toml_keys::<RawCell>(),
+            accepted_toml_keys::<RawFault>(),
+            accepted_toml_keys::<RawRandom>(),
+            accepted_toml_keys::<RawKnown>(),
+            accepted_toml_keys::<RawCoverage>(),
         ];
         for ((of, keys), mut known) in TABLES.iter().zip(grammar) {
-            let name = |key: &Key| match key {
+            let name = |key: &DocumentedKey| match key {
                 Bounded(param) | Within(param, _) => param.name,
                 Plain(name, ..) => name,
             };

@@ -11,13 +11,13 @@ use super::Cell;
 impl Cell {
     /// Rejects faults that cannot target a role's nodes, or that would corrupt the events of an
     /// observed application.
-    pub(super) fn check_role_faults(&self) -> Result<(), (String, &'static str)> {
+    pub(super) fn reject_unsuitable_role_faults(&self) -> Result<(), (String, &'static str)> {
         use nemeses::Effect::{ClockMoved, MachineClockMoved};
         let roster = self.roster();
         let sources = self
             .system
             .events()
-            .map(|source| self.nodes_on(&source.on))
+            .map(|source| self.nodes_for_placement(&source.on))
             .unwrap_or_default();
         let on_servers = sources.iter().any(|node| roster.servers.contains(node));
         for (fault, params) in self.possible_faults() {

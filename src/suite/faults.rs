@@ -7,7 +7,7 @@ use nemeses::{FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFa
 use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
-use super::context::{Context, toml_to_json};
+use super::context::{SuiteResolver, toml_to_json};
 use super::fault_catalog::unmet_requirement;
 use super::raw::{RawCell, RawFault, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
@@ -16,7 +16,7 @@ use super::{Cell, VAULT, fields};
 use crate::run::clients::CLIENT_SERVICE;
 use crate::run::deploy::service_names;
 
-impl Context<'_> {
+impl SuiteResolver<'_> {
     /// Resolves and validates each fault, with errors at its entry, and then the plan as a whole.
     pub(super) fn resolve_faults(
         &self,
@@ -50,7 +50,7 @@ impl Context<'_> {
         cell.schedule.jitter_ns =
             self.parse_duration(raw.fault_jitter.as_ref(), &fields::FAULT_JITTER)?;
         if let Some(jitter) = &raw.fault_jitter {
-            usage.record(jitter.span(), !entries.is_empty(), || {
+            usage.record_use(jitter.span(), !entries.is_empty(), || {
                 "`fault-jitter` needs `faults`".to_owned()
             });
         }
@@ -72,7 +72,7 @@ impl Context<'_> {
         if let Some(spares) = &raw.spares {
             let count = self.parse_count(Some(spares), &fields::SPARES)?;
             let unused = || "`spares` needs an `add-member` or `replace-member` fault".to_owned();
-            if usage.record(spares.span(), cell.spares > 0, unused) {
+            if usage.record_use(spares.span(), cell.spares > 0, unused) {
                 cell.spares = count;
             }
         }
@@ -281,7 +281,7 @@ impl Context<'_> {
             if let Some(value) = raw.params.get(param.name) {
                 let is_used =
                     planned.is_flapping() || toml_to_json(value.get_ref()) == param.default();
-                usage.record(value.span(), is_used, || {
+                usage.record_use(value.span(), is_used, || {
                     format!(
                         "`{}` needs a flapping target, such as \"flapping {}\"",
                         param.name,

@@ -37,7 +37,7 @@ use params::SpecError;
 use report::night::identity::Identity;
 
 pub use cell::{Cell, VAULT};
-use context::Context;
+use context::SuiteResolver;
 pub use error::{print_error, render};
 use origin::Origin;
 pub use origin::Setting;
@@ -69,7 +69,7 @@ pub struct Suite {
 
 impl Suite {
     /// A suite of other cells, with this suite's `jobs` and `deadline`.
-    pub fn derive(&self, name: String, about: &str, cells: Vec<Cell>) -> Suite {
+    pub fn with_other_cells(&self, name: String, about: &str, cells: Vec<Cell>) -> Suite {
         Suite {
             name,
             about: about.to_owned(),
@@ -86,10 +86,10 @@ impl Suite {
 /// # Errors
 /// The error in the file, with its location. An unreadable file is reported the same way.
 pub fn load(path: &Path) -> Result<Suite, SpecError> {
-    read(path, false)
+    read_suite_file(path, false)
 }
 
-fn read(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
+fn read_suite_file(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
     let shown = path.display().to_string();
     match (std::fs::read_to_string(path), built_in::find(path)) {
         (Ok(source), _) => resolve_suite(&shown, &source, is_included),
@@ -115,7 +115,7 @@ pub fn parse(path: &str, source: &str) -> Result<Suite, SpecError> {
 }
 
 fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecError> {
-    let context = Context::new(path, source);
+    let context = SuiteResolver::new(path, source);
     let mut raw: RawSuite = toml::from_str(source)
         .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
     let name = raw.name.get_ref().clone();
@@ -138,7 +138,7 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
             let message = "includes cannot be nested: list them all in the top-level suite";
             return Err(context.error_at(include.span(), message));
         }
-        let included = read(&here.join(include.get_ref()), true)?;
+        let included = read_suite_file(&here.join(include.get_ref()), true)?;
         for mut cell in included.cells {
             context.ids.borrow_mut().add(&cell.id).map_err(|why| {
                 context.error_at(include.span(), format!("cell `{}`: {why}", cell.id))

@@ -18,7 +18,7 @@ impl Cell {
         optional.retain(|name| {
             self.asserts_all
                 && checkers::declaration(name).is_some_and(|declared| declared.optional)
-                && !self.sets_params_of(name)
+                && !self.sets_checker_params(name)
                 && !expected.contains(name)
         });
         let faults = (1..).zip(&self.faults).map(|(id, fault)| FaultObligation {
@@ -72,7 +72,8 @@ impl Cell {
             return Some(Scenario::Takeover);
         }
         let needs_reads = |name: &String| checkers::needs(name, Situation::IsolatedRead);
-        let checks_reads = self.declaration().reads_servers && self.asserts.iter().any(needs_reads);
+        let checks_reads =
+            self.workload_declaration().reads_servers && self.asserts.iter().any(needs_reads);
         (fault.isolates_server() && checks_reads && outlasts(timing.election_timeout_ns))
             .then_some(Scenario::IsolatedRead)
     }

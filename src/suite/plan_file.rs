@@ -85,7 +85,10 @@ impl Cell {
         coverage.insert("required".to_owned(), self.required_coverage().into());
         put("coverage", coverage.into());
         if !self.checker_params.is_empty() {
-            put("checker-params", json_table(&self.checker_params).into());
+            put(
+                "checker-params",
+                json_entries_to_toml(&self.checker_params).into(),
+            );
         }
         if !self.custom_checkers.is_empty() {
             put(
@@ -155,7 +158,7 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     let (fault, raw) = (series[0].0, series[0].0.to_raw());
     let hits = Vec::from_iter(series.iter().map(|&(_, hit)| hit)).join(" ");
     let hit = Some(hits.trim()).filter(|hit| !hit.is_empty());
-    let params = Some(json_table(&raw.params)).filter(|params| !params.is_empty());
+    let params = Some(json_entries_to_toml(&raw.params)).filter(|params| !params.is_empty());
     let mut table = Table::new();
     let mut put = |name: &str, value: Option<toml::Value>| {
         table.extend(value.map(|value| (name.to_owned(), value)));
@@ -189,11 +192,13 @@ fn known_violation_table(known: &Known) -> toml::Value {
 }
 
 fn params_table(params: &Params) -> toml::Value {
-    json_table(params.iter()).into()
+    json_entries_to_toml(params.iter()).into()
 }
 
 /// Converts JSON entries to a TOML table, dropping nulls.
-fn json_table<'a>(entries: impl IntoIterator<Item = (impl ToString, &'a Value)>) -> Table {
+fn json_entries_to_toml<'a>(
+    entries: impl IntoIterator<Item = (impl ToString, &'a Value)>,
+) -> Table {
     let entries = entries.into_iter();
     entries
         .filter_map(|(name, value)| Some((name.to_string(), json_to_toml(value)?)))
@@ -215,6 +220,6 @@ fn json_to_toml(value: &Value) -> Option<toml::Value> {
         }),
         Value::String(text) => Some(text.as_str().into()),
         Value::Array(items) => Some(Vec::from_iter(items.iter().filter_map(json_to_toml)).into()),
-        Value::Object(map) => Some(json_table(map).into()),
+        Value::Object(map) => Some(json_entries_to_toml(map).into()),
     }
 }

@@ -12,14 +12,14 @@ use systems::System;
 use toml::Spanned;
 use workloads::Workload;
 
-use super::context::Context;
+use super::context::SuiteResolver;
 use super::raw::RawCell;
 use super::schedule::Schedule;
 use super::usage::SettingUsage;
 use super::{Cell, Suite, VAULT, fields};
 use crate::backend;
 
-impl Context<'_> {
+impl SuiteResolver<'_> {
     fn resolve_workload(
         &self,
         raw: &RawCell,
@@ -111,7 +111,7 @@ impl Context<'_> {
         given.retain(|name, _| {
             let mut declared = resource.defaults().iter();
             let is_declared = !is_default || declared.any(|(other, _)| other == name.get_ref());
-            usage.record(
+            usage.record_use(
                 name.span(),
                 vault.is_some() && is_declared,
                 || match vault {
@@ -216,7 +216,7 @@ impl Context<'_> {
             .validate(&cell.workload_params)
             .map_err(|error| self.error_at(span.clone(), error.to_string()))?;
         self.resolve_faults(raw, &mut cell, usage)?;
-        cell.check_role_faults()
+        cell.reject_unsuitable_role_faults()
             .map_err(|(message, remedy)| self.error_at(span, message).help(remedy))?;
         warnings.extend(cell.warnings());
         let warnings = warnings
@@ -232,7 +232,7 @@ impl Context<'_> {
         let implied = Spanned::new(
             0..0,
             image
-                .map_or(backend::LOCAL, backend::implied_by_image)
+                .map_or(backend::LOCAL, backend::name_implied_by_image)
                 .to_owned(),
         );
         let name = raw.backend.as_ref().unwrap_or(&implied);

@@ -113,11 +113,14 @@ impl Cell {
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
     pub fn duration_and_recovery_ns(&self, fault: &PlannedFault) -> u64 {
-        fault.for_ns.unwrap_or_else(|| self.default_duration_ns()) + self.post_heal_ns()
+        fault
+            .for_ns
+            .unwrap_or_else(|| self.default_fault_duration_ns())
+            + self.post_heal_ns()
     }
 
     pub(super) fn derive_fault_times_and_limit(&mut self) {
-        let duration_ns = self.default_duration_ns();
+        let duration_ns = self.default_fault_duration_ns();
         let mut previous_end_ns = 0;
         for (fault, derived) in self.faults.iter_mut().zip(&self.schedule.faults) {
             if derived.start {
@@ -173,7 +176,7 @@ impl Cell {
 
     /// The default duration of a fault: long enough for an election, and for a lease to expire and
     /// another client to acquire the lock.
-    pub(super) fn default_duration_ns(&self) -> u64 {
+    pub(super) fn default_fault_duration_ns(&self) -> u64 {
         let takeover_ns =
             self.lease_ns()
                 .zip(self.effective_timing().ttl_ns)
@@ -201,7 +204,10 @@ impl Cell {
         let early_ns = (first_ns / 4).min(SECOND / 2);
         let early = (early_ns + takes_ns <= first_ns).then_some(early_ns);
         let end_ns = |fault: &PlannedFault| {
-            fault.at_ns + fault.for_ns.unwrap_or_else(|| self.default_duration_ns())
+            fault.at_ns
+                + fault
+                    .for_ns
+                    .unwrap_or_else(|| self.default_fault_duration_ns())
         };
         let late = self.faults.iter().map(|fault| end_ns(fault) + SECOND).max();
         let late = late.filter(|late_ns| late_ns + takes_ns <= self.time_limit);

@@ -79,7 +79,7 @@ prop_compose! {
 }
 
 /// Formats every field of a cell that must survive a round trip. The seed is compared separately.
-fn describe_fields(cell: &Cell) -> String {
+fn describe_cell_fields(cell: &Cell) -> String {
     let Cell {
         spares: _,
         suite,
@@ -125,7 +125,7 @@ fn describe_fields(cell: &Cell) -> String {
     )
 }
 
-fn only_cell(source: &str) -> Cell {
+fn parse_single_cell(source: &str) -> Cell {
     let suite = parse("s.toml", source).unwrap_or_else(|error| panic!("{error}\n{source}"));
     suite.cells.into_iter().next().unwrap()
 }
@@ -138,22 +138,22 @@ proptest! {
         source in arbitrary_cell_toml(),
         seed in 0..=u64::MAX >> 11,
     ) {
-        let mut cell = only_cell(&source);
+        let mut cell = parse_single_cell(&source);
         // Like a run, write the plan after drawing it.
         cell = cell.with_drawn_plan(seed).unwrap();
         let hits = vec!["n2"; cell.faults.len()];
         let plan = cell.to_toml(seed, &hits);
         prop_assert_eq!(plan.matches("hit = \"n2\"").count(), hits.len());
-        let again = only_cell(&plan);
+        let again = parse_single_cell(&plan);
         prop_assert_eq!(again.seed, Some(seed));
-        prop_assert_eq!(describe_fields(&again), describe_fields(&cell));
+        prop_assert_eq!(describe_cell_fields(&again), describe_cell_fields(&cell));
         prop_assert_eq!(again.to_toml(seed, &hits), plan);
     }
 }
 
 #[test]
 fn version_1_draws_the_same_plan_in_every_release() {
-    let cell = only_cell(
+    let cell = parse_single_cell(
         "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"register\"\nsystem = \"conclave\"\n\
          time-limit = \"20s\"\nfaults = [{ at = \"1s\", fault = \"kill\", target = \"n2\" }]\n\
          random-faults = { faults = [\"freeze\", \"lossy\"] }\n",

@@ -4,14 +4,14 @@ use nemeses::{PlannedFault, Trigger, TriggerEvent};
 use params::SpecError;
 use toml::Spanned;
 
-use super::context::{Context, toml_to_json};
+use super::context::{SuiteResolver, toml_to_json};
 use super::raw::RawFault;
 use super::{Cell, fields};
 
 const EVENTS: &str =
     r#"write "leader-change", "grant", { log = "REGEX" }, { start = "NAME" } or { end = "NAME" }"#;
 
-impl Context<'_> {
+impl SuiteResolver<'_> {
     /// The trigger of the fault at `index` in the cell's list.
     pub(super) fn resolve_trigger(
         &self,

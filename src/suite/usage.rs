@@ -9,7 +9,7 @@ use std::path::Path;
 
 use params::SpecError;
 
-use super::context::Context;
+use super::context::SuiteResolver;
 
 /// Which settings of a suite file are used, by their position in it.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(super) struct SettingUsage {
 
 impl SettingUsage {
     /// Records whether one cell uses a setting, and returns `is_used`.
-    pub(super) fn record(
+    pub(super) fn record_use(
         &mut self,
         span: Range<usize>,
         is_used: bool,
@@ -36,7 +36,10 @@ impl SettingUsage {
 
     /// Refuses the first setting that no cell uses. A stored `plan.toml` only gets warnings:
     /// earlier releases copied unused defaults into it.
-    pub(super) fn reject_unused(self, context: &Context<'_>) -> Result<Vec<String>, SpecError> {
+    pub(super) fn reject_unused(
+        self,
+        context: &SuiteResolver<'_>,
+    ) -> Result<Vec<String>, SpecError> {
         let unused = self.unused.into_values();
         let mut unused = unused.filter(|(span, _)| !self.used.contains(&span.start));
         if Path::new(context.path).ends_with("plan.toml") {

@@ -46,7 +46,7 @@ impl ClientCommand {
     /// Parses the client command; `None` if the arguments name a system.
     pub(super) fn from_args(
         args: &ClientTestArgs,
-        wanted: &[&'static dyn Workload],
+        requested: &[&'static dyn Workload],
     ) -> Result<Option<Self>, Box<dyn Error>> {
         let path = Path::new(&args.system);
         let has_command_options =
@@ -72,12 +72,12 @@ impl ClientCommand {
                     .into(),
             );
         }
-        let workloads = match wanted {
+        let workloads = match requested {
             [] => DEFAULT_WORKLOADS
                 .into_iter()
                 .filter_map(workloads::find)
                 .collect(),
-            wanted => wanted.to_vec(),
+            requested => requested.to_vec(),
         };
         let system = args.command_system.as_deref().unwrap_or(REAL_SYSTEM);
         Ok(Some(ClientCommand {
@@ -116,7 +116,7 @@ impl ClientCommand {
                 ));
             }
             let dir = systems::quote(&std::env::current_dir()?.to_string_lossy());
-            let client = format!("cd {dir} && {}", self.shell_line());
+            let client = format!("cd {dir} && {}", self.shell_command_line());
             checks.extend(super::test_on_cluster(cell, &on_node, Some(client)).await?);
         }
         Ok(checks)
@@ -186,7 +186,7 @@ impl ClientCommand {
         Ok(findings)
     }
 
-    fn shell_line(&self) -> String {
+    fn shell_command_line(&self) -> String {
         let words: Vec<String> = self.argv.iter().map(|word| systems::quote(word)).collect();
         format!("exec {}", words.join(" "))
     }
@@ -211,7 +211,7 @@ impl ClientCommand {
         let shell = ["/bin/sh".to_owned()];
         let (client, _) = Child::start(
             &shell,
-            &self.shell_line(),
+            &self.shell_command_line(),
             Path::new("."),
             &[],
             Errors::Kept,

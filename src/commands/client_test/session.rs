@@ -216,7 +216,11 @@ impl CheckSession<'_> {
         self.client.call(&request, timeout + SLACK).await
     }
 
-    pub(super) fn expect_no_success(&mut self, when: &str, response: &Result<Response, CallError>) {
+    pub(super) fn check_update_did_not_succeed(
+        &mut self,
+        when: &str,
+        response: &Result<Response, CallError>,
+    ) {
         let expected = "`info`, or `fail` if nothing was sent, within the timeout";
         let is_right = |response: &Response| !matches!(response, Response::Ok(_));
         self.check_response(&format!("an update {when}"), response, expected, is_right);
@@ -224,7 +228,7 @@ impl CheckSession<'_> {
 
     /// Checks that an update reported as `fail` did not take effect, and that the client
     /// reconnects.
-    pub(super) async fn check_recovery(
+    pub(super) async fn check_read_back_and_reconnect(
         &mut self,
         checks: &ClientChecks,
         when: &str,

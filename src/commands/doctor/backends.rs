@@ -1,5 +1,5 @@
 //! Probes the capabilities of each backend or SSH host, and suggests remedies for missing ones. To
-//! add a backend, add a match arm in [`probe_all`].
+//! add a backend, add a match arm in [`probe_all_backends`].
 
 use std::fs::OpenOptions;
 
@@ -124,7 +124,7 @@ impl BackendStatus {
 }
 
 /// Probes all backends. `local` has the probed capabilities of the local backend.
-pub async fn probe_all(local: &[cluster::Capability]) -> Vec<BackendStatus> {
+pub async fn probe_all_backends(local: &[cluster::Capability]) -> Vec<BackendStatus> {
     let statuses = backend::BACKENDS.iter().map(async |&name| match name {
         backend::LOCAL => {
             BackendStatus::from_probes(name, local)

@@ -35,7 +35,7 @@ fn next_batch<T: Clone>(queue: &mut VecDeque<T>, size: usize) -> Vec<T> {
 }
 
 /// Runs the mutated cells in turn, leaving out those whose bug has been detected.
-pub(super) async fn run_until_all_detected(
+pub(super) async fn run_until_all_bugs_detected(
     mut suite: Suite,
     options: &Options,
     within_ns: u64,
@@ -65,7 +65,7 @@ pub(super) async fn run_until_all_detected(
         };
         let results = || ended.night.runs.iter().map(|run| &run.result);
         for result in results() {
-            record_run(&mut bugs, result);
+            record_mutant_run(&mut bugs, result);
         }
         let is_broken = clock.now() < within_ns
             && results().all(|result| result.outcome == Outcome::HarnessFailed);
@@ -85,7 +85,7 @@ pub(super) async fn run_until_all_detected(
     }
 }
 
-fn record_run(bugs: &mut BTreeMap<String, BugProgress>, result: &RunResult) {
+fn record_mutant_run(bugs: &mut BTreeMap<String, BugProgress>, result: &RunResult) {
     let (cell, bug) = split_mutant_id(&result.cell);
     let Some(progress) = bugs.get_mut(bug) else {
         return;

@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{
-    ClientConnection, ClientError, ClientLink, FromClient, HELLO_WITHIN, check_functions,
-    start_and_handshake,
+    ClientConnection, ClientError, ClientLink, FromClient, HELLO_WITHIN,
+    require_supported_functions, start_and_handshake,
 };
 
 /// How long a restart waits for the last output of the previous process.
@@ -80,7 +80,7 @@ impl ClientLauncher {
             stdout,
             transport,
         } = start_and_handshake(node, &self.spec, &self.hello, HELLO_WITHIN).await?;
-        check_functions(&hello, &self.functions)?;
+        require_supported_functions(&hello, &self.functions)?;
         let (out, mut to_write) = mpsc::unbounded_channel::<Vec<u8>>();
         tokio::spawn(async move {
             while let Some(bytes) = to_write.recv().await {

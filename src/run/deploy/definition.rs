@@ -8,8 +8,8 @@ use params::{Params, SpecError};
 use systems::hooks::{Hook, HookContext};
 use systems::{Server, Service, System};
 
-use super::layout::{Layout, template_server};
-use super::programs::executable_on;
+use super::layout::{Layout, server_template_vars};
+use super::programs::own_executable_on_nodes;
 use crate::run::error::StageError;
 use crate::run::supervisor::ServicePolicy;
 use crate::suite::{Cell, VAULT};
@@ -17,7 +17,7 @@ use crate::suite::{Cell, VAULT};
 /// Tells the system and resource definitions from [`Cell::with_fresh_definitions`] their
 /// directories on the nodes, and the nodes of their roles. `dir` contains the run's copies of the
 /// definitions.
-pub fn bind_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
+pub fn bind_systems_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
     let seen = |copy: String| cluster.seen(&dir.join(copy).canonicalize().unwrap_or_default());
     let nodes = cell
         .system
@@ -25,7 +25,7 @@ pub fn bind_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
         .filter_map(|name| cluster.node(name));
     cell.system.locate(
         seen(cell.system_dir()),
-        nodes.map(template_server).collect(),
+        nodes.map(server_template_vars).collect(),
     );
     if cell.has_resource() && !Arc::ptr_eq(&cell.resource, &systems::VAULT) {
         cell.resource.locate(seen(cell.resource_dir()), Vec::new());
@@ -43,7 +43,7 @@ pub struct NodeDefinition {
 
 impl NodeDefinition {
     /// The definition of a node at the start of a run.
-    pub fn initial(
+    pub fn at_run_start(
         cell: &Cell,
         cluster: &Cluster,
         node: &Node,
@@ -52,12 +52,12 @@ impl NodeDefinition {
             VAULT => (
                 &cell.resource,
                 &cell.resource_params,
-                vec![template_server(node)],
+                vec![server_template_vars(node)],
             ),
             _ => (
                 &cell.system,
                 &cell.system_params,
-                Layout::new(cell).template_servers(cluster),
+                Layout::new(cell).all_server_template_vars(cluster),
             ),
         };
         Ok(NodeDefinition {
@@ -65,14 +65,14 @@ impl NodeDefinition {
             system: system.clone(),
             params: params.clone(),
             members,
-            executable: executable_on(cluster)?,
+            executable: own_executable_on_nodes(cluster)?,
         })
     }
 
     /// The node's start scripts and files.
     pub fn services(&self) -> Result<Vec<Service>, SpecError> {
         self.system.services(
-            &template_server(&self.node),
+            &server_template_vars(&self.node),
             &self.members,
             &self.params,
             &self.executable,
@@ -82,7 +82,7 @@ impl NodeDefinition {
     /// Renders a hook. `member` is the node that it adds or removes.
     pub fn render_hook(&self, hook: &Hook, member: Option<&Server>) -> Result<String, SpecError> {
         let context = HookContext {
-            server: &template_server(&self.node),
+            server: &server_template_vars(&self.node),
             members: &self.members,
             member,
             schism: &self.executable,

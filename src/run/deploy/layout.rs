@@ -88,8 +88,10 @@ impl Layout {
     }
 
     /// The servers' names, addresses and directories, for the system's templates.
-    pub fn template_servers(&self, cluster: &Cluster) -> Vec<Server> {
-        self.server_nodes(cluster).map(template_server).collect()
+    pub fn all_server_template_vars(&self, cluster: &Cluster) -> Vec<Server> {
+        self.server_nodes(cluster)
+            .map(server_template_vars)
+            .collect()
     }
 
     pub fn server_nodes<'a>(&self, cluster: &'a Cluster) -> impl Iterator<Item = &'a Node> {
@@ -98,7 +100,7 @@ impl Layout {
 
     /// The handshake request for the clients of a cell, with the seed 0.
     pub fn client_hello(&self, cell: &Cell, cluster: &Cluster) -> Hello {
-        let addr_of = |node: &Node, port| template_server(node).port(port).to_string();
+        let addr_of = |node: &Node, port| server_template_vars(node).port(port).to_string();
         let nodes = self.server_nodes(cluster).map(|node| NodeAddr {
             id: node.name().to_owned(),
             addr: addr_of(node, cell.system.port_of(node.name())),
@@ -151,7 +153,7 @@ pub fn find_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, Stage
 }
 
 /// A node's name, address and directory, for templates.
-pub fn template_server(node: &Node) -> Server {
+pub fn server_template_vars(node: &Node) -> Server {
     Server {
         name: node.name().to_owned(),
         addr: node.addr(),

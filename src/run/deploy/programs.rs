@@ -37,7 +37,7 @@ pub fn programs_by_node(cell: &Cell, layout: &Layout) -> Programs {
 
 /// The services of the system or resource on a node.
 pub fn service_names(cell: &Cell, node: &str) -> Vec<String> {
-    cell.definition(node)
+    cell.system_on_node(node)
         .services_on(node)
         .map(|(name, _)| name.to_owned())
         .collect()
@@ -50,13 +50,13 @@ pub fn own_executable() -> Result<String, StageError> {
 }
 
 /// The path of the running executable, as the nodes see it.
-pub fn executable_on(cluster: &Cluster) -> Result<String, StageError> {
+pub fn own_executable_on_nodes(cluster: &Cluster) -> Result<String, StageError> {
     let path = cluster::own_program().map_err(StageError::Executable)?;
     Ok(cluster.seen(&path).display().to_string())
 }
 
 /// A script that runs a client command in its system's directory.
-fn script_in_directory(dir: &Path, line: &str) -> String {
+fn prefix_with_cd(dir: &Path, line: &str) -> String {
     let dir = dir.display().to_string().replace('\'', "'\\''");
     format!("export NODE_DIR=\"$PWD\"\ncd '{dir}' || exit\n{line}")
 }
@@ -74,9 +74,9 @@ pub fn client_script(
     dir: &Path,
     cluster: &Cluster,
 ) -> Result<String, StageError> {
-    let line = system.client_line(params, &executable_on(cluster)?)?;
+    let line = system.client_line(params, &own_executable_on_nodes(cluster)?)?;
     let line = crate::backend::wrap_client_command(system, cluster, line);
-    Ok(script_in_directory(
+    Ok(prefix_with_cd(
         &cluster.seen(&dir.canonicalize().unwrap_or_default()),
         &line,
     ))

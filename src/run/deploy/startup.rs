@@ -9,7 +9,7 @@ use systems::protocol::Hello;
 
 use super::definition::NodeDefinition;
 use super::diagnostics::{client_error, ensure_no_exits, log_tails};
-use super::layout::{Layout, find_node, template_server};
+use super::layout::{Layout, find_node, server_template_vars};
 use super::programs::shell_service;
 use super::readiness::{Observers, POLL, RESPONSE_WITHIN, has_leader, wait_ready};
 use crate::run::clients::HELLO_WITHIN;
@@ -72,7 +72,7 @@ impl Startup<'_> {
         hello: &Hello,
     ) -> Result<Observers, StageError> {
         let (cell, cluster, exits) = (self.cell, self.cluster, self.exits);
-        let servers = layout.template_servers(cluster);
+        let servers = layout.all_server_template_vars(cluster);
         self.start_services(layout).await?;
         if let Some(node) = cluster.node(VAULT) {
             self.set_wait_reason(format!("{VAULT} accepts no connections"));
@@ -106,7 +106,7 @@ impl Startup<'_> {
         let (cell, cluster, exits) = (self.cell, self.cluster, self.exits);
         let (supervisor, mut definitions) = (exits.supervisor(), Vec::new());
         for node in layout.service_nodes(cluster) {
-            let definition = NodeDefinition::initial(cell, cluster, node)?;
+            let definition = NodeDefinition::at_run_start(cell, cluster, node)?;
             supervisor.configure(definition.policies()?);
             // The agent restarts attached services with the attach file's commands, and ignores the
             // policy's script.
@@ -120,23 +120,23 @@ impl Startup<'_> {
             {
                 node.put_file(&path, content, 0o644)
                     .await
-                    .map_err(StageError::node(node))?;
+                    .map_err(StageError::for_node(node))?;
             }
             definitions.push(definition);
         }
         definitions.sort_by_key(start_stage_index);
-        self.start_in_order(&definitions, false).await?;
+        self.start_services_in_order(&definitions, false).await?;
         let setup_node = cell
             .system
             .setup()
-            .and_then(|setup| cell.nodes_on(&setup.on).into_iter().next());
+            .and_then(|setup| cell.nodes_for_placement(&setup.on).into_iter().next());
         for definition in &definitions {
             if [setup_node.as_deref(), Some(VAULT)].contains(&Some(definition.node.name())) {
                 self.run_setup_hook(definition).await?;
             }
         }
         supervisor.mark_setup_done();
-        self.start_in_order(&definitions, true).await?;
+        self.start_services_in_order(&definitions, true).await?;
         while let Some(why) = supervisor.not_started_reason(&[]) {
             self.set_wait_reason(why);
             ensure_no_exits(cluster, exits).await?;
@@ -146,7 +146,7 @@ impl Startup<'_> {
     }
 
     async fn wait_for_port(&self, node: &Node, port: u16) -> Result<(), StageError> {
-        let addr = template_server(node).port(port);
+        let addr = server_template_vars(node).port(port);
         loop {
             ensure_no_exits(self.cluster, self.exits).await?;
             if port == 0 || node.connect(addr, RESPONSE_WITHIN).await.is_ok() {
@@ -158,7 +158,7 @@ impl Startup<'_> {
 
     /// Starts the services that run after the `setup` hook if `after_setup`, or else the others. Each
     /// stage of `start-order` must accept connections before the next one starts.
-    async fn start_in_order(
+    async fn start_services_in_order(
         &self,
         definitions: &[NodeDefinition],
         after_setup: bool,
@@ -201,7 +201,7 @@ impl Startup<'_> {
             for (name, service) in services {
                 if service.after_setup == after_setup {
                     let started = self.exits.supervisor().start(node.name(), name).await;
-                    started.map_err(StageError::service(node, name))?;
+                    started.map_err(StageError::for_service(node, name))?;
                 }
             }
         }
@@ -224,7 +224,10 @@ impl Startup<'_> {
                 env: secrets.env().to_vec(),
                 timeout: Duration::from_secs(24 * 3600),
             };
-            let mut output = node.run(command).await.map_err(StageError::node(node))?;
+            let mut output = node
+                .run(command)
+                .await
+                .map_err(StageError::for_node(node))?;
             secrets = system.split_secrets(&mut output.stdout);
             if output.succeeded() {
                 return Ok(system.set_secrets(secrets)?);

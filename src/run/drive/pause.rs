@@ -38,6 +38,6 @@ impl PauseEvent {
 }
 
 /// Records in a pause's `begin` event whether the client was waiting at a barrier.
-pub(super) fn set_barrier_flag(value: &mut Value, is_at_barrier: bool) {
+pub(super) fn mark_pause_at_barrier(value: &mut Value, is_at_barrier: bool) {
     value[BARRIER] = is_at_barrier.into();
 }

@@ -10,24 +10,26 @@ use systems::protocol::ServedBy;
 use systems::transport::Message;
 use workloads::generator::{Outcome, Update};
 
-use super::{Driver, FromClient, PendingOp, Release, Script, generator_update};
+use super::{
+    Driver, FromClient, GeneratorDriver, PendingOp, Release, outcome_update_for_generator,
+};
 
 impl Driver {
     pub(super) fn handle_client_message(
         &mut self,
         client: usize,
         message: FromClient,
-        mut script: Option<&mut Script>,
+        mut generator_driver: Option<&mut GeneratorDriver>,
     ) {
         match message {
             FromClient::Bytes(bytes) => {
                 self.clients[client].transport.receive(&bytes);
                 while let Some(message) = self.clients[client].transport.next_served() {
-                    let script = script.as_deref_mut();
+                    let generator_driver = generator_driver.as_deref_mut();
                     match message {
                         Ok((Message::Response(id, result), served_by)) => {
                             self.store_serving_node(client, id, served_by);
-                            self.handle_response(id, result, script);
+                            self.handle_response(id, result, generator_driver);
                         }
                         Ok((Message::Event(event), _)) => {
                             let key = (!event.key.is_null()).then_some(event.key);
@@ -37,7 +39,7 @@ impl Driver {
                                 &event.f,
                                 key,
                                 event.value,
-                                script,
+                                generator_driver,
                             );
                         }
                         Ok((Message::Hello(hello), _)) => self.clients[client].hello = hello,
@@ -45,11 +47,11 @@ impl Driver {
                     }
                 }
             }
-            FromClient::Closed => self.handle_client_exit(client, script),
+            FromClient::Closed => self.handle_client_exit(client, generator_driver),
             FromClient::Restarted(link) => {
-                self.handle_client_exit(client, script.as_deref_mut());
+                self.handle_client_exit(client, generator_driver.as_deref_mut());
                 for index in self.threads_of(client) {
-                    self.fail_unsent_op(index, script.as_deref_mut());
+                    self.fail_unsent_op(index, generator_driver.as_deref_mut());
                 }
                 self.clients[client] = *link;
             }
@@ -57,20 +59,30 @@ impl Driver {
     }
 
     /// Retires the processes of a client that has exited. Their open operations are indeterminate.
-    fn handle_client_exit(&mut self, client: usize, mut script: Option<&mut Script>) {
+    fn handle_client_exit(
+        &mut self,
+        client: usize,
+        mut generator_driver: Option<&mut GeneratorDriver>,
+    ) {
         if std::mem::replace(&mut self.clients[client].is_dead, true) {
             return;
         }
         self.paused_by[client] = None;
         for index in self.threads_of(client) {
             if self.threads[index].open.is_some() {
-                let script = script.as_deref_mut();
-                self.complete_operation(index, Kind::Info, None, Some("client died"), script);
+                let generator_driver = generator_driver.as_deref_mut();
+                self.complete_operation(
+                    index,
+                    Kind::Info,
+                    None,
+                    Some("client died"),
+                    generator_driver,
+                );
             } else {
                 self.threads[index].process += self.threads.len() as u64;
             }
-            if let Some(script) = &mut script {
-                script.report(&Update {
+            if let Some(generator_driver) = &mut generator_driver {
+                generator_driver.report(&Update {
                     time: self.clock.now(),
                     thread: index,
                     f: workloads::CLIENT_EXITED,
@@ -84,8 +96,18 @@ impl Driver {
     }
 
     /// Fails an operation that was invoked while its client was down.
-    pub(super) fn fail_unsent_op(&mut self, index: usize, script: Option<&mut Script>) {
-        self.complete_operation(index, Kind::Fail, None, Some("client is dead"), script);
+    pub(super) fn fail_unsent_op(
+        &mut self,
+        index: usize,
+        generator_driver: Option<&mut GeneratorDriver>,
+    ) {
+        self.complete_operation(
+            index,
+            Kind::Fail,
+            None,
+            Some("client is dead"),
+            generator_driver,
+        );
     }
 
     /// Stores which server served a request, for its completion event.
@@ -111,7 +133,7 @@ impl Driver {
         &mut self,
         id: u64,
         result: Result<Value, Failure>,
-        script: Option<&mut Script>,
+        generator_driver: Option<&mut GeneratorDriver>,
     ) {
         let (kind, value, error) = match result {
             Ok(value) => (Kind::Ok, Some(value), None),
@@ -125,10 +147,16 @@ impl Driver {
             && open.id == Some(id)
         {
             if !is_at_barrier(open) {
-                return self.complete_operation(index, kind, value, error.as_deref(), script);
+                return self.complete_operation(
+                    index,
+                    kind,
+                    value,
+                    error.as_deref(),
+                    generator_driver,
+                );
             }
             self.wait_at_barrier(index);
-            if script.is_none() {
+            if generator_driver.is_none() {
                 self.release_barrier(index, Release::Abandoned);
             }
         } else if let Some((open, _)) = self.overdue.remove(&id) {
@@ -148,7 +176,7 @@ impl Driver {
         kind: Kind,
         value: Option<Value>,
         error: Option<&str>,
-        script: Option<&mut Script>,
+        generator_driver: Option<&mut GeneratorDriver>,
     ) {
         let Some(open) = self.threads[index].open.take() else {
             return;
@@ -163,11 +191,11 @@ impl Driver {
         if outcome == Outcome::Info {
             self.threads[index].process += self.threads.len() as u64;
         }
-        if let Some(script) = script {
-            script.report(&Update {
+        if let Some(generator_driver) = generator_driver {
+            generator_driver.report(&Update {
                 value: &self.event.value,
                 error,
-                ..generator_update(&open.op, self.event.time, outcome)
+                ..outcome_update_for_generator(&open.op, self.event.time, outcome)
             });
         }
     }
@@ -227,7 +255,7 @@ impl Driver {
         f: &str,
         key: Option<Value>,
         value: Value,
-        script: Option<&mut Script>,
+        generator_driver: Option<&mut GeneratorDriver>,
     ) {
         let threads = self.threads.len() as u64;
         let index = match process {
@@ -253,8 +281,8 @@ impl Driver {
         );
         event.key.clone_from(&key);
         let now = self.recorder.record(&mut event);
-        if let Some(script) = script {
-            script.report(&Update {
+        if let Some(generator_driver) = generator_driver {
+            generator_driver.report(&Update {
                 time: now,
                 thread: index,
                 f,

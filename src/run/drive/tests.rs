@@ -155,7 +155,7 @@ fn repeated_reads(count: u64) -> impl Generator + Clone + 'static {
 }
 
 /// The kind and error of each completion, in order.
-fn completions(history: &History) -> Vec<String> {
+fn completion_summaries(history: &History) -> Vec<String> {
     let events = history.events();
     let ends = events.filter(|event| event.kind() != Kind::Invoke && !event.is_observer());
     ends.map(|event| match event.error() {
@@ -177,7 +177,7 @@ async fn conforming_client_has_no_protocol_errors() {
     .await;
     assert_eq!((history.ops().count(), stats.ok, stats.late), (3, 3, 0));
     assert_eq!(stats.protocol_errors, [""; 0]);
-    assert_eq!(completions(&history), [OK, OK, OK]);
+    assert_eq!(completion_summaries(&history), [OK, OK, OK]);
     assert!(history.ops().all(|op| op.output().is_some()));
 }
 
@@ -199,7 +199,7 @@ async fn responses_may_be_split_or_batched() {
     })
     .await;
     assert_eq!(stats.protocol_errors, [""; 0]);
-    assert_eq!(completions(&history), [OK, "Info", OK]);
+    assert_eq!(completion_summaries(&history), [OK, "Info", OK]);
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn duplicate_response_is_a_protocol_error() {
         stats.protocol_errors,
         ["client c1: a response to id 0, which is not pending"]
     );
-    assert_eq!(completions(&history), [OK, OK]);
+    assert_eq!(completion_summaries(&history), [OK, OK]);
 }
 
 #[tokio::test]
@@ -230,7 +230,7 @@ async fn response_to_an_unknown_id_is_a_protocol_error() {
         stats.protocol_errors,
         ["client c1: a response to id 4711, which is not pending"]
     );
-    assert_eq!(completions(&history), [OK]);
+    assert_eq!(completion_summaries(&history), [OK]);
 }
 
 #[tokio::test]
@@ -247,7 +247,7 @@ async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
         "{:?}",
         stats.protocol_errors
     );
-    assert_eq!(completions(&history), [OK, "Info: no answer"]);
+    assert_eq!(completion_summaries(&history), [OK, "Info: no answer"]);
     // After an indeterminate operation its process is not used again.
     let processes: Vec<_> = history
         .events()
@@ -268,7 +268,7 @@ async fn a_late_reply_completes_its_operation() {
     .await;
     assert_eq!((stats.late, stats.ok), (1, 2));
     assert_eq!(stats.protocol_errors, [""; 0]);
-    assert_eq!(completions(&history), [OK, OK]);
+    assert_eq!(completion_summaries(&history), [OK, OK]);
     assert!(history.ops().all(history::Op::is_ok));
 }
 
@@ -294,7 +294,10 @@ async fn client_exit_makes_open_operations_indeterminate_and_fails_later_ones_af
     .await;
     assert_eq!(stats.protocol_errors, [""; 0]);
     let dead = "Fail: client is dead";
-    assert_eq!(completions(&history), ["Info: client died", dead, dead]);
+    assert_eq!(
+        completion_summaries(&history),
+        ["Info: client died", dead, dead]
+    );
     assert!(
         history.end() >= 2 * DEAD_CLIENT_DELAY,
         "operations on a dead client must be rate-limited"
@@ -311,7 +314,7 @@ async fn cancellation_makes_open_operations_indeterminate_immediately() {
     });
     let (stats, history) = fixture.finish();
     assert!(stats.cancelled);
-    assert_eq!(completions(&history), ["Info: cancelled"]);
+    assert_eq!(completion_summaries(&history), ["Info: cancelled"]);
 }
 
 #[tokio::test]
@@ -328,7 +331,7 @@ async fn a_restarted_client_gets_new_ids_and_process_numbers() {
     })
     .await;
     assert_eq!(stats.protocol_errors, [""; 0]);
-    assert_eq!(completions(&history), ["Info: client died", OK]);
+    assert_eq!(completion_summaries(&history), ["Info: client died", OK]);
     let last = history.ops().next_back().unwrap();
     assert_eq!(*last.invoke.process(), Process::Number(1));
 }
@@ -402,5 +405,5 @@ async fn operation_that_reaches_its_barrier_after_timing_out_fails() {
         }
     };
     let (_, history) = fixture.run(repeated_reads(2).boxed(), client).await;
-    assert_eq!(completions(&history), ["Fail: client-blocked", OK]);
+    assert_eq!(completion_summaries(&history), ["Fail: client-blocked", OK]);
 }

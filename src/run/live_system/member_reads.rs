@@ -43,7 +43,7 @@ impl LiveHistory {
         }
     }
 
-    fn next_process(&self) -> Process {
+    fn next_reader_process(&self) -> Process {
         let number = self.process.fetch_add(1, Ordering::Relaxed) + 1;
         Process::Name(format!("reader-{number}"))
     }
@@ -128,7 +128,10 @@ impl MemberReader<'_> {
         } = self.system;
         // Replaying a longer run takes longer.
         let deadline_ns = clock.now() + cell.settle + clock.now() / 4;
-        let (mut driver, mut process) = (Driver::new(generator, 1), self.recording.next_process());
+        let (mut driver, mut process) = (
+            Driver::new(generator, 1),
+            self.recording.next_reader_process(),
+        );
         loop {
             match driver.step(clock.now()) {
                 Step::Done => return true,
@@ -148,7 +151,7 @@ impl MemberReader<'_> {
                         outcome,
                     });
                     if outcome == Outcome::Info {
-                        process = self.recording.next_process();
+                        process = self.recording.next_reader_process();
                     }
                     // Ignore failure: the recorder is gone only during teardown.
                     let _ = sink.send(done);

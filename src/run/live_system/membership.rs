@@ -48,7 +48,9 @@ impl LiveSystem {
             })
             .await?;
         }
-        self.state().members.push(deploy::template_server(node));
+        self.state()
+            .members
+            .push(deploy::server_template_vars(node));
         self.configure_server(
             name,
             System::params_after_join(&self.node_params(name)),
@@ -71,7 +73,7 @@ impl LiveSystem {
             let starting = first
                 .lock()
                 .await
-                .start_on_spare(node.clone(), HELLO_WITHIN);
+                .start_on_spare_node(node.clone(), HELLO_WITHIN);
             self.start_observing(name, Arc::new(starting.await.map_err(error_text)?.into()))
                 .await;
         }
@@ -213,7 +215,7 @@ impl LiveSystem {
         via: &str,
         member: Option<&str>,
     ) -> Result<String, String> {
-        let member = member.map(|member| deploy::template_server(&self.nodes[member]));
+        let member = member.map(|member| deploy::server_template_vars(&self.nodes[member]));
         let script = self.render_hook(hook, via, member.as_ref(), &Params::default())?;
         self.run_script(via, script, self.membership_hooks()?.timeout)
             .await

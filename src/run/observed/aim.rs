@@ -70,7 +70,7 @@ impl HolderTiming {
 
     /// How long the holder can run without getting past its next renewal and write; `None` before
     /// its first renewal.
-    fn time_before_renewal(&self, now_ns: i64) -> Option<Duration> {
+    fn run_time_until_renewal(&self, now_ns: i64) -> Option<Duration> {
         let shortest_ns = self.gaps_ns.into_iter().flatten().min()?;
         let elapsed_ns = now_ns - self.renewed_ns?;
         let early_ns = shortest_ns - shortest_ns / 20 - 20 * MS - elapsed_ns;
@@ -112,7 +112,7 @@ impl PauseTimer {
 
     /// How much longer to run a holder that has just renewed and will write next; `None` if no
     /// delay remains to be tried.
-    fn next_delay_after_renewal(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
+    fn next_pause_delay_after_renewal(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
         if !self.timing.expects_write_next() || self.entered_ns == self.timing.renewed_ns {
             return None;
         }
@@ -131,8 +131,8 @@ impl PauseTimer {
 
 impl ObservedLog {
     /// Waits until the holder is about to renew its lease, and prepares
-    /// [`ObservedLog::next_resume_duration`]. After a pause that fell between a renewal and a write, the
-    /// next pause is not timed, so that it tests a late renewal.
+    /// [`ObservedLog::run_time_until_next_pause`]. After a pause that fell between a renewal and a
+    /// write, the next pause is not timed, so that it tests a late renewal.
     pub async fn wait_until_renewal_due(&self) {
         self.state().aim.search = None;
         if std::mem::take(&mut self.state().aim.has_hit) {
@@ -142,7 +142,12 @@ impl ObservedLog {
             let timing = &self.state().aim.timing;
             timing.renewed_ns.unwrap_or(0) + timing.lease_ns * 3 / 4
         };
-        let step = || self.state().aim.timing.time_before_renewal(self.now_ns());
+        let step = || {
+            self.state()
+                .aim
+                .timing
+                .run_time_until_renewal(self.now_ns())
+        };
         while step().is_none() && self.now_ns() < first_renewal_by_ns {
             sleep(POLL).await;
         }
@@ -162,18 +167,22 @@ impl ObservedLog {
     }
 
     /// How long to resume a paused node before pausing it again; `None` if it stays paused.
-    pub async fn next_resume_duration(&self, node: &str) -> Option<Duration> {
+    pub async fn run_time_until_next_pause(&self, node: &str) -> Option<Duration> {
         let (_, until_ns) = self
             .state()
             .aim
             .search
             .take_if(|(aimed, _)| aimed == node)?;
-        self.wait_for_sources(SOURCE_DELAY.0).await;
-        if let Some(step) = self.state().aim.next_delay_after_renewal(node, until_ns) {
+        self.wait_for_sources_to_catch_up(SOURCE_DELAY.0).await;
+        if let Some(step) = self
+            .state()
+            .aim
+            .next_pause_delay_after_renewal(node, until_ns)
+        {
             return Some(step);
         }
         if self.state().aim.timing.expects_write_next() {
-            self.wait_for_sources(SOURCE_DELAY.1).await;
+            self.wait_for_sources_to_catch_up(SOURCE_DELAY.1).await;
         }
         self.holder().filter(|holder| holder == node)?;
         let (aim, now_ns) = (&mut self.state().aim, self.now_ns());
@@ -181,7 +190,7 @@ impl ObservedLog {
             aim.placed = Some((node.to_owned(), now_ns));
             return None;
         }
-        let step = aim.timing.time_before_renewal(now_ns)?;
+        let step = aim.timing.run_time_until_renewal(now_ns)?;
         if now_ns + step.as_nanos() as i64 >= until_ns {
             return None;
         }
@@ -203,13 +212,13 @@ mod tests {
             parse_line(&line, false).unwrap().unwrap()
         };
         aim.reset_for_new_holder(&op("acquire", 0));
-        assert_eq!(aim.timing.time_before_renewal(0), None);
+        assert_eq!(aim.timing.run_time_until_renewal(0), None);
         for (f, ms) in [("renew", 1000), ("renew", 2000), ("put", 2010)] {
             aim.observe(&op(f, ms));
         }
         let step_ms = |now_ms| {
             aim.timing
-                .time_before_renewal(now_ms * MS)
+                .run_time_until_renewal(now_ms * MS)
                 .unwrap()
                 .as_millis()
         };

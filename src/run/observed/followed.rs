@@ -51,7 +51,7 @@ impl FollowedFile {
                 self.is_finished = true;
                 return self.read_remaining().await.map(Some);
             }
-            let (generation, bytes) = self.read().await?;
+            let (generation, bytes) = self.read_new_bytes().await?;
             if bytes.is_empty() {
                 let node = self.node.name().to_owned();
                 self.log.state().read_until_ns.insert(node, asked_ns);
@@ -65,7 +65,7 @@ impl FollowedFile {
         Ok(None)
     }
 
-    async fn read(&self) -> Result<(u64, Bytes), String> {
+    async fn read_new_bytes(&self) -> Result<(u64, Bytes), String> {
         let read = self.node.follow(&self.path).await;
         let (generation, bytes) = read.map_err(|error| error.to_string())?;
         self.log.state().has_input |= !bytes.is_empty();
@@ -113,7 +113,7 @@ impl FollowedFile {
     async fn read_remaining(&mut self) -> Result<Bytes, String> {
         let mut lines = Vec::new();
         loop {
-            let (generation, bytes) = self.read().await?;
+            let (generation, bytes) = self.read_new_bytes().await?;
             let is_at_end = generation == self.latest_generation && bytes.len() < FULL_READ_BYTES;
             lines.extend(self.take_complete_lines(generation, &bytes)?);
             if bytes.is_empty() || is_at_end {
@@ -123,7 +123,7 @@ impl FollowedFile {
         let mut is_growing = false;
         if self.partial.values().any(|line| !line.is_empty()) {
             sleep(5 * POLL).await;
-            let (generation, bytes) = self.read().await?;
+            let (generation, bytes) = self.read_new_bytes().await?;
             lines.extend(self.take_complete_lines(generation, &bytes)?);
             is_growing = !bytes.is_empty();
         }

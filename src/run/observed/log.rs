@@ -54,7 +54,7 @@ pub(super) struct LogState {
     claim: Option<usize>,
     is_released: bool,
     holder_work: u64,
-    last_work_ns: Option<i64>,
+    last_protected_work_ns: Option<i64>,
     run: Option<(RunState, Arc<AtomicU64>)>,
 }
 
@@ -90,7 +90,7 @@ impl ObservedLog {
     /// Waits briefly for the lock holder to report work, so that a fault does not target a former
     /// holder.
     pub async fn next_active_holder(&self) -> Option<String> {
-        self.last_work_ns()?;
+        self.last_protected_work_ns()?;
         let (before, deadline) = (self.state().holder_work, Instant::now() + ACTIVE_WITHIN);
         while self.state().holder_work == before && Instant::now() < deadline {
             sleep(POLL / 4).await;
@@ -100,7 +100,7 @@ impl ObservedLog {
 
     /// Waits until the followed files have been read, and then for `delay`, so that commands can
     /// convert the lines.
-    pub(super) async fn wait_for_sources(&self, delay: Duration) {
+    pub(super) async fn wait_for_sources_to_catch_up(&self, delay: Duration) {
         let (since_ns, deadline) = (self.now_ns(), Instant::now() + 10 * POLL);
         let is_behind = || self.state().read_until_ns.values().any(|&ns| ns < since_ns);
         while is_behind() && Instant::now() < deadline {
@@ -136,8 +136,8 @@ impl ObservedLog {
         self.state().error.get_or_insert(error);
     }
 
-    pub(super) fn last_work_ns(&self) -> Option<i64> {
-        self.state().last_work_ns
+    pub(super) fn last_protected_work_ns(&self) -> Option<i64> {
+        self.state().last_protected_work_ns
     }
 
     pub(super) fn now_ns(&self) -> i64 {
@@ -154,7 +154,7 @@ impl ObservedLog {
 
     pub(super) fn add_operation(&self, op: Operation) -> Result<(), String> {
         let mut state = self.state();
-        state.validate(&op)?;
+        state.validate_operation(&op)?;
         if op.kind == Kind::Ok {
             state.observe(&op, self.now_ns());
         }
@@ -172,7 +172,7 @@ impl LogState {
         self.operations.get(self.claim?)
     }
 
-    fn validate(&self, op: &Operation) -> Result<(), String> {
+    fn validate_operation(&self, op: &Operation) -> Result<(), String> {
         let is_grant = op.f == Function::Acquire && op.kind == Kind::Ok;
         if !self.nodes.contains(&op.by) {
             Err(format!("`by` must be one of {}", self.nodes.join(", ")))
@@ -217,7 +217,7 @@ impl LogState {
         self.is_released |= is_holder && matches!(op.f, Function::Release | Function::Lost);
         if op.f.is_protected_work() {
             self.holder_work += u64::from(is_holder || claims);
-            self.last_work_ns = self.last_work_ns.max(Some(op.end_ns));
+            self.last_protected_work_ns = self.last_protected_work_ns.max(Some(op.end_ns));
         }
         let Some((run, ok)) = &self.run else { return };
         ok.fetch_add(1, Ordering::Relaxed);

@@ -26,7 +26,7 @@ pub fn merge_observed(
     notes: &mut Vec<String>,
 ) -> Result<(), StageError> {
     let (path, cell) = (run.history_path(), &mut run.cell);
-    let failed = StageError::file(&path);
+    let failed = StageError::for_file(&path);
     let recorded = history::read_path(&path)
         .map_err(|error| failed(io::Error::other(error)))?
         .history;
@@ -34,7 +34,7 @@ pub fn merge_observed(
     notes.append(&mut state.notes);
     let mut operations = std::mem::take(&mut state.operations);
     let source = cell.system.events();
-    let sources = source.map(|source| cell.nodes_on(&source.on));
+    let sources = source.map(|source| cell.nodes_for_placement(&source.on));
     mark_writes_without_grant(
         &mut operations,
         source.is_some_and(|source| source.follow.is_some()),
@@ -64,7 +64,10 @@ pub fn merge_observed(
         .map(EventRef::to_event)
         .collect();
     let observed = to_events(&operations, &actors, state.zero_ns);
-    let actors: Vec<HolderNode<'_>> = actors.iter().map(|node| holder_node(cell, node)).collect();
+    let actors: Vec<HolderNode<'_>> = actors
+        .iter()
+        .map(|node| describe_holder_node(cell, node))
+        .collect();
     let losses = departures::implied_lock_losses(&mut events, &observed, &actors);
     events.extend(observed.into_iter().chain(losses));
     events.sort_by_key(|event| event.time);
@@ -86,11 +89,14 @@ pub fn merge_observed(
 }
 
 /// Describes a node by the services that may hold the lock.
-fn holder_node<'a>(cell: &'a Cell, node: &'a str) -> HolderNode<'a> {
+fn describe_holder_node<'a>(cell: &'a Cell, node: &'a str) -> HolderNode<'a> {
     let system = &cell.system;
     let mut services: BTreeSet<&str> = system.services_on(node).map(|(name, _)| name).collect();
     let named = system.events().and_then(|events| {
-        let has_source = cell.nodes_on(&events.on).iter().any(|name| name == node);
+        let has_source = cell
+            .nodes_for_placement(&events.on)
+            .iter()
+            .any(|name| name == node);
         let followed = events.follow.as_deref().filter(|_| has_source);
         events
             .service
@@ -180,7 +186,7 @@ fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<E
 
 /// The latest time at which the lock may still have been held, for a `release` or `lost`; `None`
 /// unless that is after the operation's `begin`, which may be as early as the previous log line.
-fn held_until_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
+fn lock_held_until_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
     let until_ns = match op.f {
         Function::Lost => op.end_ns,
         _ if op.kind == Kind::Ok => op.end_ns - RELEASE_DELAY_NS,
@@ -209,7 +215,7 @@ fn invoke_and_completion_values(op: &Operation, zero_ns: i64) -> (Value, Value) 
             json!({ "ttl_ms": ttl_ms }),
         ),
         Function::Release | Function::Lost => (
-            json!({ "token": op.token, "until_ns": held_until_ns(op, zero_ns) }),
+            json!({ "token": op.token, "until_ns": lock_held_until_ns(op, zero_ns) }),
             Value::Null,
         ),
         Function::Put | Function::Act => (

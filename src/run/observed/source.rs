@@ -23,22 +23,22 @@ const STARTUP_SLACK_NS: i64 = 60_000_000_000;
 const CLOCK_SAMPLES: usize = 10;
 const QUOTED_CHARS: usize = 200;
 
-pub(super) struct Source {
+pub(super) struct EventReader {
     node: Node,
     file: Option<String>,
     command: Option<ServiceSpec>,
     exits: Exits,
-    parser: Parser,
+    parser: EventParser,
 }
 
-impl Source {
+impl EventReader {
     pub async fn new(
         cell: &Cell,
         definition: &NodeDefinition,
         events: &EventSource,
         log: &ObservedLog,
         exits: &Exits,
-    ) -> Result<Source, StageError> {
+    ) -> Result<EventReader, StageError> {
         let (node, secrets) = (definition.node.clone(), cell.system.secrets().clone());
         let script = events
             .run
@@ -50,7 +50,7 @@ impl Source {
             has_peers: log.sources > 1,
             zero_ns: wall_clock_offset_ns(&node, log)
                 .await
-                .map_err(StageError::node(&node))?,
+                .map_err(StageError::for_node(&node))?,
             earliest_ns: -cell.start_within.cast_signed() - STARTUP_SLACK_NS,
             time_zone: events.time_zone,
         };
@@ -60,7 +60,7 @@ impl Source {
                 .env
                 .push(("PYTHONUNBUFFERED".to_owned(), "1".to_owned()));
         }
-        let parser = Parser {
+        let parser = EventParser {
             origin,
             log: log.clone(),
             secrets,
@@ -69,7 +69,7 @@ impl Source {
             ends_with_return: false,
             count: 0,
         };
-        Ok(Source {
+        Ok(EventReader {
             node,
             file: events.follow.clone(),
             command,
@@ -168,7 +168,7 @@ async fn wall_clock_offset_ns(node: &Node, log: &ObservedLog) -> Result<i64, clu
     Ok(best.1)
 }
 
-struct Parser {
+struct EventParser {
     origin: SourceContext,
     log: ObservedLog,
     secrets: Secrets,
@@ -179,7 +179,7 @@ struct Parser {
     count: u64,
 }
 
-impl Parser {
+impl EventParser {
     /// Adds the complete lines to the log, up to the first malformed one.
     fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut result = Ok(());

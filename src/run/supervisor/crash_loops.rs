@@ -91,13 +91,13 @@ mod tests {
 
     /// Whether `app` on n1 has recovered at 20 s. The workload starts at 2 s, and faults at 5 s
     /// and 8 s. Each process runs for `uptime_ms`, and the last one is still running.
-    fn has_recovered(how: &str, uptime_ms: u64, exits: &[(&str, u64)]) -> bool {
+    fn is_stable_after_exits(exit_status: &str, uptime_ms: u64, exits: &[(&str, u64)]) -> bool {
         let zero = Instant::now();
         let at = |ms| zero + Duration::from_millis(ms);
         let exit = |&(node, ms): &(&str, u64)| ExpectedExit {
             node: node.to_owned(),
             service: "app".to_owned(),
-            how: how.to_owned(),
+            how: exit_status.to_owned(),
             at: at(ms),
             uptime: Duration::from_millis(uptime_ms),
         };
@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn recovery_requires_exceeding_the_previous_uptime() {
-        let recovers = |uptime_ms, exits: &[_]| has_recovered("exit status 1", uptime_ms, exits);
+        let recovers =
+            |uptime_ms, exits: &[_]| is_stable_after_exits("exit status 1", uptime_ms, exits);
         assert!(recovers(50, &[("n1", 9_000), ("n1", 9_500)]));
         assert!(!recovers(50, &[("n1", 19_000), ("n1", 19_500)]));
         assert!(!recovers(4_000, &[("n1", 13_000), ("n1", 17_000)]));
@@ -127,10 +128,10 @@ mod tests {
     fn routine_exits_do_not_count_as_a_crash_loop() {
         let failure = "exit status 1";
         let standby = [("n2", 3_000), ("n2", 4_000), ("n1", 19_500)];
-        assert!(has_recovered(failure, 50, &standby));
+        assert!(is_stable_after_exits(failure, 50, &standby));
         let startup = [("n1", 500), ("n1", 1_000), ("n1", 19_500)];
-        assert!(!has_recovered(failure, 50, &startup));
-        assert!(has_recovered(SUCCESS, 3_000, &[("n1", 19_500)]));
-        assert!(!has_recovered(SUCCESS, 50, &[("n1", 19_500)]));
+        assert!(!is_stable_after_exits(failure, 50, &startup));
+        assert!(is_stable_after_exits(SUCCESS, 3_000, &[("n1", 19_500)]));
+        assert!(!is_stable_after_exits(SUCCESS, 50, &[("n1", 19_500)]));
     }
 }

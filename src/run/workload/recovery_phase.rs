@@ -39,7 +39,7 @@ pub struct RecoveryPhase {
 impl RecoveryPhase {
     /// Heals the faults. Returns when nothing is stalled, a stall is a proven violation, or
     /// `within_ns` has passed, not counting host problems.
-    pub async fn run(
+    pub async fn heal_and_await_progress(
         &mut self,
         path: &Path,
         within_ns: u64,
