@@ -18,7 +18,7 @@ use std::ops::Range;
 use history::{EventRef, History, Outcome};
 use verdict::params::{Param, Takes};
 
-use self::analysis::{Analysis, GroupGap, Measurements};
+use self::analysis::{AvailabilityAnalysis, GapMeasurements, GroupGap};
 use self::demand::OP_TIMEOUT;
 use self::gaps::{Gap, MAJORITY_CONNECTED};
 use self::writes::{WriteClassifier, Writes};
@@ -172,7 +172,7 @@ pub(crate) static AVAILABILITY: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    match Analysis::of(history) {
+    match AvailabilityAnalysis::of(history) {
         Some(analysis) => {
             host::check_time_bounds(history, |host| check_gaps(history, &analysis, host))
         }
@@ -182,19 +182,22 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let host = host::with_all_problems_excluded(history);
-    Analysis::of(history).map_or_else(Vec::new, |analysis| {
+    AvailabilityAnalysis::of(history).map_or_else(Vec::new, |analysis| {
         find_violations(history, &analysis, &analysis.measure_gaps(&host), &host)
     })
 }
 
 fn find_violations(
     history: &History,
-    analysis: &Analysis<'_>,
-    measured: &Measurements<'_, '_>,
+    analysis: &AvailabilityAnalysis<'_>,
+    measured: &GapMeasurements<'_, '_>,
     host: &Host,
 ) -> Vec<Counterexample> {
     let (gap, leaderless) = (measured.gap, measured.leaderless);
-    let exceeded = analysis.gaps.bound(gap).filter(|&bound| gap.length > bound);
+    let exceeded = analysis
+        .gaps
+        .max_allowed_length(gap)
+        .filter(|&bound| gap.length > bound);
     let outage = exceeded.map(|bound| explain_gap(history, &analysis.writes, gap, bound));
     let outage = outage.or_else(|| Some(explain_group_gap(history, measured.group.as_ref()?)));
     let bound = history.header.param_ms(LEADERLESS_BOUND);
@@ -204,10 +207,10 @@ fn find_violations(
     outage.into_iter().chain(no_leader).chain(stall).collect()
 }
 
-fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checked {
+fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Host) -> Checked {
     let (writes, measured) = (&analysis.writes, analysis.measure_gaps(host));
     let gap = measured.gap;
-    let bound = analysis.gaps.bound(gap);
+    let bound = analysis.gaps.max_allowed_length(gap);
     let result = match find_violations(history, analysis, &measured, host)
         .into_iter()
         .next()
@@ -280,7 +283,11 @@ impl GapRequestCounts {
 
 /// Starts a counterexample with the completed writes before and after a gap, and returns the range
 /// of events between them.
-fn start_gap_story(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range<usize>) {
+fn start_gap_counterexample(
+    history: &History,
+    served: &[EventRef<'_>],
+    gap: Gap,
+) -> (Story, Range<usize>) {
     let mut story = Story::default();
     let after = served.partition_point(|event| event.time() <= gap.from);
     let mut range = 0..history.len();
@@ -296,7 +303,7 @@ fn start_gap_story(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Sto
 }
 
 fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexample {
-    let (mut story, range) = start_gap_story(history, group.served, group.gap);
+    let (mut story, range) = start_gap_counterexample(history, group.served, group.gap);
     story.add_faults(history, range);
     story.finish(format!(
         "One group completed no write: {} was unavailable for {} while it had a quorum (bound {})",
@@ -307,7 +314,7 @@ fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexam
 }
 
 fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Counterexample {
-    let (mut story, range) = start_gap_story(history, &writes.served, gap);
+    let (mut story, range) = start_gap_counterexample(history, &writes.served, gap);
     let next = writes
         .invoked
         .partition_point(|invoked| invoked.time() < gap.from);

@@ -78,7 +78,7 @@ pub(crate) static BANK: Property = Property {
 
 fn check(history: &History, _budget: &Budget) -> Checked {
     let rules = BalanceRules::of(history);
-    let mut found = Findings::default();
+    let mut found = BalanceFindings::default();
     let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
     let mut malformed = None;
     for op in history.ops() {
@@ -115,7 +115,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             words::who(read),
             words::value(read.value())
         ))),
-        _ if found.reads > 0 => ledger::check(history).unwrap_or_else(Checked::valid),
+        _ if found.reads > 0 => ledger::check_ledger(history).unwrap_or_else(Checked::valid),
         _ if found.tried => Checked::unknown(Reason::Coverage("no balances were read".to_owned())),
         _ => not_applicable("there are no accounts"),
     };
@@ -240,7 +240,7 @@ struct InvalidRead<'h> {
 }
 
 #[derive(Default)]
-struct Findings<'h> {
+struct BalanceFindings<'h> {
     tried: bool,
     transfers: u64,
     reads: u64,
@@ -252,7 +252,7 @@ struct Findings<'h> {
     first: Option<InvalidRead<'h>>,
 }
 
-impl<'h> Findings<'h> {
+impl<'h> BalanceFindings<'h> {
     fn record_read(
         &mut self,
         read: EventRef<'h>,
@@ -373,7 +373,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         BANK.check(&script::history("bank", text), &Budget::unlimited())
     }
 
@@ -384,14 +384,14 @@ mod tests {
 
     #[test]
     fn a_read_with_a_wrong_total_is_reported() {
-        assert_valid(&check(GOOD));
-        let bad = check(&GOOD.replace("\"a\":7", "\"a\":8"));
+        assert_valid(&check_script(GOOD));
+        let bad = check_script(&GOOD.replace("\"a\":7", "\"a\":8"));
         assert_eq!(bad.counted("wrong_total"), Some(1));
         assert_eq!(
             violation_summary(&bad),
             "Wrong balances read by A: a total of 11 instead of 10"
         );
-        let given = check(&format!("param total_amount 11\n{GOOD}"));
+        let given = check_script(&format!("param total_amount 11\n{GOOD}"));
         assert_eq!(given.counted("wrong_total"), Some(2));
     }
 
@@ -401,8 +401,8 @@ mod tests {
         let list = GOOD
             .replace(r#"{"a":10,"b":0}"#, "[10,0]")
             .replace(r#"{"a":7,"b":3}"#, "[7,3]");
-        assert_valid(&check(&list));
-        let summary_of = |text: &str| violation_summary(&check(text));
+        assert_valid(&check_script(&list));
+        let summary_of = |text: &str| violation_summary(&check_script(text));
         assert_eq!(
             summary_of(&list.replace("[7,3]", "[7,1]")),
             "Wrong balances read by A: a total of 8 instead of 10"
@@ -411,14 +411,16 @@ mod tests {
             summary_of(&list.replace("[7,3]", "[7]")),
             "Wrong balances read by A: a total of 7 instead of 10; 1 of 2 accounts is missing: 1"
         );
-        let names = check(&list.replace("[7,3]", r#"["a","b"]"#));
+        let names = check_script(&list.replace("[7,3]", r#"["a","b"]"#));
         assert_eq!(names.counted("reads"), Some(1));
     }
 
     #[test]
     fn missing_accounts_are_named() {
         assert_eq!(
-            violation_summary(&check(&GOOD.replace(r#"{"a":7,"b":3}"#, r#"{"b":3}"#))),
+            violation_summary(&check_script(
+                &GOOD.replace(r#"{"a":7,"b":3}"#, r#"{"b":3}"#)
+            )),
             "Wrong balances read by A: a total of 3 instead of 10; 1 of 2 accounts is missing: a"
         );
     }
@@ -426,10 +428,10 @@ mod tests {
     #[test]
     fn negative_and_null_balances_are_reported() {
         let negative = GOOD.replace("\"a\":7,\"b\":3", "\"a\":-1,\"b\":11");
-        assert_eq!(check(&negative).counted("negative"), Some(1));
-        let allowed = check(&format!("param negative_balances true\n{negative}"));
+        assert_eq!(check_script(&negative).counted("negative"), Some(1));
+        let allowed = check_script(&format!("param negative_balances true\n{negative}"));
         assert_valid(&allowed);
-        let nil = check(&GOOD.replace("\"b\":3", "\"b\":null"));
+        let nil = check_script(&GOOD.replace("\"b\":3", "\"b\":null"));
         assert_invalid(&nil);
         assert_eq!(nil.counted("nil"), Some(1));
     }
@@ -437,10 +439,10 @@ mod tests {
     #[test]
     fn reads_are_compared_with_the_declared_accounts() {
         let named = format!("param accounts [\"a\",\"b\"]\n{GOOD}");
-        assert_valid(&check(&named));
-        let more = check(&named.replace("\"b\":3", "\"b\":1,\"c\":2"));
+        assert_valid(&check_script(&named));
+        let more = check_script(&named.replace("\"b\":3", "\"b\":1,\"c\":2"));
         assert_eq!(more.counted("unexpected"), Some(1));
-        let fewer = check(&named.replace("\"a\":7,\"b\":3", "\"a\":10"));
+        let fewer = check_script(&named.replace("\"a\":7,\"b\":3", "\"a\":10"));
         assert_invalid(&fewer);
         assert_eq!(fewer.counted("missing"), Some(1));
     }

@@ -113,7 +113,9 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::masked_violation(&CAUSAL, history, budget))
+    Vec::from_iter(sessions::recheck_without_unwritten_reads(
+        &CAUSAL, history, budget,
+    ))
 }
 
 #[cfg(test)]
@@ -122,7 +124,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         CAUSAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -136,8 +138,9 @@ mod tests {
 
     #[test]
     fn a_read_missing_a_causal_predecessor_is_reported() {
-        assert_valid(&check(VALID));
-        let mutant = check(&VALID.replace("8-9 C read q null -> 1", "8-9 C read q null -> null"));
+        assert_valid(&check_script(VALID));
+        let mutant =
+            check_script(&VALID.replace("8-9 C read q null -> 1", "8-9 C read q null -> null"));
         assert_eq!(
             violation_summary(&mutant),
             "C read null of key q, the initial value, although the write of 1 was in its causal past"
@@ -157,10 +160,10 @@ mod tests {
         for level in ["cc", "ccv"] {
             let text = format!("param causal \"{level}\"\n{text}");
             assert_eq!(
-                violation_summary(&check(&text)),
+                violation_summary(&check_script(&text)),
                 "C read 1 of key q, although 2, which was written after it, was in its causal past"
             );
-            assert_valid(&check(&text.replace("10-11 C", "10-11 D")));
+            assert_valid(&check_script(&text.replace("10-11 C", "10-11 D")));
         }
     }
 
@@ -174,10 +177,10 @@ mod tests {
             2-3 D read x null -> 2
             4-5 D read x null -> 1"#;
         assert_eq!(
-            violation_summary(&check(text)),
+            violation_summary(&check_script(text)),
             "Sessions saw the writes to key x in contradictory orders"
         );
-        assert_valid(&check(&format!("param causal \"cc\"\n{text}")));
+        assert_valid(&check_script(&format!("param causal \"cc\"\n{text}")));
     }
 
     #[test]
@@ -187,7 +190,7 @@ mod tests {
             0-9 B read y null -> 2
             10-11 A write y 2 -> 2
             10-11 B write x 1 -> 1"#;
-        let found = check(text);
+        let found = check_script(text);
         assert_invalid(&found);
         assert_eq!(found.counterexample.unwrap().rows.len(), 4);
     }
@@ -203,10 +206,10 @@ mod tests {
             4-5 A read x null -> 1
             6-7 A write x 2 -> 2
             8-9 A read x null -> 2"#;
-        assert_valid(&check(text));
-        assert_valid(&check(&text.replace("null -> 2", "null -> null")));
-        assert_invalid(&check(&text.replace("null -> 2", "null -> 1")));
-        assert_invalid(&check(&text.replace("null -> 0", "null -> 5")));
+        assert_valid(&check_script(text));
+        assert_valid(&check_script(&text.replace("null -> 2", "null -> null")));
+        assert_invalid(&check_script(&text.replace("null -> 2", "null -> 1")));
+        assert_invalid(&check_script(&text.replace("null -> 0", "null -> 5")));
     }
 
     #[test]
@@ -214,6 +217,6 @@ mod tests {
         let text = VALID
             .replace("write a 2 -> 2", "write q 1 -> 1")
             .replace("read a null -> 2", "read a null -> null");
-        assert_inconclusive(&check(&text));
+        assert_inconclusive(&check_script(&text));
     }
 }

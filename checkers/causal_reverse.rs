@@ -80,7 +80,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     }
     let result = match scan.first {
         None => Checked::valid(),
-        Some(reversal) => explain(history, &reversal),
+        Some(reversal) => explain_reversal(history, &reversal),
     };
     let acknowledged = written
         .values
@@ -239,7 +239,7 @@ impl<'w, 'h> ReadScan<'w, 'h> {
     }
 }
 
-fn explain(history: &History, reversal: &Reversal<'_>) -> Checked {
+fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Checked {
     let mut story = Story::default();
     let [missing, seen] = reversal.invoke;
     let (reader, writer) = (words::who(reversal.read), words::who(seen));
@@ -270,7 +270,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         CAUSAL_REVERSE.check(&script::history("set", text), &Budget::unlimited())
     }
 
@@ -281,9 +281,9 @@ mod tests {
 
     #[test]
     fn a_later_value_without_an_earlier_one_is_reported() {
-        assert_valid(&check(VALID));
-        assert_valid(&check(&VALID.replace("[1,2]", "[1]")));
-        let mutant = check(&VALID.replace("[1,2]", "[2]"));
+        assert_valid(&check_script(VALID));
+        assert_valid(&check_script(&VALID.replace("[1,2]", "[1]")));
+        let mutant = check_script(&VALID.replace("[1,2]", "[2]"));
         assert_eq!(
             violation_summary(&mutant),
             "C read 2 but not 1, whose write was acknowledged before that of 2 began"
@@ -294,15 +294,15 @@ mod tests {
     #[test]
     fn an_unacknowledged_or_concurrent_write_may_be_missing() {
         let mutant = VALID.replace("[1,2]", "[2]");
-        assert_valid(&check(
+        assert_valid(&check_script(
             &mutant.replace("0-1 A write - 1 -> 1", "0-1 A write - 1 -> info x"),
         ));
-        assert_valid(&check(&mutant.replace("0-1 A", "0-4 A")));
+        assert_valid(&check_script(&mutant.replace("0-1 A", "0-4 A")));
         let tied = mutant
             .replace("0-1 A", "0-2 A")
             .replace("2-3 B", "2-6 B")
             .replace("2-5 C", "2-9 C");
-        assert_invalid(&check(&tied));
-        assert_valid(&check(&format!("param ties \"concurrent\"\n{tied}")));
+        assert_invalid(&check_script(&tied));
+        assert_valid(&check_script(&format!("param ties \"concurrent\"\n{tied}")));
     }
 }

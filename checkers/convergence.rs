@@ -84,7 +84,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        host::downgrade_if_nodes_lagged(history, explain(history, a, b))
+        host::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b))
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
@@ -98,7 +98,10 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("final_reads", reads.len() as u64)
         .count(
             "answers",
-            reads.iter().filter(|read| has_content(**read)).count() as u64,
+            reads
+                .iter()
+                .filter(|read| is_non_empty_read(**read))
+                .count() as u64,
         )
         .count("nodes", nodes.len() as u64)
         .count("keys", keys.len() as u64)
@@ -106,7 +109,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 /// Whether a read returned something other than null or an empty list.
-fn has_content(read: Op<'_>) -> bool {
+fn is_non_empty_read(read: Op<'_>) -> bool {
     let is_empty_list = |value: ValueRef<'_>| value.as_list().is_some_and(|items| items.len() == 0);
     read.output()
         .is_some_and(|value| !value.is_null() && !is_empty_list(value))
@@ -160,10 +163,10 @@ fn is_down_on_damaged_data(history: &History, node: &str) -> bool {
 /// The first two reads that differ.
 fn first_divergence<'h>(reads: &[(&str, Op<'h>)], ordered: bool) -> Option<(Op<'h>, Op<'h>)> {
     let (_, first) = *reads.first()?;
-    let expected = comparable_content(first, ordered);
+    let expected = normalized_read_value(first, ordered);
     reads[1..]
         .iter()
-        .find(|(_, read)| comparable_content(*read, ordered) != expected)
+        .find(|(_, read)| normalized_read_value(*read, ordered) != expected)
         .map(|&(_, read)| (first, read))
 }
 
@@ -173,7 +176,7 @@ enum Content {
     Items(Vec<Ident>),
 }
 
-fn comparable_content(read: Op<'_>, ordered: bool) -> Content {
+fn normalized_read_value(read: Op<'_>, ordered: bool) -> Content {
     let output = read.output();
     match output.and_then(ValueRef::as_list) {
         None => Content::Single(output.map(Ident::of)),
@@ -220,7 +223,7 @@ fn describe_difference(a: Op<'_>, b: Op<'_>) -> String {
     )
 }
 
-fn explain(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
+fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
     let mut story = Story::default();
     let mut end = 0;
     for read in [a, b] {
@@ -249,7 +252,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         CONVERGENCE.check(&script::history("set", text), &Budget::unlimited())
     }
 
@@ -268,10 +271,10 @@ mod tests {
             )
         };
         assert!(matches!(
-            check(&host(6_000_000)).verdict,
+            check_script(&host(6_000_000)).verdict,
             Verdict::Unknown(Reason::Host(_))
         ));
-        assert_invalid(&check(&host(4_000_000)));
+        assert_invalid(&check_script(&host(4_000_000)));
     }
 
     #[test]
@@ -283,7 +286,7 @@ mod tests {
                 {read_ms}-{read_ms} R final-read - null -> [1,2] @n1
                 {read_ms}-{read_ms} S final-read - null -> [2] @n2"#
             );
-            check(&text).verdict
+            check_script(&text).verdict
         };
         assert_eq!(verdict(2_000, 11_000), Verdict::Invalid);
         for (until_ms, read_ms) in [(4_000, 11_000), (1_100, 4_000), (12_000, 11_000)] {
@@ -312,17 +315,17 @@ mod tests {
 
     #[test]
     fn nodes_that_disagree_are_reported() {
-        assert_valid(&check(AGREE));
+        assert_valid(&check_script(AGREE));
         assert_eq!(
-            violation_summary(&check(&AGREE.replace("[2,1]", "[2,2]"))),
+            violation_summary(&check_script(&AGREE.replace("[2,1]", "[2,2]"))),
             "Final reads differ: n1 has 1, n2 does not"
         );
-        assert_invalid(&check(&format!("param ordered true\n{AGREE}")));
+        assert_invalid(&check_script(&format!("param ordered true\n{AGREE}")));
     }
 
     #[test]
     fn an_unread_node_makes_the_verdict_unknown() {
-        let found = check(&format!("nodes n1 n2 n3\n{AGREE}"));
+        let found = check_script(&format!("nodes n1 n2 n3\n{AGREE}"));
         assert_eq!(
             found.verdict,
             Verdict::Unknown(Reason::Coverage("there is no final read of n3".to_owned()))

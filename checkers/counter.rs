@@ -90,7 +90,7 @@ fn check_counters(history: &History, budget: &Budget) -> Checked {
     if history.ops_of(&["add"]).next().is_none() {
         return not_applicable("nothing was added");
     }
-    let mut found = match Findings::of(history, budget) {
+    let mut found = match CounterFindings::of(history, budget) {
         Ok(found) => found,
         Err(reason) => return Checked::unknown(reason),
     };
@@ -125,12 +125,12 @@ fn allows_lagging_reads(history: &History) -> bool {
 
 /// The sums of the positive and of the negative additions.
 #[derive(Debug, Clone, Copy, Default)]
-struct Sums {
+struct DeltaSums {
     up: i128,
     down: i128,
 }
 
-impl Sums {
+impl DeltaSums {
     fn add_delta(&mut self, by: i128) {
         self.up += by.max(0);
         self.down += by.min(0);
@@ -141,9 +141,9 @@ impl Sums {
 #[derive(Debug, Clone, Default)]
 struct CounterState {
     /// The additions that may have taken effect: all invoked ones that did not definitely fail.
-    invoked: Sums,
+    invoked: DeltaSums,
     /// The acknowledged additions.
-    certain: Sums,
+    certain: DeltaSums,
     /// How many additions of each magnitude were requested, and how many are unacknowledged.
     requested: BTreeMap<u128, u64>,
     pending: BTreeMap<u128, u64>,
@@ -218,7 +218,7 @@ struct BoundedRead<'h> {
 }
 
 #[derive(Default)]
-struct Findings<'h> {
+struct CounterFindings<'h> {
     additions: u64,
     reads: u64,
     wrong: u64,
@@ -238,8 +238,8 @@ fn parse_delta(value: ValueRef<'_>) -> Option<i128> {
     integer(value)
 }
 
-impl<'h> Findings<'h> {
-    fn of(history: &'h History, budget: &Budget) -> Result<Findings<'h>, Reason> {
+impl<'h> CounterFindings<'h> {
+    fn of(history: &'h History, budget: &Budget) -> Result<CounterFindings<'h>, Reason> {
         let header = &history.header;
         let initial = header.params.get("initial").filter(|v| !v.is_null());
         let initial = initial.map_or(Some(0), serde_json::Value::as_i64);
@@ -251,8 +251,8 @@ impl<'h> Findings<'h> {
         let may_lag = allows_lagging_reads(history);
         let mut states: Vec<CounterState> = Vec::new();
         // The acknowledged additions at the invocation of each pending read.
-        let mut before: FxHashMap<usize, (Sums, usize)> = FxHashMap::default();
-        let mut found = Findings::default();
+        let mut before: FxHashMap<usize, (DeltaSums, usize)> = FxHashMap::default();
+        let mut found = CounterFindings::default();
         for event in history.events() {
             let state = key_index(op_key_id(event));
             match (event.f(), event.kind()) {
@@ -393,7 +393,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         COUNTER.check(&script::history("counter", text), &Budget::unlimited())
     }
 
@@ -406,30 +406,30 @@ mod tests {
 
     #[test]
     fn a_read_beyond_its_bounds_is_reported() {
-        let good = check(GOOD);
+        let good = check_script(GOOD);
         assert_valid(&good);
         assert_eq!(good.counted("width_max"), Some(3));
         assert!(good.notes[0].contains("not exact"));
         for (from, to) in [("-> 5", "-> 6"), ("-> 2\n        8", "-> 1\n        8")] {
-            let bad = check(&GOOD.replace(from, to));
+            let bad = check_script(&GOOD.replace(from, to));
             assert_eq!(bad.verdict, Verdict::Invalid, "{to}");
             assert_eq!(bad.counted("wrong"), Some(1));
         }
         let low = GOOD.replace("-> 5", "-> 1");
         assert_eq!(
-            violation_summary(&check(&low)),
+            violation_summary(&check_script(&low)),
             "Wrong count: C read 1 instead of 2 to 5"
         );
-        assert_valid(&check(&format!("param fails \"uncertain\"\n{low}")));
+        assert_valid(&check_script(&format!("param fails \"uncertain\"\n{low}")));
     }
 
     #[test]
     fn a_null_read_counts_as_the_initial_value() {
         let text = "0-1 A read - null -> null\n2-3 A add - 1 -> 1";
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         let late = format!("{text}\n4-5 A read - null -> null");
-        assert_invalid(&check(&late));
+        assert_invalid(&check_script(&late));
         let seven = format!("param initial 7\n{text}\n4-5 A read - null -> 8");
-        assert_valid(&check(&seven));
+        assert_valid(&check_script(&seven));
     }
 }

@@ -229,7 +229,7 @@ impl<'h> CoverageCounts<'h> {
                     }
                     let answered = op.completion.map_or(0, EventRef::time);
                     let phases = &mut self.by_function[at].1;
-                    *counter_for_phase_at(phases, fault_spans, answered) += 1;
+                    *phase_count_mut(phases, fault_spans, answered) += 1;
                     let function = op.invoke.f_id() as usize;
                     self.changes += u64::from(matches!(
                         meanings[function],
@@ -390,11 +390,7 @@ fn is_report_or_one_off_fault(event: EventRef<'_>) -> bool {
     event.kind() == Kind::Info && (event.is_observer() || event.is_unasked() || is_action)
 }
 
-fn counter_for_phase_at<'a>(
-    phases: &'a mut PhaseCounts,
-    fault_spans: &Spans,
-    time: u64,
-) -> &'a mut u64 {
+fn phase_count_mut<'a>(phases: &'a mut PhaseCounts, fault_spans: &Spans, time: u64) -> &'a mut u64 {
     let begun = fault_spans.partition_point(|span| span.0 <= time);
     match begun.checked_sub(1).map(|at| fault_spans[at]) {
         None => &mut phases.before,
@@ -422,7 +418,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(params: &str) -> Checked {
+    fn check_with_params(params: &str) -> Checked {
         let text = format!(
             "{params}\n{}",
             r#"
@@ -441,7 +437,7 @@ mod tests {
 
     #[test]
     fn operations_and_faults_are_counted() {
-        let found = check("");
+        let found = check_with_params("");
         assert_valid(&found);
         assert_eq!(found.counted_of("read", "ok_during_faults"), Some(2));
         assert_eq!(found.counted_of("read", "ok_after_faults"), Some(1));
@@ -460,8 +456,8 @@ mod tests {
 
     #[test]
     fn the_restart_of_an_unready_server_is_a_blind_spot() {
-        assert_eq!(check("").blind_spots().count(), 0);
-        let found = check(
+        assert_eq!(check_with_params("").blind_spots().count(), 0);
+        let found = check_with_params(
             r#"2 nemesis disk-full - {"id":9,"phase":"begin","target":"n1,n2"}
             3 nemesis disk-full - {"id":9,"phase":"end","unready":["n2"]}"#,
         );
@@ -549,10 +545,10 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                check(params).verdict,
+                check_with_params(params).verdict,
                 Verdict::Unknown(Reason::Coverage(shortfalls.to_owned()))
             );
         }
-        assert_valid(&check("param required [\"cut\",\"read\"]"));
+        assert_valid(&check_with_params("param required [\"cut\",\"read\"]"));
     }
 }

@@ -6,7 +6,7 @@ use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::shared::exits::{Cause, classify_exits, describe, text_field, unexplained_exits};
+use crate::shared::exits::{Cause, classify_exits, describe_exit, text_field, unexplained_exits};
 use crate::shared::host;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
@@ -74,20 +74,20 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let unexplained: Vec<_> = unexplained.map(|(exit, _)| *exit).collect();
     let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
         .iter()
-        .filter(|&&exit| can_be_violation(exit))
+        .filter(|&&exit| is_checked_exit(exit))
         .partition(|&&exit| host::problem_causing_exit(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
-        Checked::invalid(explain(history, first))
+        Checked::invalid(explain_crash(history, first))
     } else if let Some(&first) = by_host.first() {
         let why = host::problem_causing_exit(history, first).unwrap_or_default();
-        Checked::unknown(Reason::Host(format!("{}: {why}", describe(first))))
+        Checked::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))
     } else if let Some((exit, _)) = causes
         .iter()
         .find(|(_, cause)| matches!(cause, Cause::PossibleDamage))
     {
         Checked::unknown(Reason::Coverage(format!(
             "{}; the server had accepted wiped or older data earlier, which may or may not be the cause: see its log",
-            describe(*exit)
+            describe_exit(*exit)
         )))
     } else if watched.is_empty() {
         not_applicable("process exits were not monitored")
@@ -109,10 +109,10 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     unexplained_exits(history)
         .into_iter()
         .filter(|&exit| {
-            can_be_violation(exit) && host::problem_causing_exit(history, exit).is_none()
+            is_checked_exit(exit) && host::problem_causing_exit(history, exit).is_none()
         })
         .filter(|&exit| services.insert((text_field(exit, "service"), text_field(exit, "how"))))
-        .map(|exit| explain(history, exit))
+        .map(|exit| explain_crash(history, exit))
         .collect()
 }
 
@@ -173,18 +173,18 @@ fn is_client_exit(exit: EventRef<'_>) -> bool {
 }
 
 /// Whether an exit can be a violation. Client exits count only if the suite sets `asserts`.
-fn can_be_violation(exit: EventRef<'_>) -> bool {
+fn is_checked_exit(exit: EventRef<'_>) -> bool {
     let asserts_all = exit.history().header.params.get("asserts_all");
     asserts_all != Some(&Value::Bool(true)) || !is_client_exit(exit)
 }
 
-fn explain(history: &History, exit: EventRef<'_>) -> Counterexample {
+fn explain_crash(history: &History, exit: EventRef<'_>) -> Counterexample {
     let mut story = Story::default();
     let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     story.add(exit, format!("{service} on {node} exits: {how}"));
     story.add_faults(history, 0..exit.index());
-    story.finish(describe(exit))
+    story.finish(describe_exit(exit))
 }
 
 #[cfg(test)]
@@ -193,7 +193,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         CRASH.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -205,15 +205,15 @@ mod tests {
 
     #[test]
     fn an_exit_that_no_fault_explains_is_reported() {
-        let good = check(GOOD);
+        let good = check_script(GOOD);
         assert_valid(&good);
         assert_eq!(good.counted("by_faults"), Some(1));
         assert_eq!(
-            violation_summary(&check(&GOOD.replace("signal 9", "exit status 101"))),
+            violation_summary(&check_script(&GOOD.replace("signal 9", "exit status 101"))),
             "Unexpected exit of db on n1 at 0.011 s: exit status 101"
         );
         assert_eq!(
-            check(&GOOD.replace("@n1", "@n3")).counted("crashes"),
+            check_script(&GOOD.replace("@n1", "@n3")).counted("crashes"),
             Some(1)
         );
     }
@@ -222,19 +222,19 @@ mod tests {
     #[test]
     fn a_fault_explains_only_its_declared_exits() {
         let restart = GOOD.replace("kill", "restart-gracefully");
-        assert_invalid(&check(&restart));
+        assert_invalid(&check_script(&restart));
         let ends = restart.replace(
             "\"phase\":\"begin\"",
             r#""phase":"begin","programs":"ended","exits":["exit status 0"]"#,
         );
-        assert_invalid(&check(&ends));
+        assert_invalid(&check_script(&ends));
         let exits = ends.replace("\"how\":\"signal 9\"", "\"how\":\"exit status 0\"");
-        assert_valid(&check(&exits));
+        assert_valid(&check_script(&exits));
     }
 
     /// Checks a history in which `db` exits at `at_ms`, with a fault on its node from 1 s to 3 s.
     fn check_exit_with_fault(begin: &str, end: &str, at_ms: u64, how: &str) -> Checked {
-        check(&format!(
+        check_script(&format!(
             r#"0 observer start - {{"service":"db"}} @n1
             1000 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"degraded",{begin}}}
             3000 nemesis f - {{"id":1,"phase":"end","target":"n1"{end}}}
@@ -280,7 +280,7 @@ mod tests {
         let again =
             format!("{GOOD}\n30 observer exit - {{\"service\":\"db\",\"how\":\"signal 9\"}} @n1");
         assert_eq!(
-            violation_summary(&check(&again)),
+            violation_summary(&check_script(&again)),
             "Unexpected exit of db on n1 at 0.030 s: signal 9"
         );
     }
@@ -291,7 +291,7 @@ mod tests {
             0 observer start - {"service":"db"} @n1
             700 observer exit - {"service":"db","how":"signal 9"} @n1
             1000 observer host - {"why":"out-of-memory","from_ns":500000000,"until_ns":1000000000} @n1"#;
-        let found = check(text);
+        let found = check_script(text);
         let Verdict::Unknown(Reason::Host(why)) = &found.verdict else {
             panic!("{found:?}")
         };
@@ -304,20 +304,20 @@ mod tests {
             text.replace("signal 9", "signal 6"),
             text.replace("700 ", "400 "),
         ] {
-            assert_invalid(&check(&other));
+            assert_invalid(&check_script(&other));
         }
     }
 
     #[test]
     fn unmonitored_services_make_the_verdict_unknown() {
         let unwatched = GOOD.replace("start", "leader");
-        assert_not_applicable(&check(&unwatched));
+        assert_not_applicable(&check_script(&unwatched));
     }
 
     #[test]
     fn a_fault_explains_only_exits_of_its_targets() {
         let with = |fields: &str| {
-            check(&GOOD.replace(r#""begin""#, &format!(r#""begin",{fields}"#))).verdict
+            check_script(&GOOD.replace(r#""begin""#, &format!(r#""begin",{fields}"#))).verdict
         };
         assert_eq!(with(r#""services":["db"]"#), Verdict::Valid);
         assert_eq!(with(r#""services":["db/agent"]"#), Verdict::Valid);
@@ -329,11 +329,11 @@ mod tests {
 
     #[test]
     fn a_fault_does_not_explain_a_later_exit() {
-        assert_valid(&check(&GOOD.replace("11 ", "900 ")));
+        assert_valid(&check_script(&GOOD.replace("11 ", "900 ")));
         let late = GOOD.replace("11 ", "2000 ");
-        assert_invalid(&check(&late));
+        assert_invalid(&check_script(&late));
         let stall = r#"1990 observer host - {"why":"stopped","from_ns":30000000}"#;
-        assert_valid(&check(&format!("{late}\n{stall}")));
+        assert_valid(&check_script(&format!("{late}\n{stall}")));
     }
 
     #[test]
@@ -342,7 +342,7 @@ mod tests {
             21 nemesis kill - {"id":2,"phase":"begin","target":"n1"}
             23 observer exit - {"service":"db","how":"signal 9"} @n1"#;
         let text = GOOD.replace("11 ", "22 ") + second;
-        assert_valid(&check(&text));
+        assert_valid(&check_script(&text));
     }
 
     #[test]
@@ -353,10 +353,10 @@ mod tests {
             5 nemesis kill - {"id":1,"phase":"begin","target":"c2"}
             6 observer exit - {"service":"client","how":"signal 9"} @c2
             7 observer exit - {"service":"client","how":"exit status 1"} @c1"#;
-        assert_invalid(&check(text));
+        assert_invalid(&check_script(text));
         let text = format!("param asserts_all true{text}");
-        assert_valid(&check(&text));
-        assert_invalid(&check(&text.replace("@c1", "@n1")));
+        assert_valid(&check_script(&text));
+        assert_invalid(&check_script(&text.replace("@c1", "@n1")));
         assert_eq!(
             client_crashes(&script::history("register", &text)),
             ["Unexpected exit of client on c1 at 0.007 s: exit status 1"]

@@ -63,10 +63,10 @@ pub(crate) static ELECTION_CHURN: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check_time_bounds(history, |host| check_rates(history, host))
+    host::check_time_bounds(history, |host| check_election_rates(history, host))
 }
 
-fn check_rates(history: &History, host: &Host) -> Checked {
+fn check_election_rates(history: &History, host: &Host) -> Checked {
     let observations = views(history).count() as u64;
     if observations == 0 {
         return not_applicable("the history has no leader observations");
@@ -88,14 +88,14 @@ fn check_rates(history: &History, host: &Host) -> Checked {
             .map(|change| (change.from, 1, change.event))
             .collect()
     }));
-    let terms = peak_window(&rises);
-    let changed = peak_window(&leaders);
+    let terms = busiest_minute(&rises);
+    let changed = busiest_minute(&leaders);
     let max_terms = history.header.param_u64("max_terms");
     let max_changes = history.header.param_u64("max_leader_changes");
     let result = if let Some(max) = max_terms.filter(|&max| terms.sum > max) {
-        explain(history, &rises, &terms, "new terms", max)
+        explain_churn(history, &rises, &terms, "new terms", max)
     } else if let Some(max) = max_changes.filter(|&max| changed.sum > max) {
-        explain(history, &leaders, &changed, "leader changes", max)
+        explain_churn(history, &leaders, &changed, "leader changes", max)
     } else if max_terms.is_none() && max_changes.is_none() {
         not_applicable("neither max_terms nor max_leader_changes was given")
     } else {
@@ -117,7 +117,7 @@ fn busiest_group_elections<'h>(
     groups: impl Iterator<Item = Vec<Election<'h>>>,
 ) -> Vec<Election<'h>> {
     groups
-        .max_by_key(|steps| peak_window(steps).sum)
+        .max_by_key(|steps| busiest_minute(steps).sum)
         .unwrap_or_default()
 }
 
@@ -135,7 +135,7 @@ struct PeakWindow {
     sum: u64,
 }
 
-fn peak_window(steps: &[Election<'_>]) -> PeakWindow {
+fn busiest_minute(steps: &[Election<'_>]) -> PeakWindow {
     let mut found = PeakWindow::default();
     let (mut from, mut sum) = (0, 0u128);
     for (to, &(at, weight, _)) in steps.iter().enumerate() {
@@ -156,7 +156,7 @@ fn peak_window(steps: &[Election<'_>]) -> PeakWindow {
     found
 }
 
-fn explain(
+fn explain_churn(
     history: &History,
     steps: &[Election<'_>],
     window: &PeakWindow,
@@ -197,7 +197,7 @@ mod tests {
     use crate::{Checker, script};
     use std::fmt::Write as _;
 
-    fn check(params: &str, gap_ms: u64) -> Checked {
+    fn check_with_params(params: &str, gap_ms: u64) -> Checked {
         let mut text = params.to_owned();
         for term in 0..10u64 {
             let (at, leader) = (term * gap_ms, term % 2);
@@ -263,15 +263,15 @@ mod tests {
 
     #[test]
     fn more_terms_than_allowed_in_a_minute_are_reported() {
-        let found = check("param max_terms 5", 4_000);
+        let found = check_with_params("param max_terms 5", 4_000);
         assert_invalid(&found);
         assert_eq!(found.counted("terms"), Some(10));
         assert_eq!(found.counted("leader_changes"), Some(9));
-        assert_valid(&check("param max_terms 10", 4_000));
-        let slow = check("param max_terms 5", 15_000);
+        assert_valid(&check_with_params("param max_terms 10", 4_000));
+        let slow = check_with_params("param max_terms 5", 15_000);
         assert_valid(&slow);
         assert_eq!(slow.counted("terms_per_minute_max"), Some(4));
-        assert_invalid(&check("param max_leader_changes 5", 4_000));
-        assert_unknown(&check("", 4_000));
+        assert_invalid(&check_with_params("param max_leader_changes 5", 4_000));
+        assert_unknown(&check_with_params("", 4_000));
     }
 }

@@ -62,7 +62,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     }
     let result = match duplicate {
         None => Checked::valid(),
-        Some((first, second)) => explain(history, first, second),
+        Some((first, second)) => explain_duplicate_run(history, first, second),
     };
     result
         .count("runs", runs)
@@ -85,7 +85,7 @@ pub(crate) fn job_name(history: &History, run: Op<'_>) -> String {
     })
 }
 
-fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
+fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
     let mut story = Story::default();
     let firing = firing_time(first).map_or_else(String::new, words::value);
     let job = job_name(history, first);
@@ -111,7 +111,7 @@ mod tests {
     use crate::shared::oracle;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         JOB_ONCE.check(&script::history("job", text), &Budget::unlimited())
     }
 
@@ -122,9 +122,9 @@ mod tests {
             2-3 n2 run j "12:01" -> "12:01"
             4-5 n2 run k "12:00" -> "12:00"
             6-7 n2 run j "12:00" -> info timeout"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         assert_eq!(
-            violation_summary(&check(&text.replace("\"12:01\"", "\"12:00\""))),
+            violation_summary(&check_script(&text.replace("\"12:01\"", "\"12:00\""))),
             "Duplicate run: job j ran twice for 12:00, by n1 and by n2"
         );
     }

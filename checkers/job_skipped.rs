@@ -72,7 +72,11 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         intervals += 1;
         skipped = skipped.saturating_add(missing);
         if missing > 0 && result.is_none() {
-            result = Some(explain(history, [(from, before), (to, after)], missing));
+            result = Some(explain_skipped_runs(
+                history,
+                [(from, before), (to, after)],
+                missing,
+            ));
         }
     }
     result
@@ -81,7 +85,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("skipped", skipped)
 }
 
-fn explain(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Checked {
+fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Checked {
     let mut story = Story::default();
     for (firing, op) in runs {
         let note = format!("{} runs firing {firing}", words::who(op.invoke));

@@ -114,7 +114,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     });
     let result = match worst {
         None => holds.verdict_without_violation(drift, clocks),
-        Some(early) => explain(history, &holds, early),
+        Some(early) => explain_early_expiry(history, &holds, early),
     };
     let result = match OutageResults::of(history, &holds) {
         Some(outages) => outages.merge_into(result),
@@ -192,7 +192,7 @@ impl<'h> LiveLeases<'h> {
     }
 
     /// Removes the owner's lease if it still belongs to this hold.
-    fn remove_lease_of_hold(&mut self, owner: u32, hold: usize) {
+    fn remove_lease_if_current(&mut self, owner: u32, hold: usize) {
         if self
             .of_owner
             .get(&owner)
@@ -314,9 +314,9 @@ fn find_early_expiries<'h>(
                 let response = renewal.op.completion.unwrap_or(renewal.op.invoke);
                 live.set_lease(hold.owner, index, response, deadline);
             }
-            LeaseEvent::GivenUp => live.remove_lease_of_hold(hold.owner, index),
+            LeaseEvent::GivenUp => live.remove_lease_if_current(hold.owner, index),
             LeaseEvent::Refused => {
-                live.remove_lease_of_hold(hold.owner, index);
+                live.remove_lease_if_current(hold.owner, index);
                 if let (Some(deadline), Some(event)) = (hold.deadline(drift), hold.refused)
                     && deadline > event.time()
                 {
@@ -333,7 +333,7 @@ fn find_early_expiries<'h>(
     found
 }
 
-fn explain(history: &History, holds: &Holds<'_>, early: &EarlyExpiry<'_>) -> Checked {
+fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpiry<'_>) -> Checked {
     let hold = &holds.holds[early.hold];
     let holder = words::who(hold.granted);
     let on = words::on_key(history, hold.key);

@@ -133,7 +133,7 @@ fn check_refusals(history: &History, host: &Host) -> Checked {
         .iter()
         .filter_map(|(&key, lock)| Some((lock.overdue?, key)));
     let result = match (&sweep.worst, overdue.max()) {
-        (Some((_, stuck)), _) => explain(history, stuck).note(
+        (Some((_, stuck)), _) => explain_stuck_lock(history, stuck).note(
             "if the system keeps expired locks by design, declare that with the params \
              `lease-expiry-factor` and `lock-delay` in its system.toml",
         ),
@@ -440,7 +440,7 @@ fn extend_outages_to_next_response(history: &History, mut outages: Spans) -> Spa
     outages
 }
 
-fn explain(history: &History, stuck: &StuckLock<'_>) -> Checked {
+fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> Checked {
     let mut story = Story::default();
     let on = words::on_key(history, stuck.key);
     let mut from = stuck.refused.invoke.index();

@@ -123,7 +123,7 @@ impl Checker for LogPattern {
             return not_applicable("no pattern is given");
         }
         let logs = latest_logs(history);
-        let findings = Findings::of(history, &logs);
+        let findings = PatternFindings::of(history, &logs);
         let result = match findings.violations.into_iter().next() {
             Some(violation) => Checked::invalid(violation),
             None if findings.gaps.is_empty() => Checked::valid(),
@@ -155,12 +155,12 @@ impl Checker for LogPattern {
     }
 
     fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        Findings::of(history, &latest_logs(history)).violations
+        PatternFindings::of(history, &latest_logs(history)).violations
     }
 }
 
 #[derive(Default)]
-struct Findings {
+struct PatternFindings {
     /// One counterexample per pattern and distinct log line.
     violations: Vec<Counterexample>,
     /// Descriptions of the logs and patterns that were not searched.
@@ -169,12 +169,12 @@ struct Findings {
     nodes_without_log: u64,
 }
 
-impl Findings {
-    fn of(history: &History, logs: &[Log<'_>]) -> Findings {
+impl PatternFindings {
+    fn of(history: &History, logs: &[Log<'_>]) -> PatternFindings {
         let [must_not, must, resource_must_not] =
             [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| param_names(&history.header, param));
         let servers = expected_servers(history, logs);
-        let mut findings = Findings::default();
+        let mut findings = PatternFindings::default();
         let mut lines = FxHashSet::default();
         for log in logs {
             let is_forbidden = |found: &PatternMatches<'_>| {
@@ -394,7 +394,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Verdict, script};
 
-    fn check(params: &str, text: &str) -> Checked {
+    fn check_with_params(params: &str, text: &str) -> Checked {
         let text = format!("nodes n1 n2\n{params}\n{text}");
         let history = script::history("register", &text);
         crate::run(&LogPattern, &history, &Budget::unlimited())
@@ -408,12 +408,12 @@ mod tests {
 
     #[test]
     fn a_forbidden_pattern_is_reported() {
-        let good = check(MUST_NOT, LOGS);
+        let good = check_with_params(MUST_NOT, LOGS);
         assert_valid(&good);
         assert_eq!(good.counted("lines"), Some(170));
         let bad = LOGS.replace("\"pattern\":\"ready\"", "\"pattern\":\"panicked\"");
         assert_eq!(
-            violation_summary(&check(MUST_NOT, &bad)),
+            violation_summary(&check_with_params(MUST_NOT, &bad)),
             "Forbidden pattern `panicked` found in db.log on n1, in 2 lines"
         );
     }
@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn a_missing_required_pattern_is_reported() {
         assert_eq!(
-            violation_summary(&check(MUST, LOGS)),
+            violation_summary(&check_with_params(MUST, LOGS)),
             "Required pattern `ready` not found in the logs of n2"
         );
     }
@@ -429,10 +429,11 @@ mod tests {
     #[test]
     fn a_missing_log_is_not_a_pass() {
         let one = LOGS.lines().take(2).collect::<Vec<_>>().join("\n");
-        let unknown_reason = |params: &str, text: &str| match check(params, text).verdict {
-            Verdict::Unknown(reason) => reason.to_string(),
-            other => other.describe(),
-        };
+        let unknown_reason =
+            |params: &str, text: &str| match check_with_params(params, text).verdict {
+                Verdict::Unknown(reason) => reason.to_string(),
+                other => other.describe(),
+            };
         assert_eq!(unknown_reason(MUST_NOT, &one), "there is no log of n2");
         assert_eq!(
             unknown_reason("param log_must_not [\"other\"]", LOGS),
@@ -449,22 +450,22 @@ mod tests {
         let empty = r#"
             8 observer log - {"file":"db.log","lines":0,"looked_for":["panicked","ready"],"found":[]} @n1
             9 observer log - {"file":"db.log","lines":0,"looked_for":["panicked","ready"],"found":[]} @n2"#;
-        assert_valid(&check(MUST_NOT, empty));
-        assert_invalid(&check(MUST, empty));
+        assert_valid(&check_with_params(MUST_NOT, empty));
+        assert_invalid(&check_with_params(MUST, empty));
     }
 
     #[test]
     fn the_resource_has_its_own_forbidden_patterns() {
         let params = format!("{MUST}\nparam resource_must_not [\"corrupt\"]");
         let servers = LOGS.replace("[]", r#"[{"pattern":"ready"},{"pattern":"corrupt"}]"#);
-        assert_inconclusive(&check(&params, &servers));
+        assert_inconclusive(&check_with_params(&params, &servers));
         let resource = r#"
             9 observer log - {"file":"r.log","lines":1,"looked_for":["corrupt"],"found":[]} @vault"#;
         let clean = servers + resource;
-        assert_valid(&check(&params, &clean));
+        assert_valid(&check_with_params(&params, &clean));
         let bad = clean.replace("[]", r#"[{"pattern":"corrupt"}]"#);
         assert_eq!(
-            violation_summary(&check(&params, &bad)),
+            violation_summary(&check_with_params(&params, &bad)),
             "Forbidden pattern `corrupt` found in r.log on vault, in one line"
         );
     }

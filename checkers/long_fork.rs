@@ -399,7 +399,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         LONG_FORK.check(&script::history("txn", text), &Budget::unlimited())
     }
 
@@ -412,7 +412,7 @@ mod tests {
 
     #[test]
     fn opposite_orders_are_reported() {
-        let good = check(GOOD);
+        let good = check_script(GOOD);
         assert_valid(&good);
         assert_eq!(good.counted("groups"), Some(1));
         let fork = GOOD.replace(
@@ -420,10 +420,10 @@ mod tests {
             "-> [[\"r\",2,1],[\"r\",1,null]]",
         );
         assert_eq!(
-            violation_summary(&check(&fork)),
+            violation_summary(&check_script(&fork)),
             "Long fork: C saw the write to 1 before that to 2, D the other way round"
         );
-        let other = check(&format!("param group_size 3\n{fork}"));
+        let other = check_script(&format!("param group_size 3\n{fork}"));
         assert_eq!(other.counted("other_reads"), Some(3));
         assert_unknown(&other);
         // Jepsen's histories use the functions `read` and `write`.
@@ -431,13 +431,13 @@ mod tests {
             text.replace("txn - [[\"r\"", "read - [[\"r\"")
                 .replace("txn", "write")
         };
-        assert_valid(&check(&named(GOOD)));
-        assert_invalid(&check(&named(&fork)));
+        assert_valid(&check_script(&named(GOOD)));
+        assert_invalid(&check_script(&named(&fork)));
     }
 
     #[test]
     fn a_read_of_an_unwritten_value_is_reported() {
-        let bad = check(&GOOD.replace("-> [[\"r\",2,1]", "-> [[\"r\",2,7]"));
+        let bad = check_script(&GOOD.replace("-> [[\"r\",2,1]", "-> [[\"r\",2,7]"));
         assert_eq!(
             violation_summary(&bad),
             "D read 7 of key 2, which nobody wrote"
@@ -447,6 +447,6 @@ mod tests {
     #[test]
     fn a_key_written_twice_makes_the_verdict_unknown() {
         let twice = format!("{GOOD}\n20-21 A txn - [[\"w\",2,3]] -> [[\"w\",2,3]]");
-        assert_not_applicable(&check(&twice));
+        assert_not_applicable(&check_script(&twice));
     }
 }

@@ -81,7 +81,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
-    let check = |evidence: FindLastUse| check_holds(history, host, evidence);
+    let check = |evidence: FindLastUse| check_notice_delays(history, host, evidence);
     match history.header.param_str("holder") {
         None => check(last_lock_use),
         Some("fenced") => not_applicable(
@@ -121,7 +121,7 @@ fn last_lock_use<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
         .max_by_key(|event| event.index())
 }
 
-fn check_holds(history: &History, host: &Host, evidence: FindLastUse) -> Checked {
+fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) -> Checked {
     let holds = Holds::of(history);
     if holds.holds.is_empty() {
         return holds::verdict_without_grants(history, "no lock was granted");
@@ -133,11 +133,11 @@ fn check_holds(history: &History, host: &Host, evidence: FindLastUse) -> Checked
     let drift = Drift::of_header(history);
     let clocks = ClockError::of_header(history);
     let expires = holds::RENEWS.word(header) != "background";
-    let successor_holds = successor_holds(&holds, clocks);
+    let next_holder_indices = next_holder_indices(&holds, clocks);
     let mut too_late: Vec<LateNotice<'_>> = Vec::new();
     let (mut lost, mut late, mut longest) = (0, 0, 0);
     for (index, hold) in holds.holds.iter().enumerate() {
-        let successor = successor_holds[index].map(|next| &holds.holds[next]);
+        let successor = next_holder_indices[index].map(|next| &holds.holds[next]);
         let expired = hold
             .latest_expiry(drift)
             .filter(|_| expires)
@@ -176,7 +176,7 @@ fn check_holds(history: &History, host: &Host, evidence: FindLastUse) -> Checked
     });
     let result = match worst {
         None => Checked::valid(),
-        Some(found) => explain(history, &found),
+        Some(found) => explain_late_notice(history, &found),
     };
     result
         .count("grants", holds.holds.len() as u64)
@@ -199,7 +199,7 @@ struct LateNotice<'h> {
 
 /// For each hold, the first grant of the same lock to another client that requested it after the
 /// hold began. An earlier request may have been granted first, with a delayed response.
-fn successor_holds(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usize>> {
+fn next_holder_indices(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usize>> {
     let all = &holds.holds;
     let mut next: Vec<Option<usize>> = vec![None; all.len()];
     for mut group in holds.by_key() {
@@ -231,7 +231,7 @@ fn successor_holds(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usize>> 
     next
 }
 
-fn explain(history: &History, late: &LateNotice<'_>) -> Checked {
+fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Checked {
     let mut story = Story::default();
     let holder = words::who(late.granted);
     let on = words::on_key(history, late.key);
@@ -275,7 +275,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Reason, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         LOSS_NOTICE.check(&script::history("lock", text), &Budget::unlimited())
     }
 
@@ -289,14 +289,14 @@ mod tests {
 
     #[test]
     fn a_holder_that_keeps_using_a_lost_lock_is_reported() {
-        let found = check(LATE);
+        let found = check_script(LATE);
         assert_eq!(found.counted("noticed_after_max"), Some(34_900));
         assert_eq!(
             violation_summary(&found),
             "Lost lock on L noticed too late: A kept using it for 34.9 s after its lease expired"
         );
-        assert_valid(&check(&LATE.replace("40000-40100", "7000-7100")));
-        assert_valid(&check(
+        assert_valid(&check_script(&LATE.replace("40000-40100", "7000-7100")));
+        assert_valid(&check_script(
             &LATE.replace("A act L null -> null", "A act L null -> fail expired"),
         ));
     }
@@ -308,16 +308,16 @@ mod tests {
             r#"3000 nemesis freeze - {"id":1,"phase":"begin","target":"c1","verified":true}
                39000 nemesis freeze - {"id":1,"phase":"end","target":"c1"}"#
         );
-        assert_valid(&check(&text));
-        assert_invalid(&check(&text.replace("39000", "37000")));
+        assert_valid(&check_script(&text));
+        assert_invalid(&check_script(&text.replace("39000", "37000")));
     }
 
     #[test]
     fn a_late_lost_report_is_a_violation() {
         let text = LATE.replace("40000-40100 A act L null -> null", "40000 A lost L");
-        assert_invalid(&check(&text));
-        assert_valid(&check(&text.replace("40000", "6000")));
-        assert_valid(&check(
+        assert_invalid(&check_script(&text));
+        assert_valid(&check_script(&text.replace("40000", "6000")));
+        assert_valid(&check_script(
             &text.replace("40000 A lost L", "40000-40100 A release L"),
         ));
     }
@@ -331,9 +331,9 @@ mod tests {
             9000-9100 A acquire L {"ttl_ms":60000} -> {"token":2}
             0-20000 B acquire L {"ttl_ms":4000} -> {"token":1}
             40000-40100 A act L null -> null"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         let asked_later = text.replace("0-20000 B", "9200-20000 B");
-        assert_invalid(&check(&asked_later));
+        assert_invalid(&check_script(&asked_later));
     }
 
     #[test]
@@ -345,9 +345,9 @@ mod tests {
             200 A lost L
             300-400 A acquire L {"ttl_ms":10000} -> {"token":2}
             5000-5100 A put r {"v":1,"token":1} -> {"v":1}"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         let by_another = text.replace("300-400 A", "300-400 B");
-        assert_invalid(&check(&by_another));
+        assert_invalid(&check_script(&by_another));
     }
 
     #[test]
@@ -358,7 +358,7 @@ mod tests {
             r#"50000 nemesis kill - {"id":1,"phase":"begin","target":"c1"}"#,
         ] {
             assert_eq!(
-                check(&format!("{LATE}\n{end}")).verdict,
+                check_script(&format!("{LATE}\n{end}")).verdict,
                 Verdict::Invalid,
                 "{end}"
             );
@@ -373,7 +373,7 @@ mod tests {
             "2000-40100 A put L null -> fail stale-token",
         ] {
             let text = LATE.replace("40000-40100 A act L null -> null", careful);
-            assert_eq!(check(&text).verdict, Verdict::Valid, "{careful}");
+            assert_eq!(check_script(&text).verdict, Verdict::Valid, "{careful}");
         }
     }
 
@@ -381,7 +381,7 @@ mod tests {
     fn renewals_invoked_by_the_harness_are_not_lock_uses() {
         let verdict = |holder: &str, op: &str| {
             let text = LATE.replace("act L null -> null", op);
-            check(&format!("param holder \"{holder}\"\n{text}")).verdict
+            check_script(&format!("param holder \"{holder}\"\n{text}")).verdict
         };
         let refused = "put L null -> fail stale-token";
         assert_eq!(

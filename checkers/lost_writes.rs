@@ -116,9 +116,9 @@ enum Anomaly {
 /// Checks for `only` one kind of anomaly or for both, taking the order of events as real-time
 /// order.
 fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
-    let mut found = Findings {
+    let mut found = LossFindings {
         only,
-        ..Findings::default()
+        ..LossFindings::default()
     };
     let acknowledged = history
         .ops_of(&["add", "write", "cas"])
@@ -147,9 +147,9 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         None => Checked::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            host::downgrade_if_nodes_lagged(history, explain(history, loss))
+            host::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss))
         }
-        Some(loss) => explain(history, loss),
+        Some(loss) => explain_anomaly(history, loss),
     };
     result
         .count("acknowledged", acknowledged as u64)
@@ -226,7 +226,7 @@ struct Loss<'h> {
 }
 
 #[derive(Default)]
-struct Findings<'h> {
+struct LossFindings<'h> {
     only: Option<Anomaly>,
     /// The anomaly to report: the one with the earliest read, then the earliest write.
     first: Option<Loss<'h>>,
@@ -238,8 +238,8 @@ struct Findings<'h> {
     duplicates: u64,
 }
 
-impl<'h> Findings<'h> {
-    fn keep_earliest(&mut self, loss: Loss<'h>) {
+impl<'h> LossFindings<'h> {
+    fn keep_earliest_loss(&mut self, loss: Loss<'h>) {
         let kind = loss.write.map_or(Anomaly::Unexpected, |_| Anomaly::Lost);
         if self.only.is_some_and(|only| only != kind) {
             return;
@@ -257,7 +257,7 @@ impl<'h> Findings<'h> {
 
 /// Checks that each read contains the elements acknowledged before the event index that it is
 /// paired with.
-fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut Findings<'h>) {
+fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut LossFindings<'h>) {
     let mut sets = Sets::of(history);
     let removals = Removals::of(history);
     // For each element: the numbers of reads that omit it and that should contain it, and the
@@ -276,7 +276,7 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
             match sets[element].best {
                 None => {
                     found.unexpected += 1;
-                    found.keep_earliest(Loss {
+                    found.keep_earliest_loss(Loss {
                         read: response,
                         write: None,
                         value: item,
@@ -305,7 +305,7 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
             missing[element].1 += 1;
             if seen[element] != number {
                 missing[element].0 += 1;
-                found.keep_earliest(Loss {
+                found.keep_earliest_loss(Loss {
                     read: response,
                     write: Some(write),
                     value,
@@ -396,7 +396,7 @@ fn written_value(op: Op<'_>) -> Option<ValueRef<'_>> {
     op.input().as_list()?.nth(1)
 }
 
-fn check_registers<'h>(history: &'h History, reads: &[Op<'h>], found: &mut Findings<'h>) {
+fn check_registers<'h>(history: &'h History, reads: &[Op<'h>], found: &mut LossFindings<'h>) {
     let registers = writes_by_register(history, reads);
     let nil_is_unknown = params::NIL_READS.word(&history.header) == "unknown";
     let mut lost: FxHashSet<u32> = FxHashSet::default();
@@ -404,7 +404,7 @@ fn check_registers<'h>(history: &'h History, reads: &[Op<'h>], found: &mut Findi
         let writes = registers.get(elements::key_index(key));
         let writes = writes.filter(|_| !(nil_is_unknown && value.is_null()));
         if let Some(writes) = writes.filter(|writes| writes.any) {
-            check_read(history, writes, read, value, found, &mut lost);
+            check_final_register_read(history, writes, read, value, found, &mut lost);
         }
     };
     for &read in reads {
@@ -425,12 +425,12 @@ fn check_registers<'h>(history: &'h History, reads: &[Op<'h>], found: &mut Findi
     found.lost += lost.len() as u64;
 }
 
-fn check_read<'h>(
+fn check_final_register_read<'h>(
     history: &'h History,
     writes: &Writes,
     read: Op<'h>,
     value: ValueRef<'h>,
-    found: &mut Findings<'h>,
+    found: &mut LossFindings<'h>,
     lost: &mut FxHashSet<u32>,
 ) {
     let response = read.completion.unwrap_or(read.invoke);
@@ -445,7 +445,7 @@ fn check_read<'h>(
     });
     let Some(last_produced) = produced.or(is_initial.then_some(0)) else {
         found.unexpected += 1;
-        found.keep_earliest(Loss {
+        found.keep_earliest_loss(Loss {
             read: response,
             write: None,
             value,
@@ -463,7 +463,7 @@ fn check_read<'h>(
     {
         let write = history.event(invoked as usize).op();
         lost.insert(invoked);
-        found.keep_earliest(Loss {
+        found.keep_earliest_loss(Loss {
             read: response,
             write: write.completion,
             value: written_value(write).unwrap_or(write.input()),
@@ -472,7 +472,7 @@ fn check_read<'h>(
     }
 }
 
-fn explain(history: &History, loss: &Loss<'_>) -> Checked {
+fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Checked {
     let mut story = Story::default();
     let on = loss
         .read

@@ -140,12 +140,12 @@ fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> 
         header.is_of_run() && header.rules() >= 2 && DELIVERY.word(header) != "at-most-once";
     // Messages that no server has are reported as lost or unread instead.
     (applies && logs.found.lost.count == 0 && logs.found.unread == 0)
-        .then(|| replicas::check(history, logs))?
+        .then(|| replicas::find_incomplete_replica(history, logs))?
 }
 
 fn reconstruct_and_check_logs(history: &History) -> Logs<'_> {
     let mut logs = Logs::of(history);
-    consumers::check_order(history, &mut logs);
+    consumers::check_send_and_poll_order(history, &mut logs);
     logs.check_messages();
     logs
 }
@@ -195,7 +195,7 @@ mod tests {
     use crate::shared::oracle;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         let history = script::history("log", text);
         crate::run(&MESSAGE_LOG, &history, &Budget::unlimited())
     }
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn each_anomaly_kind_is_reported_with_its_summary() {
-        assert_valid(&check(GOOD));
+        assert_valid(&check_script(GOOD));
         let last = r#"[["poll",{"x":[[3,"c"]]}]]"#;
         for (from, to, expected) in [
             (
@@ -249,13 +249,15 @@ mod tests {
         ] {
             let bad = GOOD.replace(from, to);
             assert_ne!(bad, GOOD, "{from}");
-            let reported = check(&bad).counterexample.map(|reported| reported.summary);
+            let reported = check_script(&bad)
+                .counterexample
+                .map(|reported| reported.summary);
             assert_eq!(reported.unwrap_or_default(), expected, "{bad}");
         }
         let others = r#"
             9-10 D poll - [["poll"]] -> [["poll",{"x":[[0,"a"],[3,"c"]]}]]"#;
         assert_eq!(
-            violation_summary(&check(&format!("{GOOD}{others}"))),
+            violation_summary(&check_script(&format!("{GOOD}{others}"))),
             "Skipped message: D advanced from offset 0 to 3 of log x without receiving b"
         );
     }
@@ -263,10 +265,10 @@ mod tests {
     #[test]
     fn the_verdict_depends_on_the_declared_guarantees() {
         let lost = GOOD.replace(r#"[[0,"a"],"#, "[");
-        let may_be_lost = check(&format!("param delivery \"at-most-once\"\n{lost}"));
+        let may_be_lost = check_script(&format!("param delivery \"at-most-once\"\n{lost}"));
         assert_valid(&may_be_lost);
         // The poll whose response was lost may have consumed the message.
-        let unanswered = check(&format!(
+        let unanswered = check_script(&format!(
             "{lost}\n10-11 D poll - [[\"poll\"]] -> info timeout"
         ));
         assert_eq!(unanswered.counted("missing"), Some(1));
@@ -274,14 +276,14 @@ mod tests {
         let aborted = r#"0-1 A txn - [["send","x",1]] -> fail aborted
             2-3 B send - [["send","x",2]] -> [["send","x",[1,2]]]
             4-5 C poll - [["poll"]] -> [["poll",{"x":[[0,1],[1,2]]}]]"#;
-        assert_invalid(&check(aborted));
+        assert_invalid(&check_script(aborted));
         let uncommitted = format!("param isolation \"read-uncommitted\"\n{aborted}");
-        assert_valid(&check(&uncommitted));
+        assert_valid(&check_script(&uncommitted));
         // A subscribed consumer may be rebalanced after each poll.
         let again = GOOD.replace(r#"{"x":[[3,"c"]]}"#, r#"{"x":[[0,"a"],[1,"b"],[3,"c"]]}"#);
-        assert_invalid(&check(&again));
+        assert_invalid(&check_script(&again));
         let subscribed = format!("{again}\n0-1 C subscribe - [\"x\"] -> [\"x\"]");
-        assert_valid(&check(&subscribed));
+        assert_valid(&check_script(&subscribed));
     }
 
     /// Operations for random histories, in addition to those of the example.

@@ -63,7 +63,7 @@ pub(crate) static MONOTONIC_COUNTERS: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    let mut observations = Observations::of(history);
+    let mut observations = CounterObservations::of(history);
     let increments = history
         .ops_of(FUNCTIONS)
         .filter(|op| !READS.contains(&op.f()));
@@ -76,7 +76,8 @@ fn check(history: &History, budget: &Budget) -> Checked {
         .iter()
         .filter(|op| READS.contains(&op.f()))
         .count() as u64;
-    let constraints = observations.constraints(ORDER.word(&history.header) == "realtime");
+    let constraints =
+        observations.build_order_constraints(ORDER.word(&history.header) == "realtime");
     let result = match constraints.find_cycle(budget) {
         Ok(None) => Checked::valid(),
         Ok(Some(cycle)) => observations.explain(history, &cycle),
@@ -102,7 +103,7 @@ struct Observation {
     op: u32,
 }
 
-struct Observations<'h> {
+struct CounterObservations<'h> {
     ops: Vec<Op<'h>>,
     names: Vec<&'h str>,
     values: Vec<Observation>,
@@ -117,9 +118,9 @@ enum Dependency {
     RealTime,
 }
 
-impl<'h> Observations<'h> {
-    fn of(history: &'h History) -> Observations<'h> {
-        let mut observations = Observations {
+impl<'h> CounterObservations<'h> {
+    fn of(history: &'h History) -> CounterObservations<'h> {
+        let mut observations = CounterObservations {
             ops: Vec::new(),
             names: Vec::new(),
             values: Vec::new(),
@@ -152,7 +153,7 @@ impl<'h> Observations<'h> {
 
     /// Builds the ordering constraints. An auxiliary node between each two consecutive values of a
     /// counter follows all observers of the first and precedes all observers of the second.
-    fn constraints(&mut self, is_realtime: bool) -> Constraints<Dependency> {
+    fn build_order_constraints(&mut self, is_realtime: bool) -> Constraints<Dependency> {
         let mut constraints = Constraints::new(self.ops.len() as u32);
         self.values.sort_unstable();
         let groups: Vec<&[Observation]> = self
@@ -167,10 +168,10 @@ impl<'h> Observations<'h> {
             }
             let between = constraints.add_node();
             for value in less {
-                constraints.add(value.op, between, Dependency::Less(counter));
+                constraints.add_edge(value.op, between, Dependency::Less(counter));
             }
             for value in more {
-                constraints.add(between, value.op, Dependency::Less(counter));
+                constraints.add_edge(between, value.op, Dependency::Less(counter));
             }
         }
         if is_realtime {
@@ -192,13 +193,13 @@ impl<'h> Observations<'h> {
             while let Some((_, completed)) = ends.next_if(|&(end, _)| end < of.invoke.index()) {
                 let after = constraints.add_node();
                 if let Some(last) = last {
-                    constraints.add(last, after, Dependency::RealTime);
+                    constraints.add_edge(last, after, Dependency::RealTime);
                 }
-                constraints.add(completed, after, Dependency::RealTime);
+                constraints.add_edge(completed, after, Dependency::RealTime);
                 last = Some(after);
             }
             if let Some(last) = last {
-                constraints.add(last, op, Dependency::RealTime);
+                constraints.add_edge(last, op, Dependency::RealTime);
             }
         }
     }
@@ -271,7 +272,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::shared::oracle;
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         let history = script::history("counters", text);
         crate::run(&MONOTONIC_COUNTERS, &history, &Budget::unlimited())
     }
@@ -282,9 +283,11 @@ mod tests {
             0-9 A read - {"x":null,"y":null} -> {"x":3,"y":7}
             1-8 B read - {"x":null,"y":null} -> {"x":4,"y":7}
             2-7 C inc - "x" -> {"x":4}"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         assert_eq!(
-            violation_summary(&check(&text.replace(r#""x":4,"y":7"#, r#""x":4,"y":6"#))),
+            violation_summary(&check_script(
+                &text.replace(r#""x":4,"y":7"#, r#""x":4,"y":6"#)
+            )),
             "Counters grow in no one order: A saw x = 3 and B saw x = 4, but B saw y = 6 and A \
              saw y = 7"
         );
@@ -297,12 +300,14 @@ mod tests {
             2-3 B read - null -> {"x":3}
             4-5 B read - null -> {"x":4}"#;
         assert_eq!(
-            violation_summary(&check(text)),
+            violation_summary(&check_script(text)),
             "Counters grow in no one order: A completed before B began, but B saw x = 3 and A saw \
              x = 4"
         );
-        assert_valid(&check(&format!("param counter_order \"any\"\n{text}")));
-        assert_valid(&check(&text.replace("2-3", "0-3")));
+        assert_valid(&check_script(&format!(
+            "param counter_order \"any\"\n{text}"
+        )));
+        assert_valid(&check_script(&text.replace("2-3", "0-3")));
     }
 
     #[test]

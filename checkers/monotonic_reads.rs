@@ -36,11 +36,11 @@ pub(crate) static MONOTONIC_READS: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    sessions::check(history, budget, Guarantee::MonotonicReads)
+    sessions::check_guarantee(history, budget, Guarantee::MonotonicReads)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::masked_violation(
+    Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &MONOTONIC_READS,
         history,
         budget,
@@ -53,7 +53,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         MONOTONIC_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -66,15 +66,15 @@ mod tests {
 
     #[test]
     fn a_read_of_an_older_value_is_reported() {
-        assert_valid(&check(VALID));
-        let mutant = check(&VALID.replace("8-9 C", "8-9 B"));
+        assert_valid(&check_script(VALID));
+        let mutant = check_script(&VALID.replace("8-9 C", "8-9 B"));
         assert_invalid(&mutant);
         let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
             counterexample.summary,
             "B read 1 of key x after it had read 2, although A wrote 2 after 1"
         );
-        let other = check(&VALID.replace("4-5 B", "4-5 D").replace("8-9 C", "8-9 B"));
+        let other = check_script(&VALID.replace("4-5 B", "4-5 D").replace("8-9 C", "8-9 B"));
         assert_eq!(
             violation_summary(&other),
             "B read 1 of key x after it had read 2, although A wrote 2 after 1"
@@ -90,10 +90,10 @@ mod tests {
             12-13 C read x null -> 2
             10-11 D read x null -> 2
             12-13 D read x null -> 1"#;
-        let found = check(text);
+        let found = check_script(text);
         assert_invalid(&found);
         assert_eq!(found.counterexample.unwrap().rows.len(), 4);
-        assert_valid(&check(&text.replace("12-13 D", "12-13 E")));
+        assert_valid(&check_script(&text.replace("12-13 D", "12-13 E")));
     }
 
     #[test]
@@ -103,8 +103,8 @@ mod tests {
             2-3 A write x 2 -> 2
             4-5 B read x null -> 2
             6-7 B read x null -> 1"#;
-        assert_invalid(&check(text));
-        assert_valid(&check(&format!("param write_order \"any\"\n{text}")));
+        assert_invalid(&check_script(text));
+        assert_valid(&check_script(&format!("param write_order \"any\"\n{text}")));
     }
 
     #[test]
@@ -114,6 +114,6 @@ mod tests {
             2-3 A write x 2 -> 2
             4-5 B read-serializable x null -> 2
             6-7 B read-serializable x null -> 1"#;
-        assert_invalid(&check(text));
+        assert_invalid(&check_script(text));
     }
 }

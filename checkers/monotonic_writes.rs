@@ -37,11 +37,11 @@ pub(crate) static MONOTONIC_WRITES: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    sessions::check(history, budget, Guarantee::MonotonicWrites)
+    sessions::check_guarantee(history, budget, Guarantee::MonotonicWrites)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::masked_violation(
+    Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &MONOTONIC_WRITES,
         history,
         budget,
@@ -54,7 +54,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         MONOTONIC_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn writes_seen_in_another_order_are_reported() {
-        assert_valid(&check(VALID));
-        let mutant = check(
+        assert_valid(&check_script(VALID));
+        let mutant = check_script(
             &VALID
                 .replace("A write x 1 -> 1", "A write x 9 -> 9")
                 .replace("x 2 -> 2", "x 1 -> 1")
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_cycle_of_reads_alone_makes_the_verdict_unknown() {
-        let found = check(&format!("{VALID}\n8-9 B read x null -> 1"));
+        let found = check_script(&format!("{VALID}\n8-9 B read x null -> 1"));
         assert_inconclusive(&found);
         assert_eq!(found.counted("keys_undecided"), Some(1));
     }

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::intervals::{Interval, LatestEnding, measure_overlap, overlapping_pairs};
+use crate::shared::intervals::{Interval, LatestIntervals, measure_overlap, overlapping_pairs};
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -90,7 +90,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 /// Checks a history, and reports the most severe violation that `is_wanted` selects.
 fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checked {
     let holds = Holds::of(history);
-    let acts = acts_by_key(&holds.acts);
+    let acts = guarded_ops_by_key(&holds.acts);
     if holds.holds.is_empty() {
         return holds::verdict_without_grants(history, "no lock was granted");
     }
@@ -126,9 +126,9 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
         .filter(|(.., violation)| is_wanted(violation))
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
-        None => check_uncertain_ends(&holds, &acts, drift, clocks)
+        None => check_uncertain_hold_ends(&holds, &acts, drift, clocks)
             .unwrap_or_else(|| holds.verdict_without_violation(drift, clocks)),
-        Some((.., violation)) => explain(history, &holds, (drift, clocks), &violation),
+        Some((.., violation)) => explain_violation(history, &holds, (drift, clocks), &violation),
     };
     result
         .count("grants", holds.holds.len() as u64)
@@ -141,7 +141,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
 
 /// Returns `unknown` if a hold with an uncertain end time may overlap another node's use of the
 /// lock.
-fn check_uncertain_ends(
+fn check_uncertain_hold_ends(
     holds: &Holds<'_>,
     acts: &FxHashMap<u32, Vec<Act<'_>>>,
     drift: Drift,
@@ -187,7 +187,7 @@ enum Violation<'h> {
 /// A successful `act` operation and its thread.
 type Act<'h> = (Op<'h>, u32);
 
-fn acts_by_key<'h>(acts: &[Act<'h>]) -> FxHashMap<u32, Vec<Act<'h>>> {
+fn guarded_ops_by_key<'h>(acts: &[Act<'h>]) -> FxHashMap<u32, Vec<Act<'h>>> {
     let mut by_key: FxHashMap<u32, Vec<Act<'h>>> = FxHashMap::default();
     for &act in acts {
         let key = act.0.key_id().unwrap_or(NONE);
@@ -243,12 +243,12 @@ fn clip_intervals(certain: &[Interval], end: u64) -> Vec<Interval> {
 /// The definite holds of one lock, indexed to find a hold that spans a given time.
 struct HoldIndex<'a> {
     certain: &'a [Interval],
-    furthest: Vec<LatestEnding>,
+    furthest: Vec<LatestIntervals>,
 }
 
 impl<'a> HoldIndex<'a> {
     fn of(certain: &'a [Interval]) -> HoldIndex<'a> {
-        let mut so_far = LatestEnding::default();
+        let mut so_far = LatestIntervals::default();
         let furthest = certain
             .iter()
             .map(|&interval| {
@@ -259,7 +259,7 @@ impl<'a> HoldIndex<'a> {
         HoldIndex { certain, furthest }
     }
 
-    /// The index of another process's definite hold that contains the whole act. Holds are sorted
+    /// The index of another process's definite hold that contains the operation. Holds are sorted
     /// by grant, so the ones that begin before the act form a prefix.
     fn enclosing_hold(&self, act: Op<'_>, actor: u32, clocks: ClockError) -> Option<usize> {
         let end = act.completion?.time();
@@ -273,7 +273,7 @@ impl<'a> HoldIndex<'a> {
     }
 }
 
-fn explain(
+fn explain_violation(
     history: &History,
     holds: &Holds<'_>,
     (drift, clocks): (Drift, ClockError),
@@ -392,7 +392,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         MUTUAL_EXCLUSION.check(&script::history("lock", text), &Budget::unlimited())
     }
 
@@ -402,11 +402,11 @@ mod tests {
             0-1 A acquire L null -> {"token":1}
             2-3000 A release L {"token":1,"until_ns":3000000000} -> null
             4000-4001 B acquire L null -> {"token":2}"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         let early = text.replace("4000-4001", "1000-1001");
-        assert_unknown(&check(&early));
+        assert_unknown(&check_script(&early));
         let expired = early.replace("A acquire L null", r#"A acquire L {"ttl_ms":900}"#);
-        assert_valid(&check(&expired));
+        assert_valid(&check_script(&expired));
     }
 
     #[test]
@@ -415,12 +415,12 @@ mod tests {
             param drift_ms 0
             0-100 A acquire L {"ttl_ms":10000} -> {"token":1}
             10000-10100 B acquire L {"ttl_ms":10000} -> {"token":2}"#;
-        assert_valid(&check(text));
-        let found = check(&text.replace("10000-10100", "9000-9500"));
+        assert_valid(&check_script(text));
+        let found = check_script(&text.replace("10000-10100", "9000-9500"));
         assert_eq!(found.counted("two_holders_episodes"), Some(1));
         assert!(violation_summary(&found).contains("got it while A still held it"));
         // Different locks do not conflict.
-        assert_valid(&check(&text.replace("B acquire L", "B acquire M")));
+        assert_valid(&check_script(&text.replace("B acquire L", "B acquire M")));
     }
 
     /// Two clients wait longer than the TTL behind a holder, and both are granted the lock when its
@@ -431,7 +431,7 @@ mod tests {
             0-100 A acquire L {"ttl_ms":10000} -> {"token":1}
             10-11000 B acquire L {"ttl_ms":10000} -> {"token":2}
             20-11000 C acquire L {"ttl_ms":10000} -> {"token":3}"#;
-        let found = check(text);
+        let found = check_script(text);
         assert!(violation_summary(&found).contains("C got it while B still held it"));
         let rows = found.counterexample.unwrap().rows;
         assert_eq!(rows.len(), 3);
@@ -439,12 +439,12 @@ mod tests {
         assert!(rows[1].note.ends_with(expected));
         // Successive grants are valid, however late the responses arrive.
         for in_turn in ["20-20000 C", "20-21500 C"] {
-            assert_valid(&check(&text.replace("20-11000 C", in_turn)));
+            assert_valid(&check_script(&text.replace("20-11000 C", in_turn)));
         }
         // The same applies to waiters further back in the queue.
         let later = text.replace("20-11000 C", "20-21000 C")
             + "\n30-21100 D acquire L {\"ttl_ms\":10000} -> {\"token\":4}";
-        assert_invalid(&check(&later));
+        assert_invalid(&check_script(&later));
     }
 
     /// A session that was opened before the wait may end soon after it.
@@ -455,8 +455,8 @@ mod tests {
             10-8100 B acquire L {"ttl_ms":10000} -> null
             20-10100 C acquire L {"ttl_ms":10000} -> null
             8000-8050 A release L null -> null"#;
-        assert_valid(&check(text));
-        assert_invalid(&check(&text.replace("20-10100", "20-9100")));
+        assert_valid(&check_script(text));
+        assert_invalid(&check_script(&text.replace("20-10100", "20-9100")));
     }
 
     #[test]
@@ -466,9 +466,9 @@ mod tests {
             1000-3000 A release L null -> info timeout
             2000-2200 B acquire L null -> {"token":2}
             4000-4200 A release L null -> null"#;
-        assert_valid(&check(text));
-        assert_eq!(check(text).counted("releases_not_owned"), Some(1));
-        assert_invalid(&check(
+        assert_valid(&check_script(text));
+        assert_eq!(check_script(text).counted("releases_not_owned"), Some(1));
+        assert_invalid(&check_script(
             &text.replace("1000-3000 A release L", "1000-3000 A renew L"),
         ));
     }
@@ -481,15 +481,15 @@ mod tests {
             0-100 A acquire L null -> {"token":1}
             1500-1600 B acquire L null -> {"token":2}
             1700-1800 A act L null -> null"#;
-        assert_invalid(&check(text));
+        assert_invalid(&check_script(text));
         // B's hold extends through its next grant.
         let again = text.replace("1700-1800", "1700-2500").to_owned()
             + "\n2000-2100 B acquire L null -> {\"token\":3}";
-        assert_invalid(&check(&again));
+        assert_invalid(&check_script(&again));
         // The act may have taken effect before B got the lock.
-        assert_valid(&check(&text.replace("1700-1800", "900-1800")));
-        assert_valid(&check(&text.replace("A act", "B act")));
-        assert_valid(&check(
+        assert_valid(&check_script(&text.replace("1700-1800", "900-1800")));
+        assert_valid(&check_script(&text.replace("A act", "B act")));
+        assert_valid(&check_script(
             &text.replace("A act L null -> null", "A act L null -> fail expired"),
         ));
     }
@@ -499,14 +499,14 @@ mod tests {
         let text = r#"
             0-10 A acquire L {"ttl_ms":500} -> null
             100-110 B acquire L {"ttl_ms":500} -> null"#;
-        assert_invalid(&check(text));
-        let blind = check(&format!("param drift_ms 500\n{text}"));
+        assert_invalid(&check_script(text));
+        let blind = check_script(&format!("param drift_ms 500\n{text}"));
         assert!(blind.verdict.describe().contains("lower `drift`"));
     }
 
     #[test]
     fn a_lock_that_was_never_granted_is_untested() {
-        assert_inconclusive(&check("0-10 A acquire L null -> fail held"));
+        assert_inconclusive(&check_script("0-10 A acquire L null -> fail held"));
     }
 
     #[test]

@@ -70,7 +70,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let guarantees = DeliveryGuarantees::of(&history.header);
     let mut elements = Elements::of(history, FUNCTIONS);
     let mut counts: Vec<(u32, u32)> = Vec::new();
-    let mut found = Findings::default();
+    let mut found = DeliveryFindings::default();
     for event in history.events() {
         let key = elements::op_key_id(event).unwrap_or(NONE);
         if event.kind() == Kind::Invoke {
@@ -120,7 +120,7 @@ struct InvalidDelivery {
 }
 
 #[derive(Default)]
-struct Findings {
+struct DeliveryFindings {
     tried: bool,
     enqueues: u64,
     delivered: u64,
@@ -129,7 +129,7 @@ struct Findings {
     first: Option<InvalidDelivery>,
 }
 
-impl Findings {
+impl DeliveryFindings {
     fn to_verdict(&self, history: &History, elements: &mut Elements) -> Checked {
         let result = match &self.first {
             Some(invalid) => invalid.explain(history, elements),
@@ -180,7 +180,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         QUEUE.check(&script::history("queue", text), &Budget::unlimited())
     }
 
@@ -193,29 +193,29 @@ mod tests {
 
     #[test]
     fn a_delivery_without_an_enqueue_is_reported() {
-        assert_valid(&check(GOOD));
+        assert_valid(&check_script(GOOD));
         assert_eq!(
-            violation_summary(&check(&GOOD.replace("[1]", "[7]"))),
+            violation_summary(&check_script(&GOOD.replace("[1]", "[7]"))),
             "Unexpected element: 7 was delivered to B and never enqueued before"
         );
         let failed = GOOD.replace("info timeout", "fail full");
-        assert_invalid(&check(&failed));
+        assert_invalid(&check_script(&failed));
         let uncertain = format!("param fails \"uncertain\"\n{failed}");
-        assert_valid(&check(&uncertain));
+        assert_valid(&check_script(&uncertain));
         // A delivery before the enqueue is invalid, even if the enqueue follows.
-        assert_invalid(&check(&GOOD.replace("0-1", "20-21")));
+        assert_invalid(&check_script(&GOOD.replace("0-1", "20-21")));
     }
 
     #[test]
     fn a_second_delivery_is_reported_unless_it_is_allowed() {
         let twice = GOOD.replace("[1]", "[1,1]");
-        let found = check(&twice);
+        let found = check_script(&twice);
         assert_eq!(found.counted("repeated"), Some(1));
         assert_eq!(
             violation_summary(&found),
             "Duplicate delivery to B: 1 was delivered 2 times, but was enqueued at most once"
         );
-        let allowed = check(&format!("param delivery \"at-least-once\"\n{twice}"));
+        let allowed = check_script(&format!("param delivery \"at-least-once\"\n{twice}"));
         assert_valid(&allowed);
     }
 }

@@ -35,11 +35,11 @@ pub(crate) static READ_YOUR_WRITES: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    sessions::check(history, budget, Guarantee::ReadYourWrites)
+    sessions::check_guarantee(history, budget, Guarantee::ReadYourWrites)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::masked_violation(
+    Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &READ_YOUR_WRITES,
         history,
         budget,
@@ -52,7 +52,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         READ_YOUR_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -63,14 +63,14 @@ mod tests {
 
     #[test]
     fn a_read_older_than_the_own_write_is_reported() {
-        assert_valid(&check(VALID));
-        let mutant = check(&VALID.replace("null -> 2", "null -> 1"));
+        assert_valid(&check_script(VALID));
+        let mutant = check_script(&VALID.replace("null -> 2", "null -> 1"));
         assert_eq!(
             violation_summary(&mutant),
             "A read 1 of key x after it had written 2, although A wrote 2 after 1"
         );
         assert_eq!(mutant.counterexample.unwrap().rows.len(), 3);
-        let initial = check(&VALID.replace("null -> 2", "null -> null"));
+        let initial = check_script(&VALID.replace("null -> 2", "null -> null"));
         assert_eq!(
             violation_summary(&initial),
             "A read null of key x, the initial value, after it had written 2"
@@ -83,10 +83,10 @@ mod tests {
             0-1 B write x 7 -> 7
             2-3 A write x 1 -> 1
             4-5 A read x null -> 7"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         let known = format!("param write_order \"realtime\"\n{text}");
         assert_eq!(
-            violation_summary(&check(&known)),
+            violation_summary(&check_script(&known)),
             "A read 7 of key x after it had written 1, although the write of 7 was acknowledged \
              before that of 1 was asked for"
         );
@@ -99,13 +99,13 @@ mod tests {
             0-1 B write x 7 -> 7
             1-3 A write x 1 -> 1
             4-5 A read x null -> 7"#;
-        assert_invalid(&check(text));
+        assert_invalid(&check_script(text));
         let tied = format!("param ties \"concurrent\"\n{text}");
-        assert_valid(&check(&tied));
+        assert_valid(&check_script(&tied));
         let later = tied.replace("1-3 A", "2-3 A");
-        assert_invalid(&check(&later));
+        assert_invalid(&check_script(&later));
         let by_clocks = format!("param clock_error_ms 1\n{later}");
-        assert_valid(&check(&by_clocks));
+        assert_valid(&check_script(&by_clocks));
     }
 
     #[test]
@@ -114,13 +114,13 @@ mod tests {
             0-1 0 write x 1 -> 1
             2-3 0 write x 2 -> info timeout
             4-5 0 read x null -> 1"#;
-        assert_unknown(&check(text));
+        assert_unknown(&check_script(text));
         let by_thread = format!(
             "param sessions \"thread\"\nparam threads 4\n{text}\n6-7 4 read x null -> null"
         );
-        assert_invalid(&check(&by_thread));
+        assert_invalid(&check_script(&by_thread));
         assert_eq!(
-            check(&by_thread.replace("thread\"", "process\"")).verdict,
+            check_script(&by_thread.replace("thread\"", "process\"")).verdict,
             Verdict::Unknown(crate::Reason::NotApplicable(
                 "no session read a key after it had written it".to_owned()
             ))
@@ -129,9 +129,9 @@ mod tests {
 
     #[test]
     fn a_value_written_twice_is_unknown_and_one_never_written_a_violation() {
-        assert_inconclusive(&check(&VALID.replace("x 1 -> 1", "x 2 -> 2")));
+        assert_inconclusive(&check_script(&VALID.replace("x 1 -> 1", "x 2 -> 2")));
         assert_eq!(
-            violation_summary(&check(&VALID.replace("null -> 2", "null -> 9"))),
+            violation_summary(&check_script(&VALID.replace("null -> 2", "null -> 9"))),
             "A read 9 of key x, which nobody wrote"
         );
     }

@@ -122,7 +122,11 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::masked_violation(&SEQUENTIAL, history, budget))
+    Vec::from_iter(sessions::recheck_without_unwritten_reads(
+        &SEQUENTIAL,
+        history,
+        budget,
+    ))
 }
 
 /// Whether a cheap check proves the history linearizable. False unless `linearizable` is sure to
@@ -196,7 +200,7 @@ fn check_registers(
             Ok(Decision::Causality(violation)) => {
                 return causality::explain(history, part, &Sessions::of(part), &violation);
             }
-            Ok(Decision::NoOrder) => return explain(history, part, budget),
+            Ok(Decision::NoOrder) => return explain_inconsistency(history, part, budget),
             Err(limit) => {
                 let of = if by_key {
                     format!("{at} of {} keys decided", parts.len())
@@ -218,7 +222,7 @@ fn check_registers(
 
 /// Shrinks a set of accesses that has no valid order, and builds the counterexample. Omitting
 /// accesses only removes constraints, provided that the writes of the remaining reads are kept.
-fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
+fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -> Checked {
     let fails_in = |part: &Registers, indices: &[u32]| {
         budget.spend(0).ok()?;
         let closed = part.with_observed_writes(indices);
@@ -309,7 +313,7 @@ mod tests {
     use crate::script;
     use crate::shared::assertions::*;
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         SEQUENTIAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -322,7 +326,7 @@ mod tests {
 
     #[test]
     fn sessions_that_miss_each_others_writes_are_reported() {
-        let found = check(INVALID);
+        let found = check_script(INVALID);
         assert_invalid(&found);
         let counterexample = found.counterexample.unwrap();
         assert_eq!(counterexample.rows.len(), 4);
@@ -330,10 +334,10 @@ mod tests {
             counterexample.summary,
             "No order of these 4 operations keeps that of each session and explains the reads"
         );
-        let valid = check(&INVALID.replace("read x null -> null", "read x null -> 1"));
+        let valid = check_script(&INVALID.replace("read x null -> null", "read x null -> 1"));
         assert_valid(&valid);
         // Each key on its own is sequentially consistent.
-        assert_valid(&check(&format!("param scope \"key\"\n{INVALID}")));
+        assert_valid(&check_script(&format!("param scope \"key\"\n{INVALID}")));
     }
 
     #[test]
@@ -343,12 +347,13 @@ mod tests {
             2-3 A write x 2 -> 2
             4-5 B read x null -> 1
             6-7 B read x null -> 2"#;
-        let found = check(stale);
+        let found = check_script(stale);
         assert_eq!(found.counted("by_linearizability"), Some(0));
         assert_valid(&found);
-        let found = check(&stale.replace("4-5 B read x null -> 1", "4-5 B read x null -> 2"));
+        let found =
+            check_script(&stale.replace("4-5 B read x null -> 1", "4-5 B read x null -> 2"));
         assert_eq!(found.counterexample, None);
-        let back = check(&stale.replace("read x null -> 2", "read x null -> null"));
+        let back = check_script(&stale.replace("read x null -> 2", "read x null -> null"));
         assert_invalid(&back);
     }
 
@@ -358,8 +363,8 @@ mod tests {
             0-1 A write x 1 -> 1
             2-3 B cas x [1,2] -> [1,2]
             2-3 C cas x [1,3] -> [1,3]"#;
-        assert_invalid(&check(text));
-        assert_valid(&check(&text.replace("[1,3]", "[2,3]")));
+        assert_invalid(&check_script(text));
+        assert_valid(&check_script(&text.replace("[1,3]", "[2,3]")));
     }
 
     /// Linearizability under another model does not imply sequential consistency of registers.

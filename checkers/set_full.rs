@@ -126,7 +126,7 @@ const KINDS: usize = 4;
 fn first_anomaly_of_each_kind(history: &History) -> [Option<Checked>; KINDS] {
     let mut sets = Sets::of(history);
     let reads = Reads::of(history, &mut sets);
-    let mut found = Findings::default();
+    let mut found = SetFindings::default();
     found.check_elements(history, &sets, &reads);
     found.check_final_reads(&mut sets, &reads, Ties::of(&history.header));
     let stale = found
@@ -161,7 +161,7 @@ fn check_sets(history: &History) -> Checked {
         return not_applicable("nothing was added");
     }
     let reads = Reads::of(history, &mut sets);
-    let mut found = Findings::default();
+    let mut found = SetFindings::default();
     found.check_elements(history, &sets, &reads);
     let by_node = found.check_final_reads(&mut sets, &reads, Ties::of(&history.header));
     let is_strict = STALE_READS.word(&history.header) == "violation";
@@ -258,7 +258,7 @@ impl<'h> Reads<'h> {
             let of_set = reads.of_set.entry(key).or_default();
             let later = of_set.len() as u32;
             of_set.push(at as u32);
-            reads.scan_read(sets, op, later, at as u32 + 1, fails);
+            reads.record_read_elements(sets, op, later, at as u32 + 1, fails);
         }
         for of_set in reads.of_set.values_mut() {
             of_set.reverse();
@@ -268,7 +268,14 @@ impl<'h> Reads<'h> {
 
     /// Records the elements of a read. `later` is the number of reads of the same set that began
     /// after it.
-    fn scan_read(&mut self, sets: &mut Sets, op: Op<'h>, later: u32, stamp: u32, fails: bool) {
+    fn record_read_elements(
+        &mut self,
+        sets: &mut Sets,
+        op: Op<'h>,
+        later: u32,
+        stamp: u32,
+        fails: bool,
+    ) {
         let key = op.key_id().unwrap_or(NONE);
         let read = op.completion.unwrap_or(op.invoke);
         let answered = read.index() as u32;
@@ -326,7 +333,7 @@ struct MissingElement<'h> {
 }
 
 #[derive(Default)]
-struct Findings<'h> {
+struct SetFindings<'h> {
     acknowledged: u64,
     stable: u64,
     stale: u64,
@@ -342,7 +349,7 @@ struct Findings<'h> {
 }
 
 /// Keeps the missing element with the earliest read, then the one that was known first.
-fn keep_earliest<'h>(first: &mut Option<MissingElement<'h>>, missing: MissingElement<'h>) {
+fn keep_earliest_missing<'h>(first: &mut Option<MissingElement<'h>>, missing: MissingElement<'h>) {
     let order = |missing: &MissingElement<'_>| (missing.read.invoke.index(), missing.known);
     if first
         .as_ref()
@@ -352,7 +359,7 @@ fn keep_earliest<'h>(first: &mut Option<MissingElement<'h>>, missing: MissingEle
     }
 }
 
-impl<'h> Findings<'h> {
+impl<'h> SetFindings<'h> {
     fn check_elements(&mut self, history: &'h History, sets: &Sets, reads: &Reads<'h>) {
         for key in sets.keys() {
             for &element in sets.elements(key).unwrap_or(&[]) {
@@ -394,13 +401,13 @@ impl<'h> Findings<'h> {
         if seen.first == NONE || (seen.last as usize) < read.invoke.index() {
             self.lost += 1;
             *entry_mut(&mut self.is_lost, element) = true;
-            keep_earliest(&mut self.first_lost, missing);
+            keep_earliest_missing(&mut self.first_lost, missing);
         } else {
             self.stable += 1;
             self.stale += 1;
             let since = history.event(known).time();
             self.stale_max = self.stale_max.max(read.start().saturating_sub(since));
-            keep_earliest(&mut self.first_stale, missing);
+            keep_earliest_missing(&mut self.first_stale, missing);
         }
     }
 
@@ -459,7 +466,7 @@ impl<'h> Findings<'h> {
                     known: known as usize,
                     read,
                 };
-                keep_earliest(&mut self.first_lost, missing);
+                keep_earliest_missing(&mut self.first_lost, missing);
                 *entry_mut(&mut is_missing, element as usize) = true;
             }
         }
@@ -566,7 +573,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         SET_FULL.check(&script::history("set", text), &Budget::unlimited())
     }
 
@@ -579,7 +586,7 @@ mod tests {
 
     #[test]
     fn an_element_that_disappears_is_reported() {
-        let good = check(GOOD);
+        let good = check_script(GOOD);
         assert_valid(&good);
         for (name, number) in [
             ("stable", 2),
@@ -589,24 +596,24 @@ mod tests {
         ] {
             assert_eq!(good.counted(name), Some(number), "{name}");
         }
-        let bad = check(&format!("{GOOD}\n10-11 C read - null -> [3,1]"));
+        let bad = check_script(&format!("{GOOD}\n10-11 C read - null -> [3,1]"));
         assert_eq!(bad.counted("lost"), Some(1));
         assert_eq!(
             violation_summary(&bad),
             "Lost element: 2 was read by B and is missing from the later read by C"
         );
         // The concurrent read that omits the element may have taken effect first.
-        assert_valid(&check(&format!("{GOOD}\n6-11 C read - null -> [1]")));
+        assert_valid(&check_script(&format!("{GOOD}\n6-11 C read - null -> [1]")));
     }
 
     #[test]
     fn a_stale_read_is_reported_where_none_is_allowed() {
         let stale = GOOD.replace("-> [1]\n", "-> []\n");
-        let found = check(&stale);
+        let found = check_script(&stale);
         assert_valid(&found);
         assert_eq!(found.counted("stale"), Some(1));
         assert_eq!(found.counted("stale_for_max"), Some(3));
-        let strict = check(&format!("param stale_reads \"violation\"\n{stale}"));
+        let strict = check_script(&format!("param stale_reads \"violation\"\n{stale}"));
         assert_eq!(
             violation_summary(&strict),
             "Stale read: 1 was acknowledged to A and is missing from the later read by B"
@@ -620,13 +627,15 @@ mod tests {
             ("[2,1,9]", "unexpected"),
             ("[2,1,3]", "unexpected"),
         ] {
-            let bad = check(&GOOD.replace("[2,1]", items));
+            let bad = check_script(&GOOD.replace("[2,1]", items));
             assert_eq!(bad.verdict, Verdict::Invalid, "{items}");
             assert_eq!(bad.counted(count), Some(1), "{items}");
         }
         let failed = GOOD.replace("info timeout", "fail full");
-        assert_invalid(&check(&failed));
-        assert_valid(&check(&format!("param fails \"uncertain\"\n{failed}")));
+        assert_invalid(&check_script(&failed));
+        assert_valid(&check_script(&format!(
+            "param fails \"uncertain\"\n{failed}"
+        )));
     }
 
     #[test]
@@ -639,7 +648,7 @@ mod tests {
             8-9 R final-read - null -> [2,4] @n1
             8-9 S final-read - null -> [1] @n2
             10-11 R final-read - null -> [1,2,3,4] @n3"#;
-        let found = check(text);
+        let found = check_script(text);
         assert_invalid(&found);
         assert_eq!(found.counted("lost"), Some(0));
         assert_eq!(found.counted("lost_on_a_node"), Some(4));

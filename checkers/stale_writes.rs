@@ -180,14 +180,16 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
     });
     disorder.retain(|(_, second)| requires_order(second.key, ids.grants_owner_ids(second.key)));
     let describe_suspect = || {
-        let suspect_writes = undecided::suspect_writes(history, &writes, &sequences);
-        let first = suspect_writes
+        let possibly_stale_writes = undecided::possibly_stale_writes(history, &writes, &sequences);
+        let first = possibly_stale_writes
             .iter()
             .chain(&old_reads)
             .min_by_key(|suspect| suspect.op.invoke.index())?;
         let has_seq = writes.iter().any(|write| write.seq.is_some())
             && sequences.keys_with_invalid_seq().next().is_none();
-        Some(undecided::describe(history, first, has_seq))
+        Some(undecided::describe_possibly_stale_write(
+            history, first, has_seq,
+        ))
     };
     let without_lock = || {
         only.is_none_or(|kind| kind == Violation::Ungranted)

@@ -113,7 +113,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, Verdict, script};
 
-    fn check(params: &str) -> Checked {
+    fn check_with_params(params: &str) -> Checked {
         let text = r#"
             0-1 A write x 1 -> 1
             2-3 A write x 2 -> fail refused
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn too_few_successes_make_the_verdict_unknown() {
-        let found = check("");
+        let found = check_with_params("");
         assert_valid(&found);
         assert_eq!(found.counted_of("write", "fail"), Some(2));
         assert_eq!(found.counted_of("read", "info"), Some(1));
@@ -142,7 +142,10 @@ mod tests {
             ),
         ] {
             let shortfalls = Reason::Coverage(shortfalls.to_owned());
-            assert_eq!(check(params).verdict, Verdict::Unknown(shortfalls));
+            assert_eq!(
+                check_with_params(params).verdict,
+                Verdict::Unknown(shortfalls)
+            );
         }
     }
 }

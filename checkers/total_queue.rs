@@ -388,7 +388,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         TOTAL_QUEUE.check(&script::history("queue", text), &Budget::unlimited())
     }
 
@@ -401,35 +401,35 @@ mod tests {
 
     #[test]
     fn an_undelivered_element_is_reported() {
-        let good = check(GOOD);
+        let good = check_script(GOOD);
         assert_valid(&good);
         assert_eq!(good.counted("recovered"), Some(1));
         let lost = GOOD.replace("[1,3]", "[1]");
-        let bad = check(&lost);
+        let bad = check_script(&lost);
         assert_eq!(bad.counted("lost"), Some(1));
         assert_eq!(
             violation_summary(&bad),
             "Lost element: the enqueue of 3 was acknowledged, and it was never delivered"
         );
-        let allowed = check(&format!("param delivery \"at-most-once\"\n{lost}"));
+        let allowed = check_script(&format!("param delivery \"at-most-once\"\n{lost}"));
         assert_valid(&allowed);
     }
 
     #[test]
     fn an_element_in_an_undrained_queue_is_not_lost() {
         let reasons = GOOD.replace("drain - null -> [1,3]", "dequeue - null -> 1");
-        let found = check(&reasons);
+        let found = check_script(&reasons);
         assert_inconclusive(&found);
         assert_eq!(found.counted("undrained"), Some(1));
         let empty = format!("{reasons}\n10-11 B dequeue - null -> fail empty");
-        assert_invalid(&check(&empty));
+        assert_invalid(&check_script(&empty));
     }
 
     #[test]
     fn a_crashed_dequeue_explains_one_missing_element() {
         let two_lost = GOOD.replace("[1,3]", "[]");
-        assert_eq!(check(&two_lost).counted("lost"), Some(2));
-        let one_taken = check(&format!("{two_lost}\n2-3 C dequeue - null -> info timeout"));
+        assert_eq!(check_script(&two_lost).counted("lost"), Some(2));
+        let one_taken = check_script(&format!("{two_lost}\n2-3 C dequeue - null -> info timeout"));
         assert_invalid(&one_taken);
         assert_eq!(one_taken.counted("lost"), Some(1));
         assert_eq!(one_taken.counted("unaccounted"), Some(1));

@@ -57,7 +57,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     }
     let result = match duplicate {
         None => Checked::valid(),
-        Some((first, second)) => explain(history, first, second),
+        Some((first, second)) => explain_duplicate_id(history, first, second),
     };
     result
         .count("generated", generated)
@@ -66,7 +66,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("unanswered", unanswered)
 }
 
-fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
+fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
     let mut story = Story::default();
     let id = second.output().map_or_else(String::new, words::value);
     let mut end = 0;
@@ -90,7 +90,7 @@ mod tests {
     use crate::shared::oracle;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         UNIQUE_IDS.check(&script::history("ids", text), &Budget::unlimited())
     }
 
@@ -100,9 +100,9 @@ mod tests {
             0-1 A generate - null -> "a"
             2-3 B generate - null -> "b"
             4-5 A generate - null -> fail refused"#;
-        assert_valid(&check(text));
+        assert_valid(&check_script(text));
         assert_eq!(
-            violation_summary(&check(&text.replace("\"b\"", "\"a\""))),
+            violation_summary(&check_script(&text.replace("\"b\"", "\"a\""))),
             "Duplicate ID: a was given to A and to B"
         );
     }

@@ -89,7 +89,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let sizes = || departures.values().map(|woken| woken.len() as u64);
     let limit = history.header.param_u64(LIMIT.name).unwrap_or(1);
     let result = match departures.iter().max_by_key(|(_, woken)| woken.len()) {
-        Some((&(_, token), woken)) if woken.len() as u64 > limit => explain(token, woken, limit),
+        Some((&(_, token), woken)) if woken.len() as u64 > limit => {
+            explain_excess_wake_ups(token, woken, limit)
+        }
         _ if candidates <= limit => Checked::unknown(Reason::Coverage(format!(
             "too few candidates waited ({candidates}) to exceed `max_wake_ups` ({limit}); lower \
              it, or use more `processes`"
@@ -113,7 +115,7 @@ fn election_and_token(op: Op<'_>) -> Option<(u32, i64)> {
     Some((op.key_id().unwrap_or(NONE), token))
 }
 
-fn explain(token: i64, woken: &[EventRef<'_>], limit: u64) -> Checked {
+fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> Checked {
     let mut story = Story::default();
     for &event in woken.iter().take(SHOWN) {
         story.add(event, format!("{} wakes up", words::who(event)));

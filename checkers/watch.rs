@@ -20,7 +20,7 @@ use crate::{
     Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
 };
 
-use guarantees::{Expected, Findings, GUARANTEES, Guarantee, Violation};
+use guarantees::{Expected, GUARANTEES, Guarantee, GuaranteeFindings, Violation};
 use stream::{Commits, ItemKind, Stream, key_and_value, streams};
 use writes::Writes;
 
@@ -127,7 +127,7 @@ struct GuaranteeTotals<'s> {
 }
 
 impl<'s> GuaranteeTotals<'s> {
-    fn add_findings(&mut self, stream: &'s Stream, found: Findings) {
+    fn add_findings(&mut self, stream: &'s Stream, found: GuaranteeFindings) {
         self.count += found.count;
         self.is_exercised |= found.is_exercised;
         let known = self.first.take().into_iter();
@@ -159,7 +159,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         };
         at_end += stream.count_revisions_after_last_item(expected.revisions);
         for (guarantee, total) in GUARANTEES.iter().zip(&mut totals) {
-            let mut found = Findings::default();
+            let mut found = GuaranteeFindings::default();
             (guarantee.check)(history, stream, &expected, &mut found);
             total.add_findings(stream, found);
         }
@@ -175,7 +175,9 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         (is_run && history.header.rules() >= 2).then(|| silence::find_silent_watch(history));
     let violations: Vec<Counterexample> = broken
         .into_iter()
-        .map(|(guarantee, (stream, violation))| explain(history, guarantee, stream, violation))
+        .map(|(guarantee, (stream, violation))| {
+            explain_violation(history, guarantee, stream, violation)
+        })
         .chain(reused.flatten())
         .chain(silent.flatten())
         .collect();
@@ -212,7 +214,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
 /// Describes the first event that cannot be compared with a write.
 fn describe_malformed_event(history: &History, streams: &[Stream]) -> Option<String> {
     let items = streams.iter().flat_map(|stream| &stream.items);
-    let mut changes = items.filter_map(|item| item.change(history));
+    let mut changes = items.filter_map(|item| item.key_change(history));
     let change = changes.find(|&change| key_and_value(change).is_none())?;
     Some(format!(
         "the event {} has no `key`, or is a put without a `value`: see `schism list workloads watch`",
@@ -220,7 +222,7 @@ fn describe_malformed_event(history: &History, streams: &[Stream]) -> Option<Str
     ))
 }
 
-fn explain(
+fn explain_violation(
     history: &History,
     guarantee: &Guarantee,
     stream: &Stream,

@@ -38,11 +38,11 @@ pub(crate) static WRITES_FOLLOW_READS: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    sessions::check(history, budget, Guarantee::WritesFollowReads)
+    sessions::check_guarantee(history, budget, Guarantee::WritesFollowReads)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::masked_violation(
+    Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &WRITES_FOLLOW_READS,
         history,
         budget,
@@ -55,7 +55,7 @@ mod tests {
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         WRITES_FOLLOW_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn a_write_seen_before_the_write_it_depends_on_is_reported() {
-        assert_valid(&check(VALID));
-        let mutant = check(&VALID.replace("6-7 C", "10-11 C"));
+        assert_valid(&check_script(VALID));
+        let mutant = check_script(&VALID.replace("6-7 C", "10-11 C"));
         assert_eq!(
             violation_summary(&mutant),
             "C read 1 of key x after it had read 2, although B had read 1 when it wrote 2"
         );
         assert_eq!(mutant.counterexample.unwrap().rows.len(), 4);
         // Without B's read, nothing orders the second write after the first.
-        assert_valid(&check(&format!(
+        assert_valid(&check_script(&format!(
             "{}\n20-21 D read y null -> null\n22-23 D write y 1 -> 1",
             VALID.replace("6-7 C", "10-11 C").replace("2-3 B", "2-3 D")
         )));
@@ -89,7 +89,7 @@ mod tests {
             2-3 B cas x [1,2] -> [1,2]
             4-5 C read x null -> 2
             6-7 C read x null -> 1"#;
-        assert_invalid(&check(text));
-        assert_valid(&check(&text.replace("6-7 C", "6-7 D")));
+        assert_invalid(&check_script(text));
+        assert_valid(&check_script(&text.replace("6-7 C", "6-7 D")));
     }
 }

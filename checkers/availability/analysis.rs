@@ -26,7 +26,7 @@ struct GroupWrites<'h> {
 }
 
 /// The intermediate results that do not depend on how host stalls are treated.
-pub(super) struct Analysis<'h> {
+pub(super) struct AvailabilityAnalysis<'h> {
     pub(super) writes: Writes<'h>,
     pub(super) gaps: GapMeter,
     groups: Vec<GroupWrites<'h>>,
@@ -51,7 +51,7 @@ pub(super) struct GroupGap<'a, 'h> {
 }
 
 /// The measured write gaps and bound suspensions of a history. Times are in nanoseconds.
-pub(super) struct Measurements<'a, 'h> {
+pub(super) struct GapMeasurements<'a, 'h> {
     /// The worst gap between writes.
     pub(super) gap: Gap,
     /// The longest time without a leader.
@@ -69,9 +69,9 @@ pub(super) struct Measurements<'a, 'h> {
     pub(super) ungrouped_gap: Option<Gap>,
 }
 
-impl<'h> Analysis<'h> {
+impl<'h> AvailabilityAnalysis<'h> {
     /// Analyzes a history; `None` if no write was invoked.
-    pub(super) fn of(history: &'h History) -> Option<Analysis<'h>> {
+    pub(super) fn of(history: &'h History) -> Option<AvailabilityAnalysis<'h>> {
         let writes = Writes::of(history);
         let first = writes.invoked.first()?.time();
         let (faults, leaders) = (faults(history), Leaders::per_group(history));
@@ -124,10 +124,10 @@ impl<'h> Analysis<'h> {
         let ungrouped = is_sharded
             .then(|| ops_of(None))
             .filter(|ops| names.names.is_empty() || ops.iter().any(|op| !has_definite_result(op)));
-        Some(Analysis {
+        Some(AvailabilityAnalysis {
             groups: names.names.iter().map(group).collect(),
             ungrouped: ungrouped
-                .map(|ops| gaps.with_demand(group_demand::ungrouped_demand(&ops, &periods))),
+                .map(|ops| gaps.with_demand(group_demand::failing_write_periods(&ops, &periods))),
             guessed_outages: guessed.collect(),
             gaps,
             writes,
@@ -140,7 +140,7 @@ impl<'h> Analysis<'h> {
         })
     }
 
-    pub(super) fn measure_gaps(&self, host: &Host) -> Measurements<'_, 'h> {
+    pub(super) fn measure_gaps(&self, host: &Host) -> GapMeasurements<'_, 'h> {
         let checked_without = |more: &Spans| {
             let mut excluded = host.unchecked_periods();
             excluded.extend(self.excluded.iter().chain(more));
@@ -157,7 +157,10 @@ impl<'h> Analysis<'h> {
             let gap = group
                 .gaps
                 .worst_gap(&checked_without(&group.excluded), &group.served, host);
-            let bound = group.gaps.bound(gap).filter(|&bound| gap.length > bound)?;
+            let bound = group
+                .gaps
+                .max_allowed_length(gap)
+                .filter(|&bound| gap.length > bound)?;
             Some(GroupGap {
                 name: group.name,
                 served: &group.served,
@@ -172,12 +175,12 @@ impl<'h> Analysis<'h> {
                 .sum()
         };
         let (served, first) = (&self.writes.served, self.writes.invoked[0].time());
-        Measurements {
+        GapMeasurements {
             gap: self.gaps.worst_gap(&checked, served, host),
             leaderless,
             group,
             run_ns: host.time_counted_toward_bound(first, self.writes.last),
-            suspended_ns: time_in(self.gaps.bound_suspensions(), &checked),
+            suspended_ns: time_in(self.gaps.suspended_bound_periods(), &checked),
             suspended_gap: self.gaps.longest_suspended_gap(&checked, served, host),
             guessed_ns: time_in(&self.guessed_outages, &checked_without(&Spans::new())),
             ungrouped_gap: self

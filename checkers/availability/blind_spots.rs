@@ -1,7 +1,7 @@
 //! Reports the time in which the availability bound was not checked, and makes the verdict
 //! `unknown` if that time may hide an outage.
 
-use super::analysis::Measurements;
+use super::analysis::GapMeasurements;
 use super::gaps::GapMeter;
 use crate::words::{self, span};
 use crate::{Checked, Count, Reason, Verdict};
@@ -9,7 +9,7 @@ use crate::{Checked, Count, Reason, Verdict};
 /// Notes unchecked periods in the result, and makes it `unknown` if one may hide an outage.
 pub(super) fn add_blind_spots(
     mut result: Checked,
-    measured: &Measurements<'_, '_>,
+    measured: &GapMeasurements<'_, '_>,
     gaps: &GapMeter,
 ) -> Checked {
     let Some(far) = gaps.inconclusive_gap_length() else {

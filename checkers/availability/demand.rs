@@ -71,13 +71,13 @@ pub(super) fn write_demand_periods(
         }
         for (attempt, is_direct) in &mut pending {
             *is_direct &= current.0 == previous.0 && sweep.is_at_healthy_server(attempt, phase);
-            sweep.record_pending(attempt, phase, *is_direct);
+            sweep.record_pending_demand(attempt, phase, *is_direct);
         }
         pending.retain(|(attempt, _)| attempt.end > phase.to);
         while let Some(attempt) = attempts.next_if(|attempt| attempt.start < phase.to) {
             sweep.advance_to(attempt.start);
             let is_direct = sweep.is_at_healthy_server(&attempt, phase);
-            sweep.record_pending(&attempt, phase, is_direct);
+            sweep.record_pending_demand(&attempt, phase, is_direct);
             sweep.record_outcome(&attempt, phase);
             if attempt.end > phase.to {
                 pending.push((attempt, is_direct));
@@ -240,7 +240,7 @@ impl<'h> DemandSweep<'h> {
                     && self.reaches_all_servers(attempt, phase))
     }
 
-    fn record_pending(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
+    fn record_pending_demand(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
         let (mut from, to) = (attempt.start.max(phase.from), attempt.end.min(phase.to));
         if phase.leader == Leader::Missing && self.is_expected_to_succeed(attempt, phase) {
             if attempt.outcome != AttemptOutcome::Served {

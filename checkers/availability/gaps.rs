@@ -123,7 +123,7 @@ impl GapMeter {
 
     /// The bound for this gap. The default covers one election; a leader may first have to notice
     /// that it lost its quorum, and votes may split.
-    pub(super) fn bound(&self, gap: Gap) -> Option<u64> {
+    pub(super) fn max_allowed_length(&self, gap: Gap) -> Option<u64> {
         let before = |time| self.terms.partition_point(|&at| at <= time);
         let rounds = usize::from(covered_ns(&self.electing, gap.from, gap.to) > 0)
             + (before(gap.to) - before(gap.from));
@@ -147,12 +147,13 @@ impl GapMeter {
         }
     }
 
-    pub(super) fn bound_suspensions(&self) -> &Spans {
+    pub(super) fn suspended_bound_periods(&self) -> &Spans {
         &self.suspensions
     }
 
     fn is_too_long(&self, gap: Gap) -> bool {
-        self.bound(gap).is_some_and(|bound| gap.length > bound)
+        self.max_allowed_length(gap)
+            .is_some_and(|bound| gap.length > bound)
     }
 
     /// The longest gap that exceeds its bound, or else the longest gap.

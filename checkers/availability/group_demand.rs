@@ -89,7 +89,7 @@ pub(super) fn group_demand<'h>(
 }
 
 /// The periods in which some of these writes kept failing, even if others succeeded.
-pub(super) fn ungrouped_demand<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
+pub(super) fn failing_write_periods<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
     let failed = server_caused_failures(writes.iter().copied(), periods);
     let refused = failed.filter(|(op, _)| error_code(op) != Some("not-leader"));
     let span = |(op, period): (Op<'h>, &Period<'h>)| {

@@ -6,7 +6,7 @@ use super::*;
 use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
-fn check(text: &str) -> Checked {
+fn check_script(text: &str) -> Checked {
     AVAILABILITY.check(&script::history("register", text), &Budget::unlimited())
 }
 
@@ -20,7 +20,7 @@ const GAP: &str = r#"
 
 #[test]
 fn a_gap_longer_than_the_bound_is_reported() {
-    let found = check(GAP);
+    let found = check_script(GAP);
     assert_invalid(&found);
     for (name, number) in [
         ("longest_gap", 8_900),
@@ -33,8 +33,8 @@ fn a_gap_longer_than_the_bound_is_reported() {
         assert_eq!(found.counted(name), Some(number), "{name}");
     }
     assert_eq!(found.counted_of("n1", "write_success"), Some(50));
-    assert_valid(&check(&GAP.replace("5000", "8900")));
-    assert_not_applicable(&check(&GAP.replace("param bound_ms 5000", "")));
+    assert_valid(&check_script(&GAP.replace("5000", "8900")));
+    assert_not_applicable(&check_script(&GAP.replace("param bound_ms 5000", "")));
 }
 
 #[test]
@@ -44,9 +44,9 @@ fn a_majority_outage_excuses_a_gap() {
         r#"150 nemesis cut - {"id":1,"phase":"begin","majority":false}
            5000 nemesis cut - {"id":1,"phase":"end"}"#
     );
-    assert_valid(&check(&text));
-    assert_eq!(check(&text).counted("longest_gap"), Some(4_000));
-    assert_invalid(&check(&text.replace("false", "true")));
+    assert_valid(&check_script(&text));
+    assert_eq!(check_script(&text).counted("longest_gap"), Some(4_000));
+    assert_invalid(&check_script(&text.replace("false", "true")));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn time_without_lock_requests_is_not_a_gap() {
 
 #[test]
 fn a_leader_named_by_a_minority_counts_as_leaderless() {
-    let found = check(
+    let found = check_script(
         r#"
         param leaderless_bound_ms 3000
         0-100 A write x 1 -> 1
@@ -99,7 +99,7 @@ fn has_outage(parts: &[&str]) -> bool {
         status_reports(0, "n1 n1 n1", 1),
         parts.join("\n")
     );
-    match check(&text).verdict {
+    match check_script(&text).verdict {
         Verdict::Unknown(reason) => panic!("{reason}"),
         verdict => verdict == Verdict::Invalid,
     }
@@ -255,8 +255,8 @@ fn with_an_unknown_leader_an_outage_needs_failures_at_all_servers() {
     let refused =
         |node: u64| repeated_writes(1000 + node..9000, 1, &format!("fail readonly @n{node}"));
     let two = format!("{RUN}\n{}{}", refused(2), refused(3));
-    assert_valid(&check(&two));
-    assert_invalid(&check(&(two + &refused(1))));
+    assert_valid(&check_script(&two));
+    assert_invalid(&check_script(&(two + &refused(1))));
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
     let checked = |outage: Range<u64>, slow: Range<u64>| {
         let slow = fault_events(slow, "slow", "n1-n2,n1-n3");
         let refused = repeated_writes(outage, 1, "fail unavailable @n1");
-        check(&format!(
+        check_script(&format!(
             "{RUN}\n{}{refused}{slow}",
             status_reports(0, "n1 n1 n1", 1)
         ))
@@ -354,7 +354,7 @@ fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool)
             }
         }
     }
-    check(&format!(
+    check_script(&format!(
         "{text}\n{}",
         fault_events(2000..11_900, "kill", killed)
     ))

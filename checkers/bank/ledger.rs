@@ -38,7 +38,7 @@ struct Ledger<'h> {
 }
 
 /// Checks the final balances; `None` unless the history is a complete harness run.
-pub(super) fn check(history: &History) -> Option<Checked> {
+pub(super) fn check_ledger(history: &History) -> Option<Checked> {
     let header = &history.header;
     if header.rules() < 2 {
         return None;
@@ -49,11 +49,11 @@ pub(super) fn check(history: &History) -> Option<Checked> {
         accounts: accounts.filter_map(|name| name.as_str()).collect(),
         opening: header.param_u64("opening_balance")?.into(),
     };
-    Some(ledger.check(workload_stop_event(history)?))
+    Some(ledger.check_final_balances(workload_stop_event(history)?))
 }
 
 impl<'h> Ledger<'h> {
-    fn check(&self, stopped: EventRef<'h>) -> Checked {
+    fn check_final_balances(&self, stopped: EventRef<'h>) -> Checked {
         let reads = self
             .history
             .ops_of(&["read"])
@@ -160,13 +160,13 @@ impl<'h> Ledger<'h> {
         let mut members = undisturbed_member_reads(self.history).into_iter();
         let is_inconsistent = |member: &MemberRead<'h>| {
             let read = member.ops().filter(|op| op.is_ok()).last();
-            read.and_then(|read| self.matches_recent_state(read)) == Some(false)
+            read.and_then(|read| self.read_matches_recent_balances(read)) == Some(false)
         };
         members.find(is_inconsistent).map(|member| member.node)
     }
 
     /// Whether the balances of a read were all possible at one instant shortly before the read.
-    fn matches_recent_state(&self, read: Op<'h>) -> Option<bool> {
+    fn read_matches_recent_balances(&self, read: Op<'h>) -> Option<bool> {
         let (found, response) = (self.balances(read)?, read.completion?);
         let mut bounds = vec![(self.opening, self.opening); found.len()];
         let fits = |bounds: &[(i128, i128)]| {
@@ -255,7 +255,9 @@ mod tests {
             8 observer asked - {{"until_ns":8000000}}
             {reads}"#
         );
-        check(&script::history("bank", &text)).unwrap().verdict
+        check_ledger(&script::history("bank", &text))
+            .unwrap()
+            .verdict
     }
 
     #[test]

@@ -60,7 +60,7 @@ impl OutageResults {
                         results.lost += 1;
                         results
                             .violation
-                            .get_or_insert_with(|| analysis.explain(hold, outage, loss));
+                            .get_or_insert_with(|| analysis.explain_lost_lease(hold, outage, loss));
                     }
                 }
             }
@@ -163,17 +163,17 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         if deadline <= from || to <= deadline {
             return None;
         }
-        // An earlier renewal may have been served before the outage, and answered after it.
+        // An earlier renewal may have been served before the outage, and acknowledged after it.
         let renewed = after
             .iter()
             .find(|renewal| renewal.op.start() >= to)
             .and_then(|renewal| renewal.op.completion);
-        let loss = self.lease_loss(hold, acknowledged);
+        let loss = self.first_proof_of_lease_loss(hold, acknowledged);
         let Some(loss) =
             loss.filter(|loss| renewed.is_none_or(|renewed| loss.index() < renewed.index()))
         else {
             let longest =
-                scale_ttl(ttl, self.expiry_factor).saturating_add(self.drift.over_ttl(ttl));
+                scale_ttl(ttl, self.expiry_factor).saturating_add(self.drift.max_drift_during(ttl));
             return (renewed.is_some() && to - acknowledged.time() > longest)
                 .then_some(LeaseOutcome::Survived);
         };
@@ -195,7 +195,11 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
     }
 
     /// The first response showing that the lease was lost before its holder released it.
-    fn lease_loss(&self, hold: &Hold<'h>, acknowledged: EventRef<'h>) -> Option<EventRef<'h>> {
+    fn first_proof_of_lease_loss(
+        &self,
+        hold: &Hold<'h>,
+        acknowledged: EventRef<'h>,
+    ) -> Option<EventRef<'h>> {
         // A kill is recorded some time after its `since_ns`.
         let since = hold.end.and_then(|(end, _)| end.value().get("since_ns"));
         let wanted_until = since.and_then(ValueRef::as_u64).unwrap_or(hold.end_time());
@@ -226,8 +230,8 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         &all[all.partition_point(|op| op.start() < from)..]
     }
 
-    /// Whether the holder ran throughout, never went a whole TTL without a renewal in flight, and
-    /// never asked for a shorter lease.
+    /// Whether the holder ran throughout, never went a full TTL without a renewal in flight, and
+    /// never requested a shorter lease.
     fn kept_renewing(&self, hold: &Hold<'_>, (from, to): (u64, u64), ttl: u64) -> bool {
         let attempts = self.renewal_attempts(hold, (from, to));
         let in_flight = attempts
@@ -247,7 +251,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
                 == to - from
     }
 
-    fn explain(
+    fn explain_lost_lease(
         &self,
         hold: &Hold<'h>,
         (from, to): (u64, u64),
@@ -309,15 +313,15 @@ mod tests {
         8000 nemesis kill - {"id":1,"phase":"end"}
         9000-9100 A renew L null -> fail not-held"#;
 
-    fn check(text: &str) -> Checked {
+    fn check_script(text: &str) -> Checked {
         LEASE_EARLY.check(&script::history("lock", text), &Budget::unlimited())
     }
 
     #[test]
     fn a_lease_must_survive_an_outage_only_with_survives_outages() {
-        assert!(violation_summary(&check(LOST)).starts_with("Lease lost in an outage: "));
-        assert_valid(&check(&LOST.replace("fail not-held", "null")));
-        let off = check(&LOST.replace("param survives_outages true", ""));
+        assert!(violation_summary(&check_script(LOST)).starts_with("Lease lost in an outage: "));
+        assert_valid(&check_script(&LOST.replace("fail not-held", "null")));
+        let off = check_script(&LOST.replace("param survives_outages true", ""));
         assert_valid(&off);
         assert_eq!(off.counted("lost_in_outage"), None);
     }
@@ -343,7 +347,7 @@ mod tests {
             ),
         ] {
             assert!(
-                matches!(check(&text).verdict, Verdict::Unknown(_)),
+                matches!(check_script(&text).verdict, Verdict::Unknown(_)),
                 "{text}"
             );
         }
@@ -352,7 +356,8 @@ mod tests {
     #[test]
     fn a_partition_counts_only_if_no_node_reaches_a_majority() {
         let lost = |links| {
-            check(&LOST.replace("kill", "cut").replace("n1,n2", links)).counted("lost_in_outage")
+            check_script(&LOST.replace("kill", "cut").replace("n1,n2", links))
+                .counted("lost_in_outage")
         };
         assert_eq!(lost("n1-n2,n1-n3,n2-n3"), Some(1));
         assert_eq!(lost("n1-n2,n1-n3"), Some(0));

@@ -18,7 +18,7 @@ const LENGTH_MIN: u64 = 1_000_000_000;
 pub(super) fn periods_without_quorum(history: &History) -> Spans {
     let membership = Membership::of(history);
     let mut possible = complement(&quorum_losses_from_faults(history, &membership));
-    possible.extend(quorum_evidence(history, &membership));
+    possible.extend(instants_with_proven_quorum(history, &membership));
     let mut periods = complement(&join(possible));
     periods.retain(|(from, to)| to - from >= LENGTH_MIN);
     periods
@@ -67,7 +67,7 @@ fn rules_out_quorum(effects: &FxHashSet<Effect<'_>>, members: &[&str]) -> bool {
 }
 
 /// The instants that prove a quorum: a lease grant or renewal, or a majority naming one leader.
-fn quorum_evidence(history: &History, membership: &Membership<'_>) -> Spans {
+fn instants_with_proven_quorum(history: &History, membership: &Membership<'_>) -> Spans {
     let meanings = history.meanings();
     let served = history.events().filter(|event| {
         event.kind() == Kind::Ok

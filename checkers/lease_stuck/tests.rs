@@ -4,7 +4,7 @@ use super::*;
 use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
-fn check(text: &str) -> Checked {
+fn check_script(text: &str) -> Checked {
     LEASE_STUCK.check(&script::history("lock", text), &Budget::unlimited())
 }
 
@@ -14,17 +14,19 @@ const STUCK: &str = r#"
 
 #[test]
 fn a_lock_held_long_after_expiry_is_reported() {
-    let found = check(STUCK);
+    let found = check_script(STUCK);
     assert_invalid(&found);
     assert_eq!(found.counted("refused_after_max"), Some(30_000));
-    assert_valid(&check(&STUCK.replace("30000-30100", "12000-12100")));
-    assert_valid(&check(&format!("param slack_ms 25000\n{STUCK}")));
-    assert_valid(&check(&STUCK.replace("held", "not-leader")));
+    assert_valid(&check_script(&STUCK.replace("30000-30100", "12000-12100")));
+    assert_valid(&check_script(&format!("param slack_ms 25000\n{STUCK}")));
+    assert_valid(&check_script(&STUCK.replace("held", "not-leader")));
 }
 
 #[test]
 fn background_renewals_make_the_verdict_unknown() {
-    assert_not_applicable(&check(&format!("param renews \"background\"\n{STUCK}")));
+    assert_not_applicable(&check_script(&format!(
+        "param renews \"background\"\n{STUCK}"
+    )));
 }
 
 #[test]
@@ -38,27 +40,27 @@ fn a_possible_holder_or_timer_restart_excuses_a_refusal() {
         "1 observer leader - {\"leader\":\"n1\",\"term\":1}\n15000 observer leader - {\"leader\":\"n2\",\"term\":2}",
         "500 nemesis cut - {\"id\":1,\"phase\":\"begin\",\"majority\":false}\n20000 nemesis cut - {\"id\":1,\"phase\":\"end\"}",
     ] {
-        let found = check(&format!("param slack_ms 10000\n{STUCK}\n{excuse}"));
+        let found = check_script(&format!("param slack_ms 10000\n{STUCK}\n{excuse}"));
         assert_eq!(found.verdict, Verdict::Valid, "{excuse}");
     }
     let failed = "15000-15100 A renew L {\"ttl_ms\":10000} -> fail not-held";
-    assert_invalid(&check(&format!("{STUCK}\n{failed}")));
+    assert_invalid(&check_script(&format!("{STUCK}\n{failed}")));
 }
 
 #[test]
 fn a_lock_without_ttl_is_checked_once_it_is_released() {
     let text = STUCK.replace("{\"ttl_ms\":10000}", "null");
-    assert_valid(&check(&text));
+    assert_valid(&check_script(&text));
     let released = format!("{text}\n200-300 A release L null -> null");
-    assert_invalid(&check(&released));
+    assert_invalid(&check_script(&released));
     // The lock was still held when B requested it.
     let held = released.replace("200-300", "30040-30060");
-    assert_valid(&check(&held));
+    assert_valid(&check_script(&held));
 }
 
 #[test]
 fn a_system_can_declare_late_expiry() {
-    let with = |params: &str| check(&format!("param slack_ms 0\n{params}\n{STUCK}"));
+    let with = |params: &str| check_script(&format!("param slack_ms 0\n{params}\n{STUCK}"));
     let delayed = |ms: u32| {
         with(&format!(
             "param lease_expiry_factor 1.5\nparam lock_delay_ms {ms}"
@@ -77,9 +79,14 @@ fn a_system_can_declare_late_expiry() {
 #[test]
 fn a_history_that_ends_within_the_default_slack_is_undecided() {
     let text = STUCK.replace("30000-30100", "20000-20100");
-    assert!(check(&text).verdict.describe().contains("set `slack_ms`"));
+    assert!(
+        check_script(&text)
+            .verdict
+            .describe()
+            .contains("set `slack_ms`")
+    );
     let freed = format!("{text}\n20200-20300 B acquire L null -> null");
-    assert_valid(&check(&freed));
+    assert_valid(&check_script(&freed));
 }
 
 #[test]
@@ -89,13 +96,14 @@ fn a_renewal_lasts_for_the_granted_ttl() {
         0-100 A acquire L {"ttl_ms":3000} -> {"ttl_ms":10000}
         9000-9100 A renew L {"ttl_ms":3000} -> null
         19100-19200 B acquire L {"ttl_ms":3000} -> fail held"#;
-    assert_valid(&check(text));
-    assert_invalid(&check(&text.replace("19100", "19101")));
+    assert_valid(&check_script(text));
+    assert_invalid(&check_script(&text.replace("19100", "19101")));
 }
 
 #[test]
 fn a_short_lease_has_a_second_of_slack() {
-    let at = |times| check(&STUCK.replace("10000", "100").replace("30000-30100", times)).verdict;
+    let at =
+        |times| check_script(&STUCK.replace("10000", "100").replace("30000-30100", times)).verdict;
     assert_eq!(at("1200-1300"), Verdict::Valid);
     assert_eq!(at("1201-1300"), Verdict::Invalid);
 }
@@ -109,8 +117,8 @@ fn the_lease_timer_restarts_after_the_service_recovers() {
         30300 observer leader - {"leader":"n2","term":2}"#,
     ] {
         let text = format!("{STUCK}\n{recovery}");
-        assert_valid(&check(&text));
+        assert_valid(&check_script(&text));
         let still = format!("{text}\n60000-60100 B acquire L null -> fail held");
-        assert_invalid(&check(&still));
+        assert_invalid(&check_script(&still));
     }
 }

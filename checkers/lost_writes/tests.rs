@@ -4,7 +4,7 @@ use super::*;
 use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
-fn check(text: &str) -> Checked {
+fn check_script(text: &str) -> Checked {
     LOST_WRITES.check(&script::history("set", text), &Budget::unlimited())
 }
 
@@ -18,18 +18,18 @@ const SET: &str = r#"
 
 #[test]
 fn an_acknowledged_element_that_is_missing_is_reported() {
-    let good = check(SET);
+    let good = check_script(SET);
     assert_valid(&good);
     assert_eq!(good.counted("recovered"), Some(1));
-    let bad = check(&SET.replace("[1,2] @n2", "[1] @n2"));
+    let bad = check_script(&SET.replace("[1,2] @n2", "[1] @n2"));
     assert_eq!(bad.counted("lost_on_a_node"), Some(1));
     assert_eq!(
         violation_summary(&bad),
         "Lost write: 2 was acknowledged to B and is missing from the final read on n2"
     );
-    let gone = check(&SET.replace("1,2", "1"));
+    let gone = check_script(&SET.replace("1,2", "1"));
     assert_eq!(gone.counted("lost"), Some(1));
-    let phantom = check(&SET.replace("[1,2] @n2", "[1,2,9] @n2"));
+    let phantom = check_script(&SET.replace("[1,2] @n2", "[1,2,9] @n2"));
     assert_invalid(&phantom);
     assert_eq!(phantom.counted("unexpected"), Some(1));
 }
@@ -38,36 +38,36 @@ fn an_acknowledged_element_that_is_missing_is_reported() {
 #[test]
 fn a_lagging_node_may_catch_up_before_its_last_final_read() {
     let late = SET.replace("[1,2] @n2", "[1] @n2");
-    assert_invalid(&check(&late));
+    assert_invalid(&check_script(&late));
     let stopped = r#"13 observer host - {"why":"stopped","from_ns":8000000,"until_ns":13000000}"#;
     assert!(matches!(
-        check(&format!("{late}\n{stopped}")).verdict,
+        check_script(&format!("{late}\n{stopped}")).verdict,
         Verdict::Unknown(Reason::Host(_))
     ));
     let then = |value: &str| format!("{late}\n14-15 R final-read - null -> {value} @n2");
-    assert_valid(&check(&then("[1,2]")));
-    assert_invalid(&check(&then("[2]")));
+    assert_valid(&check_script(&then("[1,2]")));
+    assert_invalid(&check_script(&then("[2]")));
 }
 
 #[test]
 fn the_verdict_is_unknown_without_a_final_read() {
     let text = SET.split("10-11").next().unwrap();
-    assert_inconclusive(&check(text));
+    assert_inconclusive(&check_script(text));
 }
 
 #[test]
 fn a_possibly_removed_element_may_be_missing() {
     let text = "0-1 A add - 7 -> 7\n2-3 B remove - 7 -> info timeout\n8-9 A read - null -> []";
-    assert_valid(&check(text));
+    assert_valid(&check_script(text));
     let failed = text.replace("info timeout", "fail refused");
-    assert_invalid(&check(&failed));
+    assert_invalid(&check_script(&failed));
     let removed = text.replace("info timeout", "7");
-    assert_valid(&check(&removed));
+    assert_valid(&check_script(&removed));
     let again = removed + "\n4-5 A add - 7 -> 7";
-    assert_invalid(&check(&again));
+    assert_invalid(&check_script(&again));
     // A removal that names no element may have removed this one.
     let any = text.replace("remove - 7", "remove - null");
-    assert_valid(&check(&any));
+    assert_valid(&check_script(&any));
 }
 
 #[test]
@@ -77,25 +77,27 @@ fn an_overwritten_register_value_in_a_final_read_is_reported() {
         2-3 B write x 2 -> 2
         10-11 R final-read x null -> 2 @n1
         12-13 R final-read x null -> 2 @n2"#;
-    assert_valid(&check(text));
-    let bad = check(&text.replace("2 @n2", "1 @n2"));
+    assert_valid(&check_script(text));
+    let bad = check_script(&text.replace("2 @n2", "1 @n2"));
     assert_invalid(&bad);
     assert_eq!(bad.counted("lost"), Some(1));
-    assert_invalid(&check(&text.replace("2 @n2", "null @n2")));
+    assert_invalid(&check_script(&text.replace("2 @n2", "null @n2")));
     assert_eq!(
-        check(&text.replace("2 @n2", "7 @n2")).counted("unexpected"),
+        check_script(&text.replace("2 @n2", "7 @n2")).counted("unexpected"),
         Some(1)
     );
     // A write invoked after the read does not explain it.
     let later = text.replace("2 @n2", "1 @n2") + "\n20-21 C write x 1 -> info timeout";
-    assert_invalid(&check(&later));
+    assert_invalid(&check_script(&later));
     // Concurrent writes may take effect in either order.
-    assert_valid(&check(
+    assert_valid(&check_script(
         &text.replace("2-3", "0-3").replace("2 @n2", "1 @n2"),
     ));
     let maps = text.replace("x null -> 2 @n", "- null -> {\"x\":2} @n");
-    assert_valid(&check(&maps));
-    assert_invalid(&check(&maps.replace("{\"x\":2} @n2", "{\"x\":1} @n2")));
+    assert_valid(&check_script(&maps));
+    assert_invalid(&check_script(
+        &maps.replace("{\"x\":2} @n2", "{\"x\":1} @n2"),
+    ));
 }
 
 #[test]

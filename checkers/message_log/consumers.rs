@@ -26,7 +26,7 @@ struct Client<'h> {
 }
 
 /// Records the messages that clients sent or received out of order.
-pub(super) fn check_order<'h>(history: &'h History, logs: &mut Logs<'h>) {
+pub(super) fn check_send_and_poll_order<'h>(history: &'h History, logs: &mut Logs<'h>) {
     let mut clients: Vec<Client<'h>> = Vec::new();
     let mut sent: Vec<u32> = Vec::new();
     for op in history.ops_of(FUNCTIONS) {

@@ -88,7 +88,7 @@ pub(super) enum Anomaly<'h> {
 }
 
 #[derive(Default)]
-pub(super) struct Findings<'h> {
+pub(super) struct LogFindings<'h> {
     pub(super) acknowledged: u64,
     pub(super) polled: u64,
     pub(super) lost: AnomalyCount<'h>,
@@ -105,7 +105,7 @@ pub(super) struct Findings<'h> {
     pub(super) unexpected: u64,
 }
 
-impl<'h> Findings<'h> {
+impl<'h> LogFindings<'h> {
     /// The first anomaly of each kind, most severe first.
     pub(super) fn anomalies(&self) -> impl Iterator<Item = Anomaly<'h>> {
         let classes = [
@@ -150,7 +150,7 @@ pub(super) struct Logs<'h> {
     /// For each log, the offset ranges in which a consumer skipped a message.
     pub(super) passed: Vec<Vec<(u64, u64)>>,
     pub(super) unanswered_polls: u64,
-    pub(super) found: Findings<'h>,
+    pub(super) found: LogFindings<'h>,
 }
 
 impl<'h> Logs<'h> {
@@ -175,7 +175,7 @@ impl<'h> Logs<'h> {
             ends: Vec::new(),
             passed: Vec::new(),
             unanswered_polls: 0,
-            found: Findings::default(),
+            found: LogFindings::default(),
         };
         for op in history.ops_of(FUNCTIONS) {
             for part in sends_and_polls(op) {

@@ -32,7 +32,10 @@ struct Replay<'h> {
 }
 
 /// The verdict for the first server that lacks an acknowledged message; `None` if all are complete.
-pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
+pub(super) fn find_incomplete_replica<'h>(
+    history: &'h History,
+    logs: &Logs<'h>,
+) -> Option<Checked> {
     // Each server may have been catching up until its last replay.
     let mut finals: BTreeMap<&str, Vec<Op<'h>>> = BTreeMap::new();
     for op in history
@@ -56,7 +59,7 @@ pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked
     let mut results = Vec::new();
     for (node, marker, ops) in members.chain(finals) {
         for (log, replay) in replays_by_log(marker, &ops) {
-            results.extend(replay.check(logs, node, log));
+            results.extend(replay.check_completeness(logs, node, log));
         }
     }
     results
@@ -95,7 +98,7 @@ fn replays_by_log<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str,
 }
 
 impl<'h> Replay<'h> {
-    fn check(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<Checked> {
+    fn check_completeness(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<Checked> {
         let history = self.marker.history();
         let order = &logs.order[logs.names.iter().position(|name| name == log)?];
         let mut due = order.iter().filter_map(|&(offset, message)| {
@@ -160,11 +163,11 @@ mod tests {
             {last_ms}-{last_ms} B poll - [["poll","x",2]] -> [["poll",{{"x":[]}}]] @n2"#
         );
         let history = script::history("message-log", &text);
-        check(&history, &Logs::of(&history)).map(|checked| checked.verdict)
+        find_incomplete_replica(&history, &Logs::of(&history)).map(|checked| checked.verdict)
     }
 
     #[test]
-    fn a_server_must_have_the_whole_log() {
+    fn a_server_must_have_every_acknowledged_message() {
         assert_eq!(replay_verdict("[[1,7],[2,8]]", 9_000), None);
         assert_eq!(replay_verdict("[[2,8]]", 10), Some(Verdict::Invalid));
         assert_eq!(replay_verdict("[[1,7]]", 9_000), Some(Verdict::Invalid));

@@ -199,7 +199,7 @@ impl<'r> Search<'r> {
         })
     }
 
-    fn apply(&mut self, step: Move) {
+    fn apply_move(&mut self, step: Move) {
         let key = step.key as usize;
         let before = self.current[key];
         self.fingerprint ^= self.session_progress_hash(step.session);
@@ -209,8 +209,8 @@ impl<'r> Search<'r> {
             self.remaining -= 1;
         }
         if let Some((index, version)) = step.writes {
-            self.fingerprint ^=
-                hash_component(step.key, before, 1) ^ hash_component(step.key, version, 1);
+            self.fingerprint ^= hash_state_component(step.key, before, 1)
+                ^ hash_state_component(step.key, version, 1);
             self.current[key] = version;
             for at in 0..self.after[index as usize].len() {
                 let later = self.after[index as usize][at];
@@ -225,7 +225,7 @@ impl<'r> Search<'r> {
 
     fn apply_next_move(&mut self, session: u32) {
         if let Some(step) = self.next_move(session) {
-            self.apply(step);
+            self.apply_move(step);
         }
     }
 
@@ -237,8 +237,8 @@ impl<'r> Search<'r> {
             };
             self.fingerprint ^= self.session_progress_hash(step.session);
             if let Some((index, version)) = step.writes {
-                self.fingerprint ^=
-                    hash_component(step.key, before, 1) ^ hash_component(step.key, version, 1);
+                self.fingerprint ^= hash_state_component(step.key, before, 1)
+                    ^ hash_state_component(step.key, version, 1);
                 self.current[step.key as usize] = before;
                 for at in 0..self.after[index as usize].len() {
                     let later = self.after[index as usize][at];
@@ -257,7 +257,7 @@ impl<'r> Search<'r> {
     }
 
     fn session_progress_hash(&self, session: u32) -> u128 {
-        hash_component(session, self.done[session as usize], 0)
+        hash_state_component(session, self.done[session as usize], 0)
     }
 
     /// Applies all safe moves. Returns the sessions that can write next, earliest due write first.
@@ -265,7 +265,7 @@ impl<'r> Search<'r> {
         let count = u32::try_from(self.sessions.count()).unwrap_or(u32::MAX);
         loop {
             budget.spend(u64::from(count))?;
-            let mut moved = self.apply_reads(count);
+            let mut moved = self.apply_enabled_reads(count);
             let mut options: Vec<(u32, u32)> = Vec::new();
             for session in 0..count {
                 let Some(step) = self.next_move(session) else {
@@ -275,13 +275,13 @@ impl<'r> Search<'r> {
                     continue;
                 };
                 let moves = self.applied.len();
-                self.apply(step);
+                self.apply_move(step);
                 if step.reads.is_some() || self.readers[version as usize] == 0 {
                     moved = true;
                     continue;
                 }
                 budget.spend(u64::from(count))?;
-                self.apply_reads(count);
+                self.apply_enabled_reads(count);
                 if self.readers[version as usize] == 0 {
                     moved = true;
                 } else {
@@ -297,14 +297,14 @@ impl<'r> Search<'r> {
     }
 
     /// Applies all reads of current versions, and returns whether there were any.
-    fn apply_reads(&mut self, count: u32) -> bool {
+    fn apply_enabled_reads(&mut self, count: u32) -> bool {
         let mut moved = false;
         for session in 0..count {
             while let Some(step) = self.next_move(session) {
                 if step.writes.is_some() || !self.is_enabled(step) {
                     break;
                 }
-                self.apply(step);
+                self.apply_move(step);
                 moved = true;
             }
         }
@@ -313,7 +313,7 @@ impl<'r> Search<'r> {
 }
 
 /// Hashes one component of a state. A state's fingerprint is the XOR of these hashes.
-fn hash_component(id: u32, number: u32, kind: u64) -> u128 {
+fn hash_state_component(id: u32, number: u32, kind: u64) -> u128 {
     let mix = |seed: u64| {
         let mut bits = (u64::from(id) << 32 | u64::from(number)) ^ seed.wrapping_add(kind << 7);
         for _ in 0..2 {

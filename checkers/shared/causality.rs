@@ -81,10 +81,10 @@ pub(crate) fn causal_order(
     }
     for (index, access) in (0u32..).zip(&registers.accesses) {
         if let Some(next) = sessions.next_in_session(index) {
-            found.constraints.add(index, next, Link::Session);
+            found.constraints.add_edge(index, next, Link::Session);
         }
         if let Some(write) = registers.source_write(access) {
-            found.constraints.add(write, index, Link::ReadsFrom);
+            found.constraints.add_edge(write, index, Link::ReadsFrom);
         }
     }
     found.violation = found.constraints.find_cycle(budget)?.map(Violation::Cycle);

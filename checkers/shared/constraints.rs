@@ -32,7 +32,7 @@ impl<W: Copy> Constraints<W> {
         }
     }
 
-    pub(crate) fn add(&mut self, from: u32, to: u32, why: W) {
+    pub(crate) fn add_edge(&mut self, from: u32, to: u32, why: W) {
         self.list.push(Before { from, to, why });
     }
 
@@ -245,7 +245,7 @@ mod tests {
         ) {
             let mut constraints = Constraints::new(8);
             for (at, &(from, to)) in edges.iter().enumerate() {
-                constraints.add(from, to, at);
+                constraints.add_edge(from, to, at);
             }
             let found = constraints.find_cycle(&Budget::unlimited()).expect("the budget is unlimited");
             prop_assert_eq!(found.as_ref().map(Vec::len), shortest_cycle_length(8, &edges));
@@ -261,7 +261,7 @@ mod tests {
     fn a_long_cycle_does_not_overflow_the_stack() {
         let mut constraints = Constraints::new(1_000_000);
         for node in 0..1_000_000 {
-            constraints.add(node, (node + 1) % 1_000_000, ());
+            constraints.add_edge(node, (node + 1) % 1_000_000, ());
         }
         let found = constraints
             .find_cycle(&Budget::unlimited())

@@ -50,7 +50,7 @@ fn exits_with_cause(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<
 
 pub(crate) fn classify_exits(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let damaged = DamagedNodes::of(history);
-    let mut exits = attribute_to_faults(history);
+    let mut exits = attribute_exits_to_faults(history);
     let mut refused: FxHashSet<(&str, u64)> = FxHashSet::default();
     for (exit, cause) in &mut exits {
         let (Cause::Unexplained, Some(node), time) = (*cause, exit.node(), exit.time()) else {
@@ -81,7 +81,7 @@ pub(crate) fn classify_exits(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
     exits
 }
 
-fn lists_exit(fault: &Fault<'_>, how: &str) -> bool {
+fn fault_declares_exit(fault: &Fault<'_>, how: &str) -> bool {
     let exits = fault.begin.value().get("exits").and_then(ValueRef::as_list);
     exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))
 }
@@ -119,7 +119,7 @@ impl<'a, 'h> NodeFaults<'a, 'h> {
 
 /// Every exit with the fault that explains it. A fault explains at most one exit of each service
 /// that it targets.
-fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
+fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let faults = faults(history);
     let stalls = host_problems::stalls(history);
     let mut by_node: FxHashMap<&str, NodeFaults<'_, '_>> = FxHashMap::default();
@@ -143,7 +143,7 @@ fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
                     && fault.targets_service(service)
                     && fault.permits_exit(how)
                     // The `end` follows the last disk error by more than the recording delay.
-                    && (!is_crash || lists_exit(fault, how) || lists_exit(fault, CRASH) && time <= fault.end_time())
+                    && (!is_crash || fault_declares_exit(fault, how) || fault_declares_exit(fault, CRASH) && time <= fault.end_time())
             };
             let begun = &of_node.faults[..of_node.first_begins.partition_point(|&at| at <= time)];
             // A fault without an end lasts until the next one on the same service.
@@ -163,7 +163,7 @@ fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
                 .find(|fault| explained.insert((node, service, fault.begin.index())));
             let cause = match fault {
                 None => Cause::Unexplained,
-                Some(fault) if how == "signal 9" || lists_exit(fault, how) => Cause::Stopped,
+                Some(fault) if how == "signal 9" || fault_declares_exit(fault, how) => Cause::Stopped,
                 Some(fault) => Cause::Excused(**fault),
             };
             (event, cause)
@@ -178,7 +178,7 @@ pub(crate) fn text_field<'h>(event: EventRef<'h>, name: &str) -> &'h str {
 }
 
 /// Describes an unexplained exit in one sentence.
-pub(crate) fn describe(exit: EventRef<'_>) -> String {
+pub(crate) fn describe_exit(exit: EventRef<'_>) -> String {
     let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     let at = words::at(exit.time());

@@ -78,14 +78,14 @@ impl<'h> Groups<'h> {
         let mut groups = Groups::default();
         let snapshot = |time: u64| {
             while let Some(view) = views.next_if(|view| view.asked <= time) {
-                groups.observe(&view);
+                groups.record_status(&view);
             }
             groups.clone()
         };
         times.map(snapshot).collect()
     }
 
-    fn observe(&mut self, view: &View<'h>) {
+    fn record_status(&mut self, view: &View<'h>) {
         let value = view.event.value();
         let name = view.event.key().and_then(ValueRef::as_str);
         let voters = value.get("voters").and_then(ValueRef::as_list);

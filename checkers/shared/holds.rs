@@ -24,7 +24,7 @@ use verdict::params::{Param, Takes};
 
 use crate::shared::error_codes::error_code;
 use crate::shared::faults::ClientFaults;
-use crate::shared::intervals::{Interval, LatestEnding};
+use crate::shared::intervals::{Interval, LatestIntervals};
 use crate::ties::CLOCK_ERROR;
 use crate::{Checked, Reason, words};
 
@@ -133,7 +133,7 @@ impl<'h> Hold<'h> {
         };
         let leases = [lease, self.shortened].into_iter().flatten();
         leases
-            .map(|(from, ttl)| from.saturating_add(ttl.saturating_sub(drift.over_ttl(ttl))))
+            .map(|(from, ttl)| from.saturating_add(ttl.saturating_sub(drift.max_drift_during(ttl))))
             .min()
     }
 
@@ -144,7 +144,10 @@ impl<'h> Hold<'h> {
         let own = self.ttl.max(ttl_of(self.acquire.input()));
         let ttl = self.renewals.last().map_or(own, |renewal| renewal.ttl)?;
         let from = self.last_attempt.max(self.granted.time());
-        Some(from.saturating_add(ttl).saturating_add(drift.over_ttl(ttl)))
+        Some(
+            from.saturating_add(ttl)
+                .saturating_add(drift.max_drift_during(ttl)),
+        )
     }
 
     /// The TTL granted to a renewal or repeated acquire. If the response has none, a request for
@@ -169,17 +172,17 @@ impl<'h> Hold<'h> {
     fn is_checkable(&self, drift: Drift, clocks: ClockError) -> bool {
         let ttl = self.renewals.last().map_or(self.ttl, |renewal| renewal.ttl);
         let deadline = self.deadline(drift).unwrap_or(u64::MAX);
-        ttl.is_none_or(|ttl| drift.over_ttl(ttl) < ttl)
+        ttl.is_none_or(|ttl| drift.max_drift_during(ttl) < ttl)
             && clocks.earliest_local_time(deadline) > self.granted.time()
     }
 
     /// The TTL minus drift, if the acquire waited so long that a lease started at its invocation
     /// would have expired.
-    fn min_ttl_if_waited_longer(&self, drift: Drift) -> Option<u64> {
+    fn min_lease_after_slow_acquire(&self, drift: Drift) -> Option<u64> {
         let ttl = self.ttl?;
         let waited = self.granted.time().saturating_sub(self.acquire.start());
-        let longest = ttl.saturating_add(drift.over_ttl(ttl));
-        (waited > longest).then(|| ttl.saturating_sub(drift.over_ttl(ttl)))
+        let longest = ttl.saturating_add(drift.max_drift_during(ttl));
+        (waited > longest).then(|| ttl.saturating_sub(drift.max_drift_during(ttl)))
     }
 
     /// When the hold ended for its holder; `u64::MAX` if it never did.
@@ -222,7 +225,7 @@ impl Drift {
     }
 
     /// The drift over a lease of this length.
-    pub(crate) fn over_ttl(self, ttl: u64) -> u64 {
+    pub(crate) fn max_drift_during(self, ttl: u64) -> u64 {
         self.0.unwrap_or(ttl / 20)
     }
 }
@@ -279,16 +282,19 @@ impl<'h> Holds<'h> {
     /// one lock at a time, so this takes at most O(n) per thread.
     fn infer_lease_starts(&mut self, drift: Drift, clocks: ClockError) {
         for group in self.by_key() {
-            let waited =
-                |&index: &usize| self.holds[index].min_ttl_if_waited_longer(drift).is_some();
+            let waited = |&index: &usize| {
+                self.holds[index]
+                    .min_lease_after_slow_acquire(drift)
+                    .is_some()
+            };
             if !group.iter().any(waited) {
                 continue;
             }
-            let mut before: Vec<(Interval, LatestEnding)> = Vec::new();
-            let mut furthest = LatestEnding::default();
+            let mut before: Vec<(Interval, LatestIntervals)> = Vec::new();
+            let mut furthest = LatestIntervals::default();
             for index in group {
                 let hold = &mut self.holds[index];
-                if let Some(ttl) = hold.min_ttl_if_waited_longer(drift) {
+                if let Some(ttl) = hold.min_lease_after_slow_acquire(drift) {
                     (hold.begun, hold.after) = earliest_lease_start(hold, ttl, &before, clocks);
                 }
                 let certain = Interval {
@@ -323,7 +329,7 @@ impl<'h> Holds<'h> {
         Checked::unknown(Reason::Coverage(format!(
             "no lease was certainly valid at any time: a drift of {}, clock error and response \
              times use up the TTL of {}; lower `drift` (`drift_ms` in a history) or raise `ttl`",
-            words::span(drift.over_ttl(ttl)),
+            words::span(drift.max_drift_during(ttl)),
             words::span(ttl)
         )))
     }
@@ -354,7 +360,7 @@ impl<'h> Holds<'h> {
 fn earliest_lease_start(
     hold: &Hold<'_>,
     ttl: u64,
-    before: &[(Interval, LatestEnding)],
+    before: &[(Interval, LatestIntervals)],
     clocks: ClockError,
 ) -> (u64, Option<usize>) {
     let (mut begun, mut after) = (hold.acquire.start(), None);
@@ -396,7 +402,7 @@ pub(crate) fn ttl_of(value: ValueRef<'_>) -> Option<u64> {
     Some(ms.saturating_mul(1_000_000))
 }
 
-/// The result for a history without the grants that a checker needs. If clients asked for a lock
+/// The result for a history without the grants that a checker needs. If clients requested a lock
 /// and never got it, the property applies but was not tested.
 pub(crate) fn verdict_without_grants(history: &History, why: &str) -> Checked {
     let meanings = history.meanings();

@@ -47,23 +47,23 @@ pub(crate) struct Host {
     /// When the harness or an agent did not run; sorted and disjoint.
     stalls: Spans,
     /// The CPU waits, in order of their start.
-    waits: Vec<Wait>,
+    waits: Vec<CpuWait>,
     /// When the workload stopped sending requests.
     end: Option<u64>,
 }
 
 /// A period in which a node's processes waited for a CPU for part of the time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Wait {
+struct CpuWait {
     from: u64,
     until: u64,
     waited: u64,
     node: String,
 }
 
-impl Wait {
+impl CpuWait {
     /// How much of the waiting may fall within `from..to`.
-    fn waited_within(&self, from: u64, to: u64) -> u64 {
+    fn wait_time_within(&self, from: u64, to: u64) -> u64 {
         let overlap = self.until.min(to).saturating_sub(self.from.max(from));
         self.waited.min(overlap)
     }
@@ -106,7 +106,7 @@ impl Host {
         let mut by_node: BTreeMap<&str, u64> = BTreeMap::new();
         for wait in &self.waits {
             let total = by_node.entry(&wait.node).or_default();
-            *total = total.saturating_add(wait.waited_within(from, to));
+            *total = total.saturating_add(wait.wait_time_within(from, to));
         }
         let lost = covered_ns(&excluded, from, to)
             .saturating_add(by_node.into_values().max().unwrap_or(0));
@@ -127,7 +127,7 @@ impl Host {
         let begun = self.waits.partition_point(|wait| wait.from < to);
         let waits = self.waits[..begun]
             .iter()
-            .map(|wait| wait.waited_within(from, to));
+            .map(|wait| wait.wait_time_within(from, to));
         waits.fold(0, u64::saturating_add)
     }
 
@@ -153,13 +153,15 @@ pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Chec
     }
     let strict = check(&timeline.with_full_stalls_excluded());
     match &strict.counterexample {
-        Some(_) if strict.verdict == Verdict::Invalid => blame_host(strict, &timeline.describe()),
+        Some(_) if strict.verdict == Verdict::Invalid => {
+            downgrade_for_host_problem(strict, &timeline.describe())
+        }
         _ => excused,
     }
 }
 
 /// Turns a violation into `unknown`, with the host problem that may explain it.
-fn blame_host(mut checked: Checked, problem: &str) -> Checked {
+fn downgrade_for_host_problem(mut checked: Checked, problem: &str) -> Checked {
     if let Some(violation) = checked.counterexample.take() {
         let why = format!("{}; but {problem}", violation.summary);
         checked.verdict = Verdict::Unknown(Reason::Host(why));
@@ -203,7 +205,7 @@ pub(crate) fn downgrade_if_disk_full(history: &History, checked: Checked) -> Che
     let was_full = || problems(history).any(|problem| problem.why == "disk-full");
     match &checked.counterexample {
         Some(_) if checked.verdict == Verdict::Invalid && was_full() => {
-            blame_host(checked, "the disk was full")
+            downgrade_for_host_problem(checked, "the disk was full")
         }
         _ => checked,
     }
@@ -232,10 +234,12 @@ pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Checked) -> 
         })
     };
     match &checked.counterexample {
-        Some(violation) if checked.verdict == Verdict::Invalid && may_lag(violation) => blame_host(
-            checked,
-            "a recent host problem may have kept nodes from catching up",
-        ),
+        Some(violation) if checked.verdict == Verdict::Invalid && may_lag(violation) => {
+            downgrade_for_host_problem(
+                checked,
+                "a recent host problem may have kept nodes from catching up",
+            )
+        }
         _ => checked,
     }
 }
@@ -249,7 +253,7 @@ struct HostTimeline {
     /// The stalls after which a service needs time to recover.
     disruptive_stalls: Spans,
     starved: Spans,
-    waits: Vec<Wait>,
+    waits: Vec<CpuWait>,
     /// When and why the host permanently disrupted the system.
     broken: Option<(u64, &'static str)>,
     end: Option<u64>,
@@ -262,7 +266,7 @@ impl HostTimeline {
         for problem in problems(history) {
             match problem.why {
                 "starved" => timeline.starved.push(problem.span()),
-                "waited" => timeline.waits.push(Wait {
+                "waited" => timeline.waits.push(CpuWait {
                     from: problem.from,
                     until: problem.until,
                     waited: problem.waited,

@@ -197,7 +197,7 @@ fn micro_ops<'v>(txn: &'v Value, f: &'static str) -> impl Iterator<Item = &'v Va
     array_items(txn).filter(move |part| part[0] == f)
 }
 
-/// A pseudo-element that stands for this process holding the lock.
+/// A pseudo-element that represents this process holding the lock.
 fn lock_holder_element(invoke: &Event) -> Value {
     format!("held by {:?}", invoke.process).into()
 }

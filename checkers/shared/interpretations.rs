@@ -188,7 +188,7 @@ mod tests {
     use super::*;
     use verdict::Reason;
 
-    fn check(edn: &str, params: &[(&str, Value)]) -> Verdict {
+    fn check_edn(edn: &str, params: &[(&str, Value)]) -> Verdict {
         let read = history::read_bytes(edn.as_bytes()).expect("a history");
         let mut history = read.history;
         let header = &mut history.header;
@@ -219,15 +219,18 @@ mod tests {
 
     #[test]
     fn an_undeclared_initial_value_makes_the_verdict_unknown() {
-        assert_unknown_with(&check(FROM_ZERO, &[]), "--param initial=0");
-        assert_eq!(check(FROM_ZERO, &[("initial", 0.into())]), Verdict::Valid);
+        assert_unknown_with(&check_edn(FROM_ZERO, &[]), "--param initial=0");
         assert_eq!(
-            check(FROM_ZERO, &[("initial", Value::Null)]),
+            check_edn(FROM_ZERO, &[("initial", 0.into())]),
+            Verdict::Valid
+        );
+        assert_eq!(
+            check_edn(FROM_ZERO, &[("initial", Value::Null)]),
             Verdict::Invalid
         );
         // No initial value explains a stale read.
         let stale = FROM_ZERO.replace(":value 51, :process 9", ":value 0, :process 9");
-        assert_eq!(check(&stale, &[]), Verdict::Invalid);
+        assert_eq!(check_edn(&stale, &[]), Verdict::Invalid);
     }
 
     /// Each history is valid with some initial state, and invalid if it starts empty.
@@ -243,9 +246,10 @@ mod tests {
             ":release nil nil, :acquire nil nil",
         ] {
             let history_edn = sequential_edn(ops);
-            let undeclared = check(&history_edn, &[]);
+            let undeclared = check_edn(&history_edn, &[]);
             assert!(matches!(undeclared, Verdict::Unknown(_)), "{history_edn}");
-            let starts_empty = |flag: bool| check(&history_edn, &[("starts_empty", flag.into())]);
+            let starts_empty =
+                |flag: bool| check_edn(&history_edn, &[("starts_empty", flag.into())]);
             assert_eq!(starts_empty(true), Verdict::Invalid);
             assert_eq!(starts_empty(false), Verdict::Valid);
         }
@@ -255,7 +259,11 @@ mod tests {
             ":acquire nil nil, :acquire nil nil",
             ":release nil nil, :release nil nil, :acquire nil nil",
         ] {
-            assert_eq!(check(&sequential_edn(ops), &[]), Verdict::Invalid, "{ops}");
+            assert_eq!(
+                check_edn(&sequential_edn(ops), &[]),
+                Verdict::Invalid,
+                "{ops}"
+            );
         }
     }
 
@@ -270,20 +278,20 @@ mod tests {
             (":add 1 1, :read nil [\"1\"]", "as strings"),
             (":write \"1\" \"1\", :read nil 1", "as strings"),
         ] {
-            assert_unknown_with(&check(&sequential_edn(ops), &[]), hint);
+            assert_unknown_with(&check_edn(&sequential_edn(ops), &[]), hint);
         }
         let twice = "
             {:type :invoke, :f :acquire, :value nil, :process 3}
             {:type :ok, :f :acquire, :value nil, :process 3}";
         let twice = twice.repeat(2);
-        assert_unknown_with(&check(&twice, &[]), "--param model=reentrant-mutex");
+        assert_unknown_with(&check_edn(&twice, &[]), "--param model=reentrant-mutex");
         assert_eq!(
-            check(&twice, &[("model", "mutex".into())]),
+            check_edn(&twice, &[("model", "mutex".into())]),
             Verdict::Invalid
         );
         // A stale read is a violation whether or not its value is a string.
         let stale = sequential_edn(":write 1 1, :write 2 2, :read nil \"1\"");
-        assert_eq!(check(&stale, &[]), Verdict::Invalid);
+        assert_eq!(check_edn(&stale, &[]), Verdict::Invalid);
     }
 
     /// A counter whose replicas merge later, as in Maelstrom's counter test.
@@ -291,18 +299,18 @@ mod tests {
     fn reads_before_the_final_ones_may_lag() {
         let history_edn = sequential_edn(":add 2 2, :read nil 0, :add 1 1, :read nil 3");
         let marked = |history: &str| history.replace(":process 3", ":process 3, :final? true");
-        assert_eq!(check(&history_edn, &[]), Verdict::Invalid);
+        assert_eq!(check_edn(&history_edn, &[]), Verdict::Invalid);
         assert_unknown_with(
-            &check(&marked(&history_edn), &[]),
+            &check_edn(&marked(&history_edn), &[]),
             "--param lagging_reads=allowed",
         );
         let allowed = &[("lagging_reads", "allowed".into())][..];
-        assert_eq!(check(&marked(&history_edn), allowed), Verdict::Valid);
-        assert_unknown_with(&check(&history_edn, allowed), "there is no final read");
+        assert_eq!(check_edn(&marked(&history_edn), allowed), Verdict::Valid);
+        assert_unknown_with(&check_edn(&history_edn, allowed), "there is no final read");
         let lost = marked(&history_edn).replace("  3,", "  2,");
-        assert_eq!(check(&lost, &[]), Verdict::Invalid);
+        assert_eq!(check_edn(&lost, &[]), Verdict::Invalid);
         let invented = marked(&history_edn).replace("  0,", "  3,");
-        assert_eq!(check(&invented, allowed), Verdict::Invalid);
+        assert_eq!(check_edn(&invented, allowed), Verdict::Invalid);
     }
 
     /// Builds an EDN history of sequential operations, each given as function, argument and result.
@@ -340,9 +348,9 @@ mod tests {
             {:type :ok, :f :write, :value [7 [1 3]], :process 0}
             {:type :invoke, :f :read, :value [7 [nil nil]], :process 1}
             {:type :ok, :f :read, :value [7 [1 3]], :process 1}";
-        assert_eq!(check(versioned, &[]), Verdict::Valid);
+        assert_eq!(check_edn(versioned, &[]), Verdict::Valid);
         let wrong = versioned.replace("[7 [1 3]], :process 1", "[7 [1 4]], :process 1");
-        assert_eq!(check(&wrong, &[]), Verdict::Invalid);
+        assert_eq!(check_edn(&wrong, &[]), Verdict::Invalid);
     }
 
     #[test]
@@ -353,16 +361,16 @@ mod tests {
             {:process 0 :type :invoke :f :cas :value ["b" 80 2]} {:process 0 :type :ok :f :cas :value ["b" 80 2]}
             {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 2]}"#;
         let not_empty = [("starts_empty", false.into())];
-        assert_unknown_with(&check(leftover, &[]), "--param starts_empty=false");
-        assert_eq!(check(leftover, &not_empty), Verdict::Valid);
+        assert_unknown_with(&check_edn(leftover, &[]), "--param starts_empty=false");
+        assert_eq!(check_edn(leftover, &not_empty), Verdict::Valid);
         assert_eq!(
-            check(leftover, &[("initial", Value::Null)]),
+            check_edn(leftover, &[("initial", Value::Null)]),
             Verdict::Invalid
         );
         for wrong in [r#"["b" 80]}"#, r#"["b" 90]}"#] {
             let stale = leftover.replace(r#"["b" 2]}"#, wrong);
-            assert_eq!(check(&stale, &[]), Verdict::Invalid);
-            assert_eq!(check(&stale, &not_empty), Verdict::Invalid);
+            assert_eq!(check_edn(&stale, &[]), Verdict::Invalid);
+            assert_eq!(check_edn(&stale, &not_empty), Verdict::Invalid);
         }
     }
 }

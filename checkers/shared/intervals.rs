@@ -76,7 +76,7 @@ pub(crate) fn measure_overlap(intervals: &[Interval]) -> Overlap {
 pub(crate) fn overlapping_pairs(
     intervals: &[Interval],
 ) -> impl Iterator<Item = (Interval, Interval)> {
-    let mut furthest = LatestEnding::default();
+    let mut furthest = LatestIntervals::default();
     let lasting = intervals
         .iter()
         .filter(|interval| interval.start < interval.end);
@@ -89,12 +89,12 @@ pub(crate) fn overlapping_pairs(
 
 /// The latest-ending interval, and the latest-ending one with a different owner.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct LatestEnding {
+pub(crate) struct LatestIntervals {
     first: Option<Interval>,
     second: Option<Interval>,
 }
 
-impl LatestEnding {
+impl LatestIntervals {
     pub(crate) fn record_interval(&mut self, interval: Interval) {
         match self.first {
             Some(first) if interval.end <= first.end => {
@@ -164,7 +164,7 @@ mod tests {
 
         #[test]
         fn the_latest_end_among_other_owners_is_found(all in intervals(), owner in 0u32..3) {
-            let mut furthest = LatestEnding::default();
+            let mut furthest = LatestIntervals::default();
             for &interval in &all {
                 furthest.record_interval(interval);
             }

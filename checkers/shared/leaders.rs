@@ -320,7 +320,7 @@ impl<'h> Leaders<'h> {
                 .filter_map(|node| slots.get(node).copied())
                 .filter(|other| !departed.contains(other));
             tracker.set_absent_members(absent.chain(departed.iter().copied()).collect());
-            tracker.observe(slot, view);
+            tracker.record_status(slot, view);
         }
         tracker.finish(history.end())
     }
@@ -413,7 +413,7 @@ impl<'h> LeaderTracker<'h> {
         self.statuses.len() - self.absent.len()
     }
 
-    fn observe(&mut self, slot: usize, view: View<'h>) {
+    fn record_status(&mut self, slot: usize, view: View<'h>) {
         self.record_term(&view);
         if !self.absent.contains(&slot) {
             self.update_status(slot, &view);

@@ -137,8 +137,8 @@ mod tests {
         assert!(take("max_term", &json!(3)).is_err());
     }
 
-    /// A word parameter defaults to its first choice, and parameters of the same name have the same
-    /// type.
+    /// An enumerated parameter defaults to its first choice, and parameters of the same name have
+    /// the same type.
     #[test]
     fn parameter_declarations_are_consistent() {
         let all = || CHECKERS.iter().flat_map(|checker| checker.params());

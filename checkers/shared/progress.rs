@@ -135,7 +135,7 @@ impl StallDetector<'_> {
                 error.unwrap_or("no answer"),
             );
             return Some(Stall {
-                violation: self.prove_violation(unit, stats, since, &description),
+                violation: self.stall_counterexample(unit, stats, since, &description),
                 ..stall(description, true)
             });
         }
@@ -152,7 +152,7 @@ impl StallDetector<'_> {
         Some(stall(description, true))
     }
 
-    fn prove_violation(
+    fn stall_counterexample(
         &self,
         unit: &Unit<'_>,
         stats: &RequestStats<'_>,

@@ -277,7 +277,7 @@ impl Registers {
     }
 
     /// The access indices of each key, in order.
-    pub(crate) fn by_key(&self) -> ByKey {
+    pub(crate) fn by_key(&self) -> AccessesByKey {
         let mut starts = vec![0u32; self.keys.len() + 1];
         for access in &self.accesses {
             starts[access.key as usize + 1] += 1;
@@ -292,7 +292,7 @@ impl Registers {
             indices[*at as usize] = index;
             *at += 1;
         }
-        ByKey { starts, indices }
+        AccessesByKey { starts, indices }
     }
 
     /// Formats a key: `key x`, or `the register`.
@@ -308,7 +308,7 @@ impl Registers {
         let op = history.event(access.event as usize).op();
         if !access.is_write {
             let read = op.output().filter(|_| op.f() != "cas");
-            return words::value(read.unwrap_or_else(|| cas_item(op.input(), 0)));
+            return words::value(read.unwrap_or_else(|| cas_argument(op.input(), 0)));
         }
         words::value(written_value(op))
     }
@@ -336,19 +336,19 @@ impl Registers {
     }
 }
 
-pub(crate) struct ByKey {
+pub(crate) struct AccessesByKey {
     starts: Vec<u32>,
     indices: Vec<u32>,
 }
 
-impl ByKey {
+impl AccessesByKey {
     pub(crate) fn access_indices(&self, key: usize) -> &[u32] {
         &self.indices[self.starts[key] as usize..self.starts[key + 1] as usize]
     }
 }
 
 /// An item of a cas argument; the whole value if it is not a list.
-fn cas_item(value: ValueRef<'_>, at: usize) -> ValueRef<'_> {
+fn cas_argument(value: ValueRef<'_>, at: usize) -> ValueRef<'_> {
     value
         .as_list()
         .and_then(|mut items| items.nth(at))
@@ -358,7 +358,7 @@ fn cas_item(value: ValueRef<'_>, at: usize) -> ValueRef<'_> {
 /// The new value of a `write` or `cas`.
 fn written_value(op: Op<'_>) -> ValueRef<'_> {
     if op.f() == "cas" {
-        cas_item(op.input(), 1)
+        cas_argument(op.input(), 1)
     } else {
         op.input()
     }
@@ -382,7 +382,7 @@ impl<'h> AccessExtractor<'h> {
             let answered = outcome == Outcome::Ok;
             if is_change && outcome != Outcome::Fail {
                 if is_cas && answered {
-                    self.add_access(op, cas_item(op.input(), 0), false, true);
+                    self.add_access(op, cas_argument(op.input(), 0), false, true);
                 }
                 self.add_access(op, written_value(op), true, answered);
             } else if let Some(value) = op
@@ -430,7 +430,7 @@ impl<'h> AccessExtractor<'h> {
             self.found.keys.push(id);
             self.found.ambiguous.push(None);
         }
-        let slot = self.slot_index(key, value);
+        let slot = self.intern_value_slot(key, value);
         let event = u32::try_from(op.invoke.index()).unwrap_or(NONE);
         let session = self.assign_session(op.invoke, answered);
         let mut version = slot;
@@ -459,7 +459,7 @@ impl<'h> AccessExtractor<'h> {
     }
 
     /// The index in `slots` of a key's value, allocated on first use.
-    fn slot_index(&mut self, key: u32, value: ValueRef<'_>) -> u32 {
+    fn intern_value_slot(&mut self, key: u32, value: ValueRef<'_>) -> u32 {
         let bits = match Ident::of(value) {
             Ident::Word(bits) => bits,
             text @ Ident::Text(_) => {

@@ -111,7 +111,7 @@ enum Order {
 
 /// Checks one guarantee, key by key, in O(n log n). With `write_order` `any`, it is quadratic in
 /// one session's writes to one key.
-pub(crate) fn check(history: &History, budget: &Budget, guarantee: Guarantee) -> Checked {
+pub(crate) fn check_guarantee(history: &History, budget: &Budget, guarantee: Guarantee) -> Checked {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
         Err(reason) => return Checked::unknown(reason),
@@ -237,7 +237,7 @@ impl<'r> GuaranteeCheck<'r> {
 
     /// Checks one key, and returns the contradiction if no write order satisfies the guarantee.
     fn check_key(&mut self, indices: &[u32]) -> Result<Option<Contradiction>, Exhausted> {
-        let mut constraints = self.constraints(indices, true)?;
+        let mut constraints = self.version_constraints(indices, true)?;
         if self.order == Order::Realtime {
             self.add_real_time_order(indices, &mut constraints);
         }
@@ -250,7 +250,7 @@ impl<'r> GuaranteeCheck<'r> {
         );
         if by_reads
             && self
-                .constraints(indices, false)?
+                .version_constraints(indices, false)?
                 .find_cycle(self.budget)?
                 .is_some()
         {
@@ -261,7 +261,7 @@ impl<'r> GuaranteeCheck<'r> {
 
     /// The constraints on the versions of a key. Without `with_guarantee`, only those of monotonic
     /// reads, which the check assumes.
-    fn constraints(
+    fn version_constraints(
         &mut self,
         indices: &[u32],
         with_guarantee: bool,
@@ -304,7 +304,7 @@ impl<'r> GuaranteeCheck<'r> {
             let checked = self.guarantee == Guarantee::MonotonicWrites;
             self.pairs += u64::from(checked);
             if checked || of_session {
-                self.add_order(wrote, index, Dependency::Wrote(wrote, index), constraints);
+                self.add_version_order(wrote, index, Dependency::Wrote(wrote, index), constraints);
             }
         }
         if read != NONE && with_guarantee {
@@ -313,7 +313,7 @@ impl<'r> GuaranteeCheck<'r> {
             let is_cas = self.registers.accesses[read as usize].event == access.event;
             if checked || of_session && is_cas {
                 let why = Dependency::ReadThenWrote(read, index);
-                self.add_order(read, index, why, constraints);
+                self.add_version_order(read, index, why, constraints);
             }
         }
         if access.answered {
@@ -338,22 +338,22 @@ impl<'r> GuaranteeCheck<'r> {
             self.budget.spend(self.own[session].len() as u64)?;
             for at in 0..self.own[session].len() {
                 let own = self.own[session][at];
-                self.add_order(own, index, Dependency::ThenRead(own, index), constraints);
+                self.add_version_order(own, index, Dependency::ThenRead(own, index), constraints);
             }
             if self.order != Order::Any && wrote != NONE {
                 let why = Dependency::ThenRead(wrote, index);
-                self.add_order(wrote, index, why, constraints);
+                self.add_version_order(wrote, index, why, constraints);
             }
         } else if read != NONE {
             self.pairs += u64::from(with_guarantee && self.guarantee == Guarantee::MonotonicReads);
-            self.add_order(read, index, Dependency::ThenRead(read, index), constraints);
+            self.add_version_order(read, index, Dependency::ThenRead(read, index), constraints);
         }
         self.last[session][READ] = index;
         Ok(())
     }
 
     /// Adds the constraint that the version of `first` precedes or equals that of `second`.
-    fn add_order(
+    fn add_version_order(
         &self,
         first: u32,
         second: u32,
@@ -367,9 +367,9 @@ impl<'r> GuaranteeCheck<'r> {
             return;
         }
         let (from, to) = (self.node[from as usize], self.node[to as usize]);
-        constraints.add(from, to, why);
+        constraints.add_edge(from, to, why);
         if to == self.node[INITIAL as usize] {
-            constraints.add(to, from, Dependency::Initial);
+            constraints.add_edge(to, from, Dependency::Initial);
         }
     }
 
@@ -398,13 +398,13 @@ impl<'r> GuaranteeCheck<'r> {
             while let Some((_, earlier)) = next.next_if(|(end, _)| *end < begin) {
                 let now = constraints.add_node();
                 let node = self.node[accesses[earlier as usize].version as usize];
-                constraints.add(node, now, Dependency::Acknowledged(earlier));
+                constraints.add_edge(node, now, Dependency::Acknowledged(earlier));
                 if let Some(before) = moment.replace(now) {
-                    constraints.add(before, now, Dependency::Moment);
+                    constraints.add_edge(before, now, Dependency::Moment);
                 }
             }
             if let Some(moment) = moment {
-                constraints.add(
+                constraints.add_edge(
                     moment,
                     self.node[access.version as usize],
                     Dependency::Invoked(index),
@@ -435,7 +435,7 @@ impl Guarantee {
 
 /// The violation that a checker finds once reads of unwritten values, which it would report first,
 /// are removed.
-pub(crate) fn masked_violation(
+pub(crate) fn recheck_without_unwritten_reads(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,

@@ -121,7 +121,7 @@ impl<'h> Topology<'h> {
                 .has_majority(|peer| self.is_link_healthy(node, peer) && !self.is_unreliable(peer))
     }
 
-    fn is_link_cut(&self, a: &str, b: &str) -> bool {
+    fn is_link_partitioned(&self, a: &str, b: &str) -> bool {
         self.effects.contains_key(&Effect::Cut(a.min(b), a.max(b)))
     }
 
@@ -132,12 +132,12 @@ impl<'h> Topology<'h> {
 
     /// Whether no fault affects the link in either direction.
     pub(crate) fn is_link_healthy(&self, a: &str, b: &str) -> bool {
-        !self.is_link_cut(a, b) && !self.is_link_impaired(a, b)
+        !self.is_link_partitioned(a, b) && !self.is_link_impaired(a, b)
     }
 
     /// Whether the node can exchange messages with a majority, however slowly.
     pub(crate) fn reaches_quorum(&self, node: &str) -> bool {
-        self.has_majority(|peer| !self.is_link_cut(node, peer))
+        self.has_majority(|peer| !self.is_link_partitioned(node, peer))
     }
 
     /// Whether the node reaches a majority only if slow or lossy links are included.

@@ -51,7 +51,7 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
                 Spans::new()
             } else {
                 let recovered = polls.last_readable > Some(silence.last.index());
-                let by_faults = faults.iter().filter_map(|fault| excused_period(fault, node, silence.from, recovered));
+                let by_faults = faults.iter().filter_map(|fault| excused_silence_period(fault, node, silence.from, recovered));
                 join(by_faults.chain(expected.iter().copied()).collect())
             };
             let (from, to) = (silence.from, silence.last.time());
@@ -75,7 +75,12 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
 
 /// The period in which this fault explains a silence that starts at `from`. Some systems report
 /// no status during an election, so a fault on other nodes explains a temporary silence too.
-fn excused_period(fault: &Fault<'_>, node: &str, from: u64, recovered: bool) -> Option<(u64, u64)> {
+fn excused_silence_period(
+    fault: &Fault<'_>,
+    node: &str,
+    from: u64,
+    recovered: bool,
+) -> Option<(u64, u64)> {
     let applies = from <= fault.end_time().saturating_add(AFTERMATH)
         && (recovered || fault.majority == Some(false) || fault.involves(node));
     applies.then(|| {

@@ -8,7 +8,7 @@ use crate::shared::assertions::*;
 use crate::shared::leaders::MALFORMED_STATUS;
 use crate::{Checker, Verdict, script};
 
-fn check(workload: &str, text: &str) -> Checked {
+fn check_script(workload: &str, text: &str) -> Checked {
     SPLIT_BRAIN.check(&script::history(workload, text), &Budget::unlimited())
 }
 
@@ -19,10 +19,10 @@ fn two_observed_leaders_of_one_term_are_reported() {
         1 observer leader - {"leader":"n2","term":6} @n2
         2 observer leader - {"leader":null,"term":6} @n3
         3 observer leader - {"leader":"n1","term":5} @n1"#;
-    assert_valid(&check("leader", good));
+    assert_valid(&check_script("leader", good));
     let bad = good.replace("\"n2\",\"term\":6", "\"n2\",\"term\":5");
     assert_eq!(
-        violation_summary(&check("leader", &bad)),
+        violation_summary(&check_script("leader", &bad)),
         "Two leaders in term 5: n1 and n2"
     );
 }
@@ -37,7 +37,7 @@ fn a_leader_of_an_older_term_after_a_restart_is_reported() {
         400 nemesis kill - {"id":1,"phase":"end","target":["n1","n2","n3"]}
         500 observer leader - {"leader":"n2","term":2} @n2"#;
     assert_eq!(
-        violation_summary(&check("register", text)),
+        violation_summary(&check_script("register", text)),
         "A term was forgotten: after a restart n2 led in term 2, though n3 had led in term 8 before"
     );
     // Valid variants: a newer term, no restart, and an earlier leader that resumes its own term.
@@ -50,7 +50,11 @@ fn a_leader_of_an_older_term_after_a_restart_is_reported() {
         ),
     ] {
         let good = text.replace("kill", "hurt").replace(change, into);
-        assert_eq!(check("register", &good).verdict, Verdict::Valid, "{into}");
+        assert_eq!(
+            check_script("register", &good).verdict,
+            Verdict::Valid,
+            "{into}"
+        );
     }
 }
 
@@ -66,12 +70,12 @@ fn overlapping_leadership_claims_are_measured() {
             text += &format!("\n{at} observer leader - {{\"leader\":\"{leader}\"}} @{node}");
         }
     }
-    let found = check("register", &text);
+    let found = check_script("register", &text);
     assert_not_applicable(&found);
     assert_eq!(found.counted("overlapping_leaders"), Some(2_900));
     assert_eq!(found.counted("overlapping_leaders_episodes"), Some(1));
     assert_eq!(found.notes.len(), 1);
-    let bound = |ms: u64| check("register", &format!("param {LEADERS_BOUND} {ms}{text}"));
+    let bound = |ms: u64| check_script("register", &format!("param {LEADERS_BOUND} {ms}{text}"));
     assert_valid(&bound(2_900));
     let found = bound(2_000);
     assert_eq!(
@@ -94,7 +98,7 @@ fn a_claim_does_not_span_a_period_without_polls() {
         9000 observer leader - {"leader":"n2"} @n2"#;
     // Both nodes claim to lead before and after a long period without polls.
     assert_eq!(
-        check("register", text).counted("overlapping_leaders"),
+        check_script("register", text).counted("overlapping_leaders"),
         Some(200)
     );
 }
@@ -104,15 +108,15 @@ fn two_grants_of_one_token_are_two_leaders() {
     let text = r#"
         0-1 A acquire L {"ttl_ms":100} -> {"token":7}
         500-501 B acquire L {"ttl_ms":100} -> {"token":7}"#;
-    assert_invalid(&check("leader", text));
-    assert_valid(&check("leader", &text.replace("501 B", "501 A")));
+    assert_invalid(&check_script("leader", text));
+    assert_valid(&check_script("leader", &text.replace("501 B", "501 A")));
     // In the `lock` workload a token is not a term, and no term is reported.
-    assert_unknown(&check("lock", text));
+    assert_unknown(&check_script("lock", text));
 }
 
 #[test]
 fn overlapping_holders_are_counted_but_not_a_violation() {
-    let found = check(
+    let found = check_script(
         "lock",
         r#"
         0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
@@ -128,7 +132,7 @@ fn overlapping_holders_are_counted_but_not_a_violation() {
 
 #[test]
 fn a_history_without_leaders_is_not_applicable() {
-    assert_not_applicable(&check("register", "0-1 A read x null -> 1"));
+    assert_not_applicable(&check_script("register", "0-1 A read x null -> 1"));
 }
 
 /// Polls of one node every 100 ms: its name, the period in ms, and its status or an error.

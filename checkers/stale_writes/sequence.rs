@@ -227,7 +227,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
                     && let Some(write) = outdated.last().map(|&index| self.unplaced[index])
                     && let Some(token) = write.token
                     && let Some(found) = StaleWrite::from_newer_writes(
-                        keys[&write.key].maxima.with_token_above(token),
+                        keys[&write.key].maxima.acceptances_above(token),
                         write,
                         slot.proof,
                     )
@@ -240,7 +240,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
             }
             if let Some(accepted) = slot.write.acceptance() {
                 let key = keys.entry(slot.write.key).or_default();
-                let newer = key.maxima.with_token_above(accepted.token);
+                let newer = key.maxima.acceptances_above(accepted.token);
                 stale.extend(StaleWrite::from_newer_writes(newer, slot.write, slot.proof));
                 key.maxima.record_if_highest(accepted);
                 key.drain_superseded_writes(&mut outdated);
@@ -262,7 +262,7 @@ impl KeyState<'_> {
     /// Moves the writes whose token has been superseded to `outdated`.
     fn drain_superseded_writes(&mut self, outdated: &mut Vec<usize>) {
         while let Some(&Reverse((token, index))) = self.current.peek()
-            && !self.maxima.with_token_above(token).is_empty()
+            && !self.maxima.acceptances_above(token).is_empty()
         {
             self.current.pop();
             outdated.push(index);

@@ -4,13 +4,13 @@ use super::*;
 use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
-fn check(text: &str) -> Checked {
+fn check_script(text: &str) -> Checked {
     STALE_WRITES.check(&script::history("lock", text), &Budget::unlimited())
 }
 
 #[track_caller]
 fn unknown_reason(text: &str) -> String {
-    match check(text).verdict {
+    match check_script(text).verdict {
         Verdict::Unknown(Reason::Coverage(why)) => why,
         other => panic!("{other:?}"),
     }
@@ -25,10 +25,10 @@ const FENCED: &str = r#"
 
 #[test]
 fn an_accepted_write_of_a_former_holder_is_reported() {
-    let good = check(FENCED);
+    let good = check_script(FENCED);
     assert_valid(&good);
     assert_eq!(good.counted("stale_refused"), Some(1));
-    let bad = check(&FENCED.replace("fail stale-token", "{\"v\":3}"));
+    let bad = check_script(&FENCED.replace("fail stale-token", "{\"v\":3}"));
     assert_eq!(bad.counted("stale_accepted"), Some(1));
     assert_eq!(bad.counted("damage_window"), Some(2_800));
     assert_eq!(
@@ -49,7 +49,9 @@ fn a_lock_without_tokens_is_explained_with_grant_numbers() {
     };
     let text = numbered(&numbered(FENCED, 33), 34);
     assert_eq!(
-        violation_summary(&check(&text.replace("fail stale-token", "{\"v\":3}"))),
+        violation_summary(&check_script(
+            &text.replace("fail stale-token", "{\"v\":3}")
+        )),
         "Stale write accepted: A wrote r under grant 33 after one under grant 34"
     );
 }
@@ -59,14 +61,14 @@ fn overlapping_writes_are_ordered_by_seq() {
     let text = r#"
             0-900 A put r {"v":1,"token":33} -> {"v":1,"seq":5}
             100-800 B put r {"v":2,"token":34} -> {"v":2,"seq":4}"#;
-    assert_invalid(&check(text));
-    assert_valid(&check(&text.replace("\"seq\":5", "\"seq\":3")));
+    assert_invalid(&check_script(text));
+    assert_valid(&check_script(&text.replace("\"seq\":5", "\"seq\":3")));
     assert!(unknown_reason(&text.replace(",\"seq\":5", "")).contains("possibly after token 34"));
 }
 
 #[test]
 fn seq_numbers_that_contradict_real_time_are_ignored() {
-    let found = check(
+    let found = check_script(
         r#"
             0-100 A put r {"v":1,"token":33} -> {"v":1,"seq":9}
             200-300 B put r {"v":2,"token":34} -> {"v":2,"seq":2}"#,
@@ -81,13 +83,13 @@ fn a_read_proves_that_an_indeterminate_write_was_accepted() {
             0-100 B put r {"v":2,"token":34} -> {"v":2}
             200-300 A put r {"v":3,"token":33} -> info timeout
             400-500 C get r null -> {"v":3,"token":33}"#;
-    assert_invalid(&check(text));
+    assert_invalid(&check_script(text));
     // The read shows which of two concurrent writes came last.
-    assert_invalid(&check(&text.replace("200-300 A", "50-300 A")));
+    assert_invalid(&check_script(&text.replace("200-300 A", "50-300 A")));
     let unread = text.replace(r#"-> {"v":3,"token":33}"#, "-> fail timeout");
     assert!(unknown_reason(&unread).contains("got no response"));
     let intact = text.replace(r#"-> {"v":3,"token":33}"#, r#"-> {"v":2,"token":34}"#);
-    assert_valid(&check(&intact));
+    assert_valid(&check_script(&intact));
 }
 
 #[test]
@@ -96,7 +98,7 @@ fn a_read_of_a_newer_token_makes_a_later_write_stale() {
             0-100 C get r null -> {"v":2,"token":34}
             200-300 A put r {"v":3,"token":33} -> info timeout
             400-500 C get r null -> {"v":3,"token":33}"#;
-    assert_invalid(&check(text));
+    assert_invalid(&check_script(text));
 }
 
 #[test]
@@ -108,7 +110,7 @@ fn a_read_matching_two_writes_proves_neither_was_accepted() {
             40-50 B put r {"v":2,"token":34} -> {"v":2}
             60-70 D put r {"v":3,"token":33} -> info timeout
             80-90 C get r null -> {"v":3,"token":33}"#;
-    assert_eq!(check(text).counted("stale_accepted"), Some(0));
+    assert_eq!(check_script(text).counted("stale_accepted"), Some(0));
 }
 
 #[test]
@@ -116,7 +118,7 @@ fn a_fence_supersedes_older_tokens() {
     let text = r#"
             0-100 B fence r {"token":34} -> null
             200-300 A put r {"v":3,"token":33} -> {"v":3}"#;
-    assert_invalid(&check(text));
+    assert_invalid(&check_script(text));
     assert!(unknown_reason(&text.replace("-> null", "-> info timeout")).contains("possibly after"));
 }
 
@@ -128,20 +130,21 @@ fn owner_ids_need_not_increase() {
             200-300 A put L {"v":1,"token":7211993842} -> {"v":1}
             2000-2100 B acquire L {"ttl_ms":1000} -> {"token":1283746}
             2200-2300 B put L {"v":2,"token":1283746} -> {"v":2}"#;
-    let found = check(text);
+    let found = check_script(text);
     let Verdict::Unknown(why) = &found.verdict else {
         panic!("{:?}", found.verdict);
     };
     assert!(why.to_string().ends_with("set `fencing=true`"), "{why}");
     assert_eq!(found.counted("stale_accepted"), Some(0));
-    let declared = |fencing: bool| check(&format!("param fencing {fencing}\n{text}")).verdict;
+    let declared =
+        |fencing: bool| check_script(&format!("param fencing {fencing}\n{text}")).verdict;
     assert_eq!(declared(true), Verdict::Invalid);
     assert!(matches!(declared(false), Verdict::Unknown(_)));
     // String tokens have no order.
     let text = text
         .replace("7211993842", r#""f3a9""#)
         .replace("1283746", r#""07bc""#);
-    assert_unknown(&check(&text));
+    assert_unknown(&check_script(&text));
 }
 
 #[test]
@@ -149,13 +152,13 @@ fn tokens_must_increase_and_be_distinct() {
     let text = r#"
             0-100 A acquire L {"ttl_ms":1} -> {"token":115}
             200-300 B acquire L {"ttl_ms":1} -> {"token":116}"#;
-    assert_valid(&check(text));
-    assert_invalid(&check(&text.replace("116", "79")));
-    assert_invalid(&check(&text.replace("116", "115")));
+    assert_valid(&check_script(text));
+    assert_invalid(&check_script(&text.replace("116", "79")));
+    assert_invalid(&check_script(&text.replace("116", "115")));
     // Concurrent grants may complete in any order, but must not share a token.
     let text = text.replace("200-300", "50-300");
-    assert_valid(&check(&text.replace("116", "79")));
-    assert_invalid(&check(&text.replace("116", "115")));
+    assert_valid(&check_script(&text.replace("116", "79")));
+    assert_invalid(&check_script(&text.replace("116", "115")));
 }
 
 #[test]
@@ -172,7 +175,7 @@ fn a_read_proves_a_stale_write_regardless_of_its_outcome() {
                     20-30 B put r {{"v":2,"token":34}} -> null
                     60-70 C get r null -> {read}"#
             );
-            assert_eq!(check(&text).verdict, Verdict::Invalid, "{text}");
+            assert_eq!(check_script(&text).verdict, Verdict::Invalid, "{text}");
         }
     }
 }
@@ -183,10 +186,10 @@ fn a_lagging_read_is_not_a_stale_write() {
             0-10 A put r {"v":1,"token":33} -> {"seq":1}
             20-30 B put r {"v":2,"token":34} -> {"seq":2}
             60-70 C get r null -> {"seq":1,"v":1,"token":33}"#;
-    assert_valid(&check(text));
+    assert_valid(&check_script(text));
     assert!(unknown_reason(&text.replace(r#""seq":1,"#, "")).contains("stale read"));
     let replayed = text.replace(r#""seq":1,"#, r#""seq":3,"#);
-    assert_invalid(&check(&replayed));
+    assert_invalid(&check_script(&replayed));
 }
 
 #[test]
@@ -197,12 +200,12 @@ fn without_seq_concurrent_writes_are_unknown_unless_read_or_rejected() {
             100-110 B put r {"v":3,"token":34} -> null
             120-130 B get r null -> {"v":3,"token":34}"#;
     assert!(unknown_reason(text).contains("have the resource return `seq`"));
-    assert_valid(&check(&text.replace("true", "fail stale-token")));
+    assert_valid(&check_script(&text.replace("true", "fail stale-token")));
     for read in [
         r#"5-10 C get r null -> {"v":1,"token":33}"#,
         r#"92-95 C get r null -> {"v":2,"token":34}"#,
     ] {
-        assert_valid(&check(&format!("{text}\n{read}")));
+        assert_valid(&check_script(&format!("{text}\n{read}")));
     }
 }
 
@@ -247,7 +250,7 @@ fn gaps_in_seq_decide_whether_an_indeterminate_write_is_stale() {
         (2, 5, rival, Verdict::Invalid),
     ] {
         let text = indeterminate_write_script(first, second, more);
-        assert_eq!(check(&text).verdict, verdict, "{text}");
+        assert_eq!(check_script(&text).verdict, verdict, "{text}");
     }
     let refusal = r#"40-41 C put r {"v":5,"token":33} -> fail stale-token"#;
     for (first, second, more) in [(2, 4, rival), (2, 4, refusal), (10, 12, "")] {
@@ -264,7 +267,7 @@ fn a_write_delayed_past_the_last_seq_needs_a_final_read() {
             60 nemesis freeze - {"id":1,"phase":"end"}"#;
     let text = indeterminate_write_script(2, 3, pause);
     assert!(unknown_reason(&text).contains("final reads"));
-    let read = |value| check(&format!("{text}\n70-71 B get r null -> {value}")).verdict;
+    let read = |value| check_script(&format!("{text}\n70-71 B get r null -> {value}")).verdict;
     assert_eq!(read(r#"{"v":4,"token":34,"seq":3}"#), Verdict::Valid);
     assert_eq!(read(r#"{"v":2,"token":33,"seq":4}"#), Verdict::Invalid);
 }
@@ -280,7 +283,7 @@ fn a_grant_reported_after_a_pause_may_be_misnumbered() {
             510-520 A put L {"v":2,"token":2} -> {"seq":2}
             530-540 A renew L {"token":2} -> fail not-held"#;
     assert!(unknown_reason(text).contains("was paused while it acquired"));
-    assert_valid(&check(&text.replace("fail not-held", "null")));
+    assert_valid(&check_script(&text.replace("fail not-held", "null")));
 }
 
 #[test]

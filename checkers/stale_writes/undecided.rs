@@ -15,7 +15,7 @@ use crate::shared::spans::{Spans, join};
 use crate::words;
 
 /// The writes that are not proven to precede all writes of their key with a newer token.
-pub(super) fn suspect_writes<'h>(
+pub(super) fn possibly_stale_writes<'h>(
     history: &History,
     writes: &[Write<'h>],
     sequences: &Sequences<'_, 'h>,
@@ -25,13 +25,15 @@ pub(super) fn suspect_writes<'h>(
     let mut sorted: Vec<&Write<'h>> = possible.collect();
     sorted.sort_by_key(|write| (write.key, Reverse(write.token)));
     let keys = sorted.chunk_by(|a, b| a.key == b.key);
-    keys.flat_map(|writes| suspect_writes_of_key(writes, sequences.of_key(writes[0].key), &horizon))
-        .collect()
+    keys.flat_map(|writes| {
+        possibly_stale_writes_of_key(writes, sequences.of_key(writes[0].key), &horizon)
+    })
+    .collect()
 }
 
 /// Lower bounds that hold for all writes with a newer token.
 #[derive(Clone, Copy)]
-struct NewerBounds {
+struct NewerWriteBounds {
     token: i128,
     seq: i128,
     /// The event index of the earliest invocation.
@@ -44,9 +46,9 @@ struct NewerBounds {
     read_at: Option<u64>,
 }
 
-impl NewerBounds {
-    fn min(self, other: NewerBounds) -> NewerBounds {
-        NewerBounds {
+impl NewerWriteBounds {
+    fn min(self, other: NewerWriteBounds) -> NewerWriteBounds {
+        NewerWriteBounds {
             token: self.token.min(other.token),
             seq: self.seq.min(other.seq),
             invoked: self.invoked.min(other.invoked),
@@ -67,7 +69,7 @@ impl NewerBounds {
 }
 
 /// The possibly stale writes of one key. `writes` must be sorted by descending token.
-fn suspect_writes_of_key<'h>(
+fn possibly_stale_writes_of_key<'h>(
     writes: &[&Write<'h>],
     sequence: Option<&Sequence<'_, 'h>>,
     horizon: &ObservationWindow,
@@ -91,8 +93,8 @@ fn suspect_writes_of_key<'h>(
             )
         }
     };
-    let mut suspect_writes = Vec::new();
-    let mut so_far: Option<NewerBounds> = None;
+    let mut possibly_stale_writes = Vec::new();
+    let mut so_far: Option<NewerWriteBounds> = None;
     for same_token in writes.chunk_by(|a, b| a.token == b.token) {
         let newer = so_far;
         for write in same_token {
@@ -105,13 +107,13 @@ fn suspect_writes_of_key<'h>(
                 && newer.seq < latest
                 && !newer.prove_write_not_stale(write, horizon)
             {
-                suspect_writes.push(SuspectWrite {
+                possibly_stale_writes.push(SuspectWrite {
                     op: write.op,
                     token,
                     newer: newer.token,
                 });
             }
-            let own = NewerBounds {
+            let own = NewerWriteBounds {
                 token,
                 seq: earliest,
                 invoked: write.op.invoke.index(),
@@ -121,7 +123,7 @@ fn suspect_writes_of_key<'h>(
             so_far = Some(so_far.map_or(own, |others| others.min(own)));
         }
     }
-    suspect_writes
+    possibly_stale_writes
 }
 
 /// The last read that returned the write's value, or else the write's invocation.
@@ -163,7 +165,11 @@ impl ObservationWindow {
 }
 
 /// Explains why a possibly stale write makes the verdict `unknown`, and how to resolve it.
-pub(super) fn describe(history: &History, suspect: &SuspectWrite<'_>, has_seq: bool) -> String {
+pub(super) fn describe_possibly_stale_write(
+    history: &History,
+    suspect: &SuspectWrite<'_>,
+    has_seq: bool,
+) -> String {
     let SuspectWrite { op, token, newer } = *suspect;
     let on = words::on_key(history, op.key_id().unwrap_or(NONE));
     let (who, at) = (words::who(op.invoke), words::at(op.start()));

@@ -69,18 +69,18 @@ impl<'h> TokenMaxima<'h> {
         }
     }
 
-    pub(super) fn with_token_above(&self, token: i128) -> &[Acceptance<'h>] {
+    pub(super) fn acceptances_above(&self, token: i128) -> &[Acceptance<'h>] {
         &self.0[self.0.partition_point(|other| other.token <= token)..]
     }
 
     /// The acceptances with a larger token that were proven before `event`. They must have been
     /// added in event order.
-    fn with_token_above_proven_before(
+    fn acceptances_above_proven_before(
         &self,
         token: i128,
         event: EventRef<'_>,
     ) -> &[Acceptance<'h>] {
-        let above = self.with_token_above(token);
+        let above = self.acceptances_above(token);
         &above[..above.partition_point(|other| other.event.index() < event.index())]
     }
 }
@@ -224,7 +224,7 @@ impl<'h> Writes<'h> {
         let resource = self.resources.entry(write.key).or_default();
         let newer = resource
             .accepted
-            .with_token_above_proven_before(accepted.token, write.op.invoke);
+            .acceptances_above_proven_before(accepted.token, write.op.invoke);
         self.stale
             .extend(StaleWrite::from_newer_writes(newer, write, event));
         resource.accepted.record_if_highest(accepted);
@@ -262,7 +262,7 @@ impl<'h> Writes<'h> {
         resource.visible.record_if_highest(read);
         let newer = resource
             .visible
-            .with_token_above_proven_before(token, op.invoke);
+            .acceptances_above_proven_before(token, op.invoke);
         let Some(newest) = newer.last() else { return };
         let landed_later = |write: &&Write<'h>| match (read.seq, newest.seq) {
             (Some(read), Some(newest)) => read > newest,

@@ -19,7 +19,7 @@ pub(super) struct Guarantee {
     pub(super) source: &'static str,
     /// The name of the metric that counts violations.
     pub(super) counted: &'static str,
-    pub(super) check: fn(&History, &Stream, &Expected<'_>, &mut Findings),
+    pub(super) check: fn(&History, &Stream, &Expected<'_>, &mut GuaranteeFindings),
 }
 
 /// The revisions and writes that a stream is compared with.
@@ -128,13 +128,13 @@ pub(super) struct Violation {
 
 /// The result of checking one guarantee on one stream.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct GuaranteeFindings {
     pub(super) count: u64,
     pub(super) first: Option<Violation>,
     pub(super) is_exercised: bool,
 }
 
-impl Findings {
+impl GuaranteeFindings {
     fn add_violation(
         &mut self,
         stream: &Stream,
@@ -164,7 +164,7 @@ fn precedes_watch_start(progress: &Item, from: Option<i128>) -> bool {
 }
 
 /// Checks that event revisions never decrease, except where the stream is resumed.
-fn check_ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+fn check_ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut GuaranteeFindings) {
     let mut last: Option<i128> = None;
     for (index, item) in stream.items.iter().enumerate() {
         match item.kind {
@@ -184,13 +184,18 @@ fn check_ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Fin
 
 /// Checks that no event is delivered twice. An event is identified by revision and key, or by its
 /// content if it has no key.
-fn check_unique(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+fn check_unique(
+    history: &History,
+    stream: &Stream,
+    _: &Expected<'_>,
+    found: &mut GuaranteeFindings,
+) {
     let mut seen: FxHashSet<(i128, Ident)> = FxHashSet::default();
     for (index, item) in stream.items.iter().enumerate() {
         if item.kind == ItemKind::Resumed {
             seen.clear();
         }
-        let Some(change) = item.change(history) else {
+        let Some(change) = item.key_change(history) else {
             continue;
         };
         found.is_exercised = true;
@@ -203,7 +208,12 @@ fn check_unique(history: &History, stream: &Stream, _: &Expected<'_>, found: &mu
 }
 
 /// Checks that no committed revision is skipped between two items of a stream.
-fn check_reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+fn check_reliable(
+    _: &History,
+    stream: &Stream,
+    expected: &Expected<'_>,
+    found: &mut GuaranteeFindings,
+) {
     let committed = expected.revisions;
     let mut at: Option<i128> = None;
     let mut from: Option<i128> = None;
@@ -234,7 +244,7 @@ fn check_reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: 
 }
 
 /// Checks that no event list begins with the revision that ended the previous list.
-fn check_atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+fn check_atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut GuaranteeFindings) {
     let mut last: Option<i128> = None;
     for (index, item) in stream.items.iter().enumerate() {
         match item.kind {
@@ -254,7 +264,12 @@ fn check_atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Find
 
 /// Checks that a resumed stream continues with the first committed revision at or after the
 /// requested one.
-fn check_resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+fn check_resumable(
+    _: &History,
+    stream: &Stream,
+    expected: &Expected<'_>,
+    found: &mut GuaranteeFindings,
+) {
     let committed = expected.revisions;
     let mut from: Option<i128> = None;
     for (index, item) in stream.items.iter().enumerate() {
@@ -292,7 +307,12 @@ fn check_resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found:
 
 /// Checks that all revisions up to a progress notification are delivered before it, and none after
 /// it.
-fn check_bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+fn check_bookmarkable(
+    _: &History,
+    stream: &Stream,
+    expected: &Expected<'_>,
+    found: &mut GuaranteeFindings,
+) {
     let committed = expected.revisions;
     let mut at: Option<i128> = None;
     let mut progress: Option<i128> = None;
@@ -347,13 +367,18 @@ fn check_bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, fou
 }
 
 /// Checks that each event matches the watch's key, prefix and filter.
-fn check_filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+fn check_filtered(
+    history: &History,
+    stream: &Stream,
+    _: &Expected<'_>,
+    found: &mut GuaranteeFindings,
+) {
     let mut request: Option<Request<'_>> = None;
     for (index, item) in stream.items.iter().enumerate() {
-        request = item.request(history).or(request);
+        request = item.watch_request(history).or(request);
         let (Some(request), Some(change)) = (
             request.filter(|request| request.has_filter()),
-            item.change(history),
+            item.key_change(history),
         ) else {
             continue;
         };
@@ -389,8 +414,8 @@ fn for_each_with_previous_state<'h>(
     let mut before: FxHashMap<Ident, KeyState<'h>> = FxHashMap::default();
     let mut at: Option<i128> = None;
     for (index, item) in stream.items.iter().enumerate() {
-        if let Some(request) = item.request(history) {
-            if request.filters_types() {
+        if let Some(request) = item.watch_request(history) {
+            if request.filters_event_types() {
                 return;
             }
             if at.is_none_or(|at| item.revision != at.saturating_add(1)) {
@@ -399,7 +424,7 @@ fn for_each_with_previous_state<'h>(
             at = Some(item.revision.saturating_sub(1));
         }
         let Some(change) = item
-            .change(history)
+            .key_change(history)
             .filter(|_| at.is_none_or(|at| at <= item.revision))
         else {
             continue;
@@ -431,7 +456,7 @@ fn check_prev_kv(
     history: &History,
     stream: &Stream,
     expected: &Expected<'_>,
-    found: &mut Findings,
+    found: &mut GuaranteeFindings,
 ) {
     let committed = expected.revisions;
     for_each_with_previous_state(history, stream, committed, |index, change, before| {
@@ -463,7 +488,7 @@ fn check_is_create(
     history: &History,
     stream: &Stream,
     expected: &Expected<'_>,
-    found: &mut Findings,
+    found: &mut GuaranteeFindings,
 ) {
     let committed = expected.revisions;
     for_each_with_previous_state(history, stream, committed, |index, change, before| {
@@ -493,13 +518,13 @@ fn check_events_match_writes(
     history: &History,
     stream: &Stream,
     expected: &Expected<'_>,
-    found: &mut Findings,
+    found: &mut GuaranteeFindings,
 ) {
     let Some(writes) = expected.writes else {
         return;
     };
     for (index, item) in stream.items.iter().enumerate() {
-        let Some(change) = item.change(history) else {
+        let Some(change) = item.key_change(history) else {
             continue;
         };
         let Some((key, value)) = key_and_value(change) else {

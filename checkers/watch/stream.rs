@@ -140,12 +140,12 @@ fn start_revision(invoke: EventRef<'_>, response: EventRef<'_>) -> Option<i128> 
 
 impl Item {
     /// The item's content, if it is an event.
-    pub(super) fn change<'h>(&self, history: &'h History) -> Option<ValueRef<'h>> {
+    pub(super) fn key_change<'h>(&self, history: &'h History) -> Option<ValueRef<'h>> {
         matches!(self.kind, ItemKind::Event { .. }).then(|| history.view(self.value))
     }
 
     /// The watch request, if this item is a resumption.
-    pub(super) fn request<'h>(&self, history: &'h History) -> Option<Request<'h>> {
+    pub(super) fn watch_request<'h>(&self, history: &'h History) -> Option<Request<'h>> {
         (self.kind == ItemKind::Resumed).then(|| Request(history.view(self.value)))
     }
 }
@@ -157,11 +157,11 @@ pub(super) struct Request<'h>(ValueRef<'h>);
 impl Request<'_> {
     /// Whether the request restricts keys or event types.
     pub(super) fn has_filter(self) -> bool {
-        self.0.get("prefix").is_some() || self.0.get("key").is_some() || self.filters_types()
+        self.0.get("prefix").is_some() || self.0.get("key").is_some() || self.filters_event_types()
     }
 
     /// Whether the request filters out puts or deletes.
-    pub(super) fn filters_types(self) -> bool {
+    pub(super) fn filters_event_types(self) -> bool {
         self.0.get("filter").is_some_and(|filter| !filter.is_null())
     }
 
@@ -305,7 +305,12 @@ impl Commits {
         history: &History,
         stream: &Stream,
     ) -> Cow<'k, [i128]> {
-        let requests = || stream.items.iter().filter_map(|item| item.request(history));
+        let requests = || {
+            stream
+                .items
+                .iter()
+                .filter_map(|item| item.watch_request(history))
+        };
         if requests().any(Request::has_filter) {
             let wanted = |commit: &&Commit| {
                 let key = (commit.key != NONE).then(|| history.key_value(commit.key));

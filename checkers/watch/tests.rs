@@ -4,7 +4,7 @@ use super::*;
 use crate::shared::assertions::*;
 use crate::{Checker, Verdict, script};
 
-fn check(text: &str) -> Checked {
+fn check_script(text: &str) -> Checked {
     WATCH.check(&script::history("watch", text), &Budget::unlimited())
 }
 
@@ -17,7 +17,7 @@ const STREAM: &str = r#"
 
 #[test]
 fn gaps_reordering_and_duplicates_are_reported() {
-    let good = check(STREAM);
+    let good = check_script(STREAM);
     assert_valid(&good);
     assert_eq!(good.counted("missing_at_end"), Some(1));
     for (from, to, count) in [
@@ -25,7 +25,7 @@ fn gaps_reordering_and_duplicates_are_reported() {
         ("\"b\"", "\"a\"", "repeated"),
         ("12}", "13}", "gaps"),
     ] {
-        let bad = check(&STREAM.replace(from, to));
+        let bad = check_script(&STREAM.replace(from, to));
         assert_eq!(bad.verdict, Verdict::Invalid, "{count}");
         assert!(bad.counted(count) > Some(0), "{count}");
     }
@@ -100,9 +100,9 @@ fn each_guarantee_is_violated_independently() {
             "create\":true",
         ),
     ] {
-        let good = check(&format!("{commits}\n{valid}"));
+        let good = check_script(&format!("{commits}\n{valid}"));
         assert_eq!(good.verdict, Verdict::Valid, "{guarantee}: {good:?}");
-        let bad = check(&format!("{commits}\n{}", valid.replacen(from, to, 1)));
+        let bad = check_script(&format!("{commits}\n{}", valid.replacen(from, to, 1)));
         assert_eq!(bad.verdict, Verdict::Invalid, "{guarantee}");
         let summary = violation_summary(&bad);
         let expected = format!("which violates {guarantee}: \"");
@@ -124,8 +124,8 @@ fn a_stream_of_one_key_may_skip_revisions_of_other_keys() {
         9 w event a {"revision":10}
         10 w event a {"revision":12}
         11 w event a {"revision":13}"#;
-    assert_valid(&check(text));
-    assert_invalid(&check(
+    assert_valid(&check_script(text));
+    assert_invalid(&check_script(
         &text.replace("10 w event a {\"revision\":12}\n", "\n"),
     ));
 }
@@ -137,14 +137,14 @@ fn polled_messages_form_a_stream() {
         1-2 w watch - {"from":10} -> null
         3-4 w poll - null -> [{"events":[{"revision":10},{"revision":11}]},{"progress":11}]
         5-6 w poll - null -> [{"events":[{"revision":12}]},{"oldest":14}]"#;
-    assert_valid(&check(text));
+    assert_valid(&check_script(text));
     for (from, to, count) in [
         (r#"{"revision":10},"#, "", "not_resumed"),
         (r#""progress":11"#, r#""progress":12"#, "progress_wrong"),
         (":12", ":13", "gaps"),
         (":12", ":10", "out_of_order"),
     ] {
-        let bad = check(&text.replace(from, to));
+        let bad = check_script(&text.replace(from, to));
         assert_eq!(bad.verdict, Verdict::Invalid, "{count}");
         assert!(bad.counted(count) > Some(0), "{count}");
     }
@@ -152,7 +152,7 @@ fn polled_messages_form_a_stream() {
 
 #[test]
 fn unexercised_guarantees_are_noted() {
-    let notes = check(STREAM).notes;
+    let notes = check_script(STREAM).notes;
     assert_eq!(
         notes,
         [
@@ -165,7 +165,7 @@ fn unexercised_guarantees_are_noted() {
 #[test]
 fn a_resumed_stream_continues_at_the_requested_revision() {
     let resume = |from: u64, next: u64| {
-        check(&format!(
+        check_script(&format!(
             "{STREAM}\n5-6 w watch - {{\"from\":{from}}} -> null\n7 w event - {{\"revision\":{next}}}"
         ))
         .verdict
@@ -182,7 +182,7 @@ fn a_notification_before_the_start_of_a_watch_is_not_a_gap() {
         param committed_revisions [10,11,12,13]
         1-2 w watch - {"from":13} -> null
         3-4 w poll - null -> [{"progress":10},{"events":[{"revision":13}]}]"#;
-    let found = check(text);
+    let found = check_script(text);
     assert_eq!(found.counted("gaps"), Some(0));
     let summary = violation_summary(&found);
     assert!(
@@ -192,7 +192,7 @@ fn a_notification_before_the_start_of_a_watch_is_not_a_gap() {
         ),
         "{summary}"
     );
-    let old_event = check(&text.replace(r#""revision":13"#, r#""revision":11"#));
+    let old_event = check_script(&text.replace(r#""revision":13"#, r#""revision":11"#));
     assert_eq!(old_event.counted("not_resumed"), Some(1));
 }
 
@@ -227,7 +227,7 @@ fn in_a_run_each_event_matches_a_write() {
             Some(1),
             "{to}"
         );
-        assert_eq!(check(&changed).verdict, Verdict::Valid, "{to}");
+        assert_eq!(check_script(&changed).verdict, Verdict::Valid, "{to}");
     }
     for field in [r#","key":"a""#, r#","value":1"#, r#","type":"delete""#] {
         let verdict = check_completed_run(&text.replace(field, ""))

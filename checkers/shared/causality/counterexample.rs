@@ -140,9 +140,9 @@ impl Explainer<'_> {
         let mut at = 0;
         while at < reached.len() {
             let end = reached[at].write;
-            let session = sessions.session(end);
-            if session == sessions.session(from)
-                && sessions.position(from) <= sessions.position(end)
+            let session = sessions.session_of(end);
+            if session == sessions.session_of(from)
+                && sessions.position_in_session(from) <= sessions.position_in_session(end)
             {
                 let mut path = vec![from];
                 while at != 0 {
@@ -153,13 +153,13 @@ impl Explainer<'_> {
                 path.dedup();
                 return path;
             }
-            let upto = sessions.position(end) + 1;
+            let upto = sessions.position_in_session(end) + 1;
             let since = scanned[session as usize].min(upto);
             scanned[session as usize] = scanned[session as usize].max(upto);
             for &read in &sessions.access_indices(session)[since as usize..upto as usize] {
                 let access = self.registers.accesses[read as usize];
                 let write = self.registers.source_write(&access);
-                if let Some(write) = write.filter(|&write| sessions.session(write) != session) {
+                if let Some(write) = write.filter(|&write| sessions.session_of(write) != session) {
                     reached.push(PathStep {
                         write,
                         read,

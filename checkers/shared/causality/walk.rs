@@ -62,17 +62,19 @@ impl Sessions {
         &self.indices[self.starts[session] as usize..self.starts[session + 1] as usize]
     }
 
-    pub(crate) fn position(&self, index: u32) -> u32 {
+    pub(crate) fn position_in_session(&self, index: u32) -> u32 {
         self.position[index as usize]
     }
 
-    pub(crate) fn session(&self, index: u32) -> u32 {
+    pub(crate) fn session_of(&self, index: u32) -> u32 {
         self.session[index as usize]
     }
 
     pub(crate) fn next_in_session(&self, index: u32) -> Option<u32> {
-        let next = self.position(index) as usize + 1;
-        self.access_indices(self.session(index)).get(next).copied()
+        let next = self.position_in_session(index) as usize + 1;
+        self.access_indices(self.session_of(index))
+            .get(next)
+            .copied()
     }
 }
 
@@ -170,7 +172,7 @@ impl<'r> CausalWalk<'r> {
         for (index, access) in (0u32..).zip(&registers.accesses) {
             if !access.is_write {
                 let write = registers.write_of(access.version);
-                let own = write.is_none_or(|write| sessions.session(write) == access.session);
+                let own = write.is_none_or(|write| sessions.session_of(write) == access.session);
                 readers[access.version as usize] += u32::from(!own);
                 continue;
             }
@@ -186,7 +188,9 @@ impl<'r> CausalWalk<'r> {
                     });
                     of_key.len() - 1
                 });
-            of_key[at].writes.push((sessions.position(index), index));
+            of_key[at]
+                .writes
+                .push((sessions.position_in_session(index), index));
         }
 
         CausalWalk {
@@ -218,7 +222,7 @@ impl<'r> CausalWalk<'r> {
         while let Some(session) = runnable.pop() {
             while let Some(index) = self.next_access(session).filter(|&index| index <= upto) {
                 let access = self.registers.accesses[index as usize];
-                if !self.is_ready(&access) {
+                if !self.can_visit(&access) {
                     if !std::mem::replace(&mut self.waits[session as usize], true) {
                         self.waiting
                             .entry(access.version)
@@ -227,7 +231,7 @@ impl<'r> CausalWalk<'r> {
                     }
                     break;
                 }
-                self.visit(index, access)?;
+                self.visit_access(index, access)?;
                 if self.violation.is_some() {
                     return Ok(());
                 }
@@ -250,14 +254,15 @@ impl<'r> CausalWalk<'r> {
     }
 
     /// Whether an access can be visited: it is a write, or the write that it read has been visited.
-    fn is_ready(&self, access: &Access) -> bool {
+    fn can_visit(&self, access: &Access) -> bool {
         access.is_write
             || self.registers.write_of(access.version).is_none_or(|write| {
-                self.sessions.position(write) < self.done[self.sessions.session(write) as usize]
+                self.sessions.position_in_session(write)
+                    < self.done[self.sessions.session_of(write) as usize]
             })
     }
 
-    fn visit(&mut self, index: u32, access: Access) -> Result<(), Exhausted> {
+    fn visit_access(&mut self, index: u32, access: Access) -> Result<(), Exhausted> {
         let (session, version) = (access.session as usize, access.version as usize);
         let count = self.sessions.count();
         let mut clock = self.clocks[session].take().unwrap_or_else(|| {
@@ -280,7 +285,7 @@ impl<'r> CausalWalk<'r> {
         } else {
             self.add_write_order_constraints(index, access, &clock);
             let writer = self.registers.write_of(access.version);
-            if writer.is_some_and(|write| self.sessions.session(write) != access.session) {
+            if writer.is_some_and(|write| self.sessions.session_of(write) != access.session) {
                 self.readers[version] -= 1;
                 if self.readers[version] == 0 && self.level != Level::Causal {
                     self.of_write[version] = None;
@@ -317,11 +322,14 @@ impl<'r> CausalWalk<'r> {
                 return;
             };
             let is_before = |one: u32, other: u32, clock: Option<&[u32]>| {
-                let session = sessions.session(one);
-                if session == sessions.session(other) {
-                    return sessions.position(one) <= sessions.position(other);
+                let session = sessions.session_of(one);
+                if session == sessions.session_of(other) {
+                    return sessions.position_in_session(one)
+                        <= sessions.position_in_session(other);
                 }
-                clock.is_some_and(|clock| clock[session as usize] > sessions.position(one))
+                clock.is_some_and(|clock| {
+                    clock[session as usize] > sessions.position_in_session(one)
+                })
             };
             if is_before(write, seen, seen_clock) || writer.last_constraint == (write, seen) {
                 continue;
@@ -329,7 +337,7 @@ impl<'r> CausalWalk<'r> {
             writer.last_constraint = (write, seen);
             self.missed += 1;
             if self.level == Level::Convergent {
-                self.constraints.add(write, seen, Link::Missed(index));
+                self.constraints.add_edge(write, seen, Link::Missed(index));
                 continue;
             }
             let version = registers.accesses[write as usize].version;
@@ -362,11 +370,11 @@ impl<'r> CausalWalk<'r> {
         while !std::mem::replace(&mut seen[at as usize], true) {
             let read = self.next_access(at)?;
             reads.push(read);
-            at = self.sessions.session(self.observed_write(read)?);
+            at = self.sessions.session_of(self.observed_write(read)?);
         }
         let start = reads
             .iter()
-            .position(|&read| self.sessions.session(read) == at)?;
+            .position(|&read| self.sessions.session_of(read) == at)?;
         let blocked_reads = &reads[start..];
         let mut cycle = Vec::new();
         for (index, &read) in blocked_reads.iter().enumerate().rev() {

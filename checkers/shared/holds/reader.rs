@@ -79,7 +79,7 @@ impl<'h> HoldBuilder<'h> {
             let live = self.holds.iter_mut().filter(|hold| hold.end.is_none());
             live.for_each(|hold| hold.shortened = Some((from, 0)));
         }
-        let meaning = self.meaning(event);
+        let meaning = self.operation_meaning(event);
         if event.is_unasked() {
             if meaning == Meaning::Lost {
                 self.on_lost_report(event);
@@ -102,19 +102,22 @@ impl<'h> HoldBuilder<'h> {
         }
     }
 
-    fn meaning(&self, event: EventRef<'h>) -> Meaning {
+    fn operation_meaning(&self, event: EventRef<'h>) -> Meaning {
         self.meanings[event.f_id() as usize]
     }
 
     /// Records a holder's request for a lease, which may expire sooner than its current one.
     fn on_lease_request(&mut self, op: Op<'h>) {
-        let renews = self.meaning(op.invoke) == Meaning::Renew;
+        let renews = self.operation_meaning(op.invoke) == Meaning::Renew;
         let may_take_effect = match op.outcome() {
             Outcome::Ok => renews || op.output().is_some_and(is_grant),
             Outcome::Fail => false,
             Outcome::Info => true,
         };
-        let Some(index) = self.hold_of(op.invoke).filter(|_| may_take_effect) else {
+        let Some(index) = self
+            .hold_index_for_event(op.invoke)
+            .filter(|_| may_take_effect)
+        else {
             return;
         };
         let hold = &mut self.holds[index];
@@ -182,7 +185,7 @@ impl<'h> HoldBuilder<'h> {
     }
 
     /// The hold, ended or not, that an event refers to by token or by key.
-    fn hold_of(&self, event: EventRef<'h>) -> Option<usize> {
+    fn hold_index_for_event(&self, event: EventRef<'h>) -> Option<usize> {
         let owner = self.actors.of_process(event.process_id());
         let key = event.key_id().unwrap_or(NONE);
         match token(event.value()) {
@@ -197,16 +200,16 @@ impl<'h> HoldBuilder<'h> {
 
     /// The hold that an operation's response refers to, excluding holds granted to the same thread
     /// after the invocation.
-    fn hold_of_response(&self, op: Op<'h>) -> Option<usize> {
+    fn hold_index_for_response(&self, op: Op<'h>) -> Option<usize> {
         let owner = self.actors.of_process(op.process_id());
-        self.hold_of(op.invoke).filter(|&index| {
+        self.hold_index_for_event(op.invoke).filter(|&index| {
             let hold = &self.holds[index];
             hold.owner != owner || hold.granted.index() < op.invoke.index()
         })
     }
 
     fn on_renew_response(&mut self, op: Op<'h>, event: EventRef<'h>) {
-        let Some(index) = self.hold_of_response(op) else {
+        let Some(index) = self.hold_index_for_response(op) else {
             return;
         };
         let hold = &mut self.holds[index];
@@ -240,12 +243,14 @@ impl<'h> HoldBuilder<'h> {
                 }
                 match error {
                     None | Some("not-held") => {
-                        self.end_failed_hold(index, op, event, End::RenewRefused)
+                        self.end_hold_on_failure(index, op, event, End::RenewRefused)
                     }
                     Some("stale-token") => {
-                        self.end_failed_hold(index, op, event, End::TokenRefused)
+                        self.end_hold_on_failure(index, op, event, End::TokenRefused)
                     }
-                    Some("deadline-passed") => self.end_failed_hold(index, op, event, End::Lost),
+                    Some("deadline-passed") => {
+                        self.end_hold_on_failure(index, op, event, End::Lost)
+                    }
                     Some(_) => {}
                 }
             }
@@ -258,7 +263,7 @@ impl<'h> HoldBuilder<'h> {
             let key = op.key_id().unwrap_or(NONE);
             self.newest_request.insert((owner, key), op.invoke.index());
         }
-        let hold = self.hold_of(op.invoke);
+        let hold = self.hold_index_for_event(op.invoke);
         let held = hold.is_some_and(|index| self.holds[index].end.is_none());
         if let Some(index) = hold {
             self.end_hold(index, op.invoke, End::Released);
@@ -274,13 +279,13 @@ impl<'h> HoldBuilder<'h> {
         if !names_lock {
             let owner = self.actors.of_process(event.process_id());
             self.end_holds_of_owner(owner, event, End::Lost);
-        } else if let Some(index) = self.hold_of(event) {
+        } else if let Some(index) = self.hold_index_for_event(event) {
             self.end_hold(index, event, End::Lost);
         }
     }
 
     fn on_guarded_invocation(&mut self, op: Op<'h>) {
-        let hold = self.hold_of(op.invoke);
+        let hold = self.hold_index_for_event(op.invoke);
         if op.f() == ACT && op.is_ok() {
             let owner = hold.map(|index| self.holds[index].owner);
             let owner = owner.unwrap_or_else(|| self.actors.of_process(op.process_id()));
@@ -304,14 +309,14 @@ impl<'h> HoldBuilder<'h> {
             _ => return,
         };
         if op.outcome() == Outcome::Fail
-            && let Some(index) = self.hold_of_response(op)
+            && let Some(index) = self.hold_index_for_response(op)
         {
-            self.end_failed_hold(index, op, event, end);
+            self.end_hold_on_failure(index, op, event, end);
         }
     }
 
     /// Ends a hold because an operation failed with `event`.
-    fn end_failed_hold(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
+    fn end_hold_on_failure(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
         let hold = &mut self.holds[index];
         if hold
             .end

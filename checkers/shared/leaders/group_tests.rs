@@ -13,7 +13,7 @@ const TWO_GROUPS: &str = r#"
     300 observer leader a {"leader":"n1","term":5} @n1
     300 observer leader b {"leader":"n3","term":6} @n3"#;
 
-fn check(checker: &str, text: &str) -> Checked {
+fn check_script(checker: &str, text: &str) -> Checked {
     let history = script::history("register", text);
     crate::find(checker)
         .unwrap()
@@ -22,12 +22,12 @@ fn check(checker: &str, text: &str) -> Checked {
 
 #[test]
 fn split_brain_compares_leaders_within_a_group() {
-    assert_valid(&check("split-brain", TWO_GROUPS));
+    assert_valid(&check_script("split-brain", TWO_GROUPS));
     for text in [
         TWO_GROUPS.replace('6', "5"),
         format!("param overlapping_leaders_bound_ms 50{TWO_GROUPS}"),
     ] {
-        let found = format!("{:?}", check("split-brain", &text).counterexample);
+        let found = format!("{:?}", check_script("split-brain", &text).counterexample);
         assert!(found.contains("n2 and n3 of group b"), "{found}");
     }
 }
@@ -36,7 +36,7 @@ fn split_brain_compares_leaders_within_a_group() {
 fn each_group_needs_its_own_proven_leader() {
     let text = r#"0 observer leader a {"leader":"n1"} @n1
         0 observer leader b {"leader":"store-7"} @n1"#;
-    assert_unknown(&check("split-brain", text));
+    assert_unknown(&check_script("split-brain", text));
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn election_limits_apply_to_each_group() {
     let groups = TWO_GROUPS.replace(r#""n1","term":5"#, r#""n1","term":90"#);
     for (limit, verdict) in [(2, Verdict::Valid), (1, Verdict::Invalid)] {
         let text = format!("param max_terms {limit}{groups}");
-        assert_eq!(check("election-churn", &text).verdict, verdict);
+        assert_eq!(check_script("election-churn", &text).verdict, verdict);
     }
 }
 

@@ -34,7 +34,7 @@ fn stalls_with_leader(
     stalls(&script::history("", &text), window)
 }
 
-fn register_op(i: u64, error: Option<&str>) -> String {
+fn register_op_line(i: u64, error: Option<&str>) -> String {
     let f = ["write", "read"][i as usize % 2];
     let reply = error.map_or("1".to_owned(), |error| format!("fail {error}"));
     format!("{f} k{} 1 -> {reply}", i % 5)
@@ -49,7 +49,7 @@ fn violation_title(stalls: &[Stall]) -> Option<&str> {
 fn functions_servers_and_keys_must_recover_after_faults() {
     let refusing = |is_refused: fn(u64) -> bool| {
         stalls_with_requests(PAUSE, |i, healed| {
-            register_op(i, (healed && is_refused(i)).then_some("unavailable"))
+            register_op_line(i, (healed && is_refused(i)).then_some("unavailable"))
         })
     };
     assert!(refusing(|_| false).is_empty());
@@ -72,7 +72,7 @@ fn functions_servers_and_keys_must_recover_after_faults() {
 fn an_unproven_stall_is_not_a_violation() {
     let unproven = |error: &'static str, is_hit: fn(u64) -> bool| {
         let stalls = stalls_with_requests(PAUSE, |i, healed| {
-            register_op(i, (healed && is_hit(i)).then_some(error))
+            register_op_line(i, (healed && is_hit(i)).then_some(error))
         });
         assert_eq!(violation_title(&stalls), None);
         stalls.first().expect("a stall").description.clone()
@@ -87,7 +87,7 @@ fn an_unproven_stall_is_not_a_violation() {
 fn redirects_from_a_deposed_leader_are_not_a_stall() {
     for error in ["not-leader", "read-only"] {
         let stalls = stalls_with_requests(PAUSE, |i, healed| {
-            register_op(i, (i % 3 != u64::from(healed)).then_some(error))
+            register_op_line(i, (i % 3 != u64::from(healed)).then_some(error))
         });
         assert!(stalls.is_empty(), "{error}: {stalls:?}");
     }
@@ -114,7 +114,7 @@ fn only_servers_that_stay_down_are_excused() {
             4000 nemesis kill - {{"id":1,"phase":"begin","target":"{target}","programs":"ended"}}"#
         );
         stalls_with_requests(&kill, |i, after| {
-            register_op(i, (after && is_refused(i)).then_some("unreachable"))
+            register_op_line(i, (after && is_refused(i)).then_some("unreachable"))
         })
     };
     assert!(killed("n2", |i| i % 3 == 1).is_empty());
@@ -140,7 +140,7 @@ fn cpu_waits_of_all_nodes_excuse_timeouts_but_not_refusals() {
             events += &format!("\n{}000 observer host - {value} @n{node}", second + 1);
         }
         stalls_with_requests(&events, |i, healed| {
-            register_op(i, (healed && i % 2 == 1).then_some(error))
+            register_op_line(i, (healed && i % 2 == 1).then_some(error))
         })
     };
     assert!(violation_title(&refusing("unavailable", 400)).is_some());
@@ -164,7 +164,7 @@ fn pending_long_polls_are_not_failures() {
 fn a_missing_leader_explains_refusals_only_in_a_system_with_leaders() {
     let refusing = |leader| {
         stalls_with_leader(leader, PAUSE, |i, healed| {
-            register_op(i, (healed && i % 2 == 1).then_some("unavailable"))
+            register_op_line(i, (healed && i % 2 == 1).then_some("unavailable"))
         })
     };
     assert!(violation_title(&refusing(|_| None)).is_some());

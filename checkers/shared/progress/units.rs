@@ -172,7 +172,7 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         let scopes = [
             Some(Scope::Anywhere),
             self.groups.group_of(op).map(Scope::Group),
-            self.key(op).map(Scope::Key),
+            self.accessed_key(op).map(Scope::Key),
         ];
         let has_failed = ending == RequestOutcome::Failed;
         let counts = ending != RequestOutcome::Redirected && !(has_failed && is_excused);
@@ -246,7 +246,7 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         stats.is_some_and(|stats| stats.last_response().is_some())
     }
 
-    fn key(&self, op: Op<'h>) -> Option<Key<'h>> {
+    fn accessed_key(&self, op: Op<'h>) -> Option<Key<'h>> {
         let key: ValueRef<'h> = match self.keys {
             Keys::Key => op.invoke.key()?,
             Keys::FirstStep => op.invoke.value().as_list()?.next()?.as_list()?.nth(1)?,

@@ -26,7 +26,7 @@ pub(super) fn explain(
     let mut story = Story::default();
     let rotated: Vec<Before<Dependency>> = [&cycle[main..], &cycle[..main]].concat();
     for edge in &rotated {
-        explainer.add_rows(edge.why, &mut story);
+        explainer.add_dependency_rows(edge.why, &mut story);
     }
     let summary = match &rotated[..] {
         [main, other] if other.why == Dependency::Initial => {
@@ -60,7 +60,7 @@ impl Explainer<'_> {
             .format_value(self.history, self.access(index))
     }
 
-    fn add_row(&self, index: u32, story: &mut Story) {
+    fn add_access_row(&self, index: u32, story: &mut Story) {
         let access = self.access(index);
         let op = self.history.event(access.event as usize).op();
         let (who, value) = (words::who(op.invoke), self.format_value(index));
@@ -79,15 +79,15 @@ impl Explainer<'_> {
         story.add(access.last_event(self.history), note);
     }
 
-    fn add_rows(&self, why: Dependency, story: &mut Story) {
+    fn add_dependency_rows(&self, why: Dependency, story: &mut Story) {
         match why {
             Dependency::Wrote(a, b)
             | Dependency::ReadThenWrote(a, b)
             | Dependency::ThenRead(a, b) => {
-                self.add_row(a, story);
-                self.add_row(b, story);
+                self.add_access_row(a, story);
+                self.add_access_row(b, story);
             }
-            Dependency::Acknowledged(index) => self.add_row(index, story),
+            Dependency::Acknowledged(index) => self.add_access_row(index, story),
             Dependency::Invoked(index) => {
                 let invoke = self.history.event(self.access(index).event as usize);
                 story.add(

@@ -124,7 +124,7 @@ fn widen_operation(events: &[Event], pick: usize, by: usize) -> Vec<Event> {
     moved
 }
 
-fn is_unsolicited(event: &Event) -> bool {
+fn is_unsolicited_report(event: &Event) -> bool {
     event.kind == Kind::Info && event.error.is_none()
 }
 
@@ -142,7 +142,7 @@ fn drop_ungranted_token_uses(events: Vec<Event>) -> Vec<Event> {
     let mut kept = Vec::new();
     for event in events {
         let token = event.value.get("token").cloned();
-        let is_asked = event.kind == Kind::Invoke || is_unsolicited(&event);
+        let is_asked = event.kind == Kind::Invoke || is_unsolicited_report(&event);
         if is_asked && token.as_ref().is_some_and(|token| !granted.contains(token)) {
             if event.kind == Kind::Invoke {
                 dropped.insert(event.process.to_string());
@@ -254,7 +254,7 @@ proptest! {
         prop_assume!(!steps.is_empty());
         let events = events(&steps);
         let at = pick.index(events.len());
-        prop_assume!(!is_unsolicited(&events[at]));
+        prop_assume!(!is_unsolicited_report(&events[at]));
         let wide = widen_operation(&events, at, by);
         // A holder that learns of a loss later holds the lock for longer, and an acquire that waits
         // longer than its ttl has a lease that starts later.

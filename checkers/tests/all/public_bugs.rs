@@ -198,7 +198,7 @@ fn a_stale_read_of_a_cas_value_is_reported_as_stale() {
     assert!(summary.ends_with(stale), "{summary}");
 }
 
-fn check_wr(level: &str, text: &str) -> Checked {
+fn check_rw_register(level: &str, text: &str) -> Checked {
     check("wr", &format!("param level \"{level}\"\n{text}"))
 }
 
@@ -208,7 +208,10 @@ fn a_read_of_an_unwritten_value_is_reported() {
     let text = r#"
         0-1 A txn - [["w","x",1]] -> [["w","x",1]]
         2-3 A txn - [["r","x",null]] -> [["r","x",2]]"#;
-    assert_eq!(check_wr("read-uncommitted", text).verdict, Verdict::Valid);
+    assert_eq!(
+        check_rw_register("read-uncommitted", text).verdict,
+        Verdict::Valid
+    );
     for level in [
         "read-committed",
         "causal",
@@ -216,7 +219,7 @@ fn a_read_of_an_unwritten_value_is_reported() {
         "serializable",
         "strict-serializable",
     ] {
-        let found = check_wr(level, text);
+        let found = check_rw_register(level, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{level}");
         let summary = summary_of(found);
         assert!(
@@ -235,17 +238,25 @@ fn reading_each_others_writes_violates_only_session_levels() {
         4-5 P1 txn - [["r","x",null]] -> [["r","x",2]]
         6-7 P2 txn - [["r","x",null]] -> [["r","x",1]]"#;
     for level in ["causal-cerone", "snapshot-isolation", "serializable"] {
-        assert_eq!(check_wr(level, text).verdict, Verdict::Valid, "{level}");
+        assert_eq!(
+            check_rw_register(level, text).verdict,
+            Verdict::Valid,
+            "{level}"
+        );
     }
     for level in [
         "strong-session-snapshot-isolation",
         "strong-session-serializable",
         "strict-serializable",
     ] {
-        assert_eq!(check_wr(level, text).verdict, Verdict::Invalid, "{level}");
+        assert_eq!(
+            check_rw_register(level, text).verdict,
+            Verdict::Invalid,
+            "{level}"
+        );
     }
     for keys in ["sequential_keys", "linearizable_keys"] {
-        let found = check_wr("serializable", &format!("param {keys} true\n{text}"));
+        let found = check_rw_register("serializable", &format!("param {keys} true\n{text}"));
         let summary = summary_of(found);
         assert!(summary.starts_with("cyclic-versions"), "{summary}");
     }
@@ -265,12 +276,12 @@ fn session_order_applies_to_registers_only_at_session_levels() {
         ("strong-session-serializable", Verdict::Invalid),
         ("strict-serializable", Verdict::Invalid),
     ] {
-        assert_eq!(check_wr(level, text).verdict, verdict, "{level}");
+        assert_eq!(check_rw_register(level, text).verdict, verdict, "{level}");
     }
     for level in ["read-committed", "read-atomic", "causal-cerone"] {
         let counting = format!("param session_order \"always\"\n{text}");
         assert_eq!(
-            check_wr(level, &counting).verdict,
+            check_rw_register(level, &counting).verdict,
             Verdict::Invalid,
             "{level}"
         );
@@ -283,10 +294,10 @@ fn writing_the_initial_value_makes_the_verdict_unknown() {
     let text = r#"
         0-9 A txn - [["r","x",null],["w","x",2]] -> [["r","x",2],["w","x",2]]
         0-9 B txn - [["r","x",null],["w","x",3]] -> [["r","x",2],["w","x",3]]"#;
-    let found = check_wr("strict-serializable", &format!("param initial 2\n{text}"));
+    let found = check_rw_register("strict-serializable", &format!("param initial 2\n{text}"));
     assert_lacks_coverage(found, "x = 2 is the initial value");
     let other = text.replace(r#""x",2]]"#, r#""x",4]]"#);
-    let found = check_wr("strict-serializable", &format!("param initial 2\n{other}"));
+    let found = check_rw_register("strict-serializable", &format!("param initial 2\n{other}"));
     let summary = summary_of(found);
     assert!(summary.starts_with("lost-update"), "{summary}");
 }
@@ -295,7 +306,7 @@ fn writing_the_initial_value_makes_the_verdict_unknown() {
 #[test]
 fn a_response_with_missing_micro_operations_is_unknown() {
     let text = r#"0-1 A txn - [["r","a",null],["w","b",1]] -> [["r","a",null]]"#;
-    let found = check_wr("strict-serializable", text);
+    let found = check_rw_register("strict-serializable", text);
     assert_lacks_coverage(found, "event 0");
 }
 
@@ -315,7 +326,11 @@ fn a_transaction_may_overwrite_its_own_write() {
         "serializable",
         "strict-serializable",
     ] {
-        assert_eq!(check_wr(level, text).verdict, Verdict::Valid, "{level}");
+        assert_eq!(
+            check_rw_register(level, text).verdict,
+            Verdict::Valid,
+            "{level}"
+        );
     }
 }
 
@@ -326,10 +341,10 @@ fn reading_a_value_with_two_writers_is_unknown() {
         0-1 A txn - [["w","x",1]] -> [["w","x",1]]
         2-3 B txn - [["w","x",1]] -> [["w","x",1]]"#;
     assert_eq!(
-        check_wr("strict-serializable", text).verdict,
+        check_rw_register("strict-serializable", text).verdict,
         Verdict::Valid
     );
     let text = format!("{text}\n4-5 A txn - [[\"r\",\"x\",null]] -> [[\"r\",\"x\",1]]");
-    let found = check_wr("causal", &text);
+    let found = check_rw_register("causal", &text);
     assert_lacks_coverage(found, "event 1 and by the transaction of event 3");
 }

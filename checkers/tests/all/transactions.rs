@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::public::histories;
 
 /// Runs the `wr` checker with these parameters.
-fn check_wr(history: &History, params: Value) -> Checked {
+fn check_rw_register(history: &History, params: Value) -> Checked {
     let mut history = history.clone();
     for (name, value) in params.as_object().expect("parameters") {
         history.header.params.insert(name.clone(), value.clone());
@@ -35,7 +35,8 @@ fn weak_levels_agree_with_awdit() {
         let kept = kept.map_or(0, |at| at + 1);
         let history = public.read();
         for (at, (_, level)) in levels.iter().enumerate() {
-            let found = check_wr(&history, json!({"level": level, "session_order": "always"}));
+            let found =
+                check_rw_register(&history, json!({"level": level, "session_order": "always"}));
             let expected = if at < kept {
                 Verdict::Valid
             } else {
@@ -73,7 +74,7 @@ fn database_bugs_violate_the_expected_isolation_levels() {
             .find(|public| public.name == path)
             .expect("a history");
         let params = json!({"level": level, "session_order": session_order});
-        let found = check_wr(&public.read(), params);
+        let found = check_rw_register(&public.read(), params);
         assert_eq!(found.verdict, expected, "{name} {level} {found:?}");
     }
 }
@@ -106,7 +107,7 @@ fn violations_found_by_elle_are_reported() {
             if !expected && !is_serializable {
                 continue;
             }
-            let found = check_wr(&history, json!({"level": level, "wfr_keys": true}));
+            let found = check_rw_register(&history, json!({"level": level, "wfr_keys": true}));
             let verdict = if expected {
                 Verdict::Invalid
             } else {

@@ -48,8 +48,8 @@ fn source_write_id(accesses: &[Access], at: usize) -> usize {
 }
 
 /// Whether each read returns the last write of its key in its causal past, under a write order that
-/// respects causality. With `one_for_all`, all reads must agree on that order.
-fn satisfies_causality(accesses: &[Access], one_for_all: bool) -> bool {
+/// respects causality. With `needs_single_order`, all reads must agree on that order.
+fn satisfies_causality(accesses: &[Access], needs_single_order: bool) -> bool {
     let before = causal_order(accesses);
     if (0..accesses.len()).any(|at| before[at][at]) {
         return false;
@@ -75,7 +75,7 @@ fn satisfies_causality(accesses: &[Access], one_for_all: bool) -> bool {
     let reads: Vec<usize> = (0..accesses.len())
         .filter(|&at| !accesses[at].writes)
         .collect();
-    if one_for_all {
+    if needs_single_order {
         return any_write_order_satisfies(&numbers, &|at| {
             causes_first(at) && reads.iter().all(|&read| explains(read, at))
         });

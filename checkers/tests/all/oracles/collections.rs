@@ -11,13 +11,13 @@ use crate::made::{Answer, Step, cases, header, history};
 /// One operation: function, node, argument and outcome.
 type Call = (&'static str, Option<&'static str>, Value, Answer);
 
-/// An operation without a node, whose outcome is selected by the random number `luck`.
-fn call_with_outcome(f: &'static str, input: Value, output: Value, luck: u32) -> Call {
-    (f, None, input, choose_outcome(luck, output))
+/// An operation without a node, whose outcome is selected by the random number `roll`.
+fn call_with_outcome(f: &'static str, input: Value, output: Value, roll: u32) -> Call {
+    (f, None, input, choose_outcome(roll, output))
 }
 
-fn choose_outcome(luck: u32, output: Value) -> Answer {
-    match luck {
+fn choose_outcome(roll: u32, output: Value) -> Answer {
+    match roll {
         0 => Answer::Fail(Some("refused")),
         1 => Answer::Info,
         2 => Answer::Never,
@@ -69,14 +69,14 @@ fn set_calls() -> impl Strategy<Value = Call> {
         1 => prop::collection::vec(0i64..5, 0..4),
     ];
     (0u32..8, node, 0i64..4, items, 0u32..12).prop_map(
-        |(pick, node, value, items, luck)| match pick {
-            0..=3 => call_with_outcome("add", json!(value), json!(value), luck),
-            4..=6 => call_with_outcome("read", Value::Null, json!(items), luck),
+        |(pick, node, value, items, roll)| match pick {
+            0..=3 => call_with_outcome("add", json!(value), json!(value), roll),
+            4..=6 => call_with_outcome("read", Value::Null, json!(items), roll),
             _ => (
                 "final-read",
                 node,
                 Value::Null,
-                choose_outcome(luck, json!(items)),
+                choose_outcome(roll, json!(items)),
             ),
         },
     )
@@ -139,7 +139,7 @@ fn classify_elements(adds: &[Op<'_>], reads: &[Op<'_>]) -> ElementCounts {
 
 /// Whether some node's last final read lacks an element acknowledged before the read began. Reads
 /// without a node are grouped by process.
-fn a_final_read_lacks_an_element(adds: &[Op<'_>], reads: &[Op<'_>]) -> bool {
+fn has_incomplete_final_read(adds: &[Op<'_>], reads: &[Op<'_>]) -> bool {
     let named = |read: &&Op<'_>| read.f() == "final-read";
     let is_last = |read: &&Op<'_>| {
         reads.iter().filter(named).all(|other| {
@@ -179,18 +179,18 @@ fn has_unexpected_or_duplicate_element(adds: &[Op<'_>], reads: &[Op<'_>], fails:
 
 fn queue_calls() -> impl Strategy<Value = Call> {
     let drained = prop::collection::vec(0i64..3, 0..3);
-    (0u32..7, 0i64..3, drained, 0u32..9).prop_map(|(pick, value, drained, luck)| match pick {
-        0..=2 => call_with_outcome("enqueue", json!(value), json!(value), luck),
-        3 | 4 => call_with_outcome("dequeue", Value::Null, json!(value), luck),
+    (0u32..7, 0i64..3, drained, 0u32..9).prop_map(|(pick, value, drained, roll)| match pick {
+        0..=2 => call_with_outcome("enqueue", json!(value), json!(value), roll),
+        3 | 4 => call_with_outcome("dequeue", Value::Null, json!(value), roll),
         5 => {
-            let nothing = match luck % 3 {
+            let nothing = match roll % 3 {
                 0 => Answer::Ok(Value::Null),
                 1 => Answer::Fail(Some("empty")),
                 _ => Answer::Fail(Some("exhausted")),
             };
             ("dequeue", None, Value::Null, nothing)
         }
-        _ => call_with_outcome("drain", Value::Null, json!(drained), luck),
+        _ => call_with_outcome("drain", Value::Null, json!(drained), roll),
     })
 }
 
@@ -279,11 +279,11 @@ fn delivers_more_than_enqueued_in_total(history: &History, delivery: &str, fails
 // Counters.
 
 fn counter_calls() -> impl Strategy<Value = Call> {
-    (0u32..5, -2i64..4, -3i64..7, 0u32..8).prop_map(|(pick, by, value, luck)| match pick {
-        0 => call_with_outcome("add", Value::Null, Value::Null, luck),
-        1 | 2 => call_with_outcome("add", json!(by), json!(by), luck),
-        3 => call_with_outcome("read", Value::Null, json!(value), luck),
-        _ => call_with_outcome("final-read", Value::Null, json!(value), luck),
+    (0u32..5, -2i64..4, -3i64..7, 0u32..8).prop_map(|(pick, by, value, roll)| match pick {
+        0 => call_with_outcome("add", Value::Null, Value::Null, roll),
+        1 | 2 => call_with_outcome("add", json!(by), json!(by), roll),
+        3 => call_with_outcome("read", Value::Null, json!(value), roll),
+        _ => call_with_outcome("final-read", Value::Null, json!(value), roll),
     })
 }
 
@@ -332,19 +332,19 @@ fn bank_calls() -> impl Strategy<Value = Call> {
         1 => Just(Value::Null),
     ];
     let account = prop_oneof![12 => Just(true), 1 => Just(false)];
-    (0u32..5, balance, 0i64..2, account, 0u32..9).prop_map(|(pick, a, off, has_b, luck)| {
+    (0u32..5, balance, 0i64..2, account, 0u32..9).prop_map(|(pick, a, off, has_b, roll)| {
         if pick == 0 {
             let moved = json!({"from": "a", "to": "b", "amount": 1});
-            return ("transfer", None, moved, choose_outcome(luck, Value::Null));
+            return ("transfer", None, moved, choose_outcome(roll, Value::Null));
         }
         // Most reads have the correct total.
-        let off = if luck < 8 { 0 } else { off };
+        let off = if roll < 8 { 0 } else { off };
         let b = json!(3 - a.as_i64().unwrap_or(0) + off);
         let mut read = json!({"a": a, "b": b});
         if !has_b {
             read = json!({"a": a, "c": b});
         }
-        ("read", None, Value::Null, choose_outcome(luck, read))
+        ("read", None, Value::Null, choose_outcome(roll, read))
     })
 }
 
@@ -382,12 +382,12 @@ fn has_invalid_balances(history: &History, negative: bool, named: bool) -> bool 
 fn long_fork_calls() -> impl Strategy<Value = Call> {
     let seen = prop::collection::vec(prop_oneof![9 => Just(true), 6 => Just(false)], 3);
     (0u32..6, 0usize..3, seen, any::<bool>(), 0u32..20).prop_map(
-        |(pick, key, seen, is_short, luck)| {
+        |(pick, key, seen, is_short, roll)| {
             if pick == 0 {
                 let write = json!([["w", key, 1]]);
-                return ("txn", None, write.clone(), choose_outcome(luck, write));
+                return ("txn", None, write.clone(), choose_outcome(roll, write));
             }
-            let value = |key: usize| match (seen[key], luck) {
+            let value = |key: usize| match (seen[key], roll) {
                 (true, 19) => json!(7),
                 (true, _) => json!(1),
                 (false, _) => Value::Null,
@@ -395,7 +395,7 @@ fn long_fork_calls() -> impl Strategy<Value = Call> {
             let keys = || (0..if is_short { 2 } else { 3 }).map(|at| (key + at) % 3);
             let invoked: Value = keys().map(|key| json!(["r", key, null])).collect();
             let read: Value = keys().map(|key| json!(["r", key, value(key)])).collect();
-            ("txn", None, invoked, choose_outcome(luck, read))
+            ("txn", None, invoked, choose_outcome(roll, read))
         },
     )
 }
@@ -456,7 +456,7 @@ proptest! {
         };
         prop_assert_eq!(&said, &expected);
         let wrong = expected.lost > 0
-            || a_final_read_lacks_an_element(&adds, &reads)
+            || has_incomplete_final_read(&adds, &reads)
             || has_unexpected_or_duplicate_element(&adds, &reads, fails)
             || strict && expected.stale > 0;
         prop_assert_eq!(found.verdict == Verdict::Invalid, wrong);

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::{assert_keys_are_independent, completion_index, is_invalid, ops_with_function};
 use crate::made::{Answer, Step, cases, header, history};
 
-fn choose_outcome(luck: u32, output: Value) -> Answer {
-    match luck {
+fn choose_outcome(roll: u32, output: Value) -> Answer {
+    match roll {
         0 => Answer::Fail(Some("refused")),
         1 => Answer::Info,
         _ => Answer::Ok(output),
@@ -29,7 +29,7 @@ pub fn final_state_steps() -> impl Strategy<Value = Vec<Step>> {
         0u32..10,
         read,
     );
-    let step = step.prop_map(|(process, gap, length, pick, value, node, luck, read)| {
+    let step = step.prop_map(|(process, gap, length, pick, value, node, roll, read)| {
         let (f, key, input, output) = match pick {
             0 | 1 => ("generate", None, Value::Null, json!(value)),
             2 => ("run", Some("j"), json!(value), json!(value)),
@@ -46,7 +46,7 @@ pub fn final_state_steps() -> impl Strategy<Value = Vec<Step>> {
             key,
             node,
             input,
-            answer: choose_outcome(luck, output),
+            answer: choose_outcome(roll, output),
         }
     });
     prop::collection::vec(step, 1..14)

@@ -29,7 +29,7 @@ fn is_grant(op: &Op<'_>) -> bool {
             .is_some_and(|answer| answer.to_json() != json!(false))
 }
 
-fn completions_of<'h>(grants: &[Grant<'h>]) -> Vec<EventRef<'h>> {
+fn grant_completions<'h>(grants: &[Grant<'h>]) -> Vec<EventRef<'h>> {
     grants.iter().map(|grant| grant.event).collect()
 }
 
@@ -172,7 +172,7 @@ impl<'h> Grant<'h> {
 
     /// The acknowledged renewals of this grant.
     fn renewals(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<Op<'h>> {
-        let completions = completions_of(all);
+        let completions = grant_completions(all);
         let this = self.index_in(all);
         ops_with_function(history, &["renew"])
             .into_iter()
@@ -195,7 +195,7 @@ impl<'h> Grant<'h> {
 
     /// The invocations of this grant's releases.
     fn releases(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
-        let completions = completions_of(all);
+        let completions = grant_completions(all);
         let is_own = |event: &EventRef<'h>| {
             event.kind() == Kind::Invoke
                 && event.f() == "release"
@@ -214,7 +214,12 @@ impl<'h> Grant<'h> {
 
     /// The completion since which the owner has held the lock continuously, judging by the grants
     /// and renewals acknowledged before the event index `before`.
-    fn held_since(&self, history: &'h History, all: &[Grant<'h>], before: usize) -> EventRef<'h> {
+    fn first_continuous_grant(
+        &self,
+        history: &'h History,
+        all: &[Grant<'h>],
+        before: usize,
+    ) -> EventRef<'h> {
         let own = all.iter().filter(|grant| {
             same_key(grant.event, self.event) && grant.event.process_id() == self.event.process_id()
         });
@@ -277,7 +282,7 @@ impl<'h> Grant<'h> {
         history: &'h History,
         all: &[Grant<'h>],
     ) -> u64 {
-        let completions = completions_of(all);
+        let completions = grant_completions(all);
         let this = self.index_in(all);
         let last = self.last_renewal(history, all, usize::MAX);
         let since = last.map_or(self.event.index(), completion_index);
@@ -390,7 +395,7 @@ fn is_granted_too_early<'h>(
     a: &Grant<'h>,
     b: &Grant<'h>,
 ) -> bool {
-    let since = a.held_since(history, all, b.event.index());
+    let since = a.first_continuous_grant(history, all, b.event.index());
     let mut over = b.end_events(history, all).into_iter();
     let both_on = since.f() != "renew"
         && b.deadline(history, all, b.event.index()) > time_ms(since) + clock_error(history)
@@ -434,7 +439,7 @@ fn renewal_refusal_event<'h>(
     all: &[Grant<'h>],
     grant: &Grant<'h>,
 ) -> Option<EventRef<'h>> {
-    let completions = completions_of(all);
+    let completions = grant_completions(all);
     let mut found = None;
     for op in ops_with_function(history, &["renew"]) {
         let under = grant_index_as_of(&completions, op.invoke, completion_index(op));
@@ -514,7 +519,7 @@ fn count_refusals_after_expiry(history: &History) -> u64 {
 /// Counts the holders that kept acting for more than 2 ms after they lost their lock.
 fn count_holders_active_after_loss(history: &History) -> u64 {
     let all = grants(history);
-    let completions = completions_of(&all);
+    let completions = grant_completions(&all);
     let late = |at: &usize| {
         let grant = &all[*at];
         let failure = history

@@ -99,7 +99,7 @@ pub(super) fn any_write_order_satisfies(
     writes: &[usize],
     good: &dyn Fn(PositionOf<'_>) -> bool,
 ) -> bool {
-    fn any_permutation(
+    fn any_permutation_satisfies(
         chosen: &mut Vec<usize>,
         left: &[usize],
         good: &dyn Fn(&[usize]) -> bool,
@@ -110,12 +110,12 @@ pub(super) fn any_write_order_satisfies(
         (0..left.len()).any(|at| {
             let mut rest = left.to_vec();
             chosen.push(rest.remove(at));
-            let found = any_permutation(chosen, &rest, good);
+            let found = any_permutation_satisfies(chosen, &rest, good);
             chosen.pop();
             found
         })
     }
-    any_permutation(&mut vec![INITIAL], writes, &|order| {
+    any_permutation_satisfies(&mut vec![INITIAL], writes, &|order| {
         good(&|value| {
             order
                 .iter()

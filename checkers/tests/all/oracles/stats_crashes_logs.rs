@@ -112,7 +112,7 @@ fn log_event((at, log): (usize, &Log)) -> Event {
 }
 
 /// Whether the logs pass if `a` is forbidden and `b` is required; `None` if that is undecided.
-fn logs_should_pass(logs: &[Log]) -> Option<bool> {
+fn expected_log_verdict(logs: &[Log]) -> Option<bool> {
     let of = |node: &str| -> Vec<&Log> { logs.iter().filter(|log| log.0 == node).collect() };
     let mut is_open = false;
     let mut is_broken = logs.iter().any(|log| log.3[0]);
@@ -151,7 +151,7 @@ proptest! {
         head.nodes = vec!["n1".to_owned(), "n2".to_owned()];
         let sample = build(head, with_sequential_times(logs.iter().enumerate().map(log_event).collect()));
         let found = check("log-pattern", &sample).verdict;
-        match logs_should_pass(&logs) {
+        match expected_log_verdict(&logs) {
             Some(true) => prop_assert_eq!(found, Verdict::Valid),
             Some(false) => prop_assert_eq!(found, Verdict::Invalid),
             None => prop_assert!(matches!(found, Verdict::Unknown(Reason::Coverage(_)))),

@@ -73,7 +73,7 @@ fn watch_start_revision(all: &[StreamItem], at: usize) -> Option<i64> {
 
 /// The highest revision that the current watch received before the item at `at`, ignoring progress
 /// notifications below the watch's start revision.
-fn highest_revision(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
+fn highest_revision_before(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
     let begin = watch_start_revision(all, at).map(|from| from - 1);
     let of = all[items_since_watch_request(all, at)]
         .iter()
@@ -169,7 +169,7 @@ fn violates_guarantee(
             list,
         } => (*revision, change, *list),
         StreamItem::Progress(revision) => {
-            let come = highest_revision(all, at, true);
+            let come = highest_revision_before(all, at, true);
             return count == "progress_wrong"
                 && come.is_some_and(|come| missing(come, revision + 1) || *revision < come);
         }
@@ -179,14 +179,16 @@ fn violates_guarantee(
         "out_of_order" => earlier().any(|(other, ..)| revision < other),
         "repeated" => earlier()
             .any(|(other, content, _)| revision == other && change["key"] == content["key"]),
-        "gaps" => highest_revision(all, at, false).is_some_and(|come| missing(come, revision)),
+        "gaps" => {
+            highest_revision_before(all, at, false).is_some_and(|come| missing(come, revision))
+        }
         "split" => {
             let last = earlier().rfind(|(_, _, other)| other.is_some());
             list.is_some()
                 && last.is_some_and(|(other, _, before)| before != list && other == revision)
         }
         "not_resumed" => watch_start_revision(all, at).is_some_and(|from| {
-            highest_revision(all, at, false).is_none()
+            highest_revision_before(all, at, false).is_none()
                 && (revision < from || missing(from - 1, revision))
         }),
         "progress_wrong" => all[segment]
