@@ -260,18 +260,18 @@ impl PipeReader {
     /// The next chunk of bytes; `None` at the end of the stream.
     pub async fn read(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.recv().await?;
-        self.record_consumed(&chunk);
+        self.record_consumed_bytes(&chunk);
         Some(chunk)
     }
 
     /// The next chunk without waiting; `None` if none has arrived or the stream has ended.
     pub fn read_ready(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.try_recv().ok()?;
-        self.record_consumed(&chunk);
+        self.record_consumed_bytes(&chunk);
         Some(chunk)
     }
 
-    fn record_consumed(&mut self, chunk: &Bytes) {
+    fn record_consumed_bytes(&mut self, chunk: &Bytes) {
         self.consumed += chunk.len();
         if self.consumed >= WINDOW_BYTES / 4 {
             self.wire

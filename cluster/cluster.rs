@@ -117,7 +117,10 @@ impl Cluster {
     /// # Errors
     /// The first failure. The other files are still copied.
     pub async fn fetch(&self, ending: &str) -> Result<(), Error> {
-        let fetched = self.nodes.iter().map(|node| node.fetch_all(ending));
+        let fetched = self
+            .nodes
+            .iter()
+            .map(|node| node.download_files_by_suffix(ending));
         let fetched: Vec<_> = futures_util::future::join_all(fetched).await;
         fetched.into_iter().collect()
     }

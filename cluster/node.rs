@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// Sends a request, and converts the timestamps of the response to the controller's clock.
-    pub(crate) async fn call_agent_timed<A: DeserializeOwned + Timed>(
+    pub(crate) async fn call_agent_in_local_time<A: DeserializeOwned + Timed>(
         &self,
         request: Request,
     ) -> Result<A, Error> {
@@ -249,7 +249,8 @@ impl Node {
     /// [`Error::Refused`] if it is not running, or did not stop in time (then it is resumed).
     pub async fn freeze(&self, service: &str) -> Result<FreezeEvidence, Error> {
         let service = service.to_owned();
-        self.call_agent_timed(Request::Freeze { service }).await
+        self.call_agent_in_local_time(Request::Freeze { service })
+            .await
     }
 
     /// Resumes a service that [`Node::freeze`] paused. Has no effect on a running service.
@@ -258,7 +259,8 @@ impl Node {
     /// [`Error::Refused`] if a process did not resume in time.
     pub async fn thaw(&self, service: &str) -> Result<ThawEvidence, Error> {
         let service = service.to_owned();
-        self.call_agent_timed(Request::Thaw { service }).await
+        self.call_agent_in_local_time(Request::Thaw { service })
+            .await
     }
 
     /// Offsets the wall clock of a service's processes by `offset_ns` from true time (positive is
@@ -271,7 +273,7 @@ impl Node {
     /// process cannot be patched (`Unsupported`). No process stays skewed then.
     pub async fn skew(&self, service: &str, offset_ns: i64) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
-        self.call_agent_timed(Request::Skew { service, offset_ns })
+        self.call_agent_in_local_time(Request::Skew { service, offset_ns })
             .await
     }
 
@@ -281,7 +283,8 @@ impl Node {
     /// [`Error::Refused`] if a process of it could not be changed in time.
     pub async fn unskew(&self, service: &str) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
-        self.call_agent_timed(Request::Unskew { service }).await
+        self.call_agent_in_local_time(Request::Unskew { service })
+            .await
     }
 
     /// Measures the wall clock offset in each process of a service.
@@ -291,7 +294,8 @@ impl Node {
     /// service could not be patched.
     pub async fn clocks(&self, service: &str) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
-        self.call_agent_timed(Request::Clocks { service }).await
+        self.call_agent_in_local_time(Request::Clocks { service })
+            .await
     }
 
     /// How a service has used its clocks since they were skewed or began to drift.
@@ -315,7 +319,8 @@ impl Node {
         fast_ppm: i64,
     ) -> Result<MachineClock, Error> {
         let skew = ClockSkew { ahead_ns, fast_ppm };
-        self.call_agent_timed(Request::SetMachineClock(skew)).await
+        self.call_agent_in_local_time(Request::SetMachineClock(skew))
+            .await
     }
 
     /// Restores the system clock of the node's host, using `CLOCK_MONOTONIC_RAW` as the reference.
@@ -323,7 +328,8 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if the kernel refuses.
     pub async fn heal_machine_clock(&self) -> Result<MachineClock, Error> {
-        self.call_agent_timed(Request::HealMachineClock).await
+        self.call_agent_in_local_time(Request::HealMachineClock)
+            .await
     }
 
     /// Measures the deviation of the system clock of the node's host.
@@ -331,7 +337,7 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if it cannot be read.
     pub async fn machine_clock(&self) -> Result<MachineClock, Error> {
-        self.call_agent_timed(Request::MachineClock).await
+        self.call_agent_in_local_time(Request::MachineClock).await
     }
 
     /// Sets the wall clock of a newly booted guest to the controller's.
@@ -348,7 +354,7 @@ impl Node {
     /// [`Error::Refused`] if it is not running, or has not exited in time after SIGKILL.
     pub async fn kill(&self, service: &str, signal: i32) -> Result<KillEvidence, Error> {
         let service = service.to_owned();
-        self.call_agent_timed(Request::Kill { service, signal })
+        self.call_agent_in_local_time(Request::Kill { service, signal })
             .await
     }
 
@@ -359,7 +365,7 @@ impl Node {
     pub async fn stop(&self, service: &str) -> Result<KillEvidence, Error> {
         let service = service.to_owned();
         let grace = STOP_GRACE;
-        self.call_agent_timed(Request::Stop { service, grace })
+        self.call_agent_in_local_time(Request::Stop { service, grace })
             .await
     }
 
@@ -443,19 +449,19 @@ impl Node {
     }
 
     /// Copies the files with this suffix to the controller, if the node is remote.
-    pub(crate) async fn fetch_all(&self, ending: &str) -> Result<(), Error> {
+    pub(crate) async fn download_files_by_suffix(&self, ending: &str) -> Result<(), Error> {
         let Some(copies) = &self.inner.copies else {
             return Ok(());
         };
         let mut fetched = Ok(());
         for path in self.find(ending).await? {
-            let copied = self.fetch(&path, &copies.join(&path)).await;
+            let copied = self.download_file(&path, &copies.join(&path)).await;
             fetched = fetched.and(copied);
         }
         fetched
     }
 
-    async fn fetch(&self, path: &str, to: &Path) -> Result<(), Error> {
+    async fn download_file(&self, path: &str, to: &Path) -> Result<(), Error> {
         let failed = || Error::io(format!("write {}", to.display()));
         if let Some(dir) = to.parent() {
             std::fs::create_dir_all(dir).map_err(failed())?;
@@ -489,7 +495,8 @@ impl Node {
     pub async fn vitals(&self, after_ns: u64) -> Result<Vitals, Error> {
         let clock = self.inner.clock.as_ref();
         let after_ns = clock.map_or(after_ns, |clock| clock.to_remote(after_ns));
-        self.call_agent_timed(Request::Vitals { after_ns }).await
+        self.call_agent_in_local_time(Request::Vitals { after_ns })
+            .await
     }
 
     /// Sends probe datagrams to the agent at `to`, to test the link. [`Node::probe_count`] on the

@@ -51,7 +51,7 @@ pub struct NodeNeeds {
 const NODES_MAX: usize = 250;
 
 impl ClusterSpec {
-    pub(crate) fn check(&self) -> Result<(), Error> {
+    pub(crate) fn validate(&self) -> Result<(), Error> {
         if self.nodes.is_empty() || self.nodes.len() > NODES_MAX {
             return Err(Error::Spec(format!(
                 "expected 1 to {NODES_MAX} nodes, found {}",
@@ -161,7 +161,7 @@ mod tests {
             backend: Backend::Local,
             shared: Vec::new(),
         }
-        .check()
+        .validate()
     }
 
     #[test]

@@ -24,12 +24,12 @@ pub(super) struct Actions {
     /// The `Heal` call of each action that may be in effect, by fault number.
     undo: Mutex<BTreeMap<u64, ActionCall>>,
     resets: reset::Resets,
-    disk: tokio::sync::OnceCell<disk::Layer>,
+    disk: tokio::sync::OnceCell<disk::FuseLayer>,
     backups: damage::Backups,
 }
 
 impl Actions {
-    pub(super) async fn run(
+    pub(super) async fn run_stage(
         &self,
         node: &Context<'_>,
         call: &ActionCall,
@@ -42,12 +42,12 @@ impl Actions {
             lock(&self.undo).insert(call.fault, undo);
         }
         let report = match &call.action {
-            Action::Script(script) => script.run(node, call).await,
-            Action::ClockDrift(drift) => drift.run(node, call).await,
-            Action::Suspend => suspend::run(call),
-            Action::Reset(reset) => reset.run(node, call, &self.resets).await,
-            Action::Disk(disk) => disk.run(node, call, &self.disk).await,
-            Action::Damage(damage) => damage.run(node, call, &self.backups).await,
+            Action::Script(script) => script.run_stage(node, call).await,
+            Action::ClockDrift(drift) => drift.run_stage(node, call).await,
+            Action::Suspend => suspend::run_stage(call),
+            Action::Reset(reset) => reset.run_stage(node, call, &self.resets).await,
+            Action::Disk(disk) => disk.run_stage(node, call, &self.disk).await,
+            Action::Damage(damage) => damage.run_stage(node, call, &self.backups).await,
         }?;
         if call.stage == Stage::Heal {
             lock(&self.undo).remove(&call.fault);
@@ -59,7 +59,7 @@ impl Actions {
     pub(super) async fn heal_all(&self, node: &Context<'_>) {
         let undo = std::mem::take(&mut *lock(&self.undo));
         for call in undo.values().rev() {
-            if let Err(refusal) = self.run(node, call).await {
+            if let Err(refusal) = self.run_stage(node, call).await {
                 eprintln!(
                     "agent {}: cannot heal fault {}: {refusal}",
                     node.name, call.fault

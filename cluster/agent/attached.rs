@@ -15,11 +15,11 @@ use std::time::Duration;
 use nix::unistd::{getpid, getppid};
 
 use self::control::ServiceController;
-use self::restore::{PlanFile, RestorePlan};
+use self::restore::{RestorePlan, RestorePlanFile};
 use self::shell::Shell;
 pub(super) use self::tracker::AttachedService;
 use super::Agent;
-use super::blocking::blocking;
+use super::blocking::run_blocking;
 use crate::attachment::{Attachment, Inspection, ServiceControl};
 use crate::error::Refusal;
 
@@ -32,17 +32,18 @@ fn host_shell() -> Result<Shell, Refusal> {
             "this node was not created for attaching",
         ));
     }
-    Shell::for_process(getppid())
+    Shell::in_mount_namespace_of(getppid())
 }
 
 pub(super) async fn inspect(service: ServiceControl) -> Result<Inspection, Refusal> {
-    blocking(move || inspect::inspect(ServiceController::find(&host_shell()?, service)?.1)).await
+    run_blocking(move || inspect::inspect(ServiceController::find(&host_shell()?, service)?.1))
+        .await
 }
 
 impl Agent {
     pub(super) async fn attach(&self, attachment: Attachment) -> Result<(), Refusal> {
         let (wire, dir) = (Arc::clone(&self.wire), self.dir.clone());
-        let services = blocking(move || {
+        let services = run_blocking(move || {
             let shell = host_shell()?;
             let found = attachment
                 .services
@@ -50,7 +51,7 @@ impl Agent {
                 .map(|service| ServiceController::find(&shell, service));
             let found: Vec<_> = found.collect::<Result<_, _>>()?;
             let controls = found.iter().map(|(control, _)| control.clone());
-            let plan = PlanFile::for_process(getppid());
+            let plan = RestorePlanFile::for_agent_parent(getppid());
             plan.write(&RestorePlan::new(
                 controls.collect(),
                 attachment.cleanup,
@@ -68,30 +69,30 @@ impl Agent {
             Ok(found.into_iter().map(track).collect::<Vec<_>>())
         });
         for service in services.await? {
-            self.services.adopt(Arc::clone(&service))?;
+            self.services.register_attached(Arc::clone(&service))?;
             tokio::spawn(service.watch_for_exit());
         }
         Ok(())
     }
 
     /// Fails if an attached service exited or restarted for a reason other than a fault.
-    pub(super) fn check_attached(&self) -> Result<(), Refusal> {
+    pub(super) fn check_no_unexpected_exits(&self) -> Result<(), Refusal> {
         self.services
             .attached_services()
             .iter()
-            .try_for_each(|service| service.check_no_interference())
+            .try_for_each(|service| service.check_no_unexpected_exit())
     }
 
     pub(super) async fn detach(&self) -> Result<(), Refusal> {
         self.disable_control_scripts().await;
-        let plan = PlanFile::for_process(getppid());
+        let plan = RestorePlanFile::for_agent_parent(getppid());
         // The reaper must not consume the ptrace stops from restoring the clocks.
         let waits = Arc::clone(&self.waits).lock_owned().await;
-        blocking(move || {
+        run_blocking(move || {
             let host = host_shell()?;
             let resumed = plan.undo_pauses_and_skews(&host);
             drop(waits);
-            resumed.and(plan.restart_and_clean_up(&host, &Shell::for_process(getpid())?))
+            resumed.and(plan.restart_and_clean_up(&host, &Shell::in_mount_namespace_of(getpid())?))
         })
         .await
     }
@@ -99,8 +100,8 @@ impl Agent {
     /// Waits for running control scripts and blocks new ones, so none overlaps the host's restore.
     pub(super) async fn disable_control_scripts(&self) {
         for service in self.services.attached_services() {
-            let released = blocking(move || {
-                service.disable_scripts();
+            let released = run_blocking(move || {
+                service.disable_control_scripts();
                 Ok(())
             });
             let _ = tokio::time::timeout(RELEASE_WITHIN, released).await;

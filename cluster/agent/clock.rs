@@ -29,8 +29,8 @@ mod vdso;
 use nix::time::ClockId;
 
 use self::error::ClockError;
-use self::rate::Reading;
-use self::usage::Sample;
+use self::rate::ClockReading;
+use self::usage::UsageSample;
 use super::freeze::{ListProcesses, sleep_briefly};
 use super::tree;
 use crate::clock::{monotonic_ns, read_ns};
@@ -99,9 +99,12 @@ pub(super) fn drift(name: &str, list: ListProcesses<'_>, percent: u32) -> Result
 }
 
 /// A wall clock reading from each process of a tree; `None` for one that is not patched.
-pub(super) type Readings = Vec<(ProcessState, Option<Reading>)>;
+pub(super) type ClockReadings = Vec<(ProcessState, Option<ClockReading>)>;
 
-pub(super) fn sample_wall_clock(name: &str, list: ListProcesses<'_>) -> Result<Readings, Refusal> {
+pub(super) fn sample_wall_clock(
+    name: &str,
+    list: ListProcesses<'_>,
+) -> Result<ClockReadings, Refusal> {
     apply_to_process_tree(name, list, patch::sample_wall_clock, |_| Ok(true))
 }
 
@@ -140,11 +143,11 @@ pub(super) fn read_clocks(name: &str, list: ListProcesses<'_>) -> Result<ClockEv
 
 /// Samples every process of a tree without stopping it. Skips processes that are exiting or in the
 /// middle of an `exec`.
-pub(super) fn sample_clock_usage(list: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
+pub(super) fn sample_clock_usage(list: ListProcesses<'_>) -> Result<Vec<UsageSample>, Refusal> {
     let samples = list()?.into_iter().filter_map(|process| {
         let reads = patch::clock_read_counts(process.pid).ok()?;
         let stat = tree::read_stat(process.pid)?;
-        Some(Sample {
+        Some(UsageSample {
             id: (process.pid, process.start_time),
             parent: stat.parent,
             command: process.command,

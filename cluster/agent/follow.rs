@@ -20,14 +20,14 @@ const COMPRESSED: &[&str] = &["gz", "xz", "zst", "bz2", "zip"];
 
 /// Follows one log path across rotations, like `tail -F`.
 #[derive(Debug, Default)]
-pub(super) struct Follower {
+pub(super) struct LogFollower {
     /// The open generations, oldest first.
-    open: VecDeque<Generation>,
+    open: VecDeque<LogGeneration>,
     count: u64,
 }
 
 #[derive(Debug)]
-struct Generation {
+struct LogGeneration {
     number: u64,
     file: File,
     offset: u64,
@@ -35,7 +35,7 @@ struct Generation {
     mark: Vec<u8>,
 }
 
-impl Follower {
+impl LogFollower {
     /// The generation number and the next unread bytes, which are empty if there is no new data.
     pub(super) fn read(&mut self, path: &Path) -> io::Result<(u64, Bytes)> {
         self.open_new_generations(path)?;
@@ -52,7 +52,7 @@ impl Follower {
 
     fn push_generation(&mut self, file: File) {
         self.count += 1;
-        self.open.push_back(Generation {
+        self.open.push_back(LogGeneration {
             number: self.count,
             file,
             offset: 0,
@@ -60,7 +60,7 @@ impl Follower {
         });
     }
 
-    fn is_open(&self, file: &Metadata) -> bool {
+    fn has_file_open(&self, file: &Metadata) -> bool {
         let mut open = self
             .open
             .iter()
@@ -75,7 +75,7 @@ impl Follower {
             file => file?,
         };
         let current = file.metadata()?;
-        if self.is_open(&current) {
+        if self.has_file_open(&current) {
             return Ok(());
         }
         let since = match self.open.back() {
@@ -85,7 +85,7 @@ impl Follower {
         for rotated in rotated_files(path) {
             let metadata = rotated.metadata()?;
             let is_missed = Some(metadata.modified()?) >= since && metadata.ino() != current.ino();
-            if is_missed && !self.is_open(&metadata) {
+            if is_missed && !self.has_file_open(&metadata) {
                 self.push_generation(rotated);
             }
         }
@@ -95,7 +95,8 @@ impl Follower {
 
     /// Rereads a truncated file from its start, after the rest of its rotated copy if one exists.
     fn reread_if_truncated(&mut self, path: &Path) -> io::Result<()> {
-        let is_truncated = |generation: &Generation| !generation.has_same_tail_as(&generation.file);
+        let is_truncated =
+            |generation: &LogGeneration| !generation.has_same_tail_as(&generation.file);
         let Some(at) = self.open.iter().position(is_truncated) else {
             return Ok(());
         };
@@ -113,7 +114,7 @@ impl Follower {
     }
 }
 
-impl Generation {
+impl LogGeneration {
     /// Whether `file` contains the most recently read bytes at the same offset.
     fn has_same_tail_as(&self, file: &File) -> bool {
         let mut found = vec![0; self.mark.len()];
@@ -186,12 +187,12 @@ mod tests {
 
     struct Log {
         dir: tempfile::TempDir,
-        follower: Follower,
+        follower: LogFollower,
     }
 
     impl Log {
         fn new() -> Log {
-            let (dir, follower) = (tempfile::tempdir().unwrap(), Follower::default());
+            let (dir, follower) = (tempfile::tempdir().unwrap(), LogFollower::default());
             Log { dir, follower }
         }
 

@@ -31,7 +31,11 @@ pub(crate) struct Links {
 
 impl Links {
     /// Replaces the policies of all links of the node with the address `own`.
-    pub(crate) fn apply(&self, own: IpAddr, node_links: &NodeLinks) -> Result<LinkUpdate, Refusal> {
+    pub(crate) fn apply_policies(
+        &self,
+        own: IpAddr,
+        node_links: &NodeLinks,
+    ) -> Result<LinkUpdate, Refusal> {
         require_supported_policies(node_links)?;
         run_with_input("nft", &["-f", "-"], &nft_script(node_links))?;
         let own_device = device_with_address(own)?;

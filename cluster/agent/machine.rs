@@ -142,7 +142,7 @@ impl SystemClock {
         };
         *state = State::Skewed(baseline);
         baseline.apply_skew(skew).map_err(clock_error)?;
-        let measured = baseline.measure(asked_ns).map_err(clock_error)?;
+        let measured = baseline.measure_skew(asked_ns).map_err(clock_error)?;
         let off_ns = measured.ahead_ns - skew.ahead_ns;
         if off_ns.unsigned_abs() > measured.within_ns + TOLERANCE_NS {
             let message = format!("the clock was set but is {off_ns} ns off the requested time");
@@ -152,32 +152,32 @@ impl SystemClock {
     }
 
     /// Measures the clock's deviation from true time, which is zero if it was never skewed.
-    pub(super) fn measure(&self) -> Result<MachineClock, Refusal> {
+    pub(super) fn measure_skew(&self) -> Result<MachineClock, Refusal> {
         let asked_ns = monotonic_ns();
         let baseline = match *lock(&self.state) {
             State::Skewed(baseline) | State::Restored(baseline) => Ok(baseline),
             State::Untouched => ClockBaseline::now(),
         };
-        let measured = baseline.and_then(|baseline| baseline.measure(asked_ns));
+        let measured = baseline.and_then(|baseline| baseline.measure_skew(asked_ns));
         measured.map_err(clock_error)
     }
 
     pub(super) fn heal(&self) -> Result<MachineClock, Refusal> {
         let mut state = lock(&self.state);
         if let State::Skewed(baseline) = *state {
-            baseline.restore().map_err(clock_error)?;
+            baseline.restore_system_clock().map_err(clock_error)?;
             *state = State::Restored(baseline);
         }
         drop(state);
-        self.measure()
+        self.measure_skew()
     }
 
     /// Sets the wall clock of a newly booted guest to `ahead_ns` past `CLOCK_MONOTONIC_RAW`.
-    pub(super) fn initialize(&self, ahead_ns: i64) -> Result<(), Refusal> {
+    pub(super) fn set_initial_time(&self, ahead_ns: i64) -> Result<(), Refusal> {
         self.machine.require_dedicated()?;
         let result = ClockBaseline::now().and_then(|mut baseline| {
             baseline.seen.wall_ns = baseline.seen.raw_ns + ahead_ns;
-            baseline.restore()
+            baseline.restore_system_clock()
         });
         result.map_err(clock_error)
     }
@@ -191,7 +191,7 @@ pub(crate) fn recover_clock() -> io::Result<()> {
     };
     // Two concurrent corrections by the same offset would skew it again.
     record.lock()?;
-    serde_json::from_reader::<_, ClockBaseline>(&record)?.restore()
+    serde_json::from_reader::<_, ClockBaseline>(&record)?.restore_system_clock()
 }
 
 /// Checks that the clock can be set, by setting its frequency to the current value. Refuses on the
@@ -257,7 +257,7 @@ impl ClockBaseline {
         self.seen.wall_ns + since_ns + corrected_ns as i64
     }
 
-    fn measure(&self, asked_ns: u64) -> io::Result<MachineClock> {
+    fn measure_skew(&self, asked_ns: u64) -> io::Result<MachineClock> {
         let kernel = adjtimex(|_| {})?;
         let now = ClockSample::now();
         let ticks_us = kernel.tick - self.tick_us;
@@ -289,7 +289,7 @@ impl ClockBaseline {
         Ok(())
     }
 
-    fn restore(&self) -> io::Result<()> {
+    fn restore_system_clock(&self) -> io::Result<()> {
         self.apply_skew(ClockSkew::default())?;
         match fs::remove_file(Path::new(BASELINE_FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -324,7 +324,7 @@ mod tests {
             ahead_ns: 1,
             fast_ppm: 0,
         };
-        let refusals = [clock.set(skew).map(drop), clock.initialize(1)];
+        let refusals = [clock.set(skew).map(drop), clock.set_initial_time(1)];
         let [set, result] = refusals.map(|done| done.unwrap_err());
         assert_eq!((set.kind, &set), (RefusalKind::Unsupported, &result));
         assert!(matches!(*lock(&clock.state), State::Untouched));
@@ -357,7 +357,7 @@ mod tests {
             machine: Machine::Shared,
             state: Mutex::default(),
         };
-        for measured in [clock.measure().unwrap(), clock.heal().unwrap()] {
+        for measured in [clock.measure_skew().unwrap(), clock.heal().unwrap()] {
             assert!(measured.ahead_ns.unsigned_abs() <= measured.within_ns + TOLERANCE_NS);
             assert_eq!(measured.fast_ppm, 0);
         }

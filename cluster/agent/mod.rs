@@ -43,14 +43,14 @@ use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::actions::context::Context;
-use self::blocking::blocking;
+use self::blocking::run_blocking;
 pub(crate) use self::files::find_by_suffix as find_files;
 pub use self::files::rotated_from;
 pub(crate) use self::machine::{Machine, boot_id, probe_system_clock, recover_clock};
 use crate::backends::local::namespaces::adopt_inherited_fd;
 use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
-use crate::emulation::step::{Step, step};
+use crate::emulation::step::{StepResult, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::journal::{self, Change};
 use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, to_raw_json};
@@ -73,7 +73,7 @@ pub(crate) fn agent_args(
 }
 
 /// The complete argument vector for `execv`, from the result of [`agent_args`].
-pub(crate) fn to_exec_argv(args: [String; 6]) -> Step<Vec<CString>> {
+pub(crate) fn to_exec_argv(args: [String; 6]) -> StepResult<Vec<CString>> {
     let argv = ["schism".to_owned()].into_iter().chain(args);
     step(
         "build the agent's arguments",
@@ -93,7 +93,7 @@ pub(crate) fn main() -> ExitCode {
         eprintln!("schism agent: expected an address and a descriptor, found {addr} {channel}");
         return ExitCode::from(2);
     };
-    match run(name, addr, channel, dir.into(), Machine::from_arg(machine)) {
+    match run_agent(name, addr, channel, dir.into(), Machine::from_arg(machine)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("agent {name}: {error}");
@@ -102,7 +102,7 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-fn run(
+fn run_agent(
     name: &str,
     addr: IpAddr,
     channel: RawFd,
@@ -119,7 +119,7 @@ fn run(
     let served = runtime.block_on(async {
         let is_stdio = channel == STDIO;
         let (read, write) = match is_stdio {
-            true => stdio::take_channel()?,
+            true => stdio::take_stdio_as_channel()?,
             false => inherited_channel(channel)?,
         };
         let (wire, _) = ChannelEnd::new(write);
@@ -233,7 +233,7 @@ struct Agent {
     links: Arc<links::Links>,
     system_clock: machine::SystemClock,
     actions: actions::Actions,
-    followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::Follower>>>,
+    followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::LogFollower>>>,
     /// Held while waiting for children or for ptrace stops.
     waits: Arc<tokio::sync::Mutex<()>>,
     wire: Arc<ChannelEnd>,
@@ -273,7 +273,7 @@ impl Agent {
             } => {
                 let path = files::confined_path(&self.dir, &path)?;
                 to_raw_json(
-                    &blocking(move || files::write_chunk(&path, offset, total, mode, &blob))
+                    &run_blocking(move || files::write_chunk(&path, offset, total, mode, &blob))
                         .await?,
                 )
             }
@@ -283,7 +283,7 @@ impl Agent {
             }
             Request::Inspect(service) => to_raw_json(&attached::inspect(service).await?),
             Request::Attach(attachment) => to_raw_json(&self.attach(attachment).await?),
-            Request::CheckAttached => to_raw_json(&self.check_attached()?),
+            Request::CheckAttached => to_raw_json(&self.check_no_unexpected_exits()?),
             Request::Detach => to_raw_json(&self.detach().await?),
             Request::Freeze { service } => to_raw_json(&services.freeze(&service).await?),
             Request::Thaw { service } => to_raw_json(&services.thaw(&service).await?),
@@ -291,31 +291,35 @@ impl Agent {
                 to_raw_json(&skews.skew(&service, offset_ns).await?)
             }
             Request::Unskew { service } => to_raw_json(&skews.unskew(&service).await?),
-            Request::Clocks { service } => to_raw_json(&skews.read(&service).await?),
-            Request::ClockUsage { service } => to_raw_json(&skews.usage(&service).await?),
+            Request::Clocks { service } => to_raw_json(&skews.read_clocks(&service).await?),
+            Request::ClockUsage { service } => to_raw_json(&skews.clock_usage(&service).await?),
             Request::SetMachineClock(skew) => to_raw_json(&self.system_clock.set(skew)?),
             Request::HealMachineClock => to_raw_json(&self.system_clock.heal()?),
-            Request::MachineClock => to_raw_json(&self.system_clock.measure()?),
-            Request::TellTime { ahead_ns } => to_raw_json(&self.system_clock.initialize(ahead_ns)?),
+            Request::MachineClock => to_raw_json(&self.system_clock.measure_skew()?),
+            Request::TellTime { ahead_ns } => {
+                to_raw_json(&self.system_clock.set_initial_time(ahead_ns)?)
+            }
             Request::Kill { service, signal } => {
                 to_raw_json(&services.kill(&service, signal).await?)
             }
             Request::Stop { service, grace } => to_raw_json(&services.stop(&service, grace).await?),
             Request::Processes { service } => to_raw_json(&services.processes(&service).await?),
-            Request::Act(call) => to_raw_json(&self.actions.run(&self.context(), &call).await?),
-            Request::Run(command) => to_raw_json(&services.run(&self.dir, &command).await?),
+            Request::Act(call) => {
+                to_raw_json(&self.actions.run_stage(&self.context(), &call).await?)
+            }
+            Request::Run(command) => to_raw_json(&services.run_command(&self.dir, &command).await?),
             Request::Sizes { ending } => {
                 let dir = self.dir.clone();
-                to_raw_json(&blocking(move || Ok(files::sizes_by_suffix(&dir, &ending))).await?)
+                to_raw_json(&run_blocking(move || Ok(files::sizes_by_suffix(&dir, &ending))).await?)
             }
             Request::Connect { to, within } => to_raw_json(&check_tcp_connect(to, within).await?),
             Request::Find { ending } => {
                 let dir = self.dir.clone();
-                to_raw_json(&blocking(move || Ok(files::find_by_suffix(&dir, &ending))).await?)
+                to_raw_json(&run_blocking(move || Ok(files::find_by_suffix(&dir, &ending))).await?)
             }
             Request::Fetch { path, offset, len } => {
                 let path = files::confined_path(&self.dir, &path)?;
-                let bytes = blocking(move || files::read(&path, offset, len)).await?;
+                let bytes = run_blocking(move || files::read(&path, offset, len)).await?;
                 return Ok((to_raw_json(&()), bytes));
             }
             Request::Follow { path } => {
@@ -326,12 +330,12 @@ impl Agent {
                     let read = followers.entry(path.clone()).or_default().read(&path);
                     read.map_err(Refusal::io(format!("follow {}", path.display())))
                 };
-                let (generation, bytes) = blocking(read).await?;
+                let (generation, bytes) = run_blocking(read).await?;
                 return Ok((to_raw_json(&generation), bytes));
             }
             Request::Tail { path, lines } => {
                 let path = files::confined_path(&self.dir, &path)?;
-                to_raw_json(&blocking(move || files::tail(&path, lines)).await?)
+                to_raw_json(&run_blocking(move || files::tail(&path, lines)).await?)
             }
             Request::SendProbe { to, burst } => {
                 let to = SocketAddr::new(to, probe::PORT);
@@ -348,18 +352,18 @@ impl Agent {
             Request::Links(policies) => {
                 let (links, addr) = (Arc::clone(&self.links), self.addr);
                 let waits = Arc::clone(&self.waits).lock_owned().await;
-                let changed = blocking(move || links.apply(addr, &policies)).await;
+                let changed = run_blocking(move || links.apply_policies(addr, &policies)).await;
                 drop(waits);
                 to_raw_json(&changed?)
             }
             Request::Dropped => {
                 let waits = Arc::clone(&self.waits).lock_owned().await;
-                let dropped_packets = blocking(links::dropped_packets).await;
+                let dropped_packets = run_blocking(links::dropped_packets).await;
                 drop(waits);
                 to_raw_json(&dropped_packets?)
             }
             Request::Measure(measurement) => {
-                to_raw_json(&blocking(move || measure::run_measurement(&measurement)).await?)
+                to_raw_json(&run_blocking(move || measure::run_measurement(&measurement)).await?)
             }
         };
         if let Some(change) = change {

@@ -59,13 +59,13 @@ impl ProbeSocket {
     }
 
     pub(super) async fn send(&self, to: SocketAddr, burst: ProbeBurst) -> Result<(), Refusal> {
-        self.transmit(to, burst).await.map_err(|error| {
+        self.send_burst_datagrams(to, burst).await.map_err(|error| {
             let message = format!("cannot send a probe to {to}: {error}");
             Refusal::new(RefusalKind::Unreachable, message)
         })
     }
 
-    async fn transmit(&self, to: SocketAddr, burst: ProbeBurst) -> io::Result<()> {
+    async fn send_burst_datagrams(&self, to: SocketAddr, burst: ProbeBurst) -> io::Result<()> {
         let bytes = usize::from(burst.bytes).max(PAYLOAD_BYTES);
         let (mut socket, mut head) = (Arc::clone(&self.socket), Vec::new());
         if let Some(port) = burst.source_port {

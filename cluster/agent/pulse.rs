@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::sync::{Arc, Mutex};
 
-use super::blocking::blocking;
+use super::blocking::run_blocking;
 use super::service::ServiceTable;
 use super::tree::{self, parse_oom_kills};
 use crate::error::Refusal;
@@ -79,7 +79,7 @@ impl VitalsCollector {
 
     async fn sample_run_queue_delays(&self) -> Result<(), Refusal> {
         let (services, waits) = (Arc::clone(&self.services), Arc::clone(&self.waits));
-        blocking(move || {
+        run_blocking(move || {
             // Samples that were added out of order would count waits twice.
             let _sampling = lock(&SAMPLING);
             for (name, service) in services.started_services() {

@@ -19,7 +19,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::watch;
 
 use super::attached::AttachedService;
-use super::blocking::blocking;
+use super::blocking::run_blocking;
 use super::shim::{self, Program, ServiceProcess, Stdio};
 use super::{files, freeze, tree};
 use crate::backends::containers::init::container::Container;
@@ -79,14 +79,14 @@ impl ServiceTable {
     ) -> Result<i32, Refusal> {
         let name = spec.name.clone();
         if let Some(attached) = self.find(&name).ok().and_then(|service| service.attached) {
-            return blocking(move || attached.start()).await;
+            return run_blocking(move || attached.start()).await;
         }
         self.await_previous_exit(&name).await?;
         self.reserve_name(&name)?;
         // Open the stream before responding, so that its first data is not lost.
         let relay = stream.map(|id| self.wire.open_stream(id));
         let log = files::confined_path(dir, &spec.log);
-        let launched = blocking(move || launch(&spec, &log?, stream.is_some())).await;
+        let launched = run_blocking(move || launch_service(&spec, &log?, stream.is_some())).await;
         let (launched, ours) = match launched {
             Ok(launched) => launched,
             Err(refusal) => {
@@ -125,7 +125,10 @@ impl ServiceTable {
             return Ok(());
         };
         let target = service.clone();
-        if blocking(move || target.live_processes()).await?.is_empty() {
+        if run_blocking(move || target.live_processes())
+            .await?
+            .is_empty()
+        {
             let _ = tokio::time::timeout(KILL_LIMIT, service.wait_until_gone()).await;
         }
         Ok(())
@@ -175,7 +178,7 @@ impl ServiceTable {
     }
 
     /// Registers a service that is already running.
-    pub(super) fn adopt(&self, attached: Arc<AttachedService>) -> Result<(), Refusal> {
+    pub(super) fn register_attached(&self, attached: Arc<AttachedService>) -> Result<(), Refusal> {
         let name = attached.name().to_owned();
         self.reserve_name(&name)?;
         let service = Service {
@@ -208,7 +211,7 @@ impl ServiceTable {
 
     pub(super) async fn processes(&self, name: &str) -> Result<Vec<ProcessState>, Refusal> {
         let service = self.find(name)?;
-        blocking(move || {
+        run_blocking(move || {
             if let Some(attached) = &service.attached {
                 attached.detect_restart()?;
             }
@@ -221,14 +224,14 @@ impl ServiceTable {
         let service = self.find(name)?;
         let name = name.to_owned();
         service.set_paused(true);
-        blocking(move || freeze::freeze(&name, &|| service.live_processes())).await
+        run_blocking(move || freeze::freeze(&name, &|| service.live_processes())).await
     }
 
     pub(super) async fn thaw(&self, name: &str) -> Result<ThawEvidence, Refusal> {
         let service = self.find(name)?;
         let name = name.to_owned();
         service.set_paused(false);
-        blocking(move || freeze::thaw(&name, &|| service.live_processes())).await
+        run_blocking(move || freeze::thaw(&name, &|| service.live_processes())).await
     }
 
     pub(super) async fn kill(&self, name: &str, signal: i32) -> Result<KillEvidence, Refusal> {
@@ -238,10 +241,10 @@ impl ServiceTable {
         };
         let service = self.find(name)?;
         if let (Some(attached), None) = (service.attached.clone(), &service.program) {
-            return blocking(move || attached.kill(signal)).await;
+            return run_blocking(move || attached.kill(signal)).await;
         }
         let target = service.clone();
-        let evidence = blocking(move || target.signal(signal)).await?;
+        let evidence = run_blocking(move || target.signal(signal)).await?;
         if evidence.processes.is_empty() {
             let message = format!("`{name}` has no running process to signal");
             return Err(Refusal::new(RefusalKind::NotRunning, message));
@@ -256,7 +259,7 @@ impl ServiceTable {
         let mut service = self.find(name)?;
         let target = service.clone();
         let owned = name.to_owned();
-        let evidence = blocking(move || {
+        let evidence = run_blocking(move || {
             let evidence = target.signal(Signal::SIGTERM)?;
             // A stopped process would only get the signal when it continues.
             freeze::thaw(&owned, &|| target.live_processes())?;
@@ -270,7 +273,7 @@ impl ServiceTable {
             return Ok(evidence.with_current_state(Signal::SIGTERM));
         }
         let target = service.clone();
-        blocking(move || target.signal(Signal::SIGKILL)).await?;
+        run_blocking(move || target.signal(Signal::SIGKILL)).await?;
         self.await_killed(name, service, evidence).await
     }
 
@@ -288,7 +291,7 @@ impl ServiceTable {
             if service.program.is_some() {
                 let killed = evidence.clone();
                 let until_ns = monotonic_ns() + KILL_LIMIT.as_nanos() as u64;
-                return blocking(move || {
+                return run_blocking(move || {
                     while killed.processes.iter().any(tree::exists) && monotonic_ns() < until_ns {
                         freeze::sleep_briefly();
                     }
@@ -301,7 +304,7 @@ impl ServiceTable {
                 .is_err()
             {
                 let target = target.clone();
-                blocking(move || target.signal(Signal::SIGKILL)).await?;
+                run_blocking(move || target.signal(Signal::SIGKILL)).await?;
             }
             Ok::<_, Refusal>(())
         };
@@ -397,7 +400,7 @@ impl KillEvidence {
 /// The agent's ends of the pipes to a client's standard input and output.
 type StdioPipes = Option<(OwnedFd, OwnedFd)>;
 
-fn launch(
+fn launch_service(
     spec: &ServiceSpec,
     log: &Path,
     piped: bool,
@@ -408,7 +411,7 @@ fn launch(
         && spec.name == ServiceSpec::EVENT_SOURCE
     {
         container
-            .prepare_hook(&spec.argv.join(" "))
+            .install_python_if_used(&spec.argv.join(" "))
             .map_err(Refusal::io("prepare the event source"))?;
     }
     files::create_parents(log)?;

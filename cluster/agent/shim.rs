@@ -111,7 +111,7 @@ pub(super) struct ServiceProcess {
 pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, Refusal> {
     let identity = Container::current().map(|container| match program.is_harness {
         true => Ok(Identity::Harness),
-        false => container.prepare_service(),
+        false => container.prepare_service_identity(),
     });
     let identity = identity
         .transpose()

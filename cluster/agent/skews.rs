@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::blocking::blocking;
+use super::blocking::run_blocking;
 use super::clock::usage::UsageTracker;
-use super::clock::{self, Deviation, Readings};
+use super::clock::{self, ClockReadings, Deviation};
 use super::service::ServiceTable;
 use crate::error::Refusal;
 use crate::evidence::{ClockEvidence, ClockUsage};
@@ -68,8 +68,8 @@ impl ClockSkews {
         self.record_skew(name, Deviation::Rate(percent), drifting)
     }
 
-    pub(super) async fn sample_wall_clock(&self, name: &str) -> Result<Readings, Refusal> {
-        self.patch_service(name).await;
+    pub(super) async fn sample_wall_clock(&self, name: &str) -> Result<ClockReadings, Refusal> {
+        self.repatch_if_skewed(name).await;
         if let Some(refusal) = self.lock().get(name).and_then(|skew| skew.error.clone()) {
             return Err(refusal);
         }
@@ -114,8 +114,8 @@ impl ClockSkews {
             .await
     }
 
-    pub(super) async fn read(&self, name: &str) -> Result<ClockEvidence, Refusal> {
-        self.patch_service(name).await;
+    pub(super) async fn read_clocks(&self, name: &str) -> Result<ClockEvidence, Refusal> {
+        self.repatch_if_skewed(name).await;
         let service = self.services.find(name)?;
         let owned = name.to_owned();
         let read = self
@@ -131,8 +131,8 @@ impl ClockSkews {
         }
     }
 
-    pub(super) async fn usage(&self, name: &str) -> Result<ClockUsage, Refusal> {
-        self.patch_service(name).await;
+    pub(super) async fn clock_usage(&self, name: &str) -> Result<ClockUsage, Refusal> {
+        self.repatch_if_skewed(name).await;
         let usage = self.lock().get(name).map(|skew| skew.usage.usage());
         usage.ok_or_else(|| {
             let message = format!("the clock of `{name}` is not changed");
@@ -148,13 +148,13 @@ impl ClockSkews {
                 self.changed.notified().await;
             }
             for name in names {
-                self.patch_service(&name).await;
+                self.repatch_if_skewed(&name).await;
             }
             tokio::time::sleep(REPATCH_PERIOD).await;
         }
     }
 
-    async fn patch_service(&self, name: &str) {
+    async fn repatch_if_skewed(&self, name: &str) {
         if !self.lock().contains_key(name) {
             return;
         }
@@ -163,11 +163,11 @@ impl ClockSkews {
         };
         let target = service.clone();
         if let Ok(samples) =
-            blocking(move || clock::sample_clock_usage(&|| target.live_processes())).await
+            run_blocking(move || clock::sample_clock_usage(&|| target.live_processes())).await
         {
             let all_are_patched = samples.iter().all(|sample| sample.reads.is_some());
             if let Some(skew) = self.lock().get_mut(name) {
-                skew.usage.observe(samples);
+                skew.usage.record_samples(samples);
             }
             if all_are_patched {
                 return;
@@ -202,7 +202,7 @@ impl ClockSkews {
         work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
         let waits = Arc::clone(&self.waits).lock_owned().await;
-        blocking(move || {
+        run_blocking(move || {
             let _waits = waits;
             work()
         })

@@ -26,7 +26,7 @@ pub(super) type Write = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// Takes over standard input and output as the channel, and redirects them so that no other output
 /// corrupts it. They may be pipes, a socket or a character device.
-pub(super) fn take_channel() -> io::Result<(Read, Write)> {
+pub(super) fn take_stdio_as_channel() -> io::Result<(Read, Write)> {
     let input = io::stdin().as_fd().try_clone_to_owned()?;
     let output = io::stdout().as_fd().try_clone_to_owned()?;
     dup2_stdin(std::fs::File::open("/dev/null")?)?;

@@ -55,7 +55,7 @@ pub async fn create_isolating(
 /// # Errors
 /// As [`create`].
 pub async fn create_with(spec: &ClusterSpec, needs: &NodeNeeds) -> Result<Cluster, Error> {
-    spec.check()?;
+    spec.validate()?;
     match &spec.backend {
         Backend::Local => local::create(spec).await,
         Backend::Containers(engine) => containers::create(spec, engine, needs).await,
@@ -75,7 +75,7 @@ pub async fn create_attached(
     isolated: &[String],
     attached: &[String],
 ) -> Result<Cluster, Error> {
-    spec.check()?;
+    spec.validate()?;
     match &spec.backend {
         Backend::Machines(machines) => machines::create(spec, machines, isolated, attached).await,
         _ => Err(Error::Spec("attaching needs SSH hosts".to_owned())),

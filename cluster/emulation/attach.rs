@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-use super::control::{Control, serve};
-use super::netlink::Batch;
+use super::control::{ControlChannel, run_switch_loop};
+use super::netlink::NetlinkBatch;
 use super::protocol::Attach;
-use super::step::{Step, step};
+use super::step::{StepResult, step};
 use super::switch::Switch;
 use super::{disable_ipv6, join_network};
 use crate::error::{Refusal, RefusalKind};
@@ -22,7 +22,7 @@ pub(crate) const SUBCOMMAND: &str = "switch";
 
 #[must_use]
 pub(crate) fn main() -> ExitCode {
-    match run() {
+    match attach_and_run_switch() {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             eprintln!("switch: {failure}");
@@ -31,11 +31,11 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-fn run() -> Step<()> {
+fn attach_and_run_switch() -> StepResult<()> {
     // SAFETY: nothing else in this process uses standard input and output.
     let (input, output) = unsafe { (OwnedFd::from_raw_fd(0), OwnedFd::from_raw_fd(1)) };
-    let mut control = step("take over the channel", Control::new(input, output))?;
-    let (id, request) = control.next::<Attach>()?;
+    let mut control = step("take over the channel", ControlChannel::new(input, output))?;
+    let (id, request) = control.next_request::<Attach>()?;
     let switch = match attach(&request) {
         Ok(switch) => switch,
         Err(failure) => {
@@ -45,10 +45,10 @@ fn run() -> Step<()> {
         }
     };
     control.send(FromPeer::encode_response(id, Ok(())))?;
-    serve(&mut control, switch, None)
+    run_switch_loop(&mut control, switch, None)
 }
 
-fn attach(request: &Attach) -> Step<Switch> {
+fn attach(request: &Attach) -> StepResult<Switch> {
     let mut namespaces = Vec::new();
     for node in &request.nodes {
         let path = format!("/proc/{}/ns/net", node.pid);
@@ -69,12 +69,12 @@ fn attach(request: &Attach) -> Step<Switch> {
     let devices: Vec<String> = (1..=namespaces.len())
         .map(|port| format!("v{port}"))
         .collect();
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     for (index, (node, device)) in request.nodes.iter().zip(&devices).enumerate() {
         batch.add_node_veth(index, device, node.pid);
     }
     disable_ipv6("default")?;
-    step("create the nodes' devices", batch.run())?;
+    step("create the nodes' devices", batch.send_to_kernel())?;
     let names = request.nodes.iter().map(|node| node.name.clone()).collect();
     let switch = Switch::new(names, request.seed, &devices);
     let switch = step("open the switch's ports", switch)?;

@@ -13,25 +13,25 @@ use nix::unistd::{read, write};
 use serde::de::DeserializeOwned;
 
 use super::protocol::SwitchRequest;
-use super::step::{Step, StepError, step};
+use super::step::{StepError, StepResult, step};
 use super::switch::Switch;
 use crate::frame::Frame;
 use crate::protocol::{FromPeer, ToPeer};
 
 /// The channel to the controller: a socket, or two pipes.
-pub(crate) struct Control {
+pub(crate) struct ControlChannel {
     input: OwnedFd,
     output: OwnedFd,
     read: BytesMut,
 }
 
-impl Control {
-    pub(crate) fn new(input: OwnedFd, output: OwnedFd) -> io::Result<Control> {
+impl ControlChannel {
+    pub(crate) fn new(input: OwnedFd, output: OwnedFd) -> io::Result<ControlChannel> {
         for fd in [&input, &output] {
             let flags = OFlag::from_bits_retain(fcntl(fd, FcntlArg::F_GETFL)?);
             fcntl(fd, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
         }
-        Ok(Control {
+        Ok(ControlChannel {
             input,
             output,
             read: BytesMut::new(),
@@ -39,7 +39,7 @@ impl Control {
     }
 
     /// Waits for the next request. Exits the process if the channel is closed.
-    pub(crate) fn next<T: DeserializeOwned>(&mut self) -> Step<(u64, T)> {
+    pub(crate) fn next_request<T: DeserializeOwned>(&mut self) -> StepResult<(u64, T)> {
         loop {
             if let Some(request) = self.try_next_request()? {
                 return Ok(request);
@@ -52,7 +52,7 @@ impl Control {
     }
 
     /// The next request, if one has arrived.
-    fn try_next_request<T: DeserializeOwned>(&mut self) -> Step<Option<(u64, T)>> {
+    fn try_next_request<T: DeserializeOwned>(&mut self) -> StepResult<Option<(u64, T)>> {
         let mut buffer = vec![0_u8; 64 << 10];
         loop {
             if let Some(frame) = step("read a request", Frame::decode(&mut self.read))? {
@@ -73,7 +73,7 @@ impl Control {
     }
 
     /// Sends an encoded [`FromPeer`] message.
-    pub(crate) fn send(&self, json: Vec<u8>) -> Step<()> {
+    pub(crate) fn send(&self, json: Vec<u8>) -> StepResult<()> {
         let mut bytes = BytesMut::new();
         let blob = Bytes::new();
         Frame::Message {
@@ -106,15 +106,15 @@ fn wait_for_fd(fd: &OwnedFd, event: PollFlags) -> Result<(), Errno> {
 /// An additional event source for the switch's event loop.
 pub(crate) struct EventSource<'a> {
     pub event: BorrowedFd<'a>,
-    pub act: &'a mut dyn FnMut() -> Step<()>,
+    pub act: &'a mut dyn FnMut() -> StepResult<()>,
 }
 
 /// Handles incoming frames, delayed frames that are due, and requests. Returns only on an error.
-pub(crate) fn serve(
-    control: &mut Control,
+pub(crate) fn run_switch_loop(
+    control: &mut ControlChannel,
     mut switch: Switch,
     mut extra: Option<EventSource<'_>>,
-) -> Step<()> {
+) -> StepResult<()> {
     let n = switch.port_count() as u64;
     let (timer_key, control_key, extra_key) = (n, n + 1, n + 2);
     let epoll = step(
@@ -149,7 +149,7 @@ pub(crate) fn serve(
             while let Some((id, request)) = control.try_next_request()? {
                 control.send(match request {
                     SwitchRequest::Apply { links } => {
-                        FromPeer::encode_response(id, Ok(switch.apply(&links)))
+                        FromPeer::encode_response(id, Ok(switch.apply_policies(&links)))
                     }
                     SwitchRequest::Counters => FromPeer::encode_response(id, Ok(switch.counters())),
                     SwitchRequest::Traffic => FromPeer::encode_response(id, Ok(switch.traffic())),

@@ -59,7 +59,7 @@ impl Link {
         self.rules.is_empty() && self.lanes.is_empty()
     }
 
-    /// Replaces the policies. Every frame in flight must then go through [`Link::reschedule`].
+    /// Replaces the policies. Then call [`Link::reschedule_frame`] for every frame in flight.
     pub(super) fn set_policies(&mut self, policies: Vec<LinkPolicy>) {
         let limit = |policy: &LinkPolicy| (policy.ports, policy.bits_per_second);
         let rules = policies.into_iter().map(|policy| {
@@ -78,7 +78,7 @@ impl Link {
 
     /// Limits a frame in flight to the longest delay that a new frame could get. A partition does
     /// not change when frames are due.
-    pub(super) fn reschedule(&mut self, frame: &[u8], schedule: &mut Schedule, now_ns: u64) {
+    pub(super) fn reschedule_frame(&mut self, frame: &[u8], schedule: &mut Schedule, now_ns: u64) {
         let (lane, policy) = self.match_rules(frame);
         if !policy.drop {
             let idle = lane.iter().map(|&at| self.rules[at].idle_at_ns);
@@ -87,7 +87,7 @@ impl Link {
             let latest_ns = idle.fold(now_ns, u64::max) + longest.as_nanos() as u64;
             schedule.due_ns = schedule.due_ns.min(latest_ns);
         }
-        self.enqueue(lane, *schedule);
+        self.record_queued_frame(lane, *schedule);
     }
 
     /// Applies the policies to a new frame; `None` drops it. `stream` seeds the link's generator.
@@ -133,7 +133,7 @@ impl Link {
             due_ns += policy.reorder_delay.as_nanos() as u64;
         }
         let schedule = Schedule { due_ns, reordered };
-        self.enqueue(lane, schedule);
+        self.record_queued_frame(lane, schedule);
         Some(Delivery {
             copies,
             schedule: Some(schedule),
@@ -167,7 +167,7 @@ impl Link {
         }
     }
 
-    fn enqueue(&mut self, lane: Vec<usize>, schedule: Schedule) {
+    fn record_queued_frame(&mut self, lane: Vec<usize>, schedule: Schedule) {
         if !schedule.reordered {
             let lane = self.lanes.entry(lane).or_default();
             lane.held += 1;
@@ -306,7 +306,7 @@ mod tests {
             due_ns: 1200 * MS,
             reordered: false,
         };
-        link.reschedule(&tcp_frame(81), &mut queued, MS);
+        link.reschedule_frame(&tcp_frame(81), &mut queued, MS);
         assert_eq!(queued.due_ns, MS);
         assert!(link.release_due_frame(&tcp_frame(81), queued) && link.is_passthrough());
     }

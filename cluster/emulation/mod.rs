@@ -32,9 +32,9 @@ use bytes::Bytes;
 use nix::net::if_::if_nametoindex;
 
 use self::addresses::{node_addr, node_mac};
-use self::netlink::Batch;
+use self::netlink::NetlinkBatch;
 use self::protocol::SwitchRequest;
-use self::step::{Step, step};
+use self::step::{StepResult, step};
 use crate::backend::Fabric;
 use crate::channel::Peer;
 use crate::error::Error;
@@ -66,10 +66,10 @@ impl Fabric for Emulated {
 }
 
 /// Configures `eth0` in this network namespace for node `index` of `nodes`.
-pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
+pub(crate) fn join_network(index: usize, nodes: usize) -> StepResult<()> {
     disable_ipv6("eth0")?;
     let device = step("find eth0", if_nametoindex("eth0"))?;
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     batch.set_link_up(1);
     // Add the neighbours first, so that even the first packet needs no ARP request.
     for peer in (0..nodes).filter(|&peer| peer != index) {
@@ -80,7 +80,7 @@ pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
     // There is no default route for multicast and broadcast to follow.
     batch.add_route(device, Ipv4Addr::new(224, 0, 0, 0), 4);
     batch.add_route(device, Ipv4Addr::BROADCAST, 32);
-    step("set up the device", batch.run())
+    step("set up the device", batch.send_to_kernel())
 }
 
 /// The content of `/etc/hosts` for these nodes.
@@ -93,7 +93,7 @@ pub(crate) fn hosts_file_content<'a>(nodes: impl Iterator<Item = &'a str>) -> St
 }
 
 /// Disables IPv6 on a device, so that it sends no router solicitations or duplicate address probes.
-pub(crate) fn disable_ipv6(device: &str) -> Step<()> {
+pub(crate) fn disable_ipv6(device: &str) -> StepResult<()> {
     let path = format!("/proc/sys/net/ipv6/conf/{device}/disable_ipv6");
     match std::fs::write(path, "1") {
         // The kernel has no IPv6 support.

@@ -20,7 +20,7 @@ const VETH_INFO_PEER: u16 = 1;
 /// The state of a permanent neighbour entry (`linux/neighbour.h`).
 const NUD_PERMANENT: u16 = 0x80;
 
-pub(crate) struct End<'a> {
+pub(crate) struct VethEnd<'a> {
     pub name: &'a str,
     pub mac: Mac,
     /// The process in whose network namespace the device is created; `None` for the caller's.
@@ -29,13 +29,13 @@ pub(crate) struct End<'a> {
 }
 
 #[derive(Default)]
-pub(crate) struct Batch {
+pub(crate) struct NetlinkBatch {
     bytes: Vec<u8>,
     /// The offset of each request in `bytes`.
     starts: Vec<usize>,
 }
 
-impl Batch {
+impl NetlinkBatch {
     fn begin_message(&mut self, kind: u16, flags: i32) {
         self.starts.push(self.bytes.len());
         let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags) as u16;
@@ -74,7 +74,7 @@ impl Batch {
         self.bytes.resize(self.bytes.len().next_multiple_of(4), 0);
     }
 
-    fn push_veth_end(&mut self, end: &End<'_>) {
+    fn push_veth_end(&mut self, end: &VethEnd<'_>) {
         let mut name = end.name.as_bytes().to_vec();
         name.push(0);
         self.push_attribute(libc::IFLA_IFNAME, &name);
@@ -84,7 +84,7 @@ impl Batch {
         }
     }
 
-    pub(crate) fn add_veth_pair(&mut self, near: &End<'_>, far: &End<'_>) {
+    pub(crate) fn add_veth_pair(&mut self, near: &VethEnd<'_>, far: &VethEnd<'_>) {
         self.begin_message(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
         self.push_link_header(0, near.up);
         self.push_veth_end(near);
@@ -102,13 +102,13 @@ impl Batch {
 
     /// Creates the veth pair from the switch's `device` to `eth0` in the network namespace of `pid`.
     pub(crate) fn add_node_veth(&mut self, index: usize, device: &str, pid: i32) {
-        let near = End {
+        let near = VethEnd {
             name: device,
             mac: port_mac(index),
             namespace_of: None,
             up: true,
         };
-        let far = End {
+        let far = VethEnd {
             name: "eth0",
             mac: node_mac(index),
             namespace_of: Some(pid),
@@ -169,7 +169,7 @@ impl Batch {
     ///
     /// # Errors
     /// The kernel's first error. Later requests may still have been executed.
-    pub(crate) fn run(self) -> io::Result<()> {
+    pub(crate) fn send_to_kernel(self) -> io::Result<()> {
         let socket = socket(
             AddressFamily::Netlink,
             SockType::Raw,

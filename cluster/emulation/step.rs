@@ -23,10 +23,10 @@ pub(crate) enum StepError {
     Check(String),
 }
 
-pub(crate) type Step<T> = Result<T, StepError>;
+pub(crate) type StepResult<T> = Result<T, StepError>;
 
 /// Adds a description of the step to its error.
-pub(crate) fn step<T, E: Display>(what: &str, result: Result<T, E>) -> Step<T> {
+pub(crate) fn step<T, E: Display>(what: &str, result: Result<T, E>) -> StepResult<T> {
     result.map_err(|error| StepError::Refused {
         what: what.to_owned(),
         why: error.to_string(),

@@ -106,7 +106,7 @@ impl Switch {
     }
 
     /// Replaces all link policies. Unlisted links become unimpaired.
-    pub(crate) fn apply(&mut self, impaired: &[(u16, u16, LinkPolicy)]) -> Applied {
+    pub(crate) fn apply_policies(&mut self, impaired: &[(u16, u16, LinkPolicy)]) -> Applied {
         let n = self.names.len();
         let impaired = impaired
             .iter()
@@ -139,7 +139,7 @@ impl Switch {
         let mut held = std::mem::take(&mut self.held).into_vec();
         for Reverse(frame) in &mut held {
             let link = &mut self.links[frame.from * n + frame.to];
-            link.reschedule(&frame.frame[VNET_HEAD_BYTES..], &mut frame.schedule, now_ns);
+            link.reschedule_frame(&frame.frame[VNET_HEAD_BYTES..], &mut frame.schedule, now_ns);
         }
         self.held = held.into();
         if let Some(Reverse(next)) = self.held.peek() {

@@ -18,7 +18,7 @@ use crate::journal::{self, Change, ServiceState};
 const WAITS_MS: [u64; 5] = [50, 200, 1000, 3000, 10_000];
 
 impl ClockDrift {
-    pub(super) async fn run(
+    pub(super) async fn run_stage(
         &self,
         node: &Context<'_>,
         call: &ActionCall,
@@ -55,7 +55,7 @@ impl ClockDrift {
             }
             Stage::VerifyHealed => {
                 for service in services {
-                    let clocks = node.skews.read(service).await?.processes;
+                    let clocks = node.skews.read_clocks(service).await?.processes;
                     if clocks.iter().any(|clock| !clock.own) {
                         return Err(not_verified_error(service, "a clock is still patched"));
                     }

@@ -18,7 +18,7 @@ use super::context::Context;
 use super::data_dir;
 use crate::actions::damage::{Corruption, Damage, parse_glob};
 use crate::actions::{ActionCall, ActionReport, Stage};
-use crate::agent::blocking::blocking;
+use crate::agent::blocking::run_blocking;
 use crate::agent::service::Service;
 use crate::agent::{freeze, tree};
 use crate::error::Refusal;
@@ -40,7 +40,7 @@ pub(super) struct Snapshots {
 }
 
 impl Damage {
-    pub(super) async fn run(
+    pub(super) async fn run_stage(
         &self,
         node: &Context<'_>,
         call: &ActionCall,
@@ -52,7 +52,7 @@ impl Damage {
                     .to_owned()
                     .into());
             }
-            Stage::Install => data_dir::require_stopped(node, call).await?,
+            Stage::Install => data_dir::require_services_stopped(node, call).await?,
             Stage::Arm | Stage::Verify | Stage::Heal => {}
         }
         let data = data_dir::resolve_data_dir(node, call).map(|dir| DataDir {
@@ -65,8 +65,11 @@ impl Damage {
             .filter_map(|name| node.services.find(name).ok());
         let services: Vec<Service> = services.collect();
         let (damage, fault, stage) = (self.clone(), call.fault, call.stage);
-        let (backups, random) = (Arc::clone(backups), data_dir::random_stream(node, call));
-        blocking(move || {
+        let (backups, random) = (
+            Arc::clone(backups),
+            data_dir::fault_random_stream(node, call),
+        );
+        run_blocking(move || {
             // The lock also keeps two faults from changing the directory at once.
             let mut backups = lock(&backups);
             let copies = backups.entry(fault).or_default();
@@ -78,13 +81,15 @@ impl Damage {
                     Ok("copied the data".to_owned().into())
                 }
                 Stage::Install => data?.apply_damage(&damage, copies, random),
-                Stage::Verify => data?.verify(&damage, copies),
+                Stage::Verify => data?.verify_damage(&damage, copies),
                 _ => {
                     let (summary, restored) = match &copies.undamaged {
-                        Some(undamaged) => match data?.restore_if_stopped(undamaged, &services)? {
-                            true => (RESTORED, true),
-                            false => (LEFT_DAMAGED, false),
-                        },
+                        Some(undamaged) => {
+                            match data?.restore_if_service_exited(undamaged, &services)? {
+                                true => (RESTORED, true),
+                                false => (LEFT_DAMAGED, false),
+                            }
+                        }
                         None => ("the data was not changed", true),
                     };
                     backups.remove(&fault);
@@ -170,7 +175,7 @@ impl DataDir {
         Ok(summary.to_owned().into())
     }
 
-    fn verify(&self, damage: &Damage, copies: &Snapshots) -> Result<ActionReport, Refusal> {
+    fn verify_damage(&self, damage: &Damage, copies: &Snapshots) -> Result<ActionReport, Refusal> {
         let (undamaged, now) = (require_snapshot(&copies.undamaged)?, self.take_snapshot()?);
         let compare = |copy| {
             now.differing_paths(copy)
@@ -216,7 +221,7 @@ impl DataDir {
 
     /// Restores the data if a service has exited and no process has the directory open. Returns
     /// whether it was restored.
-    fn restore_if_stopped(
+    fn restore_if_service_exited(
         &self,
         undamaged: &Snapshot,
         services: &[Service],

@@ -27,7 +27,10 @@ pub(super) fn resolve_data_dir(node: &Context<'_>, call: &ActionCall) -> Result<
 }
 
 /// Refuses to change data under a running service, such as one that another fault restarted.
-pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Result<(), Refusal> {
+pub(super) async fn require_services_stopped(
+    node: &Context<'_>,
+    call: &ActionCall,
+) -> Result<(), Refusal> {
     for service in &call.services {
         if !node.services.processes(service).await?.is_empty() {
             return Err(Refusal::not_verified(format!(
@@ -38,6 +41,6 @@ pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Re
     Ok(())
 }
 
-pub(super) fn random_stream(node: &Context<'_>, call: &ActionCall) -> Random {
+pub(super) fn fault_random_stream(node: &Context<'_>, call: &ActionCall) -> Random {
     Seed::new(call.fault).named(node.name).stream()
 }

@@ -18,32 +18,32 @@ use std::path::PathBuf;
 use serde_json::json;
 use tokio::sync::OnceCell;
 
-pub(super) use self::layer::Layer;
-use self::probe::Probe;
+pub(super) use self::layer::FuseLayer;
+use self::probe::ProbeFile;
 use super::context::Context;
 use super::data_dir;
 use crate::actions::disk::{Disk, Impairment};
 use crate::actions::{ActionCall, ActionReport, Stage};
-use crate::agent::blocking::blocking;
+use crate::agent::blocking::run_blocking;
 use crate::error::Refusal;
 
 /// The maximum number of files that a power loss summary names. The report's `facts` list all.
 const NAMED_FILES_MAX: usize = 5;
 
 impl Disk {
-    pub(super) async fn run(
+    pub(super) async fn run_stage(
         &self,
         node: &Context<'_>,
         call: &ActionCall,
-        mounted: &OnceCell<Layer>,
+        mounted: &OnceCell<FuseLayer>,
     ) -> Result<ActionReport, Refusal> {
         if call.data_dir.is_none() && call.stage != Stage::Install {
             return Ok("no data directory".to_owned().into());
         }
         let dir = data_dir::resolve_data_dir(node, call)?;
         if call.stage == Stage::Prepare {
-            let layer = mounted.get_or_try_init(|| Layer::mount(dir));
-            return self.prepare(layer.await?.clone()).await;
+            let layer = mounted.get_or_try_init(|| FuseLayer::mount(dir));
+            return self.prepare_layer(layer.await?.clone()).await;
         }
         let Some(layer) = mounted.get() else {
             let absent = "this node has no disk layer".to_owned();
@@ -66,17 +66,17 @@ impl Disk {
         }
     }
 
-    async fn prepare(self, layer: Layer) -> Result<ActionReport, Refusal> {
+    async fn prepare_layer(self, layer: FuseLayer) -> Result<ActionReport, Refusal> {
         match self {
             Disk::PowerLoss { .. } => layer.require_sync_interception()?,
             Disk::Impair(_) => {}
-            Disk::Sync => blocking(move || layer.sync()).await?,
+            Disk::Sync => run_blocking(move || layer.sync()).await?,
         }
         Ok("the disk layer is mounted".to_owned().into())
     }
 }
 
-fn describe_loss(files: &[String]) -> String {
+fn describe_lost_writes(files: &[String]) -> String {
     let named = files[..files.len().min(NAMED_FILES_MAX)].join(", ");
     match files.len() {
         0 => "no unsynced writes to drop".to_owned(),
@@ -91,36 +91,36 @@ fn describe_loss(files: &[String]) -> String {
 async fn run_power_loss_stage(
     node: &Context<'_>,
     call: &ActionCall,
-    layer: &Layer,
+    layer: &FuseLayer,
     dir: PathBuf,
     torn: bool,
 ) -> Result<ActionReport, Refusal> {
-    let probe = Probe::new(&dir, call.fault);
+    let probe = ProbeFile::new(&dir, call.fault);
     let summary = match call.stage {
         Stage::Install => {
-            data_dir::require_stopped(node, call).await?;
-            blocking(move || probe.write_unsynced()).await?;
-            let tear = torn.then(|| data_dir::random_stream(node, call));
+            data_dir::require_services_stopped(node, call).await?;
+            run_blocking(move || probe.write_unsynced()).await?;
+            let tear = torn.then(|| data_dir::fault_random_stream(node, call));
             let lost = layer.with_state(|state| {
                 state.dropped = state.inodes.drop_unsynced_writes(tear)?;
                 Ok(state.dropped.clone())
             });
             let files = lost.await?.map_err(Refusal::io("drop unsynced writes"))?;
             return Ok(ActionReport {
-                summary: describe_loss(&files),
+                summary: describe_lost_writes(&files),
                 facts: json!({ "files": files.len(), "paths": files }),
             });
         }
         Stage::Verify => {
-            blocking(move || probe.verify_unsynced_data_lost()).await?;
+            run_blocking(move || probe.verify_unsynced_data_lost()).await?;
             // Reports show the summary of this stage.
             let loss = layer
-                .with_state(|state| describe_loss(&state.dropped))
+                .with_state(|state| describe_lost_writes(&state.dropped))
                 .await?;
             return Ok(loss.into());
         }
         Stage::Heal => {
-            blocking(move || probe.remove()).await?;
+            run_blocking(move || probe.remove()).await?;
             "power restored"
         }
         Stage::VerifyHealed => return verify_disk_healthy(probe).await,
@@ -132,22 +132,22 @@ async fn run_power_loss_stage(
 async fn run_impairment_stage(
     node: &Context<'_>,
     call: &ActionCall,
-    layer: &Layer,
+    layer: &FuseLayer,
     dir: PathBuf,
     impairment: Impairment,
 ) -> Result<ActionReport, Refusal> {
-    let (fault, probe) = (call.fault, Probe::new(&dir, call.fault));
+    let (fault, probe) = (call.fault, ProbeFile::new(&dir, call.fault));
     let hits = || layer.with_state(move |state| state.rules.hit_counts(fault));
     match call.stage {
         Stage::Install => {
-            let random = data_dir::random_stream(node, call);
+            let random = data_dir::fault_random_stream(node, call);
             layer
-                .with_state(move |state| state.rules.add(fault, impairment, random))
+                .with_state(move |state| state.rules.add_impairment(fault, impairment, random))
                 .await?;
             Ok("disk rule installed".to_owned().into())
         }
         Stage::Verify => {
-            let observed = blocking(move || probe.verify_impairment(impairment)).await?;
+            let observed = run_blocking(move || probe.verify_impairment(impairment)).await?;
             // A disk that is slow or full by itself is no evidence.
             match hits().await?.probe {
                 0 => Err(Refusal::not_verified(
@@ -181,8 +181,8 @@ async fn run_impairment_stage(
     }
 }
 
-async fn verify_disk_healthy(probe: Probe) -> Result<ActionReport, Refusal> {
-    blocking(move || {
+async fn verify_disk_healthy(probe: ProbeFile) -> Result<ActionReport, Refusal> {
+    run_blocking(move || {
         probe
             .write_sync_read()
             .map_err(Refusal::io("use a probe file"))

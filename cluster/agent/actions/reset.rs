@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::context::Context;
 use crate::actions::reset::Reset;
 use crate::actions::{ActionCall, ActionReport, Stage};
-use crate::agent::blocking::blocking;
+use crate::agent::blocking::run_blocking;
 use crate::agent::service::ServiceTable;
 use crate::agent::tree;
 use crate::error::{Refusal, RefusalKind};
@@ -55,7 +55,7 @@ struct Progress {
 }
 
 impl Reset {
-    pub(super) async fn run(
+    pub(super) async fn run_stage(
         &self,
         node: &Context<'_>,
         call: &ActionCall,
@@ -79,7 +79,9 @@ impl Reset {
                     .get(&call.fault)
                     .map(|task| task.progress.clone());
                 let missing = || Refusal::not_verified("no reset was started");
-                return self.verify(progress.ok_or_else(missing)?).await;
+                return self
+                    .verify_connections_reset(progress.ok_or_else(missing)?)
+                    .await;
             }
             Stage::Heal | Stage::VerifyHealed => {
                 let task = lock(tasks).remove(&call.fault);
@@ -102,7 +104,7 @@ impl Reset {
         progress: watch::Sender<Progress>,
     ) {
         loop {
-            match self.reset_services(&services, &names).await {
+            match self.reset_service_connections(&services, &names).await {
                 Ok(reset) => progress.send_modify(|progress| {
                     progress.connections += reset.len();
                     progress.examples.extend(reset);
@@ -123,7 +125,7 @@ impl Reset {
         }
     }
 
-    async fn verify(
+    async fn verify_connections_reset(
         self,
         mut progress: watch::Receiver<Progress>,
     ) -> Result<ActionReport, Refusal> {
@@ -151,7 +153,7 @@ impl Reset {
     }
 
     /// Resets the services' matching connections once, and returns their endpoints.
-    async fn reset_services(
+    async fn reset_service_connections(
         self,
         services: &ServiceTable,
         names: &[String],
@@ -168,7 +170,7 @@ impl Reset {
         {
             observers.extend(services.processes(name).await.unwrap_or_default());
         }
-        blocking(move || {
+        run_blocking(move || {
             // Resetting the connection of a status poll would be no evidence about the system.
             let mut spared = Vec::new();
             for_each_socket(&observers, |socket| {
@@ -181,7 +183,7 @@ impl Reset {
                     .peer_addr()
                     .is_ok_and(|peer| spared.contains(&canonical_addr(peer)))
                 {
-                    reset.extend(self.reset_socket(socket, disconnect)?);
+                    reset.extend(self.reset_socket(socket, abort_connection)?);
                 }
                 Ok(())
             })?;
@@ -287,7 +289,7 @@ fn duplicate_remote_fd(process: &OwnedFd, fd: RawFd) -> Result<OwnedFd, Errno> {
     Ok(unsafe { OwnedFd::from_raw_fd(raw as RawFd) })
 }
 
-fn disconnect(socket: &TcpStream) -> io::Result<()> {
+fn abort_connection(socket: &TcpStream) -> io::Result<()> {
     let address = libc::sockaddr {
         sa_family: libc::AF_UNSPEC as u16,
         sa_data: [0; 14],
@@ -324,8 +326,16 @@ mod tests {
             ports: "1".parse().unwrap(),
             ..reset
         };
-        assert_eq!(other.reset_socket(&ends[0], disconnect).unwrap(), None);
-        assert!(reset.reset_socket(&ends[0], disconnect).unwrap().is_some());
+        assert_eq!(
+            other.reset_socket(&ends[0], abort_connection).unwrap(),
+            None
+        );
+        assert!(
+            reset
+                .reset_socket(&ends[0], abort_connection)
+                .unwrap()
+                .is_some()
+        );
         for mut end in ends {
             assert_eq!(
                 end.read(&mut [0]).unwrap_err().kind(),

@@ -7,7 +7,7 @@ use crate::error::Refusal;
 use crate::protocol::ShellCommand;
 
 impl Script {
-    pub(super) async fn run(
+    pub(super) async fn run_stage(
         &self,
         node: &Context<'_>,
         call: &ActionCall,
@@ -25,7 +25,7 @@ impl Script {
             env: self.env.clone(),
             timeout: self.timeout,
         };
-        let output = node.services.run(node.dir, &command).await;
+        let output = node.services.run_command(node.dir, &command).await;
         let output = output.map_err(|refusal| {
             Refusal::new(refusal.kind, format!("`{name}`: {}", refusal.message))
         })?;

@@ -5,7 +5,7 @@ use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::backends::vm::config_drive::is_guest_agent;
 use crate::error::Refusal;
 
-pub(super) fn run(call: &ActionCall) -> Result<ActionReport, Refusal> {
+pub(super) fn run_stage(call: &ActionCall) -> Result<ActionReport, Refusal> {
     match call.stage {
         Stage::Prepare if is_guest_agent() => Ok("the node is a guest".to_owned().into()),
         Stage::Heal | Stage::VerifyHealed => Ok("the node is running".to_owned().into()),

@@ -41,7 +41,7 @@ impl ServiceController {
                 control.not_verified_error("`pid` must print only the id of the main process")
             );
         }
-        let Some(main) = process_from_output(&output) else {
+        let Some(main) = process_from_printed_pid(&output) else {
             return Err(control.not_verified_error(format!(
                 "not running (the pid lookup {output}); start it, or correct the attach file"
             )));
@@ -71,7 +71,7 @@ impl ServiceController {
     /// The service's main process; `None` if the service is not running.
     pub(super) fn main_process(&self, shell: &Shell) -> Result<Option<ProcessState>, Refusal> {
         let output = self.run_script(shell, "pid", &self.scripts.pid, LIMIT)?;
-        Ok(process_from_output(&output).filter(|main| main.command == self.program))
+        Ok(process_from_printed_pid(&output).filter(|main| main.command == self.program))
     }
 
     /// Starts the service unless it is running, and returns its main process.
@@ -133,13 +133,13 @@ impl ServiceController {
     }
 }
 
-fn process_from_output(output: &CommandOutput) -> Option<ProcessState> {
+fn process_from_printed_pid(output: &CommandOutput) -> Option<ProcessState> {
     let pid = output.stdout.trim().parse().ok();
     tree::live_process(pid.filter(|_| output.succeeded())?)
 }
 
 /// The present state of a process, unless it has exited.
-pub(super) fn current_state(process: &ProcessState) -> Option<ProcessState> {
+pub(super) fn current_process_state(process: &ProcessState) -> Option<ProcessState> {
     tree::live_process(process.pid).filter(|now| now.start_time == process.start_time)
 }
 
@@ -148,7 +148,7 @@ pub(super) fn processes_with_descendants(
     roots: &[ProcessState],
 ) -> Result<Vec<ProcessState>, Refusal> {
     let mut all: Vec<ProcessState> = Vec::new();
-    for root in roots.iter().filter_map(current_state) {
+    for root in roots.iter().filter_map(current_process_state) {
         if all.iter().all(|known| known.pid != root.pid) {
             let descendants = tree::descendants(root.pid).map_err(Refusal::io("read /proc"))?;
             all.push(root);
@@ -159,7 +159,7 @@ pub(super) fn processes_with_descendants(
 }
 
 pub(super) fn wait_for_exit(processes: &[ProcessState], within: Duration) -> bool {
-    let is_gone = |process| current_state(process).is_none();
+    let is_gone = |process| current_process_state(process).is_none();
     let are_gone = || processes.iter().all(is_gone).then_some(());
     poll_until_some(within, Duration::from_millis(2), are_gone).is_some()
 }

@@ -19,7 +19,7 @@ use super::control::{
 use super::shell::Shell;
 use crate::agent::{clock, freeze, links, tree};
 use crate::attachment::MARKER;
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::step::{StepError, StepResult, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::ShellCommand;
@@ -101,17 +101,17 @@ impl RestorePlan {
 
 /// The file with a node's restore plan. It exists from attaching until the host is restored.
 #[derive(Clone)]
-pub(super) struct PlanFile {
+pub(super) struct RestorePlanFile {
     path: PathBuf,
     updating: Arc<Mutex<()>>,
 }
 
-impl PlanFile {
+impl RestorePlanFile {
     /// The plan file of the agent whose parent is `parent`.
-    pub(super) fn for_process(parent: Pid) -> PlanFile {
+    pub(super) fn for_agent_parent(parent: Pid) -> RestorePlanFile {
         let start_time = tree::start_time(parent.as_raw()).unwrap_or_default();
         let path = Path::new(PLAN_DIR).join(format!("schism-attach-{parent}-{start_time}.json"));
-        PlanFile {
+        RestorePlanFile {
             path,
             updating: Arc::default(),
         }
@@ -133,7 +133,11 @@ impl PlanFile {
         }
     }
 
-    pub(super) fn set_stopping(&self, service: &str, is_stopping: bool) -> Result<(), Refusal> {
+    pub(super) fn set_service_stopping(
+        &self,
+        service: &str,
+        is_stopping: bool,
+    ) -> Result<(), Refusal> {
         let _updating = lock(&self.updating);
         let detached = || Refusal::new(RefusalKind::BadRequest, "the node is no longer attached");
         let mut plan = self.read()?.ok_or_else(detached)?;
@@ -168,7 +172,7 @@ impl PlanFile {
         };
         combine_errors(plan.services.iter().map(|service| {
             plan.restart(service, host)?;
-            self.set_stopping(service.name(), false)
+            self.set_service_stopping(service.name(), false)
         }))?;
         plan.clean_up(node)?;
         fs::remove_file(&self.path).map_err(Refusal::io("remove the restore plan"))
@@ -183,7 +187,7 @@ fn combine_errors(steps: impl IntoIterator<Item = Result<(), Refusal>>) -> Resul
 }
 
 /// Refuses a host whose administrator has not opted in.
-pub(crate) fn require_opt_in_marker() -> Step<()> {
+pub(crate) fn require_opt_in_marker() -> StepResult<()> {
     if Path::new(MARKER).is_file() {
         return Ok(());
     }
@@ -200,18 +204,18 @@ pub(crate) struct RestoreGuard {
 
 impl RestoreGuard {
     /// `agent` must have its own mount namespace: dropping the guard kills all processes in it.
-    pub(crate) fn new(agent: Pid) -> Step<RestoreGuard> {
+    pub(crate) fn new(agent: Pid) -> StepResult<RestoreGuard> {
         // These end the agent when they are sent to the whole session. This process must outlive it.
         let signals = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM]);
         step("block signals", signals.thread_block())?;
         Ok(RestoreGuard {
-            host: step("attach", Shell::for_process(getpid()))?,
-            node: step("attach", Shell::for_process(agent))?,
+            host: step("attach", Shell::in_mount_namespace_of(getpid()))?,
+            node: step("attach", Shell::in_mount_namespace_of(agent))?,
         })
     }
 
     /// Kills the node's processes, as the kernel would if the node had a pid namespace.
-    fn kill_node(&self) {
+    fn kill_node_processes(&self) {
         poll_until_some(LIMIT, Duration::from_millis(10), || {
             let processes = self.node.processes().unwrap_or_default();
             for &pid in &processes {
@@ -224,10 +228,10 @@ impl RestoreGuard {
 
 impl Drop for RestoreGuard {
     fn drop(&mut self) {
-        self.kill_node();
+        self.kill_node_processes();
         // The cleanup needs a quorum. The caller clears the links again and reports a failure.
         let _ = links::remove_all_link_faults();
-        let plan = PlanFile::for_process(getpid());
+        let plan = RestorePlanFile::for_agent_parent(getpid());
         if let Err(error) = combine_errors([
             plan.undo_pauses_and_skews(&self.host),
             plan.restart_and_clean_up(&self.host, &self.node),
@@ -240,6 +244,6 @@ impl Drop for RestoreGuard {
             let _ = log.and_then(|mut log| writeln!(log, "{error}"));
             let _ = fs::remove_file(&plan.path);
         }
-        self.kill_node();
+        self.kill_node_processes();
     }
 }

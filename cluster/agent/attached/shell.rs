@@ -27,7 +27,7 @@ const WRAPPER: &str = r#"/bin/sh -ec 'eval "unset SCRIPT; $SCRIPT"' </dev/null; 
 pub(super) struct Shell(Arc<File>);
 
 impl Shell {
-    pub(super) fn for_process(pid: Pid) -> Result<Shell, Refusal> {
+    pub(super) fn in_mount_namespace_of(pid: Pid) -> Result<Shell, Refusal> {
         let path = format!("/proc/{pid}/ns/mnt");
         let namespace = File::open(&path).map_err(Refusal::io(format!("open {path}")))?;
         Ok(Shell(Arc::new(namespace)))

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::control::{LIMIT, ServiceController, current_state, processes_with_descendants};
-use super::restore::PlanFile;
+use super::control::{LIMIT, ServiceController, current_process_state, processes_with_descendants};
+use super::restore::RestorePlanFile;
 use super::shell::Shell;
 use crate::agent::tree::parse_oom_kills;
 use crate::attachment::UNKNOWN_EXIT;
@@ -26,7 +26,7 @@ const GRACE_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct AttachedService {
     control: ServiceController,
     shell: Shell,
-    plan: PlanFile,
+    plan: RestorePlanFile,
     wire: Arc<ChannelEnd>,
     state: Mutex<State>,
     /// Locked while a control script runs; true once scripts are no longer allowed.
@@ -53,7 +53,7 @@ impl AttachedService {
         control: ServiceController,
         main: ProcessState,
         shell: Shell,
-        plan: PlanFile,
+        plan: RestorePlanFile,
         wire: Arc<ChannelEnd>,
     ) -> Arc<Self> {
         let service = AttachedService {
@@ -81,26 +81,26 @@ impl AttachedService {
     /// If all tracked processes have exited, checks whether a supervisor has restarted the service.
     pub(crate) fn detect_restart(&self) -> Result<(), Refusal> {
         if self.live_processes()?.is_empty() {
-            let _scripts = self.lock_scripts()?;
+            let _scripts = self.lock_control_scripts()?;
             self.report_exit();
             if self.live_processes()?.is_empty()
                 && let Some(main) = self.control.main_process(&self.shell)?
             {
                 self.record_failure("it was restarted while a fault kept it down; `stop` must also keep its supervisor from restarting it".to_owned());
                 self.track_main_process(main);
-                self.plan.set_stopping(self.name(), false)?;
+                self.plan.set_service_stopping(self.name(), false)?;
             }
         }
         Ok(())
     }
 
     pub(crate) fn start(&self) -> Result<i32, Refusal> {
-        let _scripts = self.lock_scripts()?;
+        let _scripts = self.lock_control_scripts()?;
         self.report_exit();
         let main = self.control.start(&self.shell)?;
         let pid = main.pid;
         self.track_main_process(main);
-        self.plan.set_stopping(self.name(), false)?;
+        self.plan.set_service_stopping(self.name(), false)?;
         Ok(pid)
     }
 
@@ -116,7 +116,7 @@ impl AttachedService {
                 format!("`{}` has no running process to signal", self.name()),
             ));
         }
-        self.plan.set_stopping(self.name(), true)?;
+        self.plan.set_service_stopping(self.name(), true)?;
         {
             let mut state = lock(&self.state);
             (state.stopped_by, state.roots) = (Some(signal), processes.clone());
@@ -125,7 +125,7 @@ impl AttachedService {
         if gone {
             self.control.kill(&processes)?;
             self.report_exit();
-            let _scripts = self.lock_scripts()?;
+            let _scripts = self.lock_control_scripts()?;
             self.control.stop(&self.shell, LIMIT)?;
             // The supervisor may have been faster than `stop`.
             self.control
@@ -143,7 +143,7 @@ impl AttachedService {
     }
 
     fn stop_gracefully(&self) {
-        let Ok(_scripts) = self.lock_scripts() else {
+        let Ok(_scripts) = self.lock_control_scripts() else {
             return;
         };
         if lock(&self.state).stopped_by.is_none() {
@@ -167,7 +167,7 @@ impl AttachedService {
         state.is_paused = paused || was_signalled;
     }
 
-    pub(super) fn check_no_interference(&self) -> Result<(), Refusal> {
+    pub(super) fn check_no_unexpected_exit(&self) -> Result<(), Refusal> {
         self.report_exit();
         let problem = lock(&self.state).problem.clone();
         problem.map_or(Ok(()), |problem| {
@@ -175,7 +175,7 @@ impl AttachedService {
         })
     }
 
-    pub(super) fn disable_scripts(&self) {
+    pub(super) fn disable_control_scripts(&self) {
         *lock(&self.is_released) = true;
     }
 
@@ -186,7 +186,7 @@ impl AttachedService {
         }
     }
 
-    fn lock_scripts(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
+    fn lock_control_scripts(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
         let is_released = lock(&self.is_released);
         match *is_released {
             true => Err(self.control.not_verified_error("no longer attached")),
@@ -212,7 +212,10 @@ impl AttachedService {
     /// Reports the main process's exit once, unless a watchdog or the OOM killer may be the cause.
     fn report_exit(&self) {
         let mut state = lock(&self.state);
-        let Some(main) = state.main.take_if(|main| current_state(main).is_none()) else {
+        let Some(main) = state
+            .main
+            .take_if(|main| current_process_state(main).is_none())
+        else {
             return;
         };
         let (exit, problem) = match state.stopped_by {

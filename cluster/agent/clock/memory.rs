@@ -8,11 +8,11 @@ use std::os::unix::fs::FileExt;
 use nix::errno::Errno;
 use nix::time::ClockId;
 
-use super::adjustment::{Adjustment, RATE};
+use super::adjustment::{RATE, TimeAdjustment};
 use super::error::ClockError;
-use super::rate::Reading;
+use super::rate::ClockReading;
 use super::remote_call::RemoteCall;
-use super::stub::{self, JUMP, PAGE, Prologue, READS, RESULT, SEQUENCE, SLOT, SLOTS, Stub};
+use super::stub::{self, JUMP, PAGE, Prologue, READS, RESULT, SEQUENCE, SLOT, SLOTS, VdsoStub};
 use super::tracee::{PatchSite, RemoteThread};
 use super::usage::Reads;
 use super::vdso::{self, Vdso};
@@ -42,7 +42,7 @@ pub(super) struct ProcessMemory {
 impl ProcessMemory {
     /// Opens the memory of a process; `None` if its vDSO has a different size. A process briefly
     /// has no vDSO during `exec`, which is a transient error.
-    pub(super) fn of(pid: i32) -> Result<Option<Self>, ClockError> {
+    pub(super) fn open(pid: i32) -> Result<Option<Self>, ClockError> {
         let vdso = Vdso::of_this_process()?;
         let gone = |error: std::io::Error| match error.raw_os_error() {
             Some(libc::ENOENT | libc::ESRCH) => ClockError::Gone,
@@ -68,8 +68,8 @@ impl ProcessMemory {
     }
 
     /// The injected code, which is placed after the vDSO's `PT_LOAD` segment.
-    fn stub(&self) -> Stub {
-        Stub {
+    fn stub(&self) -> VdsoStub {
+        VdsoStub {
             base: self.base + self.vdso.loaded as u64,
         }
     }
@@ -186,7 +186,8 @@ impl ProcessMemory {
         let flags = libc::MAP_SHARED | libc::MAP_ANONYMOUS;
         let no_fd = u64::MAX;
         let args = [0, PAGE, protection as u64, flags as u64, no_fd, 0];
-        let mapped = self.call_remote(remote, &RemoteCall::system_call(libc::SYS_mmap, args))?;
+        let mapped =
+            self.run_remote_call(remote, &RemoteCall::system_call(libc::SYS_mmap, args))?;
         if let errno @ -4095..0 = mapped.cast_signed() {
             let error = Errno::from_raw(-errno as i32);
             let why = format!("cannot map a page in the process: {error}");
@@ -200,7 +201,7 @@ impl ProcessMemory {
     }
 
     /// Runs a remote call on the thread and returns its result.
-    pub(super) fn call_remote(
+    pub(super) fn run_remote_call(
         &self,
         remote: &RemoteThread,
         call: &RemoteCall,
@@ -209,7 +210,7 @@ impl ProcessMemory {
             call.encode_argument_block(&remote.resume_registers(), remote.signal_mask);
         self.write(self.stub().argument_block_address(), &argument_block)?;
         let stub = self.stub();
-        remote.run([
+        remote.run_injected_code([
             stub.remote_call_entry(),
             stub.signals_blocked_address(),
             stub.remote_call_end(),
@@ -218,7 +219,7 @@ impl ProcessMemory {
 
     /// Changes the clock offset atomically, so the process need not be stopped.
     pub(super) fn set_offset(&self, params: u64, offset_ns: i64) -> Result<(), ClockError> {
-        self.set_adjustment(params, Adjustment::Offset(offset_ns))
+        self.set_adjustment(params, TimeAdjustment::Offset(offset_ns))
     }
 
     pub(super) fn clock_read_counts(&self, params: u64) -> Result<Reads, ClockError> {
@@ -250,7 +251,7 @@ impl ProcessMemory {
     pub(super) fn set_adjustment(
         &self,
         params: u64,
-        adjustment: Adjustment,
+        adjustment: TimeAdjustment,
     ) -> Result<(), ClockError> {
         let mut sequence = [0];
         self.read(params + SEQUENCE, &mut sequence)?;
@@ -259,7 +260,7 @@ impl ProcessMemory {
         self.write(
             slot,
             adjustment
-                .encode_slot()
+                .encode_parameter_slot()
                 .map(i64::to_le_bytes)
                 .as_flattened(),
         )?;
@@ -279,13 +280,13 @@ impl ProcessMemory {
     }
 
     /// Restores the original prologues, and verifies that the vDSO is unpatched.
-    pub(super) fn restore(&self) -> Result<(), ClockError> {
+    pub(super) fn restore_vdso(&self) -> Result<(), ClockError> {
         for (entry, at) in self.vdso.entries.into_iter().zip(self.entry_points()) {
             self.write(at, &self.vdso.image[entry..entry + JUMP])?;
         }
         match self.vdso_state()? {
             VdsoState::Unpatched(_) => Ok(()),
-            VdsoState::Patched(_) | VdsoState::Foreign => Err(foreign_vdso_error()),
+            VdsoState::Patched(_) | VdsoState::Foreign => Err(modified_vdso_error()),
         }
     }
 
@@ -294,13 +295,13 @@ impl ProcessMemory {
         &self,
         remote: &RemoteThread,
         params: u64,
-    ) -> Result<Reading, ClockError> {
+    ) -> Result<ClockReading, ClockError> {
         let args = [libc::CLOCK_REALTIME as u64, params + RESULT];
         let call = RemoteCall::function_call(self.entry_points()[0], args, params + PAGE);
         let from_ns = read_ns(ClockId::CLOCK_REALTIME);
-        self.call_remote(remote, &call)?;
+        self.run_remote_call(remote, &call)?;
         let until_ns = read_ns(ClockId::CLOCK_REALTIME);
-        Ok(Reading {
+        Ok(ClockReading {
             from_ns,
             shown_ns: self.read_call_result_ns(params, 1)?,
             until_ns,
@@ -326,7 +327,7 @@ impl ProcessMemory {
         let result = params + RESULT;
         let call = |function, args| {
             let stack = params + PAGE;
-            self.call_remote(remote, &RemoteCall::function_call(function, args, stack))
+            self.run_remote_call(remote, &RemoteCall::function_call(function, args, stack))
         };
         let read_result = |unit_ns| self.read_call_result_ns(params, unit_ns);
         let wall = libc::CLOCK_REALTIME as u64;
@@ -373,6 +374,6 @@ fn classify_read_error(error: std::io::Error) -> ClockError {
     }
 }
 
-pub(super) fn foreign_vdso_error() -> ClockError {
+pub(super) fn modified_vdso_error() -> ClockError {
     ClockError::Permanent("the process's vDSO was modified outside schism".to_owned())
 }

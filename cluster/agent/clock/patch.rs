@@ -6,10 +6,10 @@
 //! running and its clocks stay consistent with each other.
 
 use super::super::tree;
-use super::adjustment::Adjustment;
+use super::adjustment::TimeAdjustment;
 use super::error::ClockError;
-use super::memory::{ProcessMemory, VdsoState, foreign_vdso_error};
-use super::rate::Reading;
+use super::memory::{ProcessMemory, VdsoState, modified_vdso_error};
+use super::rate::ClockReading;
 use super::stub;
 use super::tracee::{RemoteThread, Tracee};
 use super::usage::Reads;
@@ -26,14 +26,14 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         let why = "its vDSO differs from the agent's 64-bit vDSO";
         ClockError::Permanent(why.to_owned())
     };
-    let memory = ProcessMemory::of(process.pid)?.ok_or_else(none)?;
+    let memory = ProcessMemory::open(process.pid)?.ok_or_else(none)?;
     match memory.vdso_state()? {
         VdsoState::Unpatched(_) => {}
         VdsoState::Patched(params) => {
             memory.set_offset(params, offset_ns)?;
             return read_clock(process);
         }
-        VdsoState::Foreign => return Err(foreign_vdso_error()),
+        VdsoState::Foreign => return Err(modified_vdso_error()),
     }
     let stopped = StoppedProcess::new(process, Tracee::stop)?;
     let Some((memory, VdsoState::Unpatched(params))) = stopped.vdso_state()? else {
@@ -60,7 +60,7 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         .and_then(|()| memory.measure_offset(&remote, params));
     if measured.is_err() {
         memory.set_offset(params, 0)?;
-        memory.restore()?;
+        memory.restore_vdso()?;
     }
     drop(remote);
     Ok(stopped.detach_with_evidence(false, measured?))
@@ -84,11 +84,13 @@ pub(super) fn drift(
     if memory.is_drifting(params)? {
         return Ok(());
     }
-    memory.set_adjustment(params, Adjustment::drift(percent, origin_ns))
+    memory.set_adjustment(params, TimeAdjustment::drift(percent, origin_ns))
 }
 
 /// Reads the wall clock in a process; `None` if it is not patched.
-pub(super) fn sample_wall_clock(process: &ProcessState) -> Result<Option<Reading>, ClockError> {
+pub(super) fn sample_wall_clock(
+    process: &ProcessState,
+) -> Result<Option<ClockReading>, ClockError> {
     let stopped = StoppedProcess::new(process, Tracee::stop_one_thread)?;
     let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Ok(None);
@@ -110,7 +112,7 @@ pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError>
     };
     memory.set_offset(params, 0)?;
     // A jump is a single instruction, so no thread can be stopped inside it.
-    memory.restore()?;
+    memory.restore_vdso()?;
     let measured = memory.measure_offset(&stopped.remote_thread(&memory)?, params)?;
     let (ahead_ns, within_ns) = measured;
     if ahead_ns.unsigned_abs() > within_ns + TOLERANCE_NS {
@@ -122,7 +124,7 @@ pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError>
 
 /// Whether the vDSO of a process is patched. Does not stop the process.
 pub(super) fn is_patched(pid: i32) -> Result<bool, ClockError> {
-    match ProcessMemory::of(pid)? {
+    match ProcessMemory::open(pid)? {
         Some(memory) => Ok(matches!(memory.vdso_state()?, VdsoState::Patched(_))),
         None => Ok(false),
     }
@@ -130,7 +132,7 @@ pub(super) fn is_patched(pid: i32) -> Result<bool, ClockError> {
 
 /// The clock read counters of a process; `None` if it is not patched. Does not stop the process.
 pub(super) fn clock_read_counts(pid: i32) -> Result<Option<Reads>, ClockError> {
-    let Some(memory) = ProcessMemory::of(pid)? else {
+    let Some(memory) = ProcessMemory::open(pid)? else {
         return Ok(None);
     };
     match memory.vdso_state()? {
@@ -188,7 +190,7 @@ impl StoppedProcess {
     }
 
     fn vdso_state(&self) -> Result<Option<(ProcessMemory, VdsoState)>, ClockError> {
-        let Some(memory) = ProcessMemory::of(self.process.pid)? else {
+        let Some(memory) = ProcessMemory::open(self.process.pid)? else {
             return Ok(None);
         };
         let vdso_state = memory.vdso_state()?;
@@ -241,7 +243,7 @@ mod tests {
         let act = || {
             // The child has no vDSO during `exec`.
             let memory = loop {
-                match ProcessMemory::of(pid) {
+                match ProcessMemory::open(pid) {
                     Ok(Some(memory)) => break memory,
                     Err(ClockError::Transient(_)) => thread::yield_now(),
                     other => panic!("no vDSO like ours: {:?}", other.err()),
@@ -251,7 +253,7 @@ mod tests {
             memory.install_stub()?;
             let remote = tracee.remote_thread(&memory.remote_call_code())?;
             let args = [0, 0, SLOW_MS, 0, 0, 0];
-            memory.call_remote(&remote, &RemoteCall::system_call(libc::SYS_poll, args))
+            memory.run_remote_call(&remote, &RemoteCall::system_call(libc::SYS_poll, args))
         };
         // As in `on_tracer_thread`: the exit of the tracer thread detaches the process.
         let result: Result<_, ClockError> = thread::scope(|scope| scope.spawn(act).join().unwrap());
@@ -268,7 +270,7 @@ mod tests {
     const KILLS: u64 = 100;
 
     /// Re-executes this test in the given role, and waits until the child is ready.
-    fn spawn_in_role(role: &str) -> Child {
+    fn reexec_test_in_role(role: &str) -> Child {
         #[expect(clippy::disallowed_methods, reason = "a process to be killed")]
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
@@ -354,10 +356,10 @@ mod tests {
                 }
             }
         }
-        let mut victim = spawn_in_role("victim");
+        let mut victim = reexec_test_in_role("victim");
         let pid = victim.id().cast_signed();
         for kill in 0..KILLS {
-            let mut tracer = spawn_in_role(&pid.to_string());
+            let mut tracer = reexec_test_in_role(&pid.to_string());
             #[expect(clippy::disallowed_methods, reason = "any moment will do")]
             thread::sleep(Duration::from_micros(kill * 7919 % 5000));
             assert_eq!(tracer.try_wait().unwrap(), None, "the tracer exited early");

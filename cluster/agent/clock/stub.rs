@@ -4,7 +4,7 @@
 //! ```text
 //! after the vDSO's contents (private)             parameter page (shared with forked children)
 //!   0     magic                                   0    sequence byte; low bit selects the slot
-//!   8     address of the parameter page           64   slot 0: see `Adjustment`
+//!   8     address of the parameter page           64   slot 0: see `TimeAdjustment`
 //!   16    address of the true clock function      128  slot 1
 //!   24    clock_gettime, gettimeofday, time       192  result of a remote clock read
 //!                                                 256  counts of all reads, and of wall clock reads
@@ -252,7 +252,7 @@ fn label_offset(label: &'static u8) -> u64 {
 
 /// The addresses of the stub in a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stub {
+pub(super) struct VdsoStub {
     pub(super) base: u64,
 }
 
@@ -264,7 +264,7 @@ pub(super) struct Prologue<'a> {
     pub(super) at: u64,
 }
 
-impl Stub {
+impl VdsoStub {
     /// The entry points that replace `clock_gettime`, `gettimeofday` and `time`, in this order.
     pub(super) fn entry_points(self) -> [u64; 3] {
         [
@@ -385,12 +385,12 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::super::adjustment::Adjustment;
+    use super::super::adjustment::TimeAdjustment;
     use super::*;
 
     /// A stub that is mapped in the test process, so that it can be called directly.
     struct LocalStub {
-        stub: Stub,
+        stub: VdsoStub,
         params: *mut u8,
     }
 
@@ -410,7 +410,7 @@ mod tests {
             };
             let (code, params) = (map(), map());
             let base = code.addr() as u64;
-            let stub = Stub { base };
+            let stub = VdsoStub { base };
             let mut bytes = stub.machine_code([(); 3].map(|()| Prologue { code: None, at: 0 }));
             bytes[8..16].copy_from_slice(&(params.addr() as u64).to_le_bytes());
             // SAFETY: the page is ours, writable and large enough; then it becomes executable.
@@ -423,16 +423,18 @@ mod tests {
         }
 
         fn set_offset(&self, seconds: i64, nanoseconds: i64) {
-            self.set_adjustment(Adjustment::Offset(seconds * 1_000_000_000 + nanoseconds));
+            self.set_adjustment(TimeAdjustment::Offset(
+                seconds * 1_000_000_000 + nanoseconds,
+            ));
         }
 
-        fn set_adjustment(&self, adjustment: Adjustment) {
+        fn set_adjustment(&self, adjustment: TimeAdjustment) {
             // SAFETY: the parameter page is ours and aligned, and has no concurrent reader.
             unsafe {
                 let next = *self.params.add(SEQUENCE as usize) + 1;
                 let slot = SLOTS + SLOT * u64::from(next & 1);
                 let slot = self.params.add(slot as usize).cast::<[i64; 5]>();
-                slot.write(adjustment.encode_slot());
+                slot.write(adjustment.encode_parameter_slot());
                 self.params.add(SEQUENCE as usize).write(next);
             }
         }
@@ -505,7 +507,7 @@ mod tests {
         let local = LocalStub::new();
         for (percent, age_s) in [(25, 1000), (100_000, 1000), (25, -1000)] {
             let origin = true_time_ns(libc::CLOCK_REALTIME).unwrap() - age_s * 1_000_000_000;
-            local.set_adjustment(Adjustment::Drift {
+            local.set_adjustment(TimeAdjustment::Drift {
                 percent,
                 origin_ns: origin as i64,
                 tai_ahead_s: 37,
@@ -562,7 +564,7 @@ mod tests {
 
     #[test]
     fn prologues_are_copied_to_trampolines() {
-        let stub = Stub { base: 0x1000 };
+        let stub = VdsoStub { base: 0x1000 };
         let function = |at| Prologue {
             code: Some(&[0x55, 0x90]),
             at,

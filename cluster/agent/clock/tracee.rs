@@ -217,7 +217,10 @@ impl RemoteThread {
 
     /// Runs a remote call to completion and returns its result. The arguments are the addresses of
     /// its entry point, of the code after blocking signals, and of its end.
-    pub(super) fn run(&self, [entry, signals_blocked, done]: [u64; 3]) -> Result<u64, ClockError> {
+    pub(super) fn run_injected_code(
+        &self,
+        [entry, signals_blocked, done]: [u64; 3],
+    ) -> Result<u64, ClockError> {
         let mut registers = self.saved;
         // Keep the kernel from restarting an interrupted system call.
         registers.orig_rax = u64::MAX;

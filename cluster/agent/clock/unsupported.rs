@@ -1,7 +1,7 @@
 //! Fallback for architectures other than x86_64: clock skew fails with an explanation.
 
 use super::error::ClockError;
-use super::rate::Reading;
+use super::rate::ClockReading;
 use super::usage::Reads;
 use crate::evidence::{ProcessClock, ProcessState};
 
@@ -22,7 +22,9 @@ pub(super) fn drift(
     unsupported_architecture()
 }
 
-pub(super) fn sample_wall_clock(_process: &ProcessState) -> Result<Option<Reading>, ClockError> {
+pub(super) fn sample_wall_clock(
+    _process: &ProcessState,
+) -> Result<Option<ClockReading>, ClockError> {
     Ok(None)
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct Reads {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Sample {
+pub(crate) struct UsageSample {
     pub id: ProcessId,
     pub parent: i32,
     pub command: String,
@@ -38,7 +38,7 @@ pub(crate) struct Sample {
 
 #[derive(Debug, Clone)]
 struct Process {
-    last: Sample,
+    last: UsageSample,
     /// The part of `child_faults` that predates the clock fault or comes from sampled children.
     explained_faults: i64,
     has_forked_workers: bool,
@@ -54,7 +54,7 @@ pub(crate) struct UsageTracker {
 
 impl UsageTracker {
     /// Records one round of samples, which must cover every live process.
-    pub(crate) fn observe(&mut self, samples: Vec<Sample>) {
+    pub(crate) fn record_samples(&mut self, samples: Vec<UsageSample>) {
         let is_first = self.processes.is_empty();
         let earlier = std::mem::replace(&mut self.living, samples.iter().map(|s| s.id).collect());
         for sample in samples {
@@ -103,8 +103,8 @@ impl UsageTracker {
 mod tests {
     use super::*;
 
-    fn server_sample(child_faults: i64) -> Sample {
-        Sample {
+    fn server_sample(child_faults: i64) -> UsageSample {
+        UsageSample {
             id: (10, 1),
             parent: 1,
             command: "server".to_owned(),
@@ -119,8 +119,8 @@ mod tests {
         }
     }
 
-    fn child_sample(is_fork: bool) -> Sample {
-        Sample {
+    fn child_sample(is_fork: bool) -> UsageSample {
+        UsageSample {
             id: (11, 2),
             parent: 10,
             own_faults: 100,
@@ -129,10 +129,10 @@ mod tests {
         }
     }
 
-    fn usage_after_rounds(rounds: Vec<Vec<Sample>>) -> ClockUsage {
+    fn usage_after_rounds(rounds: Vec<Vec<UsageSample>>) -> ClockUsage {
         let mut tracker = UsageTracker::default();
         for samples in rounds {
-            tracker.observe(samples);
+            tracker.record_samples(samples);
         }
         tracker.usage()
     }

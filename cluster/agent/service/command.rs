@@ -9,7 +9,7 @@ use tokio::net::unix::pipe;
 use tokio::sync::watch;
 
 use super::{Service, ServiceTable, decode_exit};
-use crate::agent::blocking::blocking;
+use crate::agent::blocking::run_blocking;
 use crate::agent::files::output_tail;
 use crate::agent::shim::{self, Program, Stdio};
 use crate::backends::containers::init::container::Container;
@@ -18,14 +18,16 @@ use crate::lock::lock;
 use crate::protocol::{CommandOutput, ShellCommand};
 
 impl ServiceTable {
-    pub(crate) async fn run(
+    pub(crate) async fn run_command(
         &self,
         dir: &Path,
         command: &ShellCommand,
     ) -> Result<CommandOutput, Refusal> {
         let failed = || Refusal::io("run a command");
         if let Some(container) = Container::current() {
-            container.prepare_hook(&command.script).map_err(failed())?;
+            container
+                .install_python_if_used(&command.script)
+                .map_err(failed())?;
         }
         // Files, because a background process would keep a pipe open.
         let stdout = tempfile::tempfile_in(dir).map_err(failed())?;
@@ -37,7 +39,8 @@ impl ServiceTable {
         };
         let argv = ["/bin/sh", "-ec", &command.script].map(str::to_owned);
         let env = command.env.clone();
-        let process = blocking(move || shim::launch(&Program::new(&argv, &env)?, stdio)).await?;
+        let process =
+            run_blocking(move || shim::launch(&Program::new(&argv, &env)?, stdio)).await?;
         let (is_gone, gone) = watch::channel(false);
         let service = Service {
             shim: process.shim,
@@ -56,7 +59,7 @@ impl ServiceTable {
             is_gone.send_replace(true);
         });
         let Ok(exited) = exited else {
-            blocking(move || service.signal(Signal::SIGKILL)).await?;
+            run_blocking(move || service.signal(Signal::SIGKILL)).await?;
             let message = format!(
                 "timed out after {:?}; raise `timeout` if it needs longer",
                 command.timeout

@@ -78,7 +78,7 @@ impl ContainerLauncher {
     ) -> Vec<String> {
         let mut args = vec![self.engine.clone()];
         args.extend(ContainerOwner::for_new_cluster().run_args("shell"));
-        args.extend(self.init_options(dir, &[]));
+        args.extend(self.init_container_options(dir, &[]));
         args.extend(variables.map(|name| format!("--env={name}")));
         args.extend(self.subcommand_args(init::SHELL));
         args.push(within.as_millis().to_string());
@@ -86,7 +86,7 @@ impl ContainerLauncher {
     }
 
     /// The options of a container whose first process is [`init`].
-    pub(super) fn init_options(&self, dir: &Path, shared: &[PathBuf]) -> Vec<String> {
+    pub(super) fn init_container_options(&self, dir: &Path, shared: &[PathBuf]) -> Vec<String> {
         let config = Config {
             image: self.image.clone(),
             host: self.host.clone(),
@@ -115,7 +115,7 @@ impl ContainerLauncher {
     }
 
     /// The engine's arguments for a switch in a container.
-    pub(super) fn switch_args(&self, controller: &ContainerOwner) -> Vec<String> {
+    pub(super) fn switch_container_args(&self, controller: &ContainerOwner) -> Vec<String> {
         let mut args = controller.run_args("switch");
         let options = [
             "--pid=host",

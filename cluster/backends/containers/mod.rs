@@ -131,7 +131,7 @@ impl Containers {
                 args.extend(names.map(|name| format!("--add-host={name}:{}", node_addr(index))));
             }
             let launcher = self.launcher_of(node);
-            args.extend(launcher.init_options(&node_dir, &spec.shared));
+            args.extend(launcher.init_container_options(&node_dir, &spec.shared));
             args.extend(launcher.subcommand_args(init::NODE));
             let agent_args = agent::agent_args(
                 node,
@@ -186,7 +186,11 @@ impl Containers {
             )
         } else {
             self.names.push(self.controller.container_name("switch"));
-            self.spawn(&engine, &self.launcher.switch_args(&self.controller), log)
+            self.spawn(
+                &engine,
+                &self.launcher.switch_container_args(&self.controller),
+                log,
+            )
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::create_with_options;
+use super::create_with_direct_pair;
 use crate::clock::monotonic_ns;
 use crate::cluster::Cluster;
 use crate::emulation::addresses::direct_veth_addr;
@@ -192,7 +192,7 @@ pub async fn run(dir: &Path, exe: Option<PathBuf>, effort: &Effort) -> Result<Re
     for &nodes in &effort.sizes {
         lifecycles.push(measure_lifecycle(&cluster_spec(dir, &exe, nodes), effort.repeats).await?);
     }
-    let cluster = create_with_options(&cluster_spec(dir, &exe, 2), true).await?;
+    let cluster = create_with_direct_pair(&cluster_spec(dir, &exe, 2), true).await?;
     let serve = Measurement::Serve {
         udp: UDP_PORT,
         tcp: TCP_PORT,
@@ -225,7 +225,7 @@ async fn measure_lifecycle(spec: &ClusterSpec, repeats: usize) -> Result<Lifecyc
     let (mut created, mut destroyed) = (Vec::new(), Vec::new());
     for _ in 0..repeats {
         let began_ns = monotonic_ns();
-        let cluster = create_with_options(spec, false).await?;
+        let cluster = create_with_direct_pair(spec, false).await?;
         let up_ns = monotonic_ns();
         cluster.destroy().await?;
         created.push(up_ns - began_ns);

@@ -40,7 +40,7 @@ use nix::unistd::setsid;
 use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
-use self::protocol::{NodeKind, Setup, SetupNode};
+use self::protocol::{NodeKind, SandboxSetup, SetupNode};
 use super::files::log_tail;
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
@@ -68,19 +68,19 @@ fn executable_or_self(exe: Option<&Path>) -> PathBuf {
 /// # Errors
 /// [`Error::Sandbox`] names the stage that failed. Nothing is left behind.
 pub(crate) async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
-    create_with_options(spec, false).await
+    create_with_direct_pair(spec, false).await
 }
 
 /// Like [`create`]; `direct_pair` also connects the first two nodes without the switch.
-async fn create_with_options(spec: &ClusterSpec, direct_pair: bool) -> Result<Cluster, Error> {
+async fn create_with_direct_pair(spec: &ClusterSpec, direct_pair: bool) -> Result<Cluster, Error> {
     let (setup, inherited, made) = prepare_nodes(spec, NodeKind::Namespaces { direct_pair })?;
-    let local = Local::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
+    let local = Sandbox::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
     Cluster::assemble(Box::new(local), made).await
 }
 
 /// The controller's handle to a sandbox.
 #[derive(Debug)]
-pub(super) struct Local {
+pub(super) struct Sandbox {
     switch: Arc<Emulated>,
     /// A duplicate of the controller's channel end, which is shut down to stop the sandbox.
     control: StdUnixStream,
@@ -88,12 +88,12 @@ pub(super) struct Local {
     log: PathBuf,
 }
 
-impl Local {
+impl Sandbox {
     /// Starts a sandbox and waits for its nodes. `inherited` are the agents' channel ends.
     pub(super) async fn start(
         exe: Option<&Path>,
         dir: &Path,
-        setup: Setup,
+        setup: SandboxSetup,
         mut inherited: Vec<StdUnixStream>,
     ) -> Result<Self, Error> {
         let io = |what: &str| Error::io(format!("{what} for the sandbox"));
@@ -140,7 +140,7 @@ impl Local {
 pub(super) fn prepare_nodes(
     spec: &ClusterSpec,
     made_of: NodeKind,
-) -> Result<(Setup, Vec<StdUnixStream>, Vec<CreatedNode>), Error> {
+) -> Result<(SandboxSetup, Vec<StdUnixStream>, Vec<CreatedNode>), Error> {
     let io = |what: &str| Error::io(format!("{what} for the sandbox"));
     std::fs::create_dir_all(&spec.dir).map_err(io("create the directory"))?;
     let dir = spec.dir.canonicalize().map_err(io("find the directory"))?;
@@ -164,7 +164,7 @@ pub(super) fn prepare_nodes(
         });
     }
     let seed = spec.seed;
-    let setup = Setup {
+    let setup = SandboxSetup {
         seed,
         nodes,
         made_of,
@@ -239,7 +239,7 @@ async fn spawn_sandbox(
 }
 
 #[async_trait]
-impl Nodes for Local {
+impl Nodes for Sandbox {
     fn fabric(&self, _: &[Node]) -> Arc<dyn Fabric> {
         Arc::clone(&self.switch) as Arc<dyn Fabric>
     }
@@ -268,7 +268,7 @@ impl Nodes for Local {
     }
 }
 
-impl Drop for Local {
+impl Drop for Sandbox {
     fn drop(&mut self) {
         // Ignore failure: `destroy` may have shut it down already.
         let _ = self.control.shutdown(Shutdown::Both);

@@ -13,7 +13,7 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getegid, geteuid};
 
-use crate::emulation::step::{Step, step};
+use crate::emulation::step::{StepResult, step};
 
 /// Makes the kernel kill this process when the thread that forked it exits.
 pub(crate) fn die_with_parent() -> io::Result<()> {
@@ -38,7 +38,7 @@ pub(crate) fn set_fd_flags(channel: i32, flag: FdFlag) -> io::Result<()> {
 
 /// Enters new namespaces. An unprivileged user first becomes root of a user namespace; returns
 /// whether that was necessary.
-pub(super) fn enter_namespaces() -> Step<bool> {
+pub(super) fn enter_namespaces() -> StepResult<bool> {
     let flags = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET
         | CloneFlags::CLONE_NEWPID
@@ -56,7 +56,7 @@ pub(super) fn enter_namespaces() -> Step<bool> {
 }
 
 /// Becomes root of a new user namespace that maps only this user.
-pub(super) fn enter_user_namespace() -> Step<()> {
+pub(super) fn enter_user_namespace() -> StepResult<()> {
     let (uid, gid) = (geteuid(), getegid());
     step(
         "create a user namespace",
@@ -74,7 +74,7 @@ pub(super) fn enter_user_namespace() -> Step<()> {
 }
 
 /// Stops mounts from propagating to the host, and mounts a new `/proc`.
-pub(crate) fn isolate_mounts() -> Step<()> {
+pub(crate) fn isolate_mounts() -> StepResult<()> {
     // Slave rather than private, so that the host's unmounts still propagate here.
     let none: Option<&str> = None;
     let slave = MsFlags::MS_SLAVE | MsFlags::MS_REC;
@@ -83,7 +83,7 @@ pub(crate) fn isolate_mounts() -> Step<()> {
 }
 
 /// Mounts the `/proc` of this process's pid namespace.
-pub(super) fn mount_proc() -> Step<()> {
+pub(super) fn mount_proc() -> StepResult<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     let none: Option<&str> = None;
     step(

@@ -17,16 +17,16 @@ use super::namespaces::{
     adopt_inherited_fd, die_with_parent, fork_into_namespaces, isolate_mounts, mount_proc,
     set_fd_flags,
 };
-use super::protocol::{Setup, SetupNode};
+use super::protocol::{SandboxSetup, SetupNode};
 use crate::agent::{self, Machine};
 use crate::emulation::addresses::{direct_veth_addr, direct_veth_mac, node_addr};
-use crate::emulation::netlink::{Batch, End};
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::netlink::{NetlinkBatch, VethEnd};
+use crate::emulation::step::{StepError, StepResult, step};
 use crate::emulation::switch::Switch;
 use crate::emulation::{disable_ipv6, hosts_file_content, join_network};
 
 /// Sets up the mounts, hosts file and loopback device of the sandbox, before the nodes are forked.
-pub(super) fn prepare_sandbox(setup: &Setup) -> Step<()> {
+pub(super) fn prepare_sandbox(setup: &SandboxSetup) -> StepResult<()> {
     isolate_mounts()?;
     // The kernel must not send its own frames on the switch's ports.
     disable_ipv6("default")?;
@@ -49,9 +49,9 @@ pub(super) fn prepare_sandbox(setup: &Setup) -> Step<()> {
             mount(Some(&file), "/etc/hosts", none, bind, none),
         )?;
     }
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     batch.set_link_up(1);
-    step("bring loopback up", batch.run())
+    step("bring loopback up", batch.send_to_kernel())
 }
 
 /// A node under construction, whose first process waits until its network device exists.
@@ -62,7 +62,7 @@ struct PendingNode {
 }
 
 /// Creates all nodes and the switch between them. Returns when every agent was executed.
-pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
+pub(super) fn create_nodes(setup: &SandboxSetup) -> StepResult<(Switch, Vec<Pid>)> {
     let n = setup.nodes.len();
     let child_signal = SigSet::from(Signal::SIGCHLD);
     step("block SIGCHLD", child_signal.thread_block())?;
@@ -71,12 +71,12 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
         pending.push(fork_node(setup, index)?);
     }
     let devices: Vec<String> = (1..=n).map(|port| format!("v{port}")).collect();
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     for (index, (node, device)) in pending.iter().zip(&devices).enumerate() {
         batch.add_node_veth(index, device, node.pid.as_raw());
     }
     if setup.has_direct_veth_pair() && n >= 2 {
-        let end = |index: usize| End {
+        let end = |index: usize| VethEnd {
             name: "direct",
             mac: direct_veth_mac(index),
             namespace_of: Some(pending[index].pid.as_raw()),
@@ -84,7 +84,7 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
         };
         batch.add_veth_pair(&end(0), &end(1));
     }
-    step("create the nodes' devices", batch.run())?;
+    step("create the nodes' devices", batch.send_to_kernel())?;
     let names = setup.nodes.iter().map(|node| node.name.clone()).collect();
     let switch = step(
         "open the switch's ports",
@@ -115,7 +115,7 @@ pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
 }
 
 /// Forks a node's first process into its own namespaces.
-fn fork_node(setup: &Setup, index: usize) -> Step<PendingNode> {
+fn fork_node(setup: &SandboxSetup, index: usize) -> StepResult<PendingNode> {
     let (released, release) = step("create a pipe", pipe2(OFlag::O_CLOEXEC))?;
     let (failure, failed) = step("create a pipe", pipe2(OFlag::O_CLOEXEC))?;
     let flags = libc::CLONE_NEWPID
@@ -140,7 +140,11 @@ fn fork_node(setup: &Setup, index: usize) -> Step<PendingNode> {
 }
 
 /// Runs in a node's first process: configures the node and executes the agent.
-fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::convert::Infallible> {
+fn exec_agent(
+    setup: &SandboxSetup,
+    index: usize,
+    released: OwnedFd,
+) -> StepResult<std::convert::Infallible> {
     let SetupNode { name, dir, channel } = &setup.nodes[index];
     step("set the node's parent-death signal", die_with_parent())?;
     step("set the host name", nix::unistd::sethostname(name))?;
@@ -152,7 +156,7 @@ fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conve
     }
     join_network(index, setup.nodes.len())?;
     if setup.has_direct_veth_pair() && index < 2 {
-        let mut batch = Batch::default();
+        let mut batch = NetlinkBatch::default();
         let direct = step("find the direct device", if_nametoindex("direct"))?;
         batch.add_address(direct, direct_veth_addr(index), 24);
         batch.set_link_up(direct);
@@ -161,7 +165,7 @@ fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conve
             direct_veth_addr(1 - index),
             direct_veth_mac(1 - index),
         );
-        step("set up the direct device", batch.run())?;
+        step("set up the direct device", batch.send_to_kernel())?;
     }
 
     step("pass the channel", set_fd_flags(*channel, FdFlag::empty()))?;

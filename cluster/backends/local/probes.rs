@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 use super::namespaces;
 use crate::agent;
 use crate::emulation::addresses::{node_mac, port_mac};
-use crate::emulation::netlink::{Batch, End};
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::netlink::{NetlinkBatch, VethEnd};
+use crate::emulation::step::{StepError, StepResult, step};
 use crate::emulation::switch::open_port;
 use crate::remedy::{self, Remedy};
 
@@ -51,7 +51,7 @@ pub(crate) struct CapabilityProbe {
     pub optional: bool,
     pub tried: &'static str,
     pub remedy: fn() -> Remedy,
-    pub run: fn() -> Step<String>,
+    pub run: fn() -> StepResult<String>,
 }
 
 pub(crate) const WALL_CLOCK: CapabilityProbe = CapabilityProbe {
@@ -153,12 +153,12 @@ pub(crate) fn run_capability_probes(probes: &[CapabilityProbe]) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn probe_failure<T>(what: impl Into<String>) -> Step<T> {
+fn probe_failure<T>(what: impl Into<String>) -> StepResult<T> {
     Err(StepError::Check(what.into()))
 }
 
 /// Runs `work` in a forked child, and returns its result.
-fn run_in_child(work: impl FnOnce() -> Step<String>) -> Step<String> {
+fn run_in_child(work: impl FnOnce() -> StepResult<String>) -> StepResult<String> {
     let (reader, writer) = step("create a pipe", pipe2(OFlag::O_CLOEXEC))?;
     // SAFETY: the probing process has one thread.
     match step("fork", unsafe { fork() })? {
@@ -189,7 +189,7 @@ fn run_in_child(work: impl FnOnce() -> Step<String>) -> Step<String> {
 }
 
 /// Runs `work` as pid 1 of namespaces like the sandbox's.
-pub(crate) fn run_in_sandbox(work: fn() -> Step<String>) -> Step<String> {
+pub(crate) fn run_in_sandbox(work: fn() -> StepResult<String>) -> StepResult<String> {
     run_in_child(|| {
         namespaces::enter_namespaces()?;
         run_in_child(|| {
@@ -199,14 +199,14 @@ pub(crate) fn run_in_sandbox(work: fn() -> Step<String>) -> Step<String> {
     })
 }
 
-fn probe_namespaces() -> Step<String> {
+fn probe_namespaces() -> StepResult<String> {
     match namespaces::enter_namespaces()? {
         true => Ok("created in a user namespace".to_owned()),
         false => Ok("created without a user namespace".to_owned()),
     }
 }
 
-fn probe_private_proc() -> Step<String> {
+fn probe_private_proc() -> StepResult<String> {
     let entries = step("read /proc", fs::read_dir("/proc"))?;
     let names = entries.flatten().map(|entry| entry.file_name());
     let pids: Vec<String> = names
@@ -220,26 +220,26 @@ fn probe_private_proc() -> Step<String> {
     }
 }
 
-fn create_veth_pair() -> Step<()> {
-    let end = |name, mac, up| End {
+fn create_veth_pair() -> StepResult<()> {
+    let end = |name, mac, up| VethEnd {
         name,
         mac,
         namespace_of: None,
         up,
     };
     // The far end cannot come up before the pair is complete.
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     batch.add_veth_pair(
         &end("v1", port_mac(0), true),
         &end("v2", node_mac(0), false),
     );
-    step("create a virtual Ethernet pair", batch.run())?;
-    let mut batch = Batch::default();
+    step("create a virtual Ethernet pair", batch.send_to_kernel())?;
+    let mut batch = NetlinkBatch::default();
     batch.set_link_up(step("find a device", if_nametoindex("v2"))?);
-    step("bring a device up", batch.run())
+    step("bring a device up", batch.send_to_kernel())
 }
 
-fn probe_packet_sockets() -> Step<String> {
+fn probe_packet_sockets() -> StepResult<String> {
     create_veth_pair()?;
     let near = step("open a packet socket", open_port("v1"))?;
     let far = step("open a packet socket", open_port("v2"))?;
@@ -265,7 +265,7 @@ fn probe_packet_sockets() -> Step<String> {
 }
 
 /// Forks a child that waits to be killed.
-fn fork_idle_child() -> Step<Pid> {
+fn fork_idle_child() -> StepResult<Pid> {
     // SAFETY: the probing process has one thread.
     match step("fork", unsafe { fork() })? {
         ForkResult::Child => loop {
@@ -275,12 +275,12 @@ fn fork_idle_child() -> Step<Pid> {
     }
 }
 
-fn kill_and_reap(child: Pid) -> Step<()> {
+fn kill_and_reap(child: Pid) -> StepResult<()> {
     step("kill the child", kill(child, Signal::SIGKILL))?;
     step("wait for the child", waitpid(child, None)).map(drop)
 }
 
-fn probe_sigstop() -> Step<String> {
+fn probe_sigstop() -> StepResult<String> {
     let child = fork_idle_child()?;
     step("stop the child", kill(child, Signal::SIGSTOP))?;
     let status = waitpid(child, Some(WaitPidFlag::WUNTRACED));
@@ -297,7 +297,7 @@ fn probe_sigstop() -> Step<String> {
     }
 }
 
-fn probe_clock_skew() -> Step<String> {
+fn probe_clock_skew() -> StepResult<String> {
     let child = fork_idle_child()?;
     let result = agent::clock::check_clock_skew_support();
     kill_and_reap(child)?;
@@ -310,13 +310,13 @@ const NODES_REQUIRED: u64 = 25;
 /// The namespace types whose limits are checked.
 const KINDS: [&str; 6] = ["user", "net", "mnt", "pid", "uts", "ipc"];
 
-fn read_namespace_limit(kind: &str) -> Step<u64> {
+fn read_namespace_limit(kind: &str) -> StepResult<u64> {
     let path = format!("/proc/sys/user/max_{kind}_namespaces");
     let limit = step(&format!("read {path}"), fs::read_to_string(&path))?;
     step(&format!("read {path}"), limit.trim().parse())
 }
 
-fn probe_namespace_limits() -> Step<String> {
+fn probe_namespace_limits() -> StepResult<String> {
     let mut least = u64::MAX;
     for kind in KINDS {
         least = least.min(read_namespace_limit(kind)?);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The first request to a sandbox: the nodes to create. The response follows when their namespaces
 /// exist and their agents were executed.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Setup {
+pub(crate) struct SandboxSetup {
     pub seed: u64,
     pub nodes: Vec<SetupNode>,
     pub made_of: NodeKind,
@@ -32,7 +32,7 @@ pub(crate) enum NodeKind {
     },
 }
 
-impl Setup {
+impl SandboxSetup {
     pub(super) fn has_direct_veth_pair(&self) -> bool {
         matches!(self.made_of, NodeKind::Namespaces { direct_pair: true })
     }

@@ -26,10 +26,10 @@ use nix::unistd::{ForkResult, Pid, fork, getppid};
 use super::namespaces::{adopt_inherited_fd, die_with_parent, enter_namespaces, set_fd_flags};
 use super::nodes::{create_nodes, prepare_sandbox};
 use super::probes;
-use super::protocol::{NodeKind, Setup};
+use super::protocol::{NodeKind, SandboxSetup};
 use crate::backends::vm::ports::start_guests;
-use crate::emulation::control::{Control, EventSource, serve};
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::control::{ControlChannel, EventSource, run_switch_loop};
+use crate::emulation::step::{StepError, StepResult, step};
 use crate::emulation::switch::Switch;
 use crate::error::{Refusal, RefusalKind};
 use crate::protocol::FromPeer;
@@ -67,7 +67,7 @@ pub(crate) fn main() -> ExitCode {
 }
 
 /// Creates the namespaces, forks pid 1 and waits for it.
-fn run_outer_process(control: i32, controller: i32) -> Step<u8> {
+fn run_outer_process(control: i32, controller: i32) -> StepResult<u8> {
     step("set the sandbox's parent-death signal", die_with_parent())?;
     if getppid() != Pid::from_raw(controller) {
         return Err(StepError::ControllerEnded);
@@ -108,10 +108,10 @@ fn close_inherited_fds() {
 }
 
 /// Handles the setup request, then runs the switch until the control channel closes.
-fn run_pid_1(control: i32) -> Step<()> {
+fn run_pid_1(control: i32) -> StepResult<()> {
     step("set the parent-death signal of pid 1", die_with_parent())?;
     let mut control = open_control_channel(control)?;
-    let (id, setup) = control.next::<Setup>()?;
+    let (id, setup) = control.next_request::<SandboxSetup>()?;
     // A node must not hold another node's channel: it would hide that node's death.
     for node in &setup.nodes {
         step(
@@ -135,15 +135,19 @@ fn run_pid_1(control: i32) -> Step<()> {
     run_switch_and_reap_agents(&mut control, switch, &pids)
 }
 
-fn open_control_channel(control: i32) -> Step<Control> {
+fn open_control_channel(control: i32) -> StepResult<ControlChannel> {
     let what = "take over the control channel";
     let input = step(what, adopt_inherited_fd(control))?;
     let output = step(what, input.try_clone())?;
-    step(what, Control::new(input, output))
+    step(what, ControlChannel::new(input, output))
 }
 
 /// Runs the switch, and reaps agents that exit.
-fn run_switch_and_reap_agents(control: &mut Control, switch: Switch, pids: &[Pid]) -> Step<()> {
+fn run_switch_and_reap_agents(
+    control: &mut ControlChannel,
+    switch: Switch,
+    pids: &[Pid],
+) -> StepResult<()> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let sigchld = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), flags);
     let sigchld = step("watch for child exits", sigchld)?;
@@ -154,12 +158,12 @@ fn run_switch_and_reap_agents(control: &mut Control, switch: Switch, pids: &[Pid
             reap_agents(pids)
         },
     };
-    serve(control, switch, Some(also))
+    run_switch_loop(control, switch, Some(also))
 }
 
 /// Reaps exited children. Each node's own pid 1 reaps its orphans. The controller detects an
 /// agent's exit when its channel closes.
-fn reap_agents(pids: &[Pid]) -> Step<()> {
+fn reap_agents(pids: &[Pid]) -> StepResult<()> {
     loop {
         let (pid, status) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::Exited(pid, status)) => (pid, status),

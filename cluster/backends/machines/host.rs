@@ -22,17 +22,18 @@ use crate::spec::Machine;
 const CLOCK_OFF_MAX_S: i64 = 10;
 
 /// The schism executable that is copied to hosts.
-pub(super) struct Program {
+pub(super) struct SchismExecutable {
     source: PathBuf,
     /// Its path on every host.
     pub path: String,
 }
 
-impl Program {
+impl SchismExecutable {
     /// Hashes `exe`, or else the running executable, even if its file has been replaced.
-    pub(super) async fn read(exe: Option<&Path>) -> Result<Arc<Program>, Error> {
-        static RUNNING: OnceCell<Arc<Program>> = OnceCell::const_new();
-        let read = |exe: PathBuf| blocking(move || Program::read_file(exe).map(Arc::new));
+    pub(super) async fn read(exe: Option<&Path>) -> Result<Arc<SchismExecutable>, Error> {
+        static RUNNING: OnceCell<Arc<SchismExecutable>> = OnceCell::const_new();
+        let read =
+            |exe: PathBuf| run_blocking(move || SchismExecutable::read_file(exe).map(Arc::new));
         let program = match exe {
             Some(exe) => read(exe.to_owned()).await,
             None => RUNNING
@@ -43,7 +44,7 @@ impl Program {
         program.map_err(Error::io("read the schism executable"))
     }
 
-    fn read_file(source: PathBuf) -> std::io::Result<Program> {
+    fn read_file(source: PathBuf) -> std::io::Result<SchismExecutable> {
         let mut file = BufReader::with_capacity(256 << 10, File::open(&source)?);
         let mut digest = Sha256::new();
         while !file.fill_buf()?.is_empty() {
@@ -52,7 +53,7 @@ impl Program {
         }
         let digest = format!("{:x}", digest.finalize());
         let path = format!("{HOME}/{}/schism", &digest[..16]);
-        Ok(Program { source, path })
+        Ok(SchismExecutable { source, path })
     }
 }
 
@@ -67,7 +68,7 @@ pub(super) struct PreparedHost {
 }
 
 impl PreparedHost {
-    pub(super) fn remote_command(&self, program: &Program) -> String {
+    pub(super) fn agent_command_line(&self, program: &SchismExecutable) -> String {
         format!("{}{} {}", self.sudo, program.path, remote::SUBCOMMAND)
     }
 }
@@ -76,7 +77,7 @@ impl PreparedHost {
 pub(super) fn prepare_host(
     login: &SshSession,
     machine: &Machine,
-    program: &Program,
+    program: &SchismExecutable,
     controller: &str,
 ) -> Result<PreparedHost, String> {
     let failed = |error: SshError| error.to_string();
@@ -160,7 +161,9 @@ pub(super) fn prepare_host(
 }
 
 /// Runs `work` on the blocking thread pool, and propagates its panic.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let done = spawn_blocking(work).await;
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }

@@ -68,7 +68,7 @@ impl Fabric for HostLinks {
                 spared: self.spared.clone(),
                 links: links.collect(),
             };
-            node.call_agent_timed::<LinkUpdate>(Request::Links(links))
+            node.call_agent_in_local_time::<LinkUpdate>(Request::Links(links))
         });
         let changed = try_join_all(changes).await?;
         let times = || changed.iter().map(|changed| changed.at_ns);

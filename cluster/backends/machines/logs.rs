@@ -35,14 +35,16 @@ pub(super) async fn mirror_logs(node: Node, dir: PathBuf) {
             }
             if size > *offset {
                 // The final copy reports errors.
-                *offset += copy_chunk(&node, &name, *offset, &dir).await.unwrap_or(0);
+                *offset += copy_log_chunk(&node, &name, *offset, &dir)
+                    .await
+                    .unwrap_or(0);
             }
         }
     }
 }
 
 /// Copies one chunk of a log. Never truncates, because the final copy may run concurrently.
-async fn copy_chunk(node: &Node, name: &str, offset: u64, dir: &Path) -> Result<u64, Error> {
+async fn copy_log_chunk(node: &Node, name: &str, offset: u64, dir: &Path) -> Result<u64, Error> {
     let chunk = node.fetch_from(name, offset).await?;
     let write = || {
         fs::create_dir_all(dir)?;

@@ -40,7 +40,7 @@ use futures_util::future::join_all;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use self::host::{PreparedHost, Program, blocking, prepare_host};
+use self::host::{PreparedHost, SchismExecutable, prepare_host, run_blocking};
 use self::links::HostLinks;
 use self::overlay::{Endpoint, Overlay};
 pub use self::probes::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
@@ -80,7 +80,7 @@ pub(crate) async fn create(
         Some(exe) => exe.clone(),
         None => own_program().map_err(Error::io("find the schism executable"))?,
     };
-    let program = Program::read(spec.exe.as_deref()).await?;
+    let program = SchismExecutable::read(spec.exe.as_deref()).await?;
     let controller = &new_controller_id();
     let nodes = spec.nodes.iter().cloned();
     let assignments: Vec<(String, Machine)> = nodes.zip(machines.iter().cloned()).collect();
@@ -135,14 +135,14 @@ pub(crate) async fn create(
         }
         error
     })?;
-    overlay.verify(cluster.nodes()).await?;
+    overlay.verify_connectivity(cluster.nodes()).await?;
     Ok(cluster)
 }
 
 /// Opens a session for each node. Each host is prepared once, through the session of its first node.
 async fn connect_all(
     assignments: &[(String, Machine)],
-    program: &Arc<Program>,
+    program: &Arc<SchismExecutable>,
     controller: &str,
 ) -> Result<Vec<(SshSession, PreparedHost)>, Error> {
     let first_on = |at: usize| {
@@ -155,7 +155,7 @@ async fn connect_all(
         let _permit = permits.acquire().await;
         let (program, controller) = (Arc::clone(program), controller.to_owned());
         let (to, is_first) = (assignments[at].1.clone(), first_on(at) == at);
-        blocking(move || {
+        run_blocking(move || {
             let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
             let host = is_first.then(|| prepare_host(&login, &to, &program, &controller));
             Ok::<_, String>((login, host.transpose()?))
@@ -180,7 +180,7 @@ async fn connect_all(
 /// Starts the agent of each node, with its channel as standard input and output.
 async fn start_agents(
     spec: &ClusterSpec,
-    program: &Program,
+    program: &SchismExecutable,
     ready: Vec<(SshSession, PreparedHost)>,
     assignments: &[(String, Machine)],
     controller: &str,
@@ -206,9 +206,9 @@ async fn start_agents(
             archive_bytes: archive.len(),
             attached: attached.to_vec(),
         };
-        let command = ready.remote_command(program);
+        let command = ready.agent_command_line(program);
         let archive = Arc::clone(&archive);
-        let started = blocking(move || {
+        let started = run_blocking(move || {
             let started = login.start(&command, &[&config.to_bytes(), &archive]);
             started.map(|channel| (login, channel))
         });
@@ -222,13 +222,17 @@ async fn start_agents(
 /// # Errors
 /// If the schism executable cannot be read. An unusable host has an error in its own entry.
 pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Error>>, Error> {
-    let program = Program::read(None).await?;
+    let program = SchismExecutable::read(None).await?;
     let probes = machines.iter().map(async |machine| {
         let (program, to) = (Arc::clone(&program), machine.clone());
-        let found = blocking(move || {
+        let found = run_blocking(move || {
             let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
             let ready = prepare_host(&login, &to, &program, &new_controller_id())?;
-            let command = format!("{} {PROBE} {}", ready.remote_command(&program), boot_id());
+            let command = format!(
+                "{} {PROBE} {}",
+                ready.agent_command_line(&program),
+                boot_id()
+            );
             let output = login.run(&command, &[]);
             let (_, output) = output.map_err(|error| error.to_string())?;
             let line = output.lines().last().unwrap_or_default();

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::agent::links::run_with_input;
-use crate::emulation::step::{Step, step};
+use crate::emulation::step::{StepResult, step};
 use crate::error::Error;
 use crate::node::Node;
 use crate::ports::PROBE_PORT;
@@ -79,10 +79,10 @@ impl Overlay {
     /// The device through which one node reaches another, if that link is tunneled.
     pub(super) fn tunnel_device(&self, from: usize, to: usize) -> Option<&'static str> {
         let is_tunneled = self.endpoints[from].is_isolated || self.endpoints[to].is_isolated;
-        (from != to && is_tunneled).then(|| self.device(from))
+        (from != to && is_tunneled).then(|| self.device_name(from))
     }
 
-    fn device(&self, node: usize) -> &'static str {
+    fn device_name(&self, node: usize) -> &'static str {
         match self.endpoints[node].is_isolated {
             true => NODE_DEVICE,
             false => HOST_DEVICE,
@@ -98,12 +98,12 @@ impl Overlay {
     }
 
     /// Joins a local node to the overlay. For an isolated node, the caller enters its namespace.
-    pub(super) fn join(&self, node: usize) -> Step<()> {
+    pub(super) fn join_node(&self, node: usize) -> StepResult<()> {
         if !self.has_isolated_nodes() {
             return Ok(());
         }
         let Endpoint { host, is_isolated } = self.endpoints[node];
-        let (device, own) = (self.device(node), self.addr(node));
+        let (device, own) = (self.device_name(node), self.addr(node));
         let (port, own_mac) = (vxlan_device_name(device), mac(node));
         let create = |namespace: &str| {
             let vni = self.vni(node);
@@ -111,7 +111,7 @@ impl Overlay {
                 "link add {port} {namespace} address {own_mac} mtu {MTU} \
                  type vxlan id {vni} local {host} dstport {UDP_PORT} nolearning"
             );
-            run_batch("create a VXLAN device", "ip", &[command])
+            run_tool_in_batch_mode("create a VXLAN device", "ip", &[command])
         };
         let mut commands = vec![
             format!("link add {device} address {own_mac} mtu {MTU} type bridge"),
@@ -138,22 +138,22 @@ impl Overlay {
             destinations.push(format!("fdb add {mac} dev {port} dst {host} vni {vni}"));
         }
         let what = format!("set up the VXLAN tunnel on UDP port {UDP_PORT}, which must be free");
-        run_batch(&what, "ip", &commands)?;
-        run_batch("add the VXLAN peers", "bridge", &destinations)
+        run_tool_in_batch_mode(&what, "ip", &commands)?;
+        run_tool_in_batch_mode("add the VXLAN peers", "bridge", &destinations)
     }
 
     /// Probes every tunneled link, so that a firewall is not mistaken for a failure of the system.
-    pub(super) async fn verify(&self, nodes: &[Node]) -> Result<(), Error> {
+    pub(super) async fn verify_connectivity(&self, nodes: &[Node]) -> Result<(), Error> {
         let mut probes = Vec::new();
         for from in nodes {
             for to in self.peers(from.index()) {
-                probes.push(self.probe(from, &nodes[to]));
+                probes.push(self.probe_link(from, &nodes[to]));
             }
         }
         try_join_all(probes).await.map(drop)
     }
 
-    async fn probe(&self, from: &Node, to: &Node) -> Result<(), Error> {
+    async fn probe_link(&self, from: &Node, to: &Node) -> Result<(), Error> {
         // Faults count their nonces upward.
         let nonce = u64::MAX - from.index() as u64;
         for _ in 0..PROBE_ATTEMPTS {
@@ -182,7 +182,7 @@ impl Overlay {
 }
 
 /// Removes the tunnel devices of the caller's network namespace, and their routes with them.
-pub(super) fn remove_devices() -> Step<()> {
+pub(super) fn remove_devices() -> StepResult<()> {
     // An isolated node's bridge goes with its namespace.
     for device in [
         &vxlan_device_name(NODE_DEVICE),
@@ -191,7 +191,7 @@ pub(super) fn remove_devices() -> Step<()> {
     ] {
         if if_nametoindex(device).is_ok() {
             let command = format!("link delete {device}");
-            run_batch("remove the VXLAN device", "ip", &[command])?;
+            run_tool_in_batch_mode("remove the VXLAN device", "ip", &[command])?;
         }
     }
     Ok(())
@@ -215,7 +215,7 @@ fn new_namespace() -> std::io::Result<File> {
     new
 }
 
-fn run_batch(what: &str, program: &str, commands: &[String]) -> Step<()> {
+fn run_tool_in_batch_mode(what: &str, program: &str, commands: &[String]) -> StepResult<()> {
     let input = commands.join("\n") + "\n";
     step(what, run_with_input(program, &["-batch", "-"], &input)).map(drop)
 }

@@ -9,8 +9,8 @@ use super::overlay::{Endpoint, Overlay};
 use crate::agent;
 use crate::agent::links::Links;
 use crate::backends::local::probes::{CapabilityProbe, WALL_CLOCK, run_in_sandbox};
-use crate::emulation::netlink::Batch;
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::netlink::NetlinkBatch;
+use crate::emulation::step::{StepError, StepResult, step};
 use crate::links::LinkPolicy;
 use crate::protocol::links::{NodeLink, NodeLinks};
 use crate::remedy::{Remedy, root_command_remedy};
@@ -70,21 +70,21 @@ const SLOW: LinkPolicy = LinkPolicy {
     ..LinkPolicy::CLEAR
 };
 
-fn probe_overlay() -> Step<String> {
+fn probe_overlay() -> StepResult<String> {
     let endpoint = Endpoint {
         host: Ipv4Addr::LOCALHOST.into(),
         is_isolated: true,
     };
-    Overlay::new(vec![endpoint; 2], "probe").join(0)?;
+    Overlay::new(vec![endpoint; 2], "probe").join_node(0)?;
     Ok("done".to_owned())
 }
 
 /// Applies these policies to a loopback link, as a fault would.
-fn probe_link_policies(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
+fn probe_link_policies(from: LinkPolicy, to: LinkPolicy) -> StepResult<String> {
     let (own, other) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     batch.set_link_up(1);
-    step("bring loopback up", batch.run())?;
+    step("bring loopback up", batch.send_to_kernel())?;
     let addr = IpAddr::V4(other);
     let link = NodeLink {
         index: 0,
@@ -98,7 +98,7 @@ fn probe_link_policies(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
         tunnel_port: None,
         links: vec![link],
     };
-    let changed = Links::default().apply(own.into(), &links);
+    let changed = Links::default().apply_policies(own.into(), &links);
     changed.map_err(|refusal| StepError::Check(refusal.message))?;
     Ok("done".to_owned())
 }

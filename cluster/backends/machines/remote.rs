@@ -27,7 +27,7 @@ use crate::agent::links;
 use crate::agent::{self, Machine};
 use crate::backends::local::namespaces::{die_with_parent, fork_into_namespaces, isolate_mounts};
 use crate::backends::local::probes::{PROBE, run_capability_probes};
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::step::{StepError, StepResult, step};
 
 /// The hidden subcommand that sets up a node on an SSH host.
 pub(crate) const SUBCOMMAND: &str = "machine";
@@ -87,7 +87,7 @@ pub(crate) fn main() -> ExitCode {
     let done = match args[..] {
         [PROBE, ..] => return run_capability_probes(CAPABILITY_PROBES),
         [RECOVER, controller] => recover_clock(controller),
-        _ => run(),
+        _ => lock_host_and_run_node(),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -100,12 +100,12 @@ pub(crate) fn main() -> ExitCode {
 
 /// Restores a clock that a killed agent left skewed. Takes the host's lock first, because a running
 /// test may be skewing the clock on purpose.
-fn recover_clock(controller: &str) -> Step<()> {
+fn recover_clock(controller: &str) -> StepResult<()> {
     let _lock = lock_host(controller)?;
     step("reset the system clock", agent::recover_clock())
 }
 
-fn run() -> Step<()> {
+fn lock_host_and_run_node() -> StepResult<()> {
     // SAFETY: nothing else in this process reads standard input, so that no byte of the channel is
     // lost in a buffer.
     let mut input = unsafe { File::from_raw_fd(0) };
@@ -141,13 +141,13 @@ fn run() -> Step<()> {
     made.and(cleared).and(restored)
 }
 
-fn restore_network() -> Step<()> {
+fn restore_network() -> StepResult<()> {
     step("clear network faults", links::remove_all_link_faults()).and(overlay::remove_devices())
 }
 
 /// Locks this host for `controller` until the file is closed, or fails with the holder's id. Waits
 /// long enough for the agents of a lost controller to release the lock.
-fn lock_host(controller: &str) -> Step<File> {
+fn lock_host(controller: &str) -> StepResult<File> {
     let mut taken = try_lock_host(controller);
     for _ in 0..WAITS {
         if !matches!(taken, Err(StepError::Check(_))) {
@@ -165,7 +165,7 @@ fn lock_host(controller: &str) -> Step<File> {
     taken
 }
 
-fn try_lock_host(controller: &str) -> Step<File> {
+fn try_lock_host(controller: &str) -> StepResult<File> {
     let path = Path::new(HOME).join("lock");
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false);
@@ -201,7 +201,7 @@ fn remove_other_executables() -> io::Result<()> {
     Ok(())
 }
 
-fn run_node(dir: &Path, config: &NodeConfig, archive: &[u8]) -> Step<()> {
+fn run_node(dir: &Path, config: &NodeConfig, archive: &[u8]) -> StepResult<()> {
     let (own, shared, hosts) = (dir.join("node"), dir.join("shared"), dir.join("hosts"));
     for directory in [&own, &shared, &PathBuf::from(NODE), &PathBuf::from(SHARED)] {
         step("create a directory", fs::create_dir_all(directory))?;
@@ -221,7 +221,7 @@ fn run_node(dir: &Path, config: &NodeConfig, archive: &[u8]) -> Step<()> {
         }
     }
     step("write the nodes' hosts file", fs::write(&hosts, names))?;
-    config.overlay.join(config.index)?;
+    config.overlay.join_node(config.index)?;
 
     let is_attached = config.attached.contains(&config.node);
     let pids = if is_attached { 0 } else { libc::CLONE_NEWPID };
@@ -253,7 +253,7 @@ fn exec_agent(
     own: &Path,
     shared: &Path,
     hosts: &Path,
-) -> Step<std::convert::Infallible> {
+) -> StepResult<std::convert::Infallible> {
     step("set the agent's parent-death signal", die_with_parent())?;
     isolate_mounts()?;
     for (from, to) in [(own, NODE), (shared, SHARED), (hosts, "/etc/hosts")] {

@@ -36,7 +36,7 @@ pub(super) struct SshSession {
 impl SshSession {
     /// Connects and authenticates to a host, through jump hosts if configured.
     pub(super) fn connect(machine: &Machine) -> Result<SshSession, SshError> {
-        connect::log_in(&config::Target::of(machine)?, 0)
+        connect::log_in(&config::SshTarget::for_machine(machine)?, 0)
     }
 
     /// Runs a command to completion with this input. Returns whether it succeeded, and its output.

@@ -17,7 +17,7 @@ use nix::unistd::{dup2_stdin, dup2_stdout, execve, sethostname};
 use super::config_drive::{CONFIG, GuestConfig, MOUNT_POINT, PROGRAM, SHARED};
 use crate::agent::{self, Machine};
 use crate::emulation::addresses::node_addr;
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::step::{StepError, StepResult, step};
 use crate::emulation::{hosts_file_content, join_network};
 
 /// The hidden subcommand that sets up a node in a virtual machine.
@@ -53,7 +53,7 @@ pub(crate) fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn exec_agent(index: usize) -> Step<Infallible> {
+fn exec_agent(index: usize) -> StepResult<Infallible> {
     let config_drive = Path::new(MOUNT_POINT);
     let config = fs::read(config_drive.join(CONFIG));
     let config: GuestConfig = step(
@@ -106,13 +106,13 @@ fn exec_agent(index: usize) -> Step<Infallible> {
     step("execute the agent", execve(c"/proc/self/exe", &argv, &env))
 }
 
-fn mount_filesystem(kind: &str, at: &str) -> Step<()> {
+fn mount_filesystem(kind: &str, at: &str) -> StepResult<()> {
     let none: Option<&str> = None;
     let mounted = mount(Some(kind), at, Some(kind), MsFlags::empty(), none);
     step(&format!("mount {at}"), mounted)
 }
 
-fn load_modules() -> Step<()> {
+fn load_modules() -> StepResult<()> {
     #[expect(clippy::disallowed_methods, reason = "there is no agent yet")]
     let mut modprobe = Command::new("/sbin/modprobe");
     let loaded = modprobe.arg("-a").args(MODULES).env("PATH", PATH).status();

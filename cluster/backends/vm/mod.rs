@@ -29,7 +29,7 @@ use self::image::GuestImage;
 use self::suspension::Guest;
 use super::files::log_tail;
 use super::local::protocol::NodeKind;
-use super::local::{Local, prepare_nodes};
+use super::local::{Sandbox, prepare_nodes};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::ClusterSpec;
@@ -46,7 +46,7 @@ pub(crate) async fn create(spec: &ClusterSpec, image: &GuestImage) -> Result<Clu
     let commands = (0..made.len()).map(|index| emulator::qemu_command(image, &disk, index));
     let commands = commands.collect();
     setup.made_of = NodeKind::Guests { commands };
-    let sandbox = Local::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
+    let sandbox = Sandbox::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
     let cluster = Cluster::assemble(Box::new(sandbox), made).await;
     let mut cluster = cluster.map_err(|error| add_log_to_error(&spec.dir, error))?;
     for node in cluster.nodes() {

@@ -15,15 +15,18 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
 
 use crate::backends::local::namespaces::{adopt_inherited_fd, isolate_mounts, set_fd_flags};
-use crate::backends::local::protocol::{Setup, SetupNode};
+use crate::backends::local::protocol::{SandboxSetup, SetupNode};
 use crate::emulation::addresses::node_mac;
 use crate::emulation::disable_ipv6;
-use crate::emulation::netlink::Batch;
-use crate::emulation::step::{Step, step};
+use crate::emulation::netlink::NetlinkBatch;
+use crate::emulation::step::{StepResult, step};
 use crate::emulation::switch::Switch;
 
 /// Starts all guests and the switch between them. Does not wait for them to boot.
-pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Switch, Vec<Pid>)> {
+pub(crate) fn start_guests(
+    setup: &SandboxSetup,
+    commands: &[Vec<String>],
+) -> StepResult<(Switch, Vec<Pid>)> {
     isolate_mounts()?;
     disable_ipv6("default")?;
     let child_signal = SigSet::from(Signal::SIGCHLD);
@@ -31,7 +34,7 @@ pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Swi
     let devices: Vec<String> = (1..=setup.nodes.len())
         .map(|port| format!("v{port}"))
         .collect();
-    let mut batch = Batch::default();
+    let mut batch = NetlinkBatch::default();
     let mut taps = Vec::new();
     for device in &devices {
         let tap = create_tap(device);
@@ -41,7 +44,7 @@ pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Swi
         )?);
         batch.set_link_up(step("find a tap device", if_nametoindex(device.as_str()))?);
     }
-    step("bring the tap devices up", batch.run())?;
+    step("bring the tap devices up", batch.send_to_kernel())?;
     let names = setup.nodes.iter().map(|node| node.name.clone()).collect();
     let switch = Switch::new(names, setup.seed, &devices);
     let switch = step("open the switch's ports", switch)?;

@@ -39,7 +39,7 @@ pub struct Guest {
 #[derive(Debug, Default)]
 struct State {
     suspensions: Vec<Range<u64>>,
-    /// A pending request, which the agent answers as soon as the guest runs, and its send time.
+    /// A pending request, and its send time. The agent responds as soon as the guest runs.
     request: Option<(JoinHandle<()>, u64)>,
     /// The period during which the pending request was verified to be unanswered.
     silence: Option<Range<u64>>,
@@ -71,7 +71,7 @@ impl Guest {
             Stage::Prepare | Stage::Arm => Ok("nothing to prepare".to_owned().into()),
             Stage::Install => self.stop().await,
             Stage::Verify => {
-                // Long enough for a running agent to answer, and for a stopped one to see a gap.
+                // Long enough for a running agent to respond, and for a stopped one to see a gap.
                 sleep(BEAT * 3).await;
                 self.verify_unresponsive()
             }

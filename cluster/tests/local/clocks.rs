@@ -57,7 +57,7 @@ struct ReadingCounts {
     signals: u64,
 }
 
-async fn fetch_reading_counts(hammer: &mut LineProcess) -> ReadingCounts {
+async fn fetch_clock_read_counts(hammer: &mut LineProcess) -> ReadingCounts {
     let response = hammer.request("").await;
     let numbers = response.split(' ').map_while(|word| word.parse().ok());
     let [unskewed, forward, back, wrong, signals, ..] = numbers.collect::<Vec<u64>>()[..] else {
@@ -75,11 +75,11 @@ async fn fetch_reading_counts(hammer: &mut LineProcess) -> ReadingCounts {
 /// Discards the counts from the interval in which the clock was changed, and sums later ones until
 /// there are enough readings and signals.
 async fn fetch_counts_after_skew_change(hammer: &mut LineProcess) -> ReadingCounts {
-    fetch_reading_counts(hammer).await;
+    fetch_clock_read_counts(hammer).await;
     let mut sum = ReadingCounts::default();
     with_timeout("readings", async {
         while sum.unskewed + sum.forward + sum.back < 20_000 || sum.signals < 20 {
-            let more = fetch_reading_counts(hammer).await;
+            let more = fetch_clock_read_counts(hammer).await;
             sum.unskewed += more.unskewed;
             sum.forward += more.forward;
             sum.back += more.back;
@@ -142,7 +142,7 @@ pub(crate) async fn busy_program_survives_repeated_skews(env: &TestCluster) {
         let healed = n1.unskew("hammer").await.expect("restored");
         assert_offset(&healed, 0);
         held_ns.extend([&forward, &back, &healed].map(|seen| seen.processes[0].held_ns));
-        let seen = fetch_reading_counts(&mut hammer).await;
+        let seen = fetch_clock_read_counts(&mut hammer).await;
         readings += seen.unskewed + seen.forward + seen.back;
     }
     held_ns.sort_unstable();

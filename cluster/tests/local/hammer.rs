@@ -17,7 +17,7 @@ const KINDS: usize = 4;
 static EPOCH: AtomicUsize = AtomicUsize::new(0);
 /// The counting interval that each thread has reached.
 static REACHED: [AtomicUsize; THREADS] = [const { AtomicUsize::new(0) }; THREADS];
-/// The numbers of readings, by the parity of their interval and by `Kind`.
+/// The numbers of readings, by the parity of their interval and by `OffsetClass`.
 static COUNTS: [[AtomicU64; KINDS]; 2] = [const { [const { AtomicU64::new(0) }; KINDS] }; 2];
 /// The initial offset of the wall clock from the monotonic clock.
 static APART_NS: AtomicI64 = AtomicI64::new(0);
@@ -26,7 +26,7 @@ static FIRST_WRONG: Mutex<Option<String>> = Mutex::new(None);
 
 /// The class of a reading, by its offset from true time.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum OffsetClass {
     True,
     Forward,
     Back,
@@ -111,10 +111,10 @@ fn read_clocks_forever(thread: usize) {
         let offset = wall - monotonic - APART_NS.load(Ordering::Relaxed);
         let mut kind = classify_offset(offset);
         if monotonic < monotonic_before {
-            kind = Kind::Wrong;
+            kind = OffsetClass::Wrong;
         }
         monotonic_before = monotonic;
-        if kind == Kind::Wrong {
+        if kind == OffsetClass::Wrong {
             let mut first = FIRST_WRONG.lock().expect("no panic");
             first.get_or_insert(format!("{what} {wall} at {monotonic}, {offset} ahead"));
         }
@@ -122,13 +122,13 @@ fn read_clocks_forever(thread: usize) {
     }
 }
 
-fn classify_offset(offset_ns: i64) -> Kind {
+fn classify_offset(offset_ns: i64) -> OffsetClass {
     let near = |time_ns: i64| (offset_ns - time_ns * SECOND_NS).abs() < NEAR_NS;
     match () {
-        () if near(0) => Kind::True,
-        () if near(1000) => Kind::Forward,
-        () if near(-500) => Kind::Back,
-        () => Kind::Wrong,
+        () if near(0) => OffsetClass::True,
+        () if near(1000) => OffsetClass::Forward,
+        () if near(-500) => OffsetClass::Back,
+        () => OffsetClass::Wrong,
     }
 }
 

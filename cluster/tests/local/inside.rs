@@ -15,7 +15,7 @@ static GATE: AtomicI32 = AtomicI32::new(-1);
 
 /// Forks a child that reads and prints the wall clock once, and leaves it inside the prologue of
 /// the vDSO function: stopped, or in a signal handler that returns when this program reads a line.
-pub(crate) fn hold_child_in_vdso_prologue(how: &str) {
+pub(crate) fn suspend_child_in_vdso_prologue(how: &str) {
     extern "C" fn handler(_signal: libc::c_int) {
         let mut byte = 0_u8;
         // SAFETY: reads one byte to this stack.

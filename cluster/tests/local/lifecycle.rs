@@ -84,22 +84,22 @@ fn live_processes() -> BTreeSet<(String, String)> {
 }
 
 /// Lists the processes, namespaces, interfaces and mounts that a cluster has leaked. Only
-/// `processes_then` are searched for `cluster_namespaces`, because the kernel reuses namespace ids.
-/// `before` are the interfaces that existed before the cluster.
+/// `candidates` are searched for `cluster_namespaces`, because the kernel reuses namespace ids.
+/// `initial_interfaces` are the interfaces that existed before the cluster.
 fn find_leaks(
     marker: &str,
     cluster_namespaces: &BTreeSet<String>,
-    processes_then: &BTreeSet<(String, String)>,
-    before: &BTreeSet<String>,
+    candidates: &BTreeSet<(String, String)>,
+    initial_interfaces: &BTreeSet<String>,
 ) -> Vec<String> {
     reap_orphans();
     let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
     let survivors = live_processes();
-    let survivors = survivors.intersection(processes_then);
+    let survivors = survivors.intersection(candidates);
     let held = survivors.flat_map(|(pid, _)| namespaces(pid)).collect();
     let mut leaks = cluster_processes(marker);
     leaks.extend(cluster_namespaces.intersection(&held).cloned());
-    leaks.extend(network_interfaces().difference(before).cloned());
+    leaks.extend(network_interfaces().difference(initial_interfaces).cloned());
     let mounts = mounts.lines().filter(|line| line.contains(marker));
     leaks.extend(mounts.map(str::to_owned));
     leaks

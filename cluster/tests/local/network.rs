@@ -36,7 +36,10 @@ impl TestCluster {
     }
 
     /// Applies a matrix that impairs only these links.
-    pub(crate) async fn apply(&self, links: &[(&str, &str, LinkPolicy)]) -> cluster::Applied {
+    pub(crate) async fn set_link_policies(
+        &self,
+        links: &[(&str, &str, LinkPolicy)],
+    ) -> cluster::Applied {
         let network = self.cluster.network();
         let mut matrix = network.clear_matrix();
         for (from, to, policy) in links {
@@ -46,7 +49,7 @@ impl TestCluster {
     }
 
     /// Waits until the switch is delaying `count` frames from n1 to n2.
-    async fn wait_until_delayed(&self, count: u64) {
+    async fn wait_for_delayed_frames(&self, count: u64) {
         wait_until("the frames", || async {
             self.counters().await.at(0, 1).held == count
         })
@@ -69,14 +72,18 @@ impl TestCluster {
 pub(crate) async fn partitions_affect_only_their_direction(env: &TestCluster) {
     env.assert_probe_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
         .await;
-    let first = env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    let first = env
+        .set_link_policies(&[("n1", "n2", LinkPolicy::CUT)])
+        .await;
     env.assert_probe_arrivals([[0, 0, 10], [10, 0, 10], [10, 10, 0]])
         .await;
     let cut = LinkPolicy::CUT;
-    let second = env.apply(&[("n1", "n3", cut), ("n3", "n1", cut)]).await;
+    let second = env
+        .set_link_policies(&[("n1", "n3", cut), ("n3", "n1", cut)])
+        .await;
     env.assert_probe_arrivals([[0, 10, 0], [10, 0, 10], [0, 10, 0]])
         .await;
-    let healed = env.apply(&[]).await;
+    let healed = env.set_link_policies(&[]).await;
     env.assert_probe_arrivals([[0, 10, 10], [10, 0, 10], [10, 10, 0]])
         .await;
     let generations = [first, second, healed].map(|applied| applied.generation);
@@ -114,14 +121,15 @@ async fn spawn_and_await_ready(env: &TestCluster, node: &str, argv: &[&str]) -> 
 }
 
 /// Closes a program's input and parses the count that it prints.
-async fn finish_and_read_count(pipe: Pipe) -> u64 {
+async fn close_stdin_and_read_count(pipe: Pipe) -> u64 {
     drop(pipe.stdin);
     let output = read_to_end(pipe.stdout).await;
     output.trim().parse().expect("a number")
 }
 
 pub(crate) async fn multicast_and_broadcast_obey_per_link_policies(env: &TestCluster) {
-    env.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
+    env.set_link_policies(&[("n1", "n3", LinkPolicy::CUT)])
+        .await;
     let reached = spawn_and_await_ready(env, "n2", &["count"]).await;
     let cut_off = spawn_and_await_ready(env, "n3", &["count"]).await;
     // Every host is a member of this group.
@@ -132,9 +140,9 @@ pub(crate) async fn multicast_and_broadcast_obey_per_link_policies(env: &TestClu
         traffic.at(0, 1).sent() > 1000 && traffic.at(0, 2).affected(&LinkPolicy::CUT) > 1000
     })
     .await;
-    finish_and_read_count(sender).await;
-    assert!(finish_and_read_count(reached).await > 0);
-    assert_eq!(finish_and_read_count(cut_off).await, 0);
+    close_stdin_and_read_count(sender).await;
+    assert!(close_stdin_and_read_count(reached).await > 0);
+    assert_eq!(close_stdin_and_read_count(cut_off).await, 0);
 
     // No node has this address, so n2 broadcasts an ARP request.
     let unused = "10.9.0.200".parse().expect("an address");
@@ -157,7 +165,7 @@ pub(crate) async fn link_matrix_is_replaced_atomically(env: &TestCluster) {
         ("n3", "n1", cut),
     ];
     let partial = [("n1", "n3", cut), ("n2", "n1", cut)];
-    env.apply(&isolated).await;
+    env.set_link_policies(&isolated).await;
     let leaked = spawn_and_await_ready(env, "n3", &["count"]).await;
     let passed = spawn_and_await_ready(env, "n2", &["count"]).await;
     let into_cut = spawn_and_await_ready(env, "n1", &["blast", &n3]).await;
@@ -168,15 +176,15 @@ pub(crate) async fn link_matrix_is_replaced_atomically(env: &TestCluster) {
     let began_ns = monotonic_ns();
     let mut swaps = 0;
     while swaps < 1000 || monotonic_ns() - began_ns < 1_000_000_000 {
-        env.apply(&isolated).await;
-        env.apply(&partial).await;
+        env.set_link_policies(&isolated).await;
+        env.set_link_policies(&partial).await;
         swaps += 2;
     }
-    let sent = finish_and_read_count(into_cut).await;
-    let flapped = finish_and_read_count(into_flapping).await;
+    let sent = close_stdin_and_read_count(into_cut).await;
+    let flapped = close_stdin_and_read_count(into_flapping).await;
     assert!(sent.min(flapped) > 1000, "too few: {sent} and {flapped}");
-    let leaked = finish_and_read_count(leaked).await;
-    let passed = finish_and_read_count(passed).await;
+    let leaked = close_stdin_and_read_count(leaked).await;
+    let passed = close_stdin_and_read_count(passed).await;
     assert_eq!(leaked, 0, "of {sent}");
     assert!(passed > 0 && passed < flapped, "{passed} of {flapped}");
 }
@@ -200,7 +208,8 @@ async fn measure_round_trips(env: &TestCluster, count: u64, gap_ms: u64) -> Vec<
 pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order(env: &TestCluster) {
     let _echo = spawn_and_await_ready(env, "n2", &["echo"]).await;
     let delay = delay_policy(Duration::from_millis(30));
-    env.apply(&[("n1", "n2", delay), ("n2", "n1", delay)]).await;
+    env.set_link_policies(&[("n1", "n2", delay), ("n2", "n1", delay)])
+        .await;
     let round_trips = measure_round_trips(env, 30, 20).await;
     assert_eq!(round_trips.len(), 30);
     let (least, _) = rtt_range_us(&round_trips);
@@ -211,7 +220,7 @@ pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order(env: &TestClust
         jitter: Duration::from_millis(20),
         ..delay
     };
-    env.apply(&[("n1", "n2", jitter)]).await;
+    env.set_link_policies(&[("n1", "n2", jitter)]).await;
     let round_trips = measure_round_trips(env, 200, 0).await;
     assert_eq!(round_trips.len(), 200);
     assert!(
@@ -237,7 +246,7 @@ pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
             loss: 0.2,
             ..LinkPolicy::CLEAR
         };
-        env.apply(&[("n1", "n2", loss)]).await;
+        env.set_link_policies(&[("n1", "n2", loss)]).await;
         let mut arrived = 0;
         for _ in 0..50 {
             arrived += count_delivered_probes(&env, "n1", "n2", 100).await;
@@ -253,12 +262,13 @@ pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
 pub(crate) async fn partition_drops_frames_in_flight(env: &TestCluster) {
     let delay = Duration::from_secs(1);
     let slow = delay_policy(delay);
-    env.apply(&[("n1", "n2", slow)]).await;
+    env.set_link_policies(&[("n1", "n2", slow)]).await;
     let (n1, n2) = (env.node("n1"), env.node("n2"));
     let sent_ns = monotonic_ns();
     n1.send_probe(n2.addr(), 1, 10).await.expect("sent");
-    env.wait_until_delayed(10).await;
-    env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    env.wait_for_delayed_frames(10).await;
+    env.set_link_policies(&[("n1", "n2", LinkPolicy::CUT)])
+        .await;
     wait_until("the drop", || async {
         env.counters().await.at(0, 1).dropped == 10
     })
@@ -273,11 +283,11 @@ pub(crate) async fn partition_drops_frames_in_flight(env: &TestCluster) {
 
 pub(crate) async fn healing_a_delay_releases_frames_in_flight(env: &TestCluster) {
     let slow = delay_policy(Duration::from_secs(600));
-    env.apply(&[("n1", "n2", slow)]).await;
+    env.set_link_policies(&[("n1", "n2", slow)]).await;
     let (n1, n2) = (env.node("n1"), env.node("n2"));
     n1.send_probe(n2.addr(), 2, 1).await.expect("sent");
-    env.wait_until_delayed(1).await;
-    env.apply(&[]).await;
+    env.wait_for_delayed_frames(1).await;
+    env.set_link_policies(&[]).await;
     n1.send_probe(n2.addr(), 3, 1).await.expect("sent");
     let count = async |nonce| n2.probe_count(nonce).await.expect("a count");
     wait_until("the second probe", || async { count(3).await == 1 }).await;
@@ -314,7 +324,8 @@ pub(crate) async fn tcp_arrives_intact(env: &TestCluster) {
         jitter: Duration::from_millis(1),
         ..LinkPolicy::CLEAR
     };
-    env.apply(&[("n1", "n2", rough), ("n2", "n1", rough)]).await;
+    env.set_link_policies(&[("n1", "n2", rough), ("n2", "n1", rough)])
+        .await;
     // A megabyte is only a few offloaded frames, so it may take several transfers to lose one.
     loop {
         assert_tcp_transfer(env, 1 << 20).await;

@@ -26,9 +26,9 @@ pub(crate) fn run_requested_program() -> bool {
         ["echo"] => echo_datagrams(),
         ["ping", to, count, gap_ms] => ping(to, number(count), number(gap_ms)),
         ["send", to, bytes] => send_random_bytes(to, number(bytes) as usize),
-        ["receive"] => receive_and_digest(),
+        ["receive"] => print_digest_of_tcp_stream(),
         ["hammer"] => crate::hammer::run_clock_reader(),
-        ["inside", how] => crate::inside::hold_child_in_vdso_prologue(how),
+        ["inside", how] => crate::inside::suspend_child_in_vdso_prologue(how),
         ["tamper"] => crate::hammer::tamper_with_vdso(),
         ["lines", count] => print_then_count_input_lines(number(count)),
         _ => return false,
@@ -145,7 +145,7 @@ fn send_random_bytes(to: &str, bytes: usize) {
 }
 
 /// Reads one TCP connection to its end, and prints the length and digest of the data.
-fn receive_and_digest() {
+fn print_digest_of_tcp_stream() {
     let listener = TcpListener::bind(("0.0.0.0", PORT)).expect("a port");
     println!("ready");
     let (mut socket, _) = listener.accept().expect("a connection");

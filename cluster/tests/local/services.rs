@@ -183,7 +183,8 @@ pub(crate) async fn connect_reports_refusal_success_and_timeout(env: &TestCluste
         n1.connect(port, timeout).await.is_ok()
     })
     .await;
-    env.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    env.set_link_policies(&[("n1", "n2", LinkPolicy::CUT)])
+        .await;
     let timeout = Duration::from_millis(50);
     assert_refused(n1.connect(port, timeout).await, RefusalKind::Timeout);
 }

@@ -58,7 +58,7 @@ fn damage_is_confined_to_data_dir_and_fails_verification_after_restore() {
         let (node, data, copies) = damaged_directory(&damage);
         let wal = data.dir.join("db/wal");
         assert!(fs::read(&wal).ok() == expected, "{damage:?}");
-        data.verify(&damage, &copies).unwrap();
+        data.verify_damage(&damage, &copies).unwrap();
 
         require_snapshot(&copies.undamaged)
             .unwrap()
@@ -68,9 +68,9 @@ fn damage_is_confined_to_data_dir_and_fails_verification_after_restore() {
         let file = fs::metadata(&wal).unwrap();
         assert_eq!((file.nlink(), file.mode() & 0o777), (2, 0o640));
         assert_eq!(fs::read(node.path().join("outside")).unwrap(), b"intact");
-        data.verify(&damage, &copies).unwrap_err();
+        data.verify_damage(&damage, &copies).unwrap_err();
         fs::write(data.dir.join("unrelated"), "change").unwrap();
-        data.verify(&damage, &copies).unwrap_err();
+        data.verify_damage(&damage, &copies).unwrap_err();
     }
 }
 

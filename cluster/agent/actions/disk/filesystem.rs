@@ -27,29 +27,29 @@ use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
 
 use super::inodes::Inodes;
 use super::probe;
-use super::rules::{Call, Caller};
-use super::state::{CallOutcome, Command, State};
+use super::rules::{CallKind, Caller};
+use super::state::{CallOutcome, Command, LayerState};
 use crate::lock::lock;
 
-pub(super) struct Passthrough {
-    pub state: Arc<Mutex<State>>,
+pub(super) struct PassthroughFs {
+    pub state: Arc<Mutex<LayerState>>,
     /// Wakes the thread that releases delayed calls.
     pub wake: mpsc::Sender<Command>,
 }
 
-impl Passthrough {
+impl PassthroughFs {
     fn with_inodes<T>(&self, call: impl FnOnce(&mut Inodes) -> io::Result<T>) -> io::Result<T> {
         call(&mut lock(&self.state).inodes)
     }
 
-    fn submit(
+    fn submit_call(
         &self,
         thread: Option<u32>,
         caller: Caller,
-        call: Call,
+        call: CallKind,
         complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
     ) -> CallOutcome {
-        let submitted = lock(&self.state).submit(thread, caller, call, complete);
+        let submitted = lock(&self.state).submit_call(thread, caller, call, complete);
         if submitted == CallOutcome::Delayed {
             // The receiver lasts as long as the agent.
             let _ = self.wake.send(Box::new(|_| {}));
@@ -74,8 +74,8 @@ impl Passthrough {
         name: &OsStr,
         create: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<FileAttr> {
-        let State { inodes, rules, .. } = &mut *lock(&self.state);
-        rules.inject_error(Caller::of_thread(request.pid()), Call::Allocate)?;
+        let LayerState { inodes, rules, .. } = &mut *lock(&self.state);
+        rules.inject_error(Caller::of_thread(request.pid()), CallKind::Allocate)?;
         let path = inodes.child_path(parent, name)?;
         create(&path)?;
         if (request.uid(), request.gid()) != (geteuid().as_raw(), getegid().as_raw()) {
@@ -130,7 +130,7 @@ fn to_timespec(time: Option<TimeOrNow>) -> TimeSpec {
     }
 }
 
-impl Filesystem for Passthrough {
+impl Filesystem for PassthroughFs {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         reply_entry(
             reply,
@@ -340,7 +340,7 @@ impl Filesystem for Passthrough {
         reply: ReplyData,
     ) {
         let (thread, caller) = (Some(request.pid()), Caller::of_handle(handle));
-        self.submit(thread, caller, Call::Read, move |inodes| {
+        self.submit_call(thread, caller, CallKind::Read, move |inodes| {
             match inodes.and_then(|inodes| inodes.get(ino)?.read(offset, size)) {
                 Ok(data) => reply.data(&data),
                 Err(error) => reply.error(error.into()),
@@ -373,7 +373,7 @@ impl Filesystem for Passthrough {
         let synchronous = thread.filter(|_| flags.0 & libc::O_DSYNC != 0);
         // A direct synchronous write flushes the disk's cache, and with it earlier direct writes.
         let is_direct = flags.0 & libc::O_DIRECT != 0;
-        self.submit(thread, caller, call, move |inodes| {
+        self.submit_call(thread, caller, call, move |inodes| {
             let written = inodes.and_then(|inodes| {
                 let inode = inodes.get(ino)?;
                 inode.write(offset, &data)?;
@@ -405,12 +405,12 @@ impl Filesystem for Passthrough {
     ) {
         let call =
             match self.with_inodes(|inodes| Ok(inodes.get(ino)?.classify_write(offset + len))) {
-                Ok(_) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => Call::Overwrite,
+                Ok(_) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => CallKind::Overwrite,
                 Ok(call) => call,
                 Err(error) => return reply.error(error.into()),
             };
         let (thread, caller) = (Some(request.pid()), Caller::of_handle(handle));
-        self.submit(thread, caller, call, move |inodes| {
+        self.submit_call(thread, caller, call, move |inodes| {
             let done = inodes.and_then(|inodes| inodes.get(ino)?.allocate(offset, len, mode));
             reply_empty(reply, done);
         });
@@ -430,7 +430,7 @@ impl Filesystem for Passthrough {
             Err(error) => return reply.error(error.into()),
         };
         let to_sync = range.clone();
-        let submitted = self.submit(Some(thread), caller, Call::Sync, move |inodes| {
+        let submitted = self.submit_call(Some(thread), caller, CallKind::Sync, move |inodes| {
             let synced = inodes.and_then(|inodes| inodes.get(ino)?.sync(to_sync.as_ref()));
             reply_empty(reply, synced);
         });
@@ -444,7 +444,7 @@ impl Filesystem for Passthrough {
     // Never delayed: the kernel locks the directory meanwhile, which would block the agent too.
     fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let caller = Caller::of_thread(request.pid());
-        self.submit(None, caller, Call::Sync, move |inodes| {
+        self.submit_call(None, caller, CallKind::Sync, move |inodes| {
             reply_empty(reply, inodes.map(Inodes::commit_renames));
         });
     }

@@ -17,7 +17,7 @@ use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
 use random::Random;
 
 use super::probe;
-use super::rules::Call;
+use super::rules::CallKind;
 use super::unsynced::UndoLog;
 use crate::clock::monotonic_ns;
 
@@ -65,10 +65,10 @@ impl Inode {
     }
 
     /// Classifies a write up to `end` as an overwrite or an allocation. Holes count as allocated.
-    pub(super) fn classify_write(&self, end: u64) -> Call {
+    pub(super) fn classify_write(&self, end: u64) -> CallKind {
         match self.file.metadata() {
-            Ok(file) if end <= file.len().max(file.blocks() * 512) => Call::Overwrite,
-            _ => Call::Allocate,
+            Ok(file) if end <= file.len().max(file.blocks() * 512) => CallKind::Overwrite,
+            _ => CallKind::Allocate,
         }
     }
 
@@ -290,34 +290,34 @@ impl Inodes {
             self.get(new)?.unsynced =
                 target
                     .unsynced
-                    .log_for_rename_over(&target.file, len, now_ns)?;
+                    .undo_log_for_replacement(&target.file, len, now_ns)?;
         }
         Ok(())
     }
 
-    fn service_inodes(&mut self) -> impl Iterator<Item = &mut Inode> {
+    fn non_probe_inodes(&mut self) -> impl Iterator<Item = &mut Inode> {
         self.inodes.values_mut().filter(|inode| !inode.is_probe)
     }
 
     pub(super) fn commit_renames(&mut self) {
-        self.service_inodes()
+        self.non_probe_inodes()
             .for_each(|inode| inode.unsynced.commit_rename());
     }
 
     pub(super) fn sync_all(&mut self) {
-        self.service_inodes()
+        self.non_probe_inodes()
             .for_each(|inode| inode.unsynced.sync());
     }
 
     pub(super) fn discard_all_unsynced(&mut self) {
-        self.service_inodes()
+        self.non_probe_inodes()
             .for_each(|inode| inode.discard_unsynced(None));
     }
 
     /// The paths of the files that may be memory-mapped, and so may have dirty pages in the kernel.
     pub(super) fn mmap_candidate_paths(&mut self) -> Vec<PathBuf> {
         let open = self
-            .service_inodes()
+            .non_probe_inodes()
             .filter(|file| file.mappable_handles > 0);
         open.filter_map(|file| fs::read_link(file.path()).ok())
             .collect()
@@ -338,7 +338,9 @@ impl Inodes {
                 continue;
             }
             let log = std::mem::take(&mut inode.unsynced);
-            let from = tear.as_mut().map_or(0, |random| log.tear_offset(random));
+            let from = tear
+                .as_mut()
+                .map_or(0, |random| log.random_tear_offset(random));
             if log.undo(&inode.file, from)? && !inode.is_probe {
                 let path = fs::read_link(inode.path())?;
                 let relative = path.strip_prefix(&root).unwrap_or(&path);

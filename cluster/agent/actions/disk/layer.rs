@@ -1,4 +1,4 @@
-//! Mounts the disk layer and runs its two threads: one answers the kernel, the other executes the
+//! Mounts the disk layer and runs its two threads: one serves the kernel, the other executes the
 //! agent's commands and releases delayed calls.
 //!
 //! The threads have their own descriptor table. The agent uses the mount too, and a thread that waits
@@ -23,14 +23,14 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{getegid, geteuid};
 
-use super::filesystem::Passthrough;
+use super::filesystem::PassthroughFs;
 use super::inodes::Inodes;
-use super::rules::{Call, Caller, Rules};
-use super::state::{CallOutcome, Command, State};
+use super::rules::{CallKind, Caller, ImpairmentRules};
+use super::state::{CallOutcome, Command, LayerState};
 use super::sync_calls;
 use super::unsynced::WRITEBACK_AGE;
 use crate::actions::disk::DEVICE;
-use crate::agent::blocking::blocking;
+use crate::agent::blocking::run_blocking;
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 
@@ -39,15 +39,15 @@ const DESCRIPTORS: u64 = 1 << 16;
 
 /// A handle to the mounted FUSE layer, which lives as long as the agent.
 #[derive(Clone)]
-pub(crate) struct Layer {
+pub(crate) struct FuseLayer {
     commands: mpsc::Sender<Command>,
     device: u64,
     /// The error that prevented intercepting `sync` and `syncfs`, if any.
     sync_error: Option<String>,
 }
 
-impl Layer {
-    pub(super) async fn mount(dir: PathBuf) -> Result<Layer, Refusal> {
+impl FuseLayer {
+    pub(super) async fn mount(dir: PathBuf) -> Result<FuseLayer, Refusal> {
         let (commands, received) = mpsc::channel();
         let (report, mounted) = mpsc::channel();
         let (mountpoint, wake) = (dir.clone(), commands.clone());
@@ -62,10 +62,10 @@ impl Layer {
         thread
             .spawn(run)
             .map_err(Refusal::io("start the disk layer"))?;
-        blocking(move || mounted.recv().map_err(layer_stopped_error)?).await?;
+        run_blocking(move || mounted.recv().map_err(layer_stopped_error)?).await?;
         // Without the layer, the directory would be on its parent's file system.
         let underlying = device_id(dir.join("..")).await?;
-        let mut layer = Layer {
+        let mut layer = FuseLayer {
             commands,
             device: device_id(dir).await?,
             sync_error: None,
@@ -90,16 +90,16 @@ impl Layer {
     /// Runs a closure on the layer's thread. It must neither capture nor return a descriptor.
     pub(super) async fn with_state<T: Send + 'static>(
         &self,
-        command: impl FnOnce(&mut State) -> T + Send + 'static,
+        command: impl FnOnce(&mut LayerState) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let layer = self.clone();
-        blocking(move || layer.with_state_blocking(command)).await
+        run_blocking(move || layer.with_state_blocking(command)).await
     }
 
-    /// Like [`Layer::with_state`], but blocks.
+    /// Like [`FuseLayer::with_state`], but blocks.
     fn with_state_blocking<T: Send + 'static>(
         &self,
-        command: impl FnOnce(&mut State) -> T + Send + 'static,
+        command: impl FnOnce(&mut LayerState) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let (answer, answered) = mpsc::channel();
         let command: Command = Box::new(move |state| drop(answer.send(command(state))));
@@ -116,12 +116,13 @@ impl Layer {
         first.map_or(Ok(()), |error| Err(Refusal::io("sync a file")(error)))
     }
 
-    /// Like [`Layer::sync`], for a service's thread. Disk faults may fail or delay the call.
+    /// Like [`FuseLayer::sync`], for a service's thread. Disk faults may fail or delay the call.
     pub(super) fn sync_for_thread(&self, thread: u32) -> Result<(), Refusal> {
         let (admit, admitted) = mpsc::channel();
         self.with_state_blocking(move |state| {
             let complete = move |call: io::Result<&mut Inodes>| drop(admit.send(call.map(drop)));
-            let submitted = state.submit(Some(thread), Caller::Service, Call::Sync, complete);
+            let submitted =
+                state.submit_call(Some(thread), Caller::Service, CallKind::Sync, complete);
             if submitted == CallOutcome::Discarded {
                 state.inodes.discard_all_unsynced();
             }
@@ -143,7 +144,7 @@ impl Layer {
         loop {
             tokio::time::sleep(WRITEBACK_AGE).await;
             let layer = self.clone();
-            blocking(move || {
+            run_blocking(move || {
                 layer.with_state_blocking(|state| state.is_writing_back = true)?;
                 layer.open_mmap_candidates()?.for_each(drop);
                 layer.with_state_blocking(|state| state.is_writing_back = false)
@@ -168,18 +169,18 @@ fn layer_stopped_error<E>(_: E) -> Refusal {
 
 async fn device_id(dir: PathBuf) -> Result<u64, Refusal> {
     let read = move || fs::metadata(dir).map_err(Refusal::io("read the data directory"));
-    Ok(blocking(read).await?.dev())
+    Ok(run_blocking(read).await?.dev())
 }
 
 fn start_fuse_session(
     dir: &Path,
     wake: mpsc::Sender<Command>,
-) -> Result<(Arc<Mutex<State>>, BackgroundSession), Refusal> {
+) -> Result<(Arc<Mutex<LayerState>>, BackgroundSession), Refusal> {
     create_data_dir(dir).map_err(Refusal::io("create the data directory"))?;
     unshare_files_and_fs().map_err(Refusal::io("isolate the disk layer's thread"))?;
-    let state = Arc::new(Mutex::new(State {
+    let state = Arc::new(Mutex::new(LayerState {
         inodes: Inodes::new(dir).map_err(Refusal::io("open the data directory"))?,
-        rules: Rules::default(),
+        rules: ImpairmentRules::default(),
         used: false,
         is_writing_back: false,
         dropped: Vec::new(),
@@ -205,7 +206,7 @@ fn start_fuse_session(
             "cannot mount FUSE: {error}; run as root, with CAP_SYS_ADMIN and a security profile that allows mounts"
         ))
     })?;
-    let filesystem = Passthrough {
+    let filesystem = PassthroughFs {
         state: Arc::clone(&state),
         wake,
     };
@@ -245,10 +246,10 @@ fn unshare_files_and_fs() -> io::Result<()> {
     )?)
 }
 
-fn serve_commands(state: &Mutex<State>, commands: &mpsc::Receiver<Command>) {
+fn serve_commands(state: &Mutex<LayerState>, commands: &mpsc::Receiver<Command>) {
     loop {
         let wait = {
-            let State { inodes, rules, .. } = &mut *lock(state);
+            let LayerState { inodes, rules, .. } = &mut *lock(state);
             rules.release_due_calls(inodes)
         };
         match commands.recv_timeout(wait) {

@@ -31,11 +31,11 @@ pub(super) fn cap_probe_delay(service_delay: Duration) -> Duration {
     service_delay.min(DELAY_MAX)
 }
 
-pub(super) struct Probe(PathBuf);
+pub(super) struct ProbeFile(PathBuf);
 
-impl Probe {
-    pub(super) fn new(dir: &Path, fault: u64) -> Probe {
-        Probe(dir.join(format!("{PREFIX}{fault}")))
+impl ProbeFile {
+    pub(super) fn new(dir: &Path, fault: u64) -> ProbeFile {
+        ProbeFile(dir.join(format!("{PREFIX}{fault}")))
     }
 
     pub(super) fn write_sync_read(&self) -> io::Result<()> {

@@ -57,7 +57,7 @@ impl Caller {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Call {
+pub(super) enum CallKind {
     Read,
     Overwrite,
     /// A write that needs new space, or a new directory entry.
@@ -65,12 +65,12 @@ pub(super) enum Call {
     Sync,
 }
 
-impl Call {
+impl CallKind {
     fn is_selected_by(self, operations: Operations) -> bool {
         match operations {
-            Operations::Sync => self == Call::Sync,
-            Operations::Write => matches!(self, Call::Overwrite | Call::Allocate),
-            Operations::Read => self == Call::Read,
+            Operations::Sync => self == CallKind::Sync,
+            Operations::Write => matches!(self, CallKind::Overwrite | CallKind::Allocate),
+            Operations::Read => self == CallKind::Read,
             Operations::All => true,
         }
     }
@@ -101,7 +101,7 @@ struct Rule {
 /// A callback that performs a file system call and replies, or replies with an injected error.
 pub(super) type Completion = Box<dyn FnOnce(io::Result<&mut Inodes>) + Send>;
 
-pub(super) struct Delayed {
+pub(super) struct DelayedCall {
     pub thread: u32,
     /// The end of the delay, by fault.
     pub until_ns: BTreeMap<u64, u64>,
@@ -110,13 +110,13 @@ pub(super) struct Delayed {
 
 /// The active impairments, by fault.
 #[derive(Default)]
-pub(super) struct Rules {
+pub(super) struct ImpairmentRules {
     rules: BTreeMap<u64, Rule>,
-    delayed: Vec<Delayed>,
+    delayed: Vec<DelayedCall>,
 }
 
-impl Rules {
-    pub(super) fn add(&mut self, fault: u64, impairment: Impairment, random: Random) {
+impl ImpairmentRules {
+    pub(super) fn add_impairment(&mut self, fault: u64, impairment: Impairment, random: Random) {
         self.rules.insert(
             fault,
             Rule {
@@ -161,7 +161,7 @@ impl Rules {
     }
 
     /// Returns the error that an active fault injects into this call, if any.
-    pub(super) fn inject_error(&mut self, caller: Caller, call: Call) -> io::Result<()> {
+    pub(super) fn inject_error(&mut self, caller: Caller, call: CallKind) -> io::Result<()> {
         for (_, rule) in self.rules_for(caller) {
             let errno = match rule.impairment {
                 Impairment::Error {
@@ -177,7 +177,8 @@ impl Rules {
                     libc::EIO
                 }
                 Impairment::Full { overwrites }
-                    if call == Call::Allocate || (overwrites && call == Call::Overwrite) =>
+                    if call == CallKind::Allocate
+                        || (overwrites && call == CallKind::Overwrite) =>
                 {
                     libc::ENOSPC
                 }
@@ -190,7 +191,7 @@ impl Rules {
     }
 
     /// The time until which each active fault delays a call that arrives now.
-    pub(super) fn delay_deadlines(&mut self, caller: Caller, call: Call) -> BTreeMap<u64, u64> {
+    pub(super) fn delay_deadlines(&mut self, caller: Caller, call: CallKind) -> BTreeMap<u64, u64> {
         let mut until_ns = BTreeMap::new();
         for (&fault, rule) in self.rules_for(caller) {
             if let Impairment::Slow {
@@ -209,7 +210,7 @@ impl Rules {
         until_ns
     }
 
-    pub(super) fn enqueue_delayed(&mut self, call: Delayed) {
+    pub(super) fn enqueue_delayed(&mut self, call: DelayedCall) {
         self.delayed.push(call);
     }
 

@@ -3,11 +3,11 @@
 use std::io;
 
 use super::inodes::Inodes;
-use super::rules::{Call, Caller, Delayed, Rules};
+use super::rules::{CallKind, Caller, DelayedCall, ImpairmentRules};
 
-pub(super) struct State {
+pub(super) struct LayerState {
     pub inodes: Inodes,
-    pub rules: Rules,
+    pub rules: ImpairmentRules,
     /// Whether a service has written through the layer.
     pub used: bool,
     /// Whether the periodic writeback of mapped pages is in progress.
@@ -24,18 +24,18 @@ pub(super) enum CallOutcome {
     Discarded,
 }
 
-impl State {
+impl LayerState {
     /// Fails, delays or performs a call. It is delayed only if a known thread waits for it.
-    pub(super) fn submit(
+    pub(super) fn submit_call(
         &mut self,
         thread: Option<u32>,
         caller: Caller,
-        call: Call,
+        call: CallKind,
         complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
     ) -> CallOutcome {
         if let Err(error) = self.rules.inject_error(caller, call) {
             complete(Err(error));
-            return match call == Call::Sync && self.rules.discards_on_sync_failure(caller) {
+            return match call == CallKind::Sync && self.rules.discards_on_sync_failure(caller) {
                 true => CallOutcome::Discarded,
                 false => CallOutcome::Completed,
             };
@@ -43,7 +43,7 @@ impl State {
         if let Some(thread) = thread {
             let until_ns = self.rules.delay_deadlines(caller, call);
             if !until_ns.is_empty() {
-                self.rules.enqueue_delayed(Delayed {
+                self.rules.enqueue_delayed(DelayedCall {
                     thread,
                     until_ns,
                     complete: Box::new(complete),
@@ -56,4 +56,4 @@ impl State {
     }
 }
 
-pub(super) type Command = Box<dyn FnOnce(&mut State) + Send>;
+pub(super) type Command = Box<dyn FnOnce(&mut LayerState) + Send>;

@@ -1,7 +1,7 @@
 //! Intercepts `sync` and `syncfs`, which Linux does not forward to a FUSE file system.
 //!
 //! A seccomp filter on the agent, which every program that it starts inherits, suspends these two
-//! calls until a thread here has answered them. See seccomp_unotify(2).
+//! calls until a thread here responds to them. See seccomp_unotify(2).
 
 use std::fs;
 use std::io;
@@ -14,7 +14,7 @@ use std::thread;
 use libc::{seccomp_data, seccomp_notif, seccomp_notif_resp, sock_filter};
 use nix::errno::Errno;
 
-use super::layer::Layer;
+use super::layer::FuseLayer;
 
 /// `AUDIT_ARCH_*` of this program: its ELF machine, 64-bit and little-endian.
 const ARCHITECTURE: u32 = 0xc000_0000
@@ -24,16 +24,16 @@ const ARCHITECTURE: u32 = 0xc000_0000
         libc::EM_X86_64
     } as u32;
 
-struct Listener {
+struct SeccompListener {
     notifications: OwnedFd,
-    layer: Layer,
+    layer: FuseLayer,
     /// The device ids of the file systems on which `syncfs` also syncs the data directory.
     devices: [u64; 2],
 }
 
 /// Intercepts the sync calls of all programs that are started from now on.
-pub(super) fn intercept_sync_calls(layer: Layer, devices: [u64; 2]) -> io::Result<()> {
-    let listener = Arc::new(Listener {
+pub(super) fn intercept_sync_calls(layer: FuseLayer, devices: [u64; 2]) -> io::Result<()> {
+    let listener = Arc::new(SeccompListener {
         notifications: install_seccomp_filter()?,
         layer,
         devices,
@@ -76,18 +76,18 @@ fn install_seccomp_filter() -> io::Result<OwnedFd> {
         // SAFETY: the kernel only reads `program` and `filter`, which outlive the call.
         Errno::result(unsafe { libc::syscall(libc::SYS_seccomp, mode, flags, &raw const program) })
     };
-    // Before Linux 5.19, a signal can interrupt a call that is being answered.
+    // Before Linux 5.19, a signal can interrupt a call that awaits its response.
     let listener = install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0))?;
     // SAFETY: the call returned a new descriptor.
     Ok(unsafe { OwnedFd::from_raw_fd(listener as i32) })
 }
 
-impl Listener {
+impl SeccompListener {
     fn serve(self: Arc<Self>) {
         loop {
             match self.receive() {
                 Ok(call) => {
-                    // A fault may delay the answer.
+                    // A fault may delay the response.
                     let listener = Arc::clone(&self);
                     if thread::Builder::new()
                         .spawn(move || listener.respond(&call))

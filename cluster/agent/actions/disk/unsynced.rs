@@ -104,7 +104,7 @@ impl UndoLog {
     }
 
     /// The undo log for a new file of length `len` that is renamed over this file.
-    pub(super) fn log_for_rename_over(
+    pub(super) fn undo_log_for_replacement(
         &self,
         file: &File,
         len: u64,
@@ -171,7 +171,7 @@ impl UndoLog {
     }
 
     /// A random sector boundary at which to tear unsynced writes; 0 for a file replaced by rename.
-    pub(super) fn tear_offset(&self, random: &mut Random) -> u64 {
+    pub(super) fn random_tear_offset(&self, random: &mut Random) -> u64 {
         let spans = self.generations.iter().filter_map(|old| old.span.clone());
         let span = spans
             .reduce(covering_range)

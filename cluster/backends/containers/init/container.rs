@@ -13,7 +13,7 @@ use super::config::{CONFIG_FILE, CONFIG_VARIABLE, Config};
 use super::ownership::{self, FileOwner};
 use super::user::{Identity, User};
 use super::{host_view, tools};
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::step::{StepError, StepResult, step};
 
 /// The container in which this process is pid 1.
 pub(crate) struct Container {
@@ -46,21 +46,21 @@ impl Container {
     }
 
     /// Gives schism's files to the image's user, and returns the identity for services and hooks.
-    pub(crate) fn prepare_service(&self) -> io::Result<Identity<'_>> {
-        ownership::transfer_to_user(&self.config, self.owner, &self.user)?;
+    pub(crate) fn prepare_service_identity(&self) -> io::Result<Identity<'_>> {
+        ownership::chown_to_image_user(&self.config, self.owner, &self.user)?;
         Ok(Identity::Service(&self.user))
     }
 
     /// Installs the host's Python if a hook script mentions it. Doing so at startup would expose it
     /// to the image's own programs.
-    pub(crate) fn prepare_hook(&self, script: &str) -> io::Result<()> {
+    pub(crate) fn install_python_if_used(&self, script: &str) -> io::Result<()> {
         if script.contains("python3") {
             tools::install_python(&self.config.host)?;
         }
         Ok(())
     }
 
-    fn set_up() -> Step<&'static Container> {
+    fn set_up() -> StepResult<&'static Container> {
         let (1, Ok(json)) = (std::process::id(), std::env::var(CONFIG_VARIABLE)) else {
             return Err(StepError::Check(
                 "this is an internal command that only schism runs".to_owned(),
@@ -93,7 +93,9 @@ impl Container {
     }
 
     /// Sets the container up, runs `work` and cleans up.
-    pub(super) fn run(work: fn(&Container) -> Step<ExitCode>) -> Step<ExitCode> {
+    pub(super) fn set_up_and_run(
+        work: fn(&Container) -> StepResult<ExitCode>,
+    ) -> StepResult<ExitCode> {
         let container = Container::set_up()?;
         let exit = work(container);
         // As pid 1, this reaches exactly the container's processes. It fails if there are none.

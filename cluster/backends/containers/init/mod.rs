@@ -22,7 +22,7 @@ use self::config::{CONFIG_FILE, CONFIG_VARIABLE, Config};
 use self::container::Container;
 pub(crate) use self::user::Identity;
 use crate::clock::monotonic_ns;
-use crate::emulation::step::{Step, StepError, step};
+use crate::emulation::step::{StepError, StepResult, step};
 
 /// The hidden subcommand for a node; it takes the agent's arguments.
 pub(crate) const NODE: &str = "container-node";
@@ -37,8 +37,8 @@ const NETWORK_WITHIN_NS: u64 = 120_000_000_000;
 
 pub(crate) fn main(subcommand: &str) -> ExitCode {
     let result = match subcommand {
-        NODE => Container::run(|_| run_node()),
-        SHELL => Container::run(run_shell),
+        NODE => Container::set_up_and_run(|_| run_node()),
+        SHELL => Container::set_up_and_run(run_shell),
         _ => run_host_shell(),
     };
     result.unwrap_or_else(|error| {
@@ -48,7 +48,7 @@ pub(crate) fn main(subcommand: &str) -> ExitCode {
 }
 
 /// Signals the controller that the container is running, waits for the network, and runs the agent.
-fn run_node() -> Step<ExitCode> {
+fn run_node() -> StepResult<ExitCode> {
     step("write to the controller", io::stdout().write_all(b"\n"))?;
     let addr = std::env::args().nth(3).unwrap_or_default();
     let (input, deadline_ns) = (io::stdin(), monotonic_ns() + NETWORK_WITHIN_NS);
@@ -76,7 +76,7 @@ fn shell_command() -> Command {
     Command::new("/bin/sh")
 }
 
-fn run_shell(container: &Container) -> Step<ExitCode> {
+fn run_shell(container: &Container) -> StepResult<ExitCode> {
     let mut command = shell_command();
     command
         .args(std::env::args_os().skip(3))
@@ -104,7 +104,7 @@ fn run_shell(container: &Container) -> Step<ExitCode> {
     Ok(ExitCode::from(status.code().unwrap_or(1) as u8))
 }
 
-fn run_host_shell() -> Step<ExitCode> {
+fn run_host_shell() -> StepResult<ExitCode> {
     let json = step("read the configuration", std::fs::read(CONFIG_FILE))?;
     let config: Config = step("read the configuration", serde_json::from_slice(&json))?;
     let mut command = shell_command();

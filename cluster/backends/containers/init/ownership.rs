@@ -43,7 +43,11 @@ pub(super) fn make_parents_searchable(config: &Config) -> io::Result<()> {
 }
 
 /// Transfers the files of the controller and the agent to the image's user.
-pub(super) fn transfer_to_user(config: &Config, owner: FileOwner, user: &User) -> io::Result<()> {
+pub(super) fn chown_to_image_user(
+    config: &Config,
+    owner: FileOwner,
+    user: &User,
+) -> io::Result<()> {
     // Root needs no shared file, but may enter a user namespace in which only it is mapped.
     for dir in config
         .writable_dirs()

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ssh2::Session;
 
-use super::config::Target;
+use super::config::SshTarget;
 use super::error::SshError;
 
-pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshError> {
+pub(super) fn authenticate(session: &Session, to: &SshTarget) -> Result<(), SshError> {
     // This tries the method `none`, which some servers accept.
     let methods = session
         .auth_methods(&to.user)
@@ -20,9 +20,9 @@ pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshErro
     }
     let keys = match &to.key {
         Some(key) => vec![key.clone()],
-        None => to.key_files("IdentityFile")?,
+        None => to.option_key_paths("IdentityFile")?,
     };
-    let certificates = to.key_files("CertificateFile")?;
+    let certificates = to.option_key_paths("CertificateFile")?;
     let mut failures = Vec::new();
     for key in keys.iter().filter(|key| key.exists() || keys.len() == 1) {
         let own = with_suffix(key, "-cert.pub");
@@ -73,7 +73,7 @@ pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshErro
 /// Offers the agent's keys. Configured ones go first, because servers limit the attempts.
 fn try_ssh_agent(
     session: &Session,
-    to: &Target,
+    to: &SshTarget,
     configured: &[PathBuf],
     failures: &mut Vec<String>,
 ) -> Result<(), ssh2::Error> {
@@ -99,7 +99,7 @@ fn try_ssh_agent(
     let mut keys = agent.identities()?;
     keys.sort_by_key(is_other);
     for key in keys {
-        let why = if is_other(&key) && to.get("IdentitiesOnly").is_some() {
+        let why = if is_other(&key) && to.enabled_option("IdentitiesOnly").is_some() {
             "excluded by IdentitiesOnly, since no IdentityFile has a matching .pub file".to_owned()
         } else if let Err(error) = agent.userauth(&to.user, &key) {
             error.message().to_owned()

@@ -21,7 +21,7 @@ hostkeyalgorithms ssh-ed25519,ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2
 
 /// An SSH server and the options for it.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct SshTarget {
     /// The host alias, before `HostName` is applied.
     alias: String,
     pub host: String,
@@ -64,7 +64,7 @@ impl Account {
     /// Evaluates the configuration for a host. The given options override it.
     fn evaluate_ssh_config(&self, host: &str, overrides: &[String]) -> Result<String, SshError> {
         let file = self.home.join(".ssh/config");
-        let mut ssh = command("ssh");
+        let mut ssh = local_command("ssh");
         if self.home != self.registered_home {
             let empty = Path::new("/dev/null");
             ssh.arg("-F").arg(if file.exists() { &file } else { empty });
@@ -84,32 +84,32 @@ impl Account {
     }
 }
 
-impl std::fmt::Display for Target {
+impl std::fmt::Display for SshTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}@{}:{}", self.user, self.host, self.port)
     }
 }
 
-impl Target {
-    pub(super) fn of(machine: &Machine) -> Result<Target, SshError> {
+impl SshTarget {
+    pub(super) fn for_machine(machine: &Machine) -> Result<SshTarget, SshError> {
         let (user, host, port) = parse_destination(&machine.host);
         let (user, port) = (machine.user.as_deref().or(user), machine.port.or(port));
-        let mut target = Target::resolve((user, host, port), &machine.jump.join(","))?;
+        let mut target = SshTarget::resolve((user, host, port), &machine.jump.join(","))?;
         target.key = machine.key.as_ref().map(|key| target.expand_home(key));
         Ok(target)
     }
 
     /// The last jump host on the way to this host, if any.
-    pub(super) fn last_jump_host(&self) -> Result<Option<Target>, SshError> {
-        let Some(jumps) = self.get("ProxyJump") else {
+    pub(super) fn last_jump_host(&self) -> Result<Option<SshTarget>, SshError> {
+        let Some(jumps) = self.enabled_option("ProxyJump") else {
             return Ok(None);
         };
         let jumps = self.expand_tokens("ProxyJump", jumps)?;
         let (before, last) = jumps.rsplit_once(',').unwrap_or(("", &jumps));
-        Target::resolve(parse_destination(last), before).map(Some)
+        SshTarget::resolve(parse_destination(last), before).map(Some)
     }
 
-    fn resolve((user, host, port): Destination<'_>, jumps: &str) -> Result<Target, SshError> {
+    fn resolve((user, host, port): Destination<'_>, jumps: &str) -> Result<SshTarget, SshError> {
         // `ProxyCommand` and `Match exec` pass these to a shell.
         let is_special = |c: char| c.is_whitespace() || "'\"`$;&|<>(){}*?".contains(c);
         let is_invalid =
@@ -126,7 +126,7 @@ impl Target {
         let account = Account::current();
         let options = account.evaluate_ssh_config(host, &overrides)?;
         let first = |option| option_values(&options, option).next();
-        Ok(Target {
+        Ok(SshTarget {
             alias: host.to_owned(),
             host: first("HostName").unwrap_or(host).to_owned(),
             port: first("Port")
@@ -145,13 +145,13 @@ impl Target {
     }
 
     /// The value of an option; `None` if it is unset, `none`, `no` or `false`.
-    pub(super) fn get(&self, option: &'static str) -> Option<&str> {
+    pub(super) fn enabled_option(&self, option: &'static str) -> Option<&str> {
         let is_on = |value: &&str| !["none", "no", "false"].contains(value);
         self.raw_option(option).filter(is_on)
     }
 
     /// The paths of a repeatable option such as `IdentityFile`, with tokens and variables expanded.
-    pub(super) fn key_files(&self, option: &'static str) -> Result<Vec<PathBuf>, SshError> {
+    pub(super) fn option_key_paths(&self, option: &'static str) -> Result<Vec<PathBuf>, SshError> {
         let files = option_values(&self.options, option).filter(|file| *file != "none");
         let path = |file| {
             let file = expand_variables(option, &self.expand_tokens(option, file)?)?;
@@ -161,8 +161,8 @@ impl Target {
     }
 
     /// The paths of an option such as `UserKnownHostsFile`, which lists them unquoted on one line.
-    pub(super) fn listed_files(&self, option: &'static str) -> Vec<PathBuf> {
-        let list = self.get(option).unwrap_or_default();
+    pub(super) fn option_path_list(&self, option: &'static str) -> Vec<PathBuf> {
+        let list = self.enabled_option(option).unwrap_or_default();
         let list = list.replace(" /", "\n/").replace(" ~", "\n~");
         list.lines()
             .map(|file| self.expand_home(Path::new(file)))
@@ -190,7 +190,10 @@ impl Target {
                 'd' => self.account.home.display().to_string(),
                 'h' => self.host.clone(),
                 'i' => getuid().to_string(),
-                'k' => self.get("HostKeyAlias").unwrap_or(&self.alias).to_owned(),
+                'k' => self
+                    .enabled_option("HostKeyAlias")
+                    .unwrap_or(&self.alias)
+                    .to_owned(),
                 'L' => local.split('.').next().unwrap_or_default().to_owned(),
                 'l' => local.to_string(),
                 'n' => self.alias.clone(),
@@ -213,7 +216,7 @@ impl Target {
         // With a shared connection, `ssh` skips every step that can fail here.
         let options = options.iter().copied().chain(["ControlPath"]);
         let set: Vec<&str> = options
-            .filter(|option| self.get(option).is_some())
+            .filter(|option| self.enabled_option(option).is_some())
             .collect();
         match set.is_empty() {
             true => String::new(),
@@ -267,7 +270,7 @@ fn parse_destination(name: &str) -> Destination<'_> {
     clippy::disallowed_methods,
     reason = "OpenSSH's tools and the user's ProxyCommand run on the controller"
 )]
-pub(super) fn command(program: &str) -> Command {
+pub(super) fn local_command(program: &str) -> Command {
     Command::new(program)
 }
 

@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 
 use super::SshSession;
 use super::auth::authenticate;
-use super::config::{Target, command};
+use super::config::{SshTarget, local_command};
 use super::error::SshError;
 use super::host_keys::KnownKeys;
 use crate::backends::files::log_tail;
@@ -40,12 +40,12 @@ impl Drop for Proxy {
 }
 
 /// Connects and authenticates to a host that is `depth` hops before the final host.
-pub(super) fn log_in(to: &Target, depth: usize) -> Result<SshSession, SshError> {
+pub(super) fn log_in(to: &SshTarget, depth: usize) -> Result<SshSession, SshError> {
     let mut session = Session::new()?;
     session.set_timeout(ANSWER_WITHIN_MS);
     let known = KnownKeys::read(&session, to);
     choose_algorithms(&session, to, &known)?;
-    let (socket, proxy) = match (to.last_jump_host()?, to.get("ProxyCommand")) {
+    let (socket, proxy) = match (to.last_jump_host()?, to.enabled_option("ProxyCommand")) {
         (Some(jump), _) => (connect_through_jump_host(to, &jump, depth)?, None),
         (None, Some(line)) => {
             connect_through_proxy_command(to, line).map(|(socket, proxy)| (socket, Some(proxy)))?
@@ -66,7 +66,7 @@ pub(super) fn log_in(to: &Target, depth: usize) -> Result<SshSession, SshError> 
         }
         return Err(connect_error(to, &why));
     }
-    known.verify(&session)?;
+    known.verify_host_key(&session)?;
     authenticate(&session, to)?;
     Ok(SshSession {
         session,
@@ -77,7 +77,7 @@ pub(super) fn log_in(to: &Target, depth: usize) -> Result<SshSession, SshError> 
 
 fn choose_algorithms(
     session: &Session,
-    to: &Target,
+    to: &SshTarget,
     known: &KnownKeys<'_>,
 ) -> Result<(), SshError> {
     for (option, method) in [
@@ -88,7 +88,7 @@ fn choose_algorithms(
         ("MACs", MethodType::MacCs),
         ("MACs", MethodType::MacSc),
     ] {
-        let Some(allowed) = to.get(option) else {
+        let Some(allowed) = to.enabled_option(option) else {
             continue;
         };
         let mut supported = session.supported_algs(method)?;
@@ -119,7 +119,7 @@ fn choose_algorithms(
     Ok(())
 }
 
-fn connect_error(to: &Target, why: &dyn std::fmt::Display) -> SshError {
+fn connect_error(to: &SshTarget, why: &dyn std::fmt::Display) -> SshError {
     SshError::Login(format!(
         "cannot connect to {to}: {why}\n  check that the host is up and sshd is listening: `ssh {}` must work{}",
         to.ssh_args(),
@@ -127,12 +127,12 @@ fn connect_error(to: &Target, why: &dyn std::fmt::Display) -> SshError {
     ))
 }
 
-fn connect_directly(to: &Target) -> io::Result<OwnedFd> {
+fn connect_directly(to: &SshTarget) -> io::Result<OwnedFd> {
     let seconds = to
-        .get("ConnectTimeout")
+        .enabled_option("ConnectTimeout")
         .and_then(|value| value.parse().ok());
     let within = Duration::from_secs(seconds.filter(|&s| s > 0).unwrap_or(CONNECT_WITHIN_S));
-    let is_allowed = |addr: &SocketAddr| match to.get("AddressFamily") {
+    let is_allowed = |addr: &SocketAddr| match to.enabled_option("AddressFamily") {
         Some("inet") => addr.is_ipv4(),
         Some("inet6") => addr.is_ipv6(),
         _ => true,
@@ -155,8 +155,8 @@ fn connect_directly(to: &Target) -> io::Result<OwnedFd> {
 
 /// Returns a socket that a background thread forwards to the target through the jump host.
 fn connect_through_jump_host(
-    to: &Target,
-    jump: &Target,
+    to: &SshTarget,
+    jump: &SshTarget,
     depth: usize,
 ) -> Result<OwnedFd, SshError> {
     if depth == JUMPS_MAX {
@@ -178,8 +178,8 @@ fn connect_through_jump_host(
     Ok(theirs.into())
 }
 
-fn connect_through_proxy_command(to: &Target, line: &str) -> Result<(OwnedFd, Proxy), SshError> {
-    if to.get("ProxyUseFdpass").is_some() {
+fn connect_through_proxy_command(to: &SshTarget, line: &str) -> Result<(OwnedFd, Proxy), SshError> {
+    if to.enabled_option("ProxyUseFdpass").is_some() {
         let why = "schism does not support ProxyUseFdpass; use a ProxyCommand that relays standard input and output";
         return Err(SshError::Config(why.to_owned()));
     }
@@ -188,7 +188,7 @@ fn connect_through_proxy_command(to: &Target, line: &str) -> Result<(OwnedFd, Pr
     let shell = std::env::var("SHELL")
         .ok()
         .filter(|shell| !shell.is_empty());
-    let process = command(shell.as_deref().unwrap_or("/bin/sh"))
+    let process = local_command(shell.as_deref().unwrap_or("/bin/sh"))
         .args([
             "-c",
             &format!("exec {}", to.expand_tokens("ProxyCommand", line)?),

@@ -8,12 +8,12 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use glob::Pattern;
 use ssh2::{CheckResult, HashType, KnownHostFileKind, Session};
 
-use super::config::{Target, command};
+use super::config::{SshTarget, local_command};
 use super::error::SshError;
 
 /// The `known_hosts` entries for one host.
 pub(super) struct KnownKeys<'a> {
-    to: &'a Target,
+    to: &'a SshTarget,
     /// The name under which the host is listed.
     name: String,
     entries: Vec<Entry>,
@@ -31,8 +31,8 @@ struct Entry {
 }
 
 impl<'a> KnownKeys<'a> {
-    pub(super) fn read(session: &Session, to: &'a Target) -> KnownKeys<'a> {
-        let alias = to.get("HostKeyAlias");
+    pub(super) fn read(session: &Session, to: &'a SshTarget) -> KnownKeys<'a> {
+        let alias = to.enabled_option("HostKeyAlias");
         let host = alias.unwrap_or(&to.host).to_lowercase();
         let name = match alias.is_some() || to.port == 22 {
             true => host.clone(),
@@ -42,7 +42,7 @@ impl<'a> KnownKeys<'a> {
         let options = ["UserKnownHostsFile", "GlobalKnownHostsFile"];
         for file in options
             .into_iter()
-            .flat_map(|option| to.listed_files(option))
+            .flat_map(|option| to.option_path_list(option))
         {
             for line in String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).lines() {
                 let mut words = line.split_whitespace().peekable();
@@ -86,7 +86,7 @@ impl<'a> KnownKeys<'a> {
         self.entries_with_marker("").any(|entry| entry.kind == kind)
     }
 
-    pub(super) fn verify(&self, session: &Session) -> Result<(), SshError> {
+    pub(super) fn verify_host_key(&self, session: &Session) -> Result<(), SshError> {
         let (to, name) = (self.to, &self.name);
         let (blob, _) = session.host_key().ok_or_else(ssh2::Error::unknown)?;
         let kind = key_type(blob).ok_or_else(ssh2::Error::unknown)?;
@@ -145,7 +145,7 @@ impl<'a> KnownKeys<'a> {
         {
             return Ok(Some(entry.file.clone()));
         }
-        let Some(file) = self.to.key_files("RevokedHostKeys")?.pop() else {
+        let Some(file) = self.to.option_key_paths("RevokedHostKeys")?.pop() else {
             return Ok(None);
         };
         let is_revoked = is_key_revoked(&file, kind, key).map_err(|error| {
@@ -156,7 +156,7 @@ impl<'a> KnownKeys<'a> {
 
     /// Appends a new key to the user's file, as `ssh` does, so that a later change is detected.
     fn append_to_known_hosts(&self, kind: &str, key: &str) -> Result<(), SshError> {
-        let files = self.to.listed_files("UserKnownHostsFile");
+        let files = self.to.option_path_list("UserKnownHostsFile");
         let Some(path) = files.first() else {
             return Ok(());
         };
@@ -199,7 +199,7 @@ fn is_key_revoked(file: &Path, kind: &str, key: &str) -> io::Result<bool> {
     }
     let mut public = tempfile::NamedTempFile::new()?;
     writeln!(public, "{kind} {key}")?;
-    let query = command("ssh-keygen")
+    let query = local_command("ssh-keygen")
         .arg("-Qf")
         .arg(file)
         .arg(public.path())

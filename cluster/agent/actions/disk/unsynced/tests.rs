@@ -50,11 +50,11 @@ impl LoggedFile {
         self.log.resize(len);
     }
 
-    fn replace(&mut self, content: &[u8]) {
+    fn replace_by_rename(&mut self, content: &[u8]) {
         let (file, len) = (self.file.as_file(), content.len() as u64);
         self.log = self
             .log
-            .log_for_rename_over(file, len, self.now_ns)
+            .undo_log_for_replacement(file, len, self.now_ns)
             .unwrap();
         self.file = LoggedFile::new(content).file;
     }
@@ -152,12 +152,17 @@ fn page_of_a_failed_fsync_is_lost_unless_rewritten() {
 fn unsynced_rename_over_a_file_is_undone_atomically() {
     let replaced = || {
         let mut file = LoggedFile::new(b"first");
-        file.replace(b"2nd");
+        file.replace_by_rename(b"2nd");
         file.advance_time(10_000);
-        file.replace(&[3; 2 * PAGE]);
+        file.replace_by_rename(&[3; 2 * PAGE]);
         file
     };
-    assert_eq!(replaced().log.tear_offset(&mut Seed::new(1).stream()), 0);
+    assert_eq!(
+        replaced()
+            .log
+            .random_tear_offset(&mut Seed::new(1).stream()),
+        0
+    );
     assert_eq!(replaced().content_after_power_loss(0), b"first");
     let mut aged = replaced();
     aged.advance_time(25_000);
