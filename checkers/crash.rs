@@ -158,7 +158,7 @@ pub fn client_crashes(history: &History) -> Vec<String> {
     let exits = unexplained_exits(history).into_iter();
     exits
         .filter(|&exit| is_client_exit(exit))
-        .map(describe)
+        .map(describe_exit)
         .collect()
 }
 

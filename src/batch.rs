@@ -287,7 +287,10 @@ impl JobFactory<'_> {
             dir: self.dir.join(&relative_dir),
             seed: seed.unwrap_or_else(crate::suite::fresh_seed),
             keep_data: self.options.keep_data,
-            mutation_score: self.power.of_cell(cell).map(MutationScore::sentence),
+            mutation_score: self
+                .power
+                .of_cell(cell)
+                .map(MutationScore::summary_sentence),
             cancel: self.cancel.clone(),
             events: self.events.of_cell(&name),
         };

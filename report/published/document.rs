@@ -96,7 +96,7 @@ fn html_block(block: &Block) -> Markup {
         // Browsers expand it when a link targets its content.
         Block::Fold { title, id, blocks } => details.part {
             summary { (title) }
-            div id=(id) { (self::html(blocks)) }
+            div id=(id) { (render_html(blocks)) }
         },
         // On a narrow screen, the cells are stacked under their column titles.
         Block::Table(head, rows) => (html_table(head, rows)),
@@ -147,7 +147,7 @@ fn markdown_block(block: &Block) -> String {
             html! { summary { (title) } a id=(id) {} }
                 .into_string()
                 .replace('\n', " "),
-            self::markdown(blocks)
+            render_markdown(blocks)
         ),
         Block::Table(head, rows) => {
             let mut out = row(&mut head.iter().map(|title| markdown::text(title)));
