@@ -5,8 +5,8 @@ use checkers::{Budget, CHECKERS, find};
 use history::{Event, Header, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
-use crate::Random;
 use crate::registers::{generate_history, register_load};
+use crate::support::Random;
 
 const EVENTS: u64 = 1_000_000;
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use benches::{Benchmark, Table};
 
-use crate::{Random, verdict_name};
+use crate::support::{Random, verdict_name};
 
 const OPS: usize = 300_000;
 const CLIENTS: usize = 20;

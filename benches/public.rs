@@ -9,8 +9,9 @@ use checkers::linearizable::models::{Kv, Register};
 use checkers::linearizable::{Model, is_linearizable};
 use history::{History, Op, Options};
 
+use crate::baseline;
+use crate::support::verdict_name;
 use crate::whole_map::{WholeMap, move_keys_into_values};
-use crate::{baseline, verdict_name};
 
 const ETCD: &str = "Porcupine's 102 etcd logs";
 const KNOSSOS: &str = "Knossos' files";

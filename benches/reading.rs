@@ -6,7 +6,7 @@ use benches::{Benchmark, Table};
 use history::{Event, Header, HistoryWriter, Kind, Process};
 use serde_json::{Value, json};
 
-use crate::temp_file;
+use crate::support::temp_file;
 
 const OPS: u64 = 300_000;
 

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use history::{Event, Header, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
-use crate::Random;
+use crate::support::Random;
 
 /// Serial transactions in 50 sessions, each with five reads or writes over 10,000 keys: the load on
 /// which AWDIT was measured.

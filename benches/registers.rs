@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use benches::{Benchmark, Table, measure};
 
-use crate::{Random, verdict_name};
+use crate::support::{Random, verdict_name};
 
 /// The data type under test.
 #[derive(Clone, Copy)]

@@ -8,7 +8,8 @@ use checkers::{Budget, Checked, find};
 use history::History;
 use serde_json::Value;
 
-use crate::{register_transactions, temp_file};
+use crate::register_transactions;
+use crate::support::temp_file;
 use testing::simulator::{self, Database, Load};
 
 /// The number of list-append transactions.
