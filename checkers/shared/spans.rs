@@ -6,14 +6,14 @@ pub(crate) type Spans = Vec<(u64, u64)>;
 /// Sorts spans and joins those that touch.
 pub(crate) fn join(mut spans: Spans) -> Spans {
     spans.sort_unstable();
-    spans.dedup_by(|next, last| {
-        let touches = next.0 <= last.1;
-        if touches {
-            last.1 = last.1.max(next.1);
+    let mut joined: Spans = Vec::with_capacity(spans.len());
+    for (start, end) in spans {
+        match joined.last_mut() {
+            Some(last) if start <= last.1 => last.1 = last.1.max(end),
+            _ => joined.push((start, end)),
         }
-        touches
-    });
-    spans
+    }
+    joined
 }
 
 /// How many nanoseconds of `from..to` these spans cover.
