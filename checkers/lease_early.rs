@@ -9,7 +9,7 @@ use history::{EventRef, History, Meaning};
 use rustc_hash::FxHashMap;
 use verdict::params::Param;
 
-use self::outages::{OutageResults, SURVIVES_OUTAGES};
+use self::outages::{LeaseSurvival, SURVIVES_OUTAGES};
 use crate::gravity::{InForce, gravest};
 use crate::shared::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
 use crate::shared::property::Property;
@@ -116,7 +116,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         None => holds.verdict_without_violation(drift, clocks),
         Some(early) => explain_early_expiry(history, &holds, early),
     };
-    let result = match OutageResults::of(history, &holds) {
+    let result = match LeaseSurvival::of(history, &holds) {
         Some(outages) => outages.merge_into(result),
         None => result,
     };

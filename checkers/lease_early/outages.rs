@@ -33,7 +33,7 @@ pub(super) const SURVIVES_OUTAGES: Param = Param {
 
 /// The outcomes of the leases whose deadline fell into an outage.
 #[derive(Default)]
-pub(super) struct OutageResults {
+pub(super) struct LeaseSurvival {
     survived: u64,
     lost: u64,
     /// The first proven loss.
@@ -42,14 +42,14 @@ pub(super) struct OutageResults {
     undecided: Option<u64>,
 }
 
-impl OutageResults {
+impl LeaseSurvival {
     /// Checks every lease against every outage; `None` unless `survives_outages` is set.
-    pub(super) fn of(history: &History, holds: &Holds<'_>) -> Option<OutageResults> {
+    pub(super) fn of(history: &History, holds: &Holds<'_>) -> Option<LeaseSurvival> {
         if history.header.params.get(SURVIVES_OUTAGES.name) != Some(&Value::Bool(true)) {
             return None;
         }
         let analysis = OutageAnalysis::of(history, holds);
-        let mut results = OutageResults::default();
+        let mut results = LeaseSurvival::default();
         for outage in quorum_loss::periods_without_quorum(history) {
             for hold in &holds.holds {
                 match analysis.lease_outcome(hold, outage) {

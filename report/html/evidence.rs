@@ -10,13 +10,13 @@ use crate::story::{CounterexampleRow, CounterexampleView};
 use crate::text;
 
 /// At most this many counterexamples are shown; `result.json` has all.
-const STORIES_MAX: usize = 6;
+const COUNTEREXAMPLES_MAX: usize = 6;
 
 impl Page<'_> {
     pub(super) fn counterexample_sections(&self) -> Markup {
         let all = self.samples.outcome_totals().iter().sum();
         html! {
-            @for (at, (property, story)) in self.stories.iter().take(STORIES_MAX).enumerate() {
+            @for (at, (property, story)) in self.stories.iter().take(COUNTEREXAMPLES_MAX).enumerate() {
                 @let shown = text::plural(story.rows.len() as u64, "event");
                 h2 id=[(at == 0).then_some("happened")] {
                     "What happened: " (property.name)
@@ -25,8 +25,8 @@ impl Page<'_> {
                 }
                 (self.render_counterexample(property, story))
             }
-            @if self.stories.len() > STORIES_MAX {
-                p.muted { (self.stories.len() - STORIES_MAX) " more in result.json." }
+            @if self.stories.len() > COUNTEREXAMPLES_MAX {
+                p.muted { (self.stories.len() - COUNTEREXAMPLES_MAX) " more in result.json." }
             }
         }
     }

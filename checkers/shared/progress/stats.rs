@@ -102,7 +102,7 @@ impl<'h> RequestStats<'h> {
         is_stalled.then_some(since.min(now))
     }
 
-    /// The time of the last success of a regularly invoked unit, if the next one is overdue.
+    /// When this function, key or server last succeeded, if it is called regularly and overdue.
     pub(super) fn overdue_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
         let (first, last, count) = self.successes.filter(|_| unit.is_steady)?;
         let interval = (last - first).checked_div(count - 1);
