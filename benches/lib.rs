@@ -72,7 +72,7 @@ pub struct Cost {
 
 /// A benchmark is repeated until it has taken this long in total, within [`REPEATS`].
 const ENOUGH_MS: f64 = 1_000.0;
-const REPEATS: std::ops::Range<usize> = 3..50;
+const REPEATS: std::ops::Range<usize> = 5..50;
 /// A benchmark that takes this long is not repeated.
 const LONG_MS: f64 = 5_000.0;
 

@@ -123,7 +123,7 @@ impl OrderSearch<'_> {
         let mut charged = 0;
         while let Some(&point) = self.schedule.order.get(self.done) {
             let Some(alternatives) = self.find_conflict(point) else {
-                self.schedule_start_or_commit(point);
+                self.replay_start_or_commit(point);
                 continue;
             };
             if let Err(txns) = self.resolve_conflict(alternatives) {
@@ -147,7 +147,7 @@ impl OrderSearch<'_> {
         }
     }
 
-    fn schedule_start_or_commit(&mut self, point: u32) {
+    fn replay_start_or_commit(&mut self, point: u32) {
         let (txn, _, commits) = self.query.decode_point(point);
         self.done += 1;
         if !commits {
