@@ -1,6 +1,6 @@
 //! The checkers: one per property, each a pure function from a history to a verdict.
 //!
-//! A checker sees a [`History`] and a [`Budget`], never a clock, a file or a cluster. It returns
+//! A checker sees a `History` and a [`Budget`], never a clock, a file or a cluster. It returns
 //! `valid`, `invalid` with a counterexample, or `unknown` with a reason; running out of budget is
 //! `unknown`, never `valid`. [`CHECKERS`] is the list that the command line and the docs show; to
 //! add a checker, add its file here and an entry in `shared/registry.rs`.

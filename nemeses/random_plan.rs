@@ -119,7 +119,7 @@ pub fn random(
 /// the plan leaves time for recovery at its end.
 ///
 /// # Errors
-/// As [`random`]; whether there is time for a fault does not depend on the seed.
+/// As [`random()`]; whether there is time for a fault does not depend on the seed.
 pub fn random_v2(
     seed: u64,
     choices: &Choices,
@@ -183,7 +183,7 @@ pub fn random_v2(
 /// to fit. Data is only ever damaged on one server: more could destroy every copy.
 ///
 /// # Errors
-/// As [`random`].
+/// As [`random()`].
 pub fn random_v3(
     seed: u64,
     choices: &Choices,

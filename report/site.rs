@@ -1,5 +1,5 @@
 //! Pages that `schism serve` renders on request: all suites, the runs of one suite, comparisons and
-//! directory listings. For the pages of a suite run and a run, see [`index`](crate::index) and
+//! directory listings. For the pages of a suite run and a run, see [`index`] and
 //! [`html`](crate::html).
 //!
 //! URLs mirror the directory layout, so every page can link to the files beside it.
