@@ -38,6 +38,8 @@ def external(path: list[str]) -> str:
     if path[0] in ("std", "core", "alloc"):
         depth = 3 if path[1] in ("os", "sync") and len(path) > 3 and path[2] in ("fd", "atomic", "mpsc") else 2
         return "::".join(["", "std", *path[1:depth], path[-1]])
+    if path[0] == "regex" and "bytes" in path:
+        return f"::regex::bytes::{path[-1]}"
     if path[0] == "tokio":
         return "::".join(["", *path[:3 if path[2] in ("mpsc", "watch", "oneshot") else 2], path[-1]])
     if path[0].startswith("serde_core") or path[0] == "serde":
