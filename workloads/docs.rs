@@ -51,7 +51,7 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
         .find(|other| format_details_and_params(**other) == details)
     {
         Some(other) => line(format!(
-            "Its operations and parameters are those of [{0}](#{0}): `schism list workloads {0}`.",
+            "Its operations and parameters are those of [{0}](#{0}).",
             other.name()
         )),
         None => line(details),
