@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::actions::Action;
-use crate::backends::containers::Privileges;
+use crate::backends::containers::privileges::Privileges;
 use crate::backends::vm::image::GuestImage;
 use crate::error::Error;
 

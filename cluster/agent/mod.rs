@@ -13,7 +13,7 @@ mod files;
 mod follow;
 mod freeze;
 pub(crate) mod links;
-mod machine;
+pub(crate) mod machine;
 mod measure;
 mod probe;
 mod pulse;

@@ -24,8 +24,8 @@ use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::unistd::{AccessFlags, access, pipe2};
 
-use crate::backends::containers::init::Identity;
 use crate::backends::containers::init::container::Container;
+use crate::backends::containers::init::user::Identity;
 use crate::error::{Refusal, RefusalKind};
 
 /// Environment variables that are the same for every program.

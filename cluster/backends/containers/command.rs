@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 
 use super::engine::{is_podman, require_local_engine};
-use crate::agent::boot_id;
+use crate::agent::machine::boot_id;
 use crate::agent::tree::start_time;
 use crate::clock::read_ns;
 use crate::error::Error;

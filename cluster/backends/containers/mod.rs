@@ -14,7 +14,7 @@ mod engine;
 mod host;
 pub(crate) mod init;
 mod launcher;
-mod privileges;
+pub(crate) mod privileges;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Shutdown};

@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
 use super::image::{MKE2FS, find_program};
-use crate::agent::boot_id;
+use crate::agent::machine::boot_id;
 use crate::backends::files::{archive_shared_dirs, own_program};
 use crate::backends::local::protocol::SetupNode;
 use crate::error::Error;

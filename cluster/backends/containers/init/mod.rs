@@ -6,7 +6,7 @@ pub(crate) mod container;
 mod host_view;
 mod ownership;
 pub(super) mod tools;
-mod user;
+pub(crate) mod user;
 
 use std::io::{self, Write};
 use std::net::UdpSocket;
@@ -20,7 +20,7 @@ use nix::poll::{PollFd, PollFlags, poll};
 
 use self::config::{CONFIG_FILE, CONFIG_VARIABLE, Config};
 use self::container::Container;
-pub(crate) use self::user::Identity;
+use self::user::Identity;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{StepError, StepResult, step};
 
