@@ -74,7 +74,7 @@ const CASES: &[Case] = &[
          {:type :ok, :f :acquire, :process 1, :value {:client \"c2\" :uid \"u3\" :fence 4}}",
         &[],
         1,
-        "a fencing token no",
+        "a fencing token no larger than that of the earlier grant",
     ),
     (
         "kafka.edn",
