@@ -47,27 +47,7 @@ const EXCLUDED: &[(&str, &str)] = &[
 
 /// Parameters, in addition to a workload's `tunable` ones, for which a correct system passes with
 /// every generated value. All others keep their defaults.
-const VARIED: &[&str] = &[
-    "route",
-    "keys",
-    "processes",
-    "ttl",
-    "holder",
-    "check-to-write-pause",
-    "handovers",
-    "renew-every",
-    "backoff",
-    "drift",
-    "notice-bound",
-    "cas-ratio",
-    "values",
-    "read-kind",
-    "check-reads",
-    "delete-ratio",
-    "reconnect-every",
-    "rewind",
-    "writes-per-key",
-];
+const VARIED: &[&str] = &["holder", "drift", "notice-bound", "check-reads"];
 
 fn is_key_never_generated(path: &str) -> bool {
     let mut below = EXCLUDED

@@ -54,7 +54,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Write, &[TRANSFER])
             .steady(Access::Read, &[READ])
             .reading_members(|_, _| final_reads::read_on_departing_member([op(READ)]))
-            .tunable(&["clients", "processes", "rate", "accounts"])
+            .tunable(&["clients", "processes", "route", "rate", "accounts"])
+            .promise(&[ISOLATION.name])
     },
     client_checks: Some(client_checks),
     checkers: |_| vec!["bank", "availability", "split-brain", "coverage"],

@@ -57,7 +57,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Read, &[READ])
             .reading(params.ratio("read-ratio"))
             .reading_members(|_, _| final_reads::read_on_departing_member([op(READ)]))
-            .tunable(&["clients", "processes", "rate", "read-ratio"])
+            .tunable(&["clients", "processes", "route", "rate", "read-ratio"])
     },
     client_checks: Some(client_checks),
     checkers: |_| vec!["counter", "availability", "split-brain", "coverage"],

@@ -3,6 +3,7 @@
 
 use history::{Access, History, Keys, Operation, Operations};
 use params::Params;
+use serde_json::Value;
 
 use crate::generator::Generator;
 
@@ -25,6 +26,12 @@ pub struct Declaration {
     pub min_ok: Option<u64>,
     /// The parameters that change the load but not what the system must guarantee.
     pub tunable: Vec<&'static str>,
+    /// The parameters that change what the system must guarantee: all that are not tunable. A
+    /// correct system passes with their defaults, except for those in [`safe`](Self::safe).
+    pub promise: Vec<&'static str>,
+    /// The value with which a correct system passes, for each parameter of the promise whose
+    /// default is another.
+    pub safe: Vec<(&'static str, Value)>,
     /// Builds a generator that reads from a server that is about to be removed, given the
     /// workload's parameters and the history so far. It runs on one thread, concurrently with the
     /// workload, until the server returns every acknowledged write or rejects the reads.
@@ -81,6 +88,20 @@ impl Declaration {
         self
     }
 
+    /// Adds parameters that change what the system must guarantee, and whose defaults are safe.
+    #[must_use]
+    pub fn promise(mut self, params: &[&'static str]) -> Declaration {
+        self.promise.extend(params);
+        self
+    }
+
+    /// Adds a parameter of the promise that a correct system needs to be set to `value`.
+    #[must_use]
+    pub fn safe(mut self, param: &'static str, value: impl Into<Value>) -> Declaration {
+        self.safe.push((param, value.into()));
+        self.promise(&[param])
+    }
+
     fn with_client_functions(mut self, operation: Operation, functions: &[&str]) -> Declaration {
         let named = functions.iter().map(|&name| (name.to_owned(), operation));
         self.operations.functions.extend(named);
@@ -96,7 +117,8 @@ pub(crate) fn base_lease_declaration() -> Declaration {
         .keys(Keys::Key)
         // A request that times out may cost a holder its lease.
         .waiting_up_to(5_000_000_000)
-        .tunable(&["clients"])
+        .tunable(&["clients", "route", "ttl", "handovers", "backoff"])
+        .promise(&["drift"])
 }
 
 #[cfg(test)]
@@ -106,7 +128,7 @@ mod tests {
     use crate::WORKLOADS;
 
     #[test]
-    fn every_workload_declares_its_functions_and_names_real_parameters() {
+    fn every_workload_declares_its_functions() {
         for workload in WORKLOADS {
             let name = workload.name();
             let params = Params::resolve(workload.params(), []).unwrap();
@@ -120,9 +142,32 @@ mod tests {
             }
             let has_steady = declared.values().any(|operation| operation.steady);
             assert_eq!(has_steady, !functions.is_empty(), "{name}");
-            for tunable in declaration.tunable {
-                let mut all = workload.params().iter();
-                assert!(all.any(|param| param.name == tunable), "{name}: {tunable}");
+        }
+    }
+
+    #[test]
+    fn every_parameter_is_either_tunable_or_part_of_the_promise() {
+        for workload in WORKLOADS {
+            let params = Params::resolve(workload.params(), []).unwrap();
+            let declaration = workload.declaration(&params).unwrap();
+            let mut declared = [declaration.tunable, declaration.promise].concat();
+            let mut all: Vec<&str> = workload.params().iter().map(|param| param.name).collect();
+            declared.sort_unstable();
+            all.sort_unstable();
+            assert_eq!(declared, all, "{}", workload.name());
+        }
+    }
+
+    #[test]
+    fn safe_values_are_valid_and_fence_every_holder() {
+        for workload in WORKLOADS {
+            let defaults = Params::resolve(workload.params(), []).unwrap();
+            let safe = workload.declaration(&defaults).unwrap().safe;
+            let given = safe.into_iter().map(|(name, v)| (name.to_owned(), v));
+            let params = Params::resolve(workload.params(), given).unwrap();
+            workload.validate(&params).unwrap();
+            if workload.params().iter().any(|param| param.name == "holder") {
+                assert_eq!(params.text("holder"), "fenced", "{}", workload.name());
             }
         }
     }

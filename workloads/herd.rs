@@ -74,6 +74,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Resource, &["put"])
             .occasional(Access::Read, &[WAIT])
             .tunable(&["processes", "writes-per-hold"])
+            .promise(&["watch"])
     },
     client_checks: Some(client_checks),
     checkers: |params| {

@@ -45,7 +45,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         Declaration::default()
             .steady(Access::Write, &[GENERATE])
             .reading_members(|_, _| final_reads::read_on_departing_member([op(GENERATE)]))
-            .tunable(&["clients", "processes", "rate"])
+            .tunable(&["clients", "processes", "route", "rate"])
     },
     client_checks: Some(client_checks),
     checkers: |_| vec!["unique-ids", "coverage"],

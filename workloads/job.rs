@@ -84,6 +84,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         declaration::base_lease_declaration()
             .steady(Access::Resource, &["run"])
             .tunable(&["every"])
+            .promise(&["unique", "catch-up"])
     },
     client_checks: Some(leases::single_lock_checks),
     checkers: |params| {

@@ -21,7 +21,17 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     declaration: |_| {
         declaration::base_lease_declaration()
             .steady(Access::Resource, &["put"])
-            .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"])
+            .tunable(&[
+                "processes",
+                "check-to-write-pause",
+                "keys",
+                "writes-per-hold",
+                "write-every",
+                "renew-every",
+                "get-ratio",
+            ])
+            .promise(&["notice-bound"])
+            .safe("holder", "fenced")
     },
     client_checks: Some(leases::single_lock_checks),
     checkers: holder::checkers,

@@ -76,7 +76,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .occasional(Access::Read, &[ASSIGN])
             .keys(Keys::FirstStep)
             .reading_members(LogReplay::on_departing_member)
-            .tunable(&["clients", "processes", "rate", "logs"])
+            .tunable(&["clients", "processes", "route", "rate", "logs"])
+            .promise(&["resend"])
     },
     client_checks: Some(client_checks),
     checkers: |_| vec!["message-log", "availability", "split-brain", "coverage"],

@@ -63,7 +63,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .occasional(Access::Read, &[DRAIN])
             // `drain` waits for unacknowledged messages.
             .waiting_up_to(2 * params.duration_ns("redeliver-after"))
-            .tunable(&["clients", "processes", "rate"])
+            .tunable(&["clients", "processes", "route", "rate", "redeliver-after"])
     },
     client_checks: Some(client_checks),
     checkers: |_| {

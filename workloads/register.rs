@@ -150,11 +150,15 @@ fn workload_declaration(params: &Params) -> Declaration {
         .tunable(&[
             "clients",
             "processes",
+            "route",
             "rate",
             "keys",
             "read-ratio",
             "cas-ratio",
+            "values",
+            "read-kind",
         ])
+        .promise(&["check-reads"])
 }
 
 fn client_checks() -> ClientChecks {

@@ -51,7 +51,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Write, &[ADD])
             .occasional(Access::Read, &[FINAL_READ])
             .reading_members(CatchUpReads::from_history)
-            .tunable(&["clients", "processes", "rate"])
+            .tunable(&["clients", "processes", "route", "rate"])
     },
     client_checks: Some(client_checks),
     checkers: |_| {

@@ -103,7 +103,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         declaration::base_lease_declaration()
             .steady(Access::Resource, &["put"])
             .steady(Access::Write, &["renew"])
-            .tunable(&["processes", "tablets"])
+            .tunable(&["processes", "tablets", "tablet-ttl"])
+            .promise(&["holder", "notice-bound"])
     },
     client_checks: Some(client_checks),
     checkers: |params| holder::checkers(&holder_params(params)),

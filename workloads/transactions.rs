@@ -68,7 +68,16 @@ pub(crate) fn workload_declaration() -> Declaration {
         .steady(Access::Transaction, &[TXN])
         .reading(GROUP_READS)
         .reading_members(departing_member_reads)
-        .tunable(&["clients", "processes", "rate", "keys", "max-length"])
+        .tunable(&[
+            "clients",
+            "processes",
+            "route",
+            "rate",
+            "keys",
+            "writes-per-key",
+            "max-length",
+        ])
+        .promise(&[ISOLATION.name])
 }
 
 pub(crate) fn header_params(params: &Params, required: &[&str]) -> Map<String, Value> {

@@ -174,6 +174,7 @@ fn workload_declaration(_: &Params) -> Declaration {
         .tunable(&[
             "clients",
             "processes",
+            "route",
             "rate",
             "keys",
             "delete-ratio",
