@@ -3,6 +3,7 @@
 pub mod clock_drift;
 pub mod damage;
 pub mod disk;
+pub mod file_trigger;
 pub mod reset;
 pub mod script;
 
@@ -26,6 +27,8 @@ pub enum Action {
     Disk(disk::Disk),
     /// Damage to the files in the data directory.
     Damage(damage::Damage),
+    /// A trigger that holds a call on the data directory. It is not a fault itself.
+    FileTrigger(file_trigger::FileTrigger),
 }
 
 impl Action {

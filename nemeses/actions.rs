@@ -225,6 +225,10 @@ impl Injection for ActionInjection {
         if self.services == ServiceState::Stalled {
             self.strike().allow_overlapping_faults();
         }
+        let is_script = matches!(self.actions.first(), Some((_, Ok(Action::Script(_)))));
+        if is_script && self.services == ServiceState::Running(Effect::Transparent) {
+            self.strike().release_claim();
+        }
         if self.services == ServiceState::OnDamagedData {
             self.processes.restart().await?;
         }

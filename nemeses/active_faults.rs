@@ -62,6 +62,12 @@ pub(crate) struct ActiveFaults {
     pub(crate) damaged: BTreeSet<String>,
     /// The ids of faults whose target processes may also be paused or killed by other faults.
     pub(crate) shared: BTreeSet<u64>,
+    /// The ids of active faults that end when one of `triggered_kills` hits their processes.
+    pub(crate) killable: BTreeSet<u64>,
+    /// The ids of planned faults that kill services at an event.
+    pub(crate) triggered_kills: BTreeSet<u64>,
+    /// The ids of planned faults that run beside any other, unless their processes are stopped.
+    pub(crate) background: BTreeSet<u64>,
     /// The ids of planned faults that suspend a node's agent.
     pub(crate) stop_agents: BTreeSet<u64>,
     /// The ids of planned faults that may send requests to the agent of any node.
@@ -92,6 +98,9 @@ impl ActiveFaults {
             servers: roster.servers.clone(),
             damaged: BTreeSet::new(),
             shared: BTreeSet::new(),
+            killable: BTreeSet::new(),
+            triggered_kills: BTreeSet::new(),
+            background: BTreeSet::new(),
             stop_agents: BTreeSet::new(),
             need_agents: BTreeSet::new(),
             roles: Vec::new(),
@@ -110,7 +119,7 @@ impl ActiveFaults {
             if blocks(id, by) || blocks(by, id) {
                 return Err(Conflict::Agents { by });
             }
-            if self.shared.contains(&by) && impact.effect.stops() {
+            if self.may_share_processes((id, impact.effect), (by, active.impact.effect)) {
                 continue;
             }
             let is_taken = |process: &&(String, String)| active.impact.affects_process(process);
@@ -146,15 +155,45 @@ impl ActiveFaults {
         Ok(())
     }
 
-    /// Whether a fault other than `except` affects a process.
+    /// Whether a new fault may target the processes of an active one.
+    fn may_share_processes(&self, (id, new): (u64, Effect), (by, active): (u64, Effect)) -> bool {
+        // Two maintenance commands on one node may use the same files.
+        let is_maintenance = |effect| effect == Effect::Transparent;
+        (self.shared.contains(&by) && new.stops())
+            || (self.killable.contains(&by) && self.triggered_kills.contains(&id))
+            || (self.background.contains(&by) && !is_maintenance(new))
+            || (self.background.contains(&id) && !is_maintenance(active) && !active.stops())
+    }
+
+    /// The `killable` faults that the active fault `id` ends, which no further kill can then join.
+    pub(crate) fn take_killable_faults(&mut self, id: u64) -> Vec<u64> {
+        let Some(kill) = self
+            .faults
+            .get(&id)
+            .filter(|_| self.triggered_kills.contains(&id))
+        else {
+            return Vec::new();
+        };
+        let is_hit = |other: &u64| {
+            self.faults.get(other).is_some_and(|active| {
+                let mut killed = kill.impact.processes.iter();
+                killed.any(|process| active.impact.affects_process(process))
+            })
+        };
+        let hit: Vec<u64> = self.killable.iter().copied().filter(is_hit).collect();
+        self.killable.retain(|other| !hit.contains(other));
+        hit
+    }
+
+    /// Whether a fault other than `except` claims a process.
     pub(crate) fn is_claimed_by_other_fault(
         &self,
         process: &(String, String),
         except: u64,
     ) -> bool {
-        self.faults
-            .iter()
-            .any(|(&id, active)| id != except && active.impact.affects_process(process))
+        self.faults.iter().any(|(id, active)| {
+            *id != except && !self.background.contains(id) && active.impact.affects_process(process)
+        })
     }
 
     /// The links affected by faults other than `except` whose link policy satisfies `predicate`.

@@ -16,6 +16,11 @@ pub trait Deployment: Send + Sync {
     /// If a template cannot be rendered.
     fn script(&self, fault: u64, node: &str) -> Result<Action, String>;
 
+    /// Runs a shell command in a node's directory. Fails unless it exits with status 0.
+    async fn run_command(&self, node: &str, _command: &str) -> Result<(), String> {
+        Err(format!("{node} does not support commands"))
+    }
+
     /// Starts or ends a period in which fatal errors in a node's logs are attributed to this fault.
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String>;
 

@@ -124,7 +124,8 @@ named: `a>b` from a to b, `a-b` in both directions, where a and b are nodes as a
 const WAITING: &str = "
 Targets are resolved at injection time; the seed selects `one`. If nothing matches, the fault waits,
 and is recorded as unverified on timeout. Faults on the same process run one at a time, except that
-one under `disk-slow` can be paused or killed. A fault also
+one under `disk-slow` can be paused or killed, that a user-defined fault with `effect = \"none\"` frees its target once it is
+verified, and that a [triggered kill](#a-kill-inside-another-fault) does not wait for a pause or a clock fault. A fault also
 waits while it would affect more than `max-harmed` servers at once, counted as the servers that must
 be excluded for the rest to be up and fully connected.
 
@@ -165,11 +166,79 @@ faults = [
 | `"grant"` | a client acquires a lock |
 | `{ log = "REGEX" }` | a matching line is appended to a server's log during the workload; logs are polled every 5 ms |
 | `{ start = "NAME" }`, `{ end = "NAME" }` | the fault with this `name` was verified, or healed |
+| `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. `trigger` is the server that the operation addressed; with that target, only operations whose server is known count |
+| `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `write`, `sync`, `rename` or `unlink` on matching files of its data directory |
 
 Events before the fault's `at` are ignored. The event is recorded in the field `trigger` of the
 fault's history events. A trigger that does not fire `repeat` times makes the run inconclusive.
 Repetitions overlap if events come faster than the fault ends. Faults are numbered in the order of
 `at`, so a triggered fault may come first.
+
+### File triggers
+
+`file` is a glob like the `files` of `corrupt`; a rename matches by its old or new path. Each server counts its own calls, and the
+first to reach `nth` fires the trigger. Directory syncs, `sync`, `syncfs` and the writeback of mapped pages are not counted. File
+triggers need /dev/fuse, like the disk faults.
+
+The call is held until the fault is installed, for at most 2 s; other threads keep running. The ledger says what became of it:
+
+| fault on that server | the held call |
+|---|---|
+| `kill`, `power-loss`, or one that damages data | is never performed |
+| `freeze` or a clock fault | completes as the process stops, because Linux cannot stop a thread that waits for FUSE |
+| `disk-slow`, `disk-error`, `disk-full` | is subject to the fault, if it is a write or a sync |
+
+A fault whose call went ahead too early is unverified, and so is one whose target is absent or occupied at that moment. The call is
+not held if the fault has a `delay`, or needs time or a working server to be installed: `restart`, `rolling-restart`, `rollback`,
+`suspend`, membership changes, user-defined faults, and the three disk faults above on a rename or unlink.
+
+### A kill inside another fault
+
+A triggered `kill` or `power-loss` lands at once on a process that is paused, has a skewed clock or waits for a slow disk:
+
+```toml
+faults = [
+    { fault = "disk-slow", params = { delay = "1h" }, for = "5s", name = "stall" },
+    { fault = "power-loss", target = "trigger", on = { start = "stall" }, delay = "1s" },
+]
+```
+
+A slow disk stays slow. A pause or clock fault ends with the process: it is rechecked just before the kill, healed on all its
+targets just after it, and counts as complete.
+
+## Periodic faults
+
+`every` repeats a fault from `at` until the time limit, or `repeat` times. An occurrence is skipped if the previous one is still
+active, if its target is absent or occupied, or if it would outlast the time limit. Random targets are drawn again each time. Every
+injected occurrence must be verified, and there must be at least one, or `repeat`.
+
+```toml
+faults = [{ fault = "compact", every = "500ms", for = "1ms" }]
+```
+
+A periodic fault that leaves its targets serving, such as one with `effect = "none"`, is background maintenance. It runs beside
+other faults, and one verified occurrence suffices; failed ones are a blind spot. It is abandoned 2 s after the workload stops.
+
+All occurrences share the fault's number and its row in the report. Each has its own history events. After the first verified one,
+the ledger has only verifications and failures.
+
+## Ending on a condition
+
+| `until` | the fault ends when |
+|---|---|
+| `{ log = "REGEX" }` | a matching line is appended to any server's log |
+| `{ writes = 5000 }` | this many client writes were acknowledged since it began |
+| `{ command = "test -e snapshot" }` | the shell command has succeeded in the directory of every target node, or of the first server for a link fault. It is retried after 200 ms, and each run may take 10 s |
+
+`for` is the upper bound: by default ten times the usual duration, and at least a minute. A derived time limit extends while the
+fault waits. Reaching either limit without the condition makes the run inconclusive.
+
+## Optional faults
+
+With `optional = true`, a fault that did not take effect is a blind spot of the verdict and does not prevent a pass: its trigger did
+not fire, its target was absent or occupied, it was not verified, or its `until` condition was not met. A run in which no fault took
+effect is still inconclusive. An optional trigger extends a derived time limit only once it fires, and is ignored if it fires too
+close to an explicit one.
 
 ## Random plans
 

@@ -4,27 +4,39 @@
 //! faults, the ledger) is in [`RunState`]. Tasks stop only while waiting, never during a step, so
 //! an interrupted run heals in the same way as a completed one.
 
+mod held_call;
+mod holding;
+mod periodic;
 mod targeting;
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
 
+use self::held_call::HeldCall;
+use self::targeting::Claim;
 use crate::access::{ClusterAccess, Targets};
 use crate::active_faults::ActiveFaults;
 use crate::contact::with_affected_operation_counter;
 use crate::deployment::Deployment;
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::installed::Unhealed;
 use crate::ledger::{FaultOutcome, Ledger, Step};
 use crate::limits::LinkTolerance;
 use crate::plan::{Plan, PlannedFault};
-use crate::run::{Clock, FaultRecord, FaultRecords, OnEvent, RunState};
+use crate::run::{Clock, FaultRecord, FaultRecords, OnEvent, RunState, Takeover};
+use crate::strike::Strike;
 use crate::timing::Timing;
 use crate::trigger::{Occurrences, TriggerEvent};
+
+/// How long background maintenance may go on after the workload has stopped.
+const BACKGROUND_GRACE: Duration = Duration::from_secs(2);
+/// The pause before background maintenance is healed again after a failure.
+const HEAL_RETRY_NS: u64 = 1_000_000_000;
 
 /// The result of running a plan.
 #[derive(Debug)]
@@ -50,6 +62,7 @@ pub struct Nemesis {
     run: Arc<RunState>,
     /// How long after a fault the system may still lack a leader or a lock holder.
     recovery_ns: u64,
+    has_time_for: Box<dyn Fn(&PlannedFault) -> bool + Send + Sync>,
     stop: watch::Sender<bool>,
 }
 
@@ -80,6 +93,12 @@ impl Nemesis {
             } else if planned.fault.is_gradual() || !planned.effect().hits_programs() {
                 active.need_agents.insert(id);
             }
+            active
+                .background
+                .extend(planned.is_background().then_some(id));
+            active
+                .triggered_kills
+                .extend(planned.kills_on_trigger().then_some(id));
         }
         let run = RunState::new(records, active, access, clock, stopped, on_event);
         Nemesis {
@@ -89,8 +108,16 @@ impl Nemesis {
             occurrences: Occurrences::default(),
             run: Arc::new(run),
             recovery_ns: timing.longest_ns().saturating_mul(2),
+            has_time_for: Box::new(|_| true),
             stop,
         }
+    }
+
+    /// Connects the nemesis to the events that triggers wait for, without a deployed system.
+    #[must_use]
+    pub fn with_occurrences(mut self, occurrences: Occurrences) -> Nemesis {
+        self.occurrences = occurrences;
+        self
     }
 
     /// Connects the nemesis to a deployed system, and to the events that triggers wait for.
@@ -102,7 +129,17 @@ impl Nemesis {
     ) -> Nemesis {
         self.run.active_faults().roles = deployment.roles();
         self.deployment = Some(deployment);
-        self.occurrences = occurrences;
+        self.with_occurrences(occurrences)
+    }
+
+    /// Sets the predicate that decides whether enough of the run is left for a further occurrence
+    /// of a periodic fault, or for an optional fault whose trigger has fired.
+    #[must_use]
+    pub fn with_time_check(
+        mut self,
+        has_time_for: impl Fn(&PlannedFault) -> bool + Send + Sync + 'static,
+    ) -> Nemesis {
+        self.has_time_for = Box::new(has_time_for);
         self
     }
 
@@ -116,12 +153,17 @@ impl Nemesis {
         }
     }
 
-    /// Whether a fault is being injected or healed.
+    /// Whether a fault is being injected or healed, or waits for its `until` condition. Background
+    /// maintenance and faults that repeat until the workload stops do not count.
     pub fn is_changing(&self) -> bool {
-        self.run.records().faults.iter().any(|record| {
+        let records = self.run.records();
+        let mut faults = records.faults.iter().zip(self.plan.faults());
+        faults.any(|(record, planned)| {
             record.since_ns.is_some()
                 && !record.over
-                && (!record.open || record.outcome.end_ns.is_some())
+                && !planned.repeats_endlessly()
+                && !planned.is_background()
+                && (!record.open || record.outcome.end_ns.is_some() || record.awaits_condition)
         })
     }
 
@@ -222,7 +264,10 @@ impl Nemesis {
         let is_done = |(id, planned): (u64, &PlannedFault)| {
             let mut records = self.run.records();
             let record = records.get_mut(id);
-            record.over || (record.open && planned.for_ns.is_none())
+            let is_endless = planned.for_ns.is_none() && planned.until.is_none();
+            record.over
+                || (record.open && is_endless)
+                || (record.outcome.end_ns.is_some() && planned.repeats_endlessly())
         };
         loop {
             let changed = self.run.ended.notified();
@@ -236,28 +281,63 @@ impl Nemesis {
     /// Runs one fault from its trigger to the verification of its healing.
     async fn run_lifecycle(&self, id: u64, planned: &PlannedFault) {
         let run = &self.run;
-        let Some(trigger) = self.wait_until_fault_is_due(id, planned).await else {
+        if let Some(every) = planned.every {
+            return self.run_periodically(id, planned, every).await;
+        }
+        let Some((trigger, held)) = self.wait_until_fault_is_due(id, planned).await else {
             return;
         };
         run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
-        let strike = match self.claim_target(id, planned, &trigger).await {
-            Ok(strike) => strike,
+        let claim = match held {
+            Some(_) => Claim::immediate(&trigger),
+            None => Claim::patient(&trigger),
+        };
+        let is_late =
+            planned.optional && planned.trigger.is_some() && !(self.has_time_for)(planned);
+        let claimed = match is_late {
+            true => Err("its trigger fired too close to the time limit".to_owned()),
+            false => self.claim_target(id, planned, claim).await,
+        };
+        match claimed {
+            Ok(strike) => self.inject_and_heal(planned, strike, held).await,
             Err(reason) => {
                 run.update_outcome(id, |outcome| outcome.evidence.clone_from(&reason));
                 run.write_ledger(Some(id), Step::NotLanded, &Err(Evidence::says(reason)));
-                run.begin_fault(id);
-                run.end_fault(id);
-                return;
+                if !planned.optional {
+                    run.begin_fault(id);
+                    run.end_fault(id);
+                }
             }
-        };
+        }
+    }
+
+    /// Runs one injection from its installation to the verification of its healing.
+    async fn inject_and_heal(
+        &self,
+        planned: &PlannedFault,
+        strike: Strike,
+        held: Option<HeldCall>,
+    ) {
+        let (run, id) = (&self.run, strike.id());
         let contact = planned.fault.contact(&planned.params);
         let mut injection = with_affected_operation_counter(contact, planned.fault.arm(strike));
-        self.inject_for_duration(id, planned, &mut *injection).await;
+        self.inject_for_duration(id, planned, &mut *injection, held)
+            .await;
+        self.wait_for_takeover(id).await;
         let end_ns = run.now();
         run.update_outcome(id, |outcome| outcome.end_ns = Some(end_ns));
-        let undone = run
-            .run_step(id, Step::Healed, injection.step_timeout(), injection.heal())
-            .await;
+        let mut undone = false;
+        while !undone {
+            let limit = injection.step_timeout();
+            undone = run
+                .run_step(id, Step::Healed, limit, injection.heal())
+                .await;
+            // Another fault may keep the target of background maintenance down for a while.
+            let retry_ns = run.now() + HEAL_RETRY_NS;
+            if !undone && (!planned.is_background() || run.wait_until(Some(retry_ns)).await) {
+                break;
+            }
+        }
         let verified = run
             .run_step(
                 id,
@@ -275,6 +355,8 @@ impl Nemesis {
             let record = records.get_mut(id);
             record.remains = Some(record.outcome.evidence.clone());
         }
+        run.records().get_mut(id).takeover = Takeover::None;
+        run.ended.notify_waiters();
     }
 
     /// Records the start or end of a named, verified fault, which fires the triggers that wait for
@@ -293,28 +375,33 @@ impl Nemesis {
         id: u64,
         planned: &PlannedFault,
         injection: &mut dyn Injection,
+        held: Option<HeldCall>,
     ) {
-        let run = &self.run;
+        let (run, limit) = (&self.run, injection.step_timeout());
+        let outer = self.take_over_processes(id).await;
         run.update_outcome(id, |outcome| outcome.healed = false);
-        run.records().get_mut(id).since_ns = Some(run.now());
-        let installed = run
-            .run_step(
-                id,
-                Step::Installed,
-                injection.step_timeout(),
-                injection.install(),
-            )
-            .await;
+        // A target feels the fault from the moment at which its call is held.
+        let targets = injection.strike().nodes();
+        let on_target = held.as_ref().filter(|held| targets.contains(held.node()));
+        let since_ns = on_target.map_or_else(|| run.now(), |held| held.occurrence.at_ns);
+        run.records().get_mut(id).since_ns = Some(since_ns);
+        let install = self.unless_abandoned(planned, injection.install());
+        let installed = run.run_step(id, Step::Installed, limit, install).await;
         let begin_ns = run.now();
-        let verified = installed
-            && run
-                .run_step(
-                    id,
-                    Step::Verified,
-                    injection.step_timeout(),
-                    injection.verify(),
-                )
-                .await;
+        let held = held.filter(|_| installed);
+        let verify = async {
+            let released = match held {
+                Some(held) => Some(self.release_call(id, held, planned.effect()).await),
+                None => None,
+            };
+            // Verification also completes some faults, so it runs in any case.
+            let mut evidence = self.unless_abandoned(planned, injection.verify()).await?;
+            if let Some(released) = released.transpose()? {
+                evidence.says += &format!("; {}", released.says);
+            }
+            Ok(evidence)
+        };
+        let verified = installed && run.run_step(id, Step::Verified, limit, verify).await;
         run.update_outcome(id, |outcome| {
             outcome.begin_ns = Some(begin_ns);
             outcome.landed = verified;
@@ -322,12 +409,11 @@ impl Nemesis {
         run.begin_fault(id);
         run.ended.notify_waiters();
         self.fire_triggers(id, planned, TriggerEvent::Start);
+        self.finish_takeover(&outer).await;
         if !installed {
             return;
         }
-        let held = injection
-            .hold(planned.for_ns.map(|for_ns| begin_ns.saturating_add(for_ns)))
-            .await;
+        let held = self.hold(planned, begin_ns, injection).await;
         if let Err(failure) = &held {
             run.update_outcome(id, |outcome| outcome.evidence.clone_from(&failure.says));
         }
@@ -340,5 +426,24 @@ impl Nemesis {
             )
             .await;
         run.update_outcome(id, |outcome| outcome.landed &= held.is_ok() && still);
+    }
+
+    /// Runs a step. That of background maintenance fails if it delays the end of the run.
+    async fn unless_abandoned(
+        &self,
+        planned: &PlannedFault,
+        step: impl Future<Output = Proof>,
+    ) -> Proof {
+        let abandoned = async {
+            self.run.wait_until(None).await;
+            tokio::time::sleep(BACKGROUND_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            proof = step => proof,
+            () = abandoned, if planned.is_background() => {
+                Err(Evidence::says("it was still running when the workload stopped".to_owned()))
+            }
+        }
     }
 }

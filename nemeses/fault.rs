@@ -90,6 +90,12 @@ pub trait Fault: Send + Sync {
         false
     }
 
+    /// Whether the fault is installed quickly and without the help of its target processes, so that
+    /// one of their calls can be held meanwhile.
+    fn installs_at_once(&self, _params: &Params) -> bool {
+        false
+    }
+
     /// Whether the agents of the target nodes are unresponsive during the fault.
     fn stops_agent(&self) -> bool {
         false

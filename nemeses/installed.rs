@@ -180,7 +180,7 @@ impl ClusterChanges {
         process: &str,
     ) -> Result<Option<ThawEvidence>, Error> {
         let thawed = none_if_not_running(self.access.thaw(node, process).await)?;
-        self.clear_undo(node, process);
+        self.clear_undo_unless_killed(node, process);
         Ok(thawed)
     }
 
@@ -205,7 +205,7 @@ impl ClusterChanges {
         process: &str,
     ) -> Result<Option<ClockEvidence>, Error> {
         let moved = none_if_not_running(self.access.unskew(node, process).await)?;
-        self.clear_undo(node, process);
+        self.clear_undo_unless_killed(node, process);
         Ok(moved)
     }
 
@@ -378,6 +378,15 @@ impl ClusterChanges {
     fn clear_undo(&self, node: &str, process: &str) {
         self.pending_undos()
             .remove(&(node.to_owned(), process.to_owned()));
+    }
+
+    /// Like `clear_undo`, but keeps the restart of a process that another fault has killed.
+    fn clear_undo_unless_killed(&self, node: &str, process: &str) {
+        let key = (node.to_owned(), process.to_owned());
+        let mut undos = self.pending_undos();
+        if matches!(undos.get(&key), Some(Undo::Thaw | Undo::Unskew)) {
+            undos.remove(&key);
+        }
     }
 
     fn pending_undos(&self) -> MutexGuard<'_, BTreeMap<(String, String), Undo>> {

@@ -17,6 +17,7 @@ use crate::effect::Effect;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::faults::{FAULTS, declared, find};
+use crate::lifetime::{Every, Until};
 use crate::links;
 use crate::resolve::{ClusterState, ResolvedTarget, resolve_target, roles_to_look_up};
 use crate::target::{LinkTarget, NodeTarget, Roster, Shape, Target, TargetKind};
@@ -60,6 +61,12 @@ pub struct PlannedFault {
     pub trigger: Option<Trigger>,
     /// The system parameters that the fault changes, as in an upgrade.
     pub system_params: Params,
+    /// The periodic repetition of the fault, from `at_ns` on.
+    pub every: Option<Every>,
+    /// The condition that ends the fault, for which `for_ns` is the upper bound.
+    pub until: Option<Until>,
+    /// Whether a run can pass although this fault did not take effect.
+    pub optional: bool,
     pub(crate) target: Target,
 }
 
@@ -122,6 +129,9 @@ impl PlannedFault {
             name: None,
             trigger: None,
             system_params: Params::default(),
+            every: None,
+            until: None,
+            optional: false,
             target,
         })
     }
@@ -195,9 +205,11 @@ impl PlannedFault {
 
     /// Describes when the fault starts: `at 2s`, `on a grant`.
     pub fn start(&self) -> String {
-        match &self.trigger {
-            Some(trigger) => format!("on {}", trigger.on),
-            None => format!("at {}", format_ns(self.at_ns)),
+        let at = format_ns(self.at_ns);
+        match (&self.trigger, self.every) {
+            (Some(trigger), _) => format!("on {}", trigger.on),
+            (None, Some(every)) => format!("every {} from {at}", format_ns(every.period_ns)),
+            (None, None) => format!("at {at}"),
         }
     }
 
@@ -277,7 +289,8 @@ impl PlannedFault {
         let ends = self
             .for_ns
             .map_or(u64::MAX, |for_ns| self.at_ns.saturating_add(for_ns));
-        self.trigger.is_none() && self.at_ns <= at_ns && at_ns < ends
+        let is_certain = self.trigger.is_none() && self.until.is_none() && !self.optional;
+        is_certain && self.at_ns <= at_ns && at_ns < ends
     }
 }
 

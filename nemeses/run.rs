@@ -60,6 +60,25 @@ pub(crate) struct FaultRecord {
     pub(crate) blames_system: bool,
     /// Whether the fault's task has finished.
     pub(crate) over: bool,
+    /// Set to end the fault's hold before its duration has passed.
+    pub(crate) hold_is_over: watch::Sender<bool>,
+    /// Whether the fault waits for its `until` condition, for a bounded time.
+    pub(crate) awaits_condition: bool,
+    pub(crate) takeover: Takeover,
+    /// Whether an earlier occurrence was verified, after which the ledger omits routine steps.
+    pub(crate) is_repeating: bool,
+}
+
+/// The progress of a kill that lands inside a fault, and ends it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Takeover {
+    None,
+    /// The kill waits for the fault's recheck.
+    Requested,
+    /// The fault waits for the kill.
+    Rechecked,
+    /// The kill waits for the fault's healing.
+    Killed,
 }
 
 impl FaultRecord {
@@ -85,6 +104,10 @@ impl FaultRecord {
             remains: None,
             blames_system: false,
             over: false,
+            hold_is_over: watch::Sender::default(),
+            awaits_condition: false,
+            takeover: Takeover::None,
+            is_repeating: false,
         }
     }
 
@@ -203,6 +226,9 @@ impl RunState {
         let t = self.now();
         let (ok, evidence) = success_and_evidence(proof);
         let mut records = self.records();
+        if ok && step != Step::Verified && id.is_some_and(|id| records.get_mut(id).is_repeating) {
+            return;
+        }
         let outcome = id.map(|id| records.get_mut(id).outcome.clone());
         let entry = Entry {
             t,

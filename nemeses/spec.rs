@@ -161,6 +161,18 @@ impl Fault for FaultSpec {
         matches!(self.action(params), Some(Action::Reset(reset)) if reset.every.is_none())
     }
 
+    fn installs_at_once(&self, params: &Params) -> bool {
+        match self.mechanism {
+            // A suspended agent could not release the call.
+            Mechanism::Action { lead, .. } => lead.is_none() && !self.stops_agent(),
+            Mechanism::Links { .. } => true,
+            Mechanism::Nodes { effect, .. } => {
+                !matches!(effect(params), Effect::Ended { exits, .. } if exits.contains(&"signal 15"))
+            }
+            Mechanism::Gradual { .. } | Mechanism::Script(_) => false,
+        }
+    }
+
     fn stops_agent(&self) -> bool {
         self.service_state() == Some(ServiceState::Suspended)
     }

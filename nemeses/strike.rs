@@ -134,10 +134,15 @@ impl Strike {
         self.run.now()
     }
 
-    /// Waits until `at_ns` (indefinitely for `None`) or until the run is stopped. Returns whether
-    /// it was stopped.
+    /// Waits until `at_ns` (indefinitely for `None`) or until the run is stopped or the engine
+    /// ends the fault's hold. Returns whether the wait was cut short.
     pub(crate) async fn wait_until(&self, at_ns: Option<u64>) -> bool {
-        self.run.wait_until(at_ns).await
+        let mut is_over = self.run.records().get_mut(self.id).hold_is_over.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_over.wait_for(|&is_over| is_over) => true,
+            stopped = self.run.wait_until(at_ns) => stopped,
+        }
     }
 
     /// Writes a step of this injection to the ledger.

@@ -1,9 +1,11 @@
 //! Triggers: events of a run that start a fault, and the log of their occurrences.
 
 use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cluster::actions::file_trigger::FileTrigger;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 /// An event that can start a fault, as written in the `on` key of a suite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +22,55 @@ pub enum TriggerEvent {
     Start(String),
     /// The fault with this name was healed.
     End(String),
+    /// A server is about to make a call on its data directory.
+    #[serde(untagged)]
+    File(FileTrigger),
+    /// A client operation was invoked or completed.
+    #[serde(untagged)]
+    Op(OpTrigger),
+}
+
+/// The `nth` history event of one function and type.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OpTrigger {
+    /// The function, such as `write`.
+    pub op: String,
+    /// The type of the event.
+    #[serde(default, rename = "type")]
+    pub kind: OpType,
+    /// Which matching event fires the trigger, from 1.
+    #[serde(default = "first")]
+    pub nth: u64,
+}
+
+fn first() -> u64 {
+    1
+}
+
+impl OpTrigger {
+    /// Creates a trigger.
+    pub fn new(op: &str, kind: OpType, nth: u64) -> OpTrigger {
+        let op = op.to_owned();
+        OpTrigger { op, kind, nth }
+    }
+}
+
+/// The type of an operation's history event.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum OpType {
+    /// The operation was invoked.
+    Invoke,
+    /// It succeeded.
+    #[default]
+    Ok,
+    /// It did not take effect.
+    Fail,
+    /// Its outcome is unknown.
+    Info,
 }
 
 impl TriggerEvent {
@@ -40,6 +91,20 @@ impl fmt::Display for TriggerEvent {
             TriggerEvent::Log(pattern) => write!(f, "a log line that matches `{pattern}`"),
             TriggerEvent::Start(name) => write!(f, "the start of `{name}`"),
             TriggerEvent::End(name) => write!(f, "the end of `{name}`"),
+            TriggerEvent::File(FileTrigger {
+                file, call, nth, ..
+            }) => {
+                write!(f, "{call} {nth} of `{file}`")
+            }
+            TriggerEvent::Op(OpTrigger { op, kind, nth }) => {
+                let what = match kind {
+                    OpType::Invoke => "invocation",
+                    OpType::Ok => "success",
+                    OpType::Fail => "failure",
+                    OpType::Info => "unknown outcome",
+                };
+                write!(f, "{what} {nth} of `{op}`")
+            }
         }
     }
 }
@@ -69,12 +134,34 @@ pub struct Occurrence {
 
 /// The log of a run's trigger events. Clones share the same log.
 #[derive(Debug, Clone, Default)]
-pub struct Occurrences(watch::Sender<Vec<Occurrence>>);
+pub struct Occurrences {
+    log: watch::Sender<Vec<Occurrence>>,
+    /// Operations are too many to log, so they are counted while a fault waits for them.
+    counters: Arc<Mutex<Vec<Counter>>>,
+}
+
+/// The events that a fault waits for.
+#[derive(Debug)]
+enum Counted {
+    Writes,
+    Operations {
+        trigger: OpTrigger,
+        needs_node: bool,
+    },
+}
+
+#[derive(Debug)]
+struct Counter {
+    counted: Counted,
+    left: u64,
+    /// Receives the time and the node of the last event.
+    done: oneshot::Sender<(u64, Option<String>)>,
+}
 
 impl Occurrences {
     /// Adds an occurrence, and wakes the faults that wait for it.
     pub fn record(&self, event: TriggerEvent, at_ns: u64, nodes: Vec<String>) {
-        self.0.send_modify(|all| {
+        self.log.send_modify(|all| {
             all.push(Occurrence {
                 event,
                 at_ns,
@@ -83,9 +170,70 @@ impl Occurrences {
         });
     }
 
+    /// Counts an event of a client operation. `node` is the server that it addressed, if known.
+    pub fn record_operation(&self, function: &str, kind: OpType, at_ns: u64, node: Option<&str>) {
+        self.count(at_ns, node, |counted| {
+            matches!(counted, Counted::Operations { trigger, needs_node }
+                if trigger.op == function && trigger.kind == kind && (node.is_some() || !needs_node))
+        });
+    }
+
+    /// Counts an acknowledged write.
+    pub fn record_write(&self, at_ns: u64) {
+        self.count(at_ns, None, |counted| matches!(counted, Counted::Writes));
+    }
+
+    fn count(&self, at_ns: u64, node: Option<&str>, matches: impl Fn(&Counted) -> bool) {
+        let mut counters = self.counters();
+        let finished = counters.extract_if(.., |counter| {
+            counter.left -= u64::from(matches(&counter.counted));
+            counter.left == 0 || counter.done.is_closed()
+        });
+        for counter in finished {
+            // The fault may have stopped waiting.
+            let _ = counter.done.send((at_ns, node.map(str::to_owned)));
+        }
+    }
+
+    fn counters(&self) -> MutexGuard<'_, Vec<Counter>> {
+        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn wait_for_count(&self, counted: Counted, count: u64) -> (u64, Option<String>) {
+        let (done, last) = oneshot::channel();
+        let left = count.max(1);
+        self.counters().push(Counter {
+            counted,
+            left,
+            done,
+        });
+        last.await.expect("a counter is kept until it has finished")
+    }
+
+    /// Waits until this many more writes have been acknowledged.
+    pub(crate) async fn wait_for_writes(&self, count: u64) {
+        self.wait_for_count(Counted::Writes, count).await;
+    }
+
+    /// Waits for the trigger's `nth` event from now on. With `needs_node`, only events whose server
+    /// is known count.
+    pub(crate) async fn wait_for_operation(&self, op: &OpTrigger, needs_node: bool) -> Occurrence {
+        let trigger = op.clone();
+        let counted = Counted::Operations {
+            trigger,
+            needs_node,
+        };
+        let (at_ns, node) = self.wait_for_count(counted, op.nth).await;
+        Occurrence {
+            event: TriggerEvent::Op(op.clone()),
+            at_ns,
+            nodes: Vec::from_iter(node),
+        }
+    }
+
     /// Waits for the first occurrence of an event at or after a time.
     pub(crate) async fn wait_for_event(&self, event: &TriggerEvent, from_ns: u64) -> Occurrence {
-        let (mut log, mut read) = (self.0.subscribe(), 0);
+        let (mut log, mut read) = (self.log.subscribe(), 0);
         loop {
             {
                 let all = log.borrow_and_update();

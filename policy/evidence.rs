@@ -1,7 +1,8 @@
 //! Reads a run's obligations, and the recorded facts that must satisfy them, from its history.
 
-use history::{EventRef, History, Process, RecordedFault};
+use history::{EventRef, History, Process, RecordedFault, ValueRef};
 
+use crate::faults::optional::OptionalFaults;
 use crate::{FaultObligation, MissedFault, Obligations, Observation, Recovery};
 
 /// The recorded facts of one run.
@@ -9,6 +10,8 @@ pub(crate) struct Evidence<'h> {
     pub(crate) history: &'h History,
     pub(crate) obligations: Obligations,
     pub(crate) missed: Vec<MissedFault>,
+    /// The ids of the faults that need not take effect.
+    pub(crate) optional: Vec<u64>,
     pub(crate) recovery: Option<Recovery>,
     /// When the workload stopped, in ns since the run began.
     pub(crate) stopped_ns: u64,
@@ -23,6 +26,8 @@ pub(crate) struct Injection<'h> {
     pub(crate) end_ns: u64,
     /// Whether the fault was verified both after injection and before healing.
     pub(crate) verified: bool,
+    /// Whether its `until` condition or a kill ended the fault, so that it has no planned duration.
+    pub(crate) is_ended_by_event: bool,
 }
 
 impl<'h> Evidence<'h> {
@@ -39,6 +44,7 @@ impl<'h> Evidence<'h> {
             history,
             obligations,
             missed: MissedFault::read(history)?,
+            optional: OptionalFaults::read(history)?.pop().unwrap_or_default().ids,
             recovery: Recovery::read(history)?.pop(),
             stopped_ns: asked
                 .and_then(|event| u64_field(event, "until_ns"))
@@ -47,16 +53,38 @@ impl<'h> Evidence<'h> {
         }))
     }
 
-    /// The recorded injection of a planned fault; `None` if it never began.
-    pub(crate) fn injection(&self, fault: &FaultObligation) -> Option<Injection<'h>> {
-        let mut faults = self.faults.iter();
-        let recorded = faults.find(|recorded| recorded.id() == Some(fault.id))?;
-        Some(Injection {
-            target: recorded.text("target")?,
-            begin_ns: recorded.begin_time(),
-            end_ns: recorded.end_time().min(self.history.end()),
-            verified: recorded.held(),
+    /// The recorded injections of a planned fault. Only a periodic fault has several.
+    pub(crate) fn occurrences(
+        &self,
+        fault: &FaultObligation,
+    ) -> impl Iterator<Item = &RecordedFault<'h>> {
+        let id = Some(fault.id);
+        self.faults
+            .iter()
+            .filter(move |recorded| recorded.id() == id)
+    }
+
+    /// The recorded injections of a planned fault, interpreted.
+    pub(crate) fn injections(
+        &self,
+        fault: &FaultObligation,
+    ) -> impl Iterator<Item = Injection<'h>> {
+        self.occurrences(fault).filter_map(|recorded| {
+            let is_killed = end_field(recorded, "ended_by").is_some();
+            Some(Injection {
+                target: recorded.text("target")?,
+                begin_ns: recorded.begin_time(),
+                end_ns: recorded.end_time().min(self.history.end()),
+                verified: recorded.held(),
+                is_ended_by_event: is_killed || was_condition_met(recorded) == Some(true),
+            })
         })
+    }
+
+    /// The first verified injection of a planned fault, or else its first; `None` if it never began.
+    pub(crate) fn injection(&self, fault: &FaultObligation) -> Option<Injection<'h>> {
+        self.injections(fault)
+            .min_by_key(|injection| !injection.verified)
     }
 
     pub(crate) fn thread_of(&self, event: EventRef<'_>) -> Option<u64> {
@@ -72,6 +100,16 @@ impl<'h> Evidence<'h> {
         let clients = self.history.header.params.get("clients")?;
         clients.get(thread.to_string())?.as_str()
     }
+}
+
+/// A field of a fault's `end` event.
+pub(crate) fn end_field<'h>(fault: &RecordedFault<'h>, field: &str) -> Option<ValueRef<'h>> {
+    fault.end?.value().get(field)
+}
+
+/// Whether a fault's `until` condition was met; `None` if it has none.
+pub(crate) fn was_condition_met(fault: &RecordedFault<'_>) -> Option<bool> {
+    end_field(fault, "until")?.get("met")?.as_bool()
 }
 
 fn u64_field(event: EventRef<'_>, field: &str) -> Option<u64> {

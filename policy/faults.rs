@@ -1,17 +1,22 @@
 //! Checks that the workload and every planned fault ran for their planned durations.
 
 mod contact;
+pub(crate) mod optional;
+#[cfg(test)]
+mod tests;
 
 use checkers::Checked;
+use history::{RecordedFault, ValueRef};
 use params::format_ns;
 
 use crate::FaultObligation;
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, end_field, was_condition_met};
 
 /// A fault still counts as complete if it ends this much early, because injection takes time.
 const TOLERANCE_NS: u64 = 100_000_000;
 
-/// Describes each fault that was not injected or not verified, and a workload that stopped early.
+/// Describes each required fault that was not injected or not verified, and a workload that stopped
+/// early.
 pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let mut unmet = Vec::new();
     let planned_ns = evidence.obligations.workload_ns;
@@ -19,49 +24,46 @@ pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
         let (stopped, planned) = (format_ns(evidence.stopped_ns), format_ns(planned_ns));
         unmet.push(format!("the workload stopped after {stopped} of {planned}"));
     }
-    for fault in &evidence.obligations.faults {
-        if evidence
-            .injection(fault)
-            .is_some_and(|injection| injection.verified)
-        {
-            continue;
-        }
-        let missed = evidence.missed.iter().find(|missed| missed.id == fault.id);
-        let reason = missed.map_or("it was not verified", |missed| &missed.reason);
-        unmet.push(format!(
-            "fault {} ({}) did not take effect: {reason}",
-            fault.id, fault.label
-        ));
-    }
+    unmet.extend(required_faults(evidence).filter_map(|fault| describe_miss(evidence, fault)));
     unmet
 }
 
 /// Describes the faults that were healed too early to take effect, or that did not affect the
-/// system.
+/// system, and a plan of optional faults of which none took effect.
 pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
-    let describe = |fault: &FaultObligation| {
-        let lasted =
-            duration_ns_if_ended_early(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
-        Some(format!(
-            "fault {} ({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
-            fault.id,
-            fault.label,
-            format_ns(lasted),
-            format_ns(fault.effective_ns),
-        ))
+    let incomplete = required_faults(evidence).filter_map(|fault| {
+        describe_unmet_condition(evidence, fault).or_else(|| describe_too_short(evidence, fault))
+    });
+    let mut unmet: Vec<String> = incomplete.collect();
+    let took_effect = |fault: &FaultObligation| {
+        evidence.occurrences(fault).any(RecordedFault::held)
+            && describe_too_short(evidence, fault).is_none()
     };
-    let too_short = evidence.obligations.faults.iter().filter_map(describe);
-    too_short
-        .chain(contact::find_faults_without_effect(evidence).unmet)
-        .collect()
+    let faults = &evidence.obligations.faults;
+    if let Some(first) = faults.first()
+        && required_faults(evidence).next().is_none()
+        && !faults.iter().any(took_effect)
+    {
+        let why = describe_miss(evidence, first).or_else(|| describe_too_short(evidence, first));
+        unmet.extend(why.map(|why| format!("none of the optional faults took effect; {why}")));
+    }
+    unmet.extend(contact::find_faults_without_effect(evidence).unmet);
+    unmet
 }
 
 /// Notes on the faults that ended early with the workload, and on tolerated faults that did not
-/// affect the system.
+/// take effect or did not affect the system.
 pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
-    let blind_spots = contact::find_faults_without_effect(evidence)
-        .blind_spots
-        .into_iter();
+    let faults = &evidence.obligations.faults;
+    let tolerated = faults.iter().filter_map(|fault| {
+        let optional = describe_miss(evidence, fault)
+            .or_else(|| describe_unmet_condition(evidence, fault))
+            .or_else(|| describe_too_short(evidence, fault))
+            .filter(|_| evidence.optional.contains(&fault.id));
+        let optional = optional.map(|why| format!("optional {why}"));
+        optional.or_else(|| describe_incomplete_occurrences(evidence, fault))
+    });
+    let blind_spots = tolerated.chain(contact::find_faults_without_effect(evidence).blind_spots);
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
     let describe = |fault: &FaultObligation| {
         Some(format!(
@@ -72,16 +74,104 @@ pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> V
             format_ns(fault.for_ns?),
         ))
     };
-    let notes = evidence.obligations.faults.iter().filter_map(describe);
+    let notes = faults.iter().filter_map(describe);
     notes.chain(blind_spots.notes).collect()
 }
 
+/// Whether an optional fault was healed before it could have its planned effect.
+pub(crate) fn is_optional_and_too_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> bool {
+    evidence.optional.contains(&fault.id) && describe_too_short(evidence, fault).is_some()
+}
+
+fn required_faults<'a>(evidence: &'a Evidence<'_>) -> impl Iterator<Item = &'a FaultObligation> {
+    let faults = evidence.obligations.faults.iter();
+    faults.filter(|fault| !evidence.optional.contains(&fault.id))
+}
+
+/// Describes a fault that was not injected or not verified. A periodic fault also counts as missed
+/// if the nemesis reports too few verified occurrences.
+fn describe_miss(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<String> {
+    let missed = evidence.missed.iter().find(|missed| missed.id == fault.id);
+    let mut occurrences = evidence.occurrences(fault);
+    let is_periodic = occurrences.any(|one| one.begin.value().get("occurrence").is_some());
+    let is_verified = evidence.injection(fault).is_some_and(|one| one.verified);
+    if is_verified && !(is_periodic && missed.is_some()) {
+        return None;
+    }
+    let reason = missed.map_or("it was not verified", |missed| &missed.reason);
+    Some(format!(
+        "fault {} ({}) did not take effect: {reason}",
+        fault.id, fault.label
+    ))
+}
+
+/// Describes a fault whose `until` condition was never met, unless a kill ended it first.
+fn describe_unmet_condition(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<String> {
+    if evidence
+        .injections(fault)
+        .any(|one| one.verified && one.is_ended_by_event)
+    {
+        return None;
+    }
+    let recorded = evidence.occurrences(fault).find(|one| one.held())?;
+    let condition = end_field(recorded, "until")?.get("condition")?.as_str()?;
+    let failure = end_field(recorded, "until_failure").and_then(ValueRef::as_str);
+    let limit = match recorded.end_time() >= evidence.stopped_ns {
+        true => "time-limit",
+        false => "for",
+    };
+    let lasted_ns = recorded.end_time().min(evidence.stopped_ns);
+    let lasted_ns = lasted_ns.saturating_sub(recorded.begin_time());
+    Some(format!(
+        "fault {} ({}) ended after {} without {condition}{}: check `until`, or raise `{limit}`",
+        fault.id,
+        fault.label,
+        format_ns(lasted_ns - lasted_ns % 1_000_000),
+        failure.map(|why| format!(" ({why})")).unwrap_or_default(),
+    ))
+}
+
+fn describe_too_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<String> {
+    let lasted =
+        duration_ns_if_ended_early(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
+    Some(format!(
+        "fault {} ({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
+        fault.id,
+        fault.label,
+        format_ns(lasted),
+        format_ns(fault.effective_ns),
+    ))
+}
+
+/// Describes a periodic fault of which some occurrences, but not all, failed.
+fn describe_incomplete_occurrences(
+    evidence: &Evidence<'_>,
+    fault: &FaultObligation,
+) -> Option<String> {
+    let is_incomplete =
+        |one: &&RecordedFault<'_>| !one.held() || was_condition_met(one) == Some(false);
+    let all = evidence.occurrences(fault).count();
+    let incomplete = evidence.occurrences(fault).filter(is_incomplete).count();
+    (1..all).contains(&incomplete).then(|| {
+        format!(
+            "fault {} ({}): {incomplete} of {all} occurrences did not complete",
+            fault.id, fault.label
+        )
+    })
+}
+
 /// How long a verified fault had lasted when the workload stopped; `None` if it lasted as long as
-/// planned.
+/// planned, or if an event was to end it.
 fn duration_ns_if_ended_early(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
     let injection = evidence
         .injection(fault)
-        .filter(|injection| injection.verified)?;
+        .filter(|injection| injection.verified && !injection.is_ended_by_event)?;
+    if evidence
+        .occurrences(fault)
+        .any(|one| was_condition_met(one).is_some())
+    {
+        return None;
+    }
     let until_ns = evidence.stopped_ns.min(injection.end_ns);
     let lasted = until_ns.saturating_sub(injection.begin_ns);
     let is_complete = |for_ns: u64| lasted >= for_ns - TOLERANCE_NS.min(for_ns / 10);

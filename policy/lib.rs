@@ -26,6 +26,7 @@ mod tablets;
 mod tests;
 
 pub use expect::{Expect, ExpectError};
+pub use faults::optional::OptionalFaults;
 pub use fingerprint::covers;
 pub use healing::RefusedHeal;
 pub use judge::{ASSERTS_ALL, Judgement, RunStatus, judge};

@@ -50,7 +50,7 @@ pub fn is_serving(history: &History) -> bool {
 /// When the last fault was healed, or the last permanent one began.
 fn last_fault_change_ns(evidence: &Evidence<'_>) -> u64 {
     let changes = evidence.obligations.faults.iter().filter_map(|fault| {
-        let injection = evidence.injection(fault)?;
+        let injection = evidence.injections(fault).last()?;
         Some(if fault.permanent {
             injection.begin_ns
         } else {

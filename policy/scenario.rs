@@ -54,8 +54,9 @@ pub(crate) fn is_scenario_missed(
     let faults = evidence.obligations.faults.iter();
     let mut injections = faults
         .filter(|fault| fault.scenario == Some(scenario))
-        .filter_map(|fault| evidence.injection(fault))
-        .filter(|injection| injection.verified)
+        .filter(|fault| !crate::faults::is_optional_and_too_short(evidence, fault))
+        .flat_map(|fault| evidence.injections(fault))
+        .filter(|injection| injection.verified && !injection.is_ended_by_event)
         .peekable();
     injections.peek().is_some() && !injections.any(|injection| created(evidence, &injection))
 }

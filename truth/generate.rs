@@ -38,6 +38,18 @@ const EXCLUDED: &[(&str, &str)] = &[
         "the oracle expects one injection per entry",
     ),
     (
+        "cell.faults.every",
+        "the oracle expects one injection per entry",
+    ),
+    (
+        "cell.faults.until",
+        "the oracle compares durations with `for`",
+    ),
+    (
+        "cell.faults.optional",
+        "the oracle expects every fault to begin",
+    ),
+    (
         "workloads.watch.compact-every",
         "conclave does not compact, and etcd 3.4 loses events when it does",
     ),

@@ -1,5 +1,7 @@
 //! The parameters of damage to the data directory of stopped services.
 
+use std::path::Path;
+
 use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +40,7 @@ impl Damage {
     /// # Errors
     /// Returns a message if the pattern is invalid.
     pub fn corrupt(files: &str, change: Corruption) -> Result<Damage, String> {
-        parse_glob(files)?;
+        parse_glob("files", files)?;
         Ok(Damage::Corrupt {
             files: files.to_owned(),
             change,
@@ -46,11 +48,18 @@ impl Damage {
     }
 }
 
-pub(crate) fn parse_glob(files: &str) -> Result<Pattern, String> {
+/// Parses the glob pattern that is the value of `key`.
+pub(crate) fn parse_glob(key: &str, files: &str) -> Result<Pattern, String> {
     if files.split('/').any(|part| matches!(part, "" | "." | "..")) {
         return Err(format!(
-            "`files` must be relative to the data directory, such as \"*.wal\"; found `{files}`"
+            "`{key}` must be relative to the data directory, such as \"*.wal\"; found `{files}`"
         ));
     }
-    Pattern::new(files).map_err(|error| format!("invalid pattern in `files`: {}", error.msg))
+    Pattern::new(files).map_err(|error| format!("invalid pattern in `{key}`: {}", error.msg))
+}
+
+/// Whether a pattern matches a relative path or its file name.
+pub(crate) fn glob_matches(pattern: &Pattern, path: &Path) -> bool {
+    let name = path.file_name();
+    pattern.matches_path(path) || name.is_some_and(|name| pattern.matches_path(name.as_ref()))
 }

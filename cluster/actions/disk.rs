@@ -21,6 +21,8 @@ pub enum Disk {
     Impair(Impairment),
     /// Makes all earlier writes durable in the `Prepare` stage. Injects no fault.
     Sync,
+    /// Mounts the layer in the `Prepare` stage, for file triggers. Injects no fault.
+    Mount,
 }
 
 /// The effect of a disk fault on file system calls.

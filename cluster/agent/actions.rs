@@ -34,7 +34,9 @@ impl Actions {
         node: &Context<'_>,
         call: &ActionCall,
     ) -> Result<ActionReport, Refusal> {
-        if matches!(call.stage, Stage::Arm | Stage::Install) {
+        // A trigger has the number of its fault, and leaves nothing to heal.
+        let is_fault = !matches!(call.action, Action::FileTrigger(_));
+        if is_fault && matches!(call.stage, Stage::Arm | Stage::Install) {
             let undo = ActionCall {
                 stage: Stage::Heal,
                 ..call.clone()
@@ -48,8 +50,9 @@ impl Actions {
             Action::Reset(reset) => reset.run_stage(node, call, &self.resets).await,
             Action::Disk(disk) => disk.run_stage(node, call, &self.disk).await,
             Action::Damage(damage) => damage.run_stage(node, call, &self.backups).await,
+            Action::FileTrigger(trigger) => trigger.run_stage(call, &self.disk).await,
         }?;
-        if call.stage == Stage::Heal {
+        if is_fault && call.stage == Stage::Heal {
             lock(&self.undo).remove(&call.fault);
         }
         Ok(report)

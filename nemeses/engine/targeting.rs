@@ -10,6 +10,7 @@ use random::Seed;
 use tokio::time::timeout;
 
 use super::Nemesis;
+use super::held_call::HeldCall;
 use crate::active_faults::FaultImpact;
 use crate::evidence::Evidence;
 use crate::faults::WAIT;
@@ -21,44 +22,83 @@ use crate::resolve::{
 };
 use crate::strike::Strike;
 use crate::target::{Roster, Target};
-use crate::trigger::{Occurrence, Trigger};
+use crate::trigger::{Occurrence, Trigger, TriggerEvent};
 
 /// The interval between attempts to resolve a target that matches nothing.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// One request for a fault's target.
+#[derive(Clone, Copy)]
+pub(super) struct Claim<'a> {
+    /// The nodes of the trigger event.
+    pub(super) trigger: &'a [String],
+    /// The number of earlier requests of a periodic fault, which varies its random choices.
+    pub(super) attempt: u64,
+    /// Whether to wait for a target that is absent or occupied.
+    pub(super) waits: bool,
+}
+
+impl<'a> Claim<'a> {
+    pub(super) fn immediate(trigger: &'a [String]) -> Claim<'a> {
+        Claim {
+            trigger,
+            attempt: 0,
+            waits: false,
+        }
+    }
+
+    pub(super) fn patient(trigger: &'a [String]) -> Claim<'a> {
+        Claim {
+            waits: true,
+            ..Claim::immediate(trigger)
+        }
+    }
+}
+
 impl Nemesis {
-    /// Waits until a fault is due, and returns the nodes of its trigger event; `None` if the run
-    /// stops first.
+    /// Waits until a fault is due, and returns the nodes of its trigger event and any call that is
+    /// held for it; `None` if the run stops first.
     pub(super) async fn wait_until_fault_is_due(
         &self,
         id: u64,
         planned: &PlannedFault,
-    ) -> Option<Vec<String>> {
+    ) -> Option<(Vec<String>, Option<HeldCall>)> {
         let run = &self.run;
         if run.wait_until(Some(planned.at_ns)).await {
             return None;
         }
         let Some(trigger) = &planned.trigger else {
-            return Some(Vec::new());
+            return Some((Vec::new(), None));
         };
-        let occurrence = tokio::select! {
+        let fired = tokio::select! {
             biased;
             _ = run.wait_until(None) => {
-                let why = format!("the run ended while it was waiting for {}", trigger.on);
-                run.update_outcome(id, |outcome| outcome.evidence = why);
-                return None;
+                Err(format!("the run ended while it was waiting for {}", trigger.on))
             }
-            occurrence = self.wait_for_trigger(id, trigger, planned.at_ns) => occurrence,
+            fired = self.wait_for_trigger(id, planned, trigger) => fired,
         };
-        self.targets
-            .annotate(id, "trigger", serde_json::json!(occurrence));
+        let (occurrence, mut held) = fired
+            .map_err(|why| run.update_outcome(id, |outcome| outcome.evidence = why))
+            .ok()?;
+        let mut described = serde_json::json!(occurrence);
+        if let Some(held) = &held {
+            described["path"] = held.path.clone().into();
+        }
+        self.targets.annotate(id, "trigger", described);
+        held = held.filter(|_| planned.holds_call());
         let stopped = run
             .wait_until(Some(occurrence.at_ns + trigger.delay_ns))
             .await;
-        (!stopped).then_some(occurrence.nodes)
+        (!stopped).then_some((occurrence.nodes, held))
     }
 
-    async fn wait_for_trigger(&self, id: u64, trigger: &Trigger, mut from_ns: u64) -> Occurrence {
+    async fn wait_for_trigger(
+        &self,
+        id: u64,
+        planned: &PlannedFault,
+        trigger: &Trigger,
+    ) -> Result<(Occurrence, Option<HeldCall>), String> {
+        let mut from_ns = planned.at_ns;
         let earlier = &self.plan.faults()[..id as usize - 1];
         if let Some(previous) = earlier
             .iter()
@@ -75,7 +115,18 @@ impl Nemesis {
                 changed.await;
             };
         }
-        self.occurrences.wait_for_event(&trigger.on, from_ns).await
+        let occurrence = match &trigger.on {
+            TriggerEvent::File(file) => {
+                let held = self.wait_for_file_call(id, file).await?;
+                return Ok((held.occurrence.clone(), Some(held)));
+            }
+            TriggerEvent::Op(op) => {
+                let needs_node = planned.needs_trigger(&self.plan.roster);
+                self.occurrences.wait_for_operation(op, needs_node).await
+            }
+            event => self.occurrences.wait_for_event(event, from_ns).await,
+        };
+        Ok((occurrence, None))
     }
 
     /// Whether a fault may explain the absence of a leader or lock holder: it is being injected, is
@@ -84,8 +135,9 @@ impl Nemesis {
         let now = self.run.now();
         let is_recent = |end_ns: u64| now < end_ns.saturating_add(self.recovery_ns);
         let records = self.run.records();
-        let mut faults = records.faults.iter();
-        faults.any(|record| {
+        let faults = records.faults.iter().zip(self.plan.faults());
+        let mut faults = faults.filter(|(_, planned)| !planned.is_background());
+        faults.any(|(record, _)| {
             record.open
                 || (record.since_ns.is_some() && !record.over)
                 || record.outcome.end_ns.is_some_and(is_recent)
@@ -98,7 +150,7 @@ impl Nemesis {
         &self,
         id: u64,
         planned: &PlannedFault,
-        trigger: &[String],
+        claim: Claim<'_>,
     ) -> Result<Strike, String> {
         let run = &self.run;
         let wait_ns = planned.params.duration_ns(WAIT.name);
@@ -112,7 +164,10 @@ impl Nemesis {
             }
             let mut ended = std::pin::pin!(run.ended.notified());
             ended.as_mut().enable();
-            match self.resolve_target(id, planned, trigger).await {
+            match self.resolve_target(id, planned, claim).await {
+                Err(missing) if !claim.waits => {
+                    return Err(format!("the target matched nothing: {missing}"));
+                }
                 Err(missing) if run.now() >= give_up_ns => {
                     let waited = params::format_ns(wait_ns);
                     return Err(format!(
@@ -146,6 +201,9 @@ impl Nemesis {
                             deployment: self.deployment.clone(),
                         });
                     };
+                    if !claim.waits {
+                        return Err(wait.to_string());
+                    }
                     if !postponed {
                         postponed = true;
                         let why = Evidence::says(wait.to_string());
@@ -171,7 +229,7 @@ impl Nemesis {
         &self,
         id: u64,
         planned: &PlannedFault,
-        trigger: &[String],
+        claim: Claim<'_>,
     ) -> Result<(ResolvedTarget, FaultImpact), ResolveError> {
         let (target, params) = (&planned.target, &planned.params);
         let required = roles_to_look_up(target, params, &self.plan.roster);
@@ -194,14 +252,17 @@ impl Nemesis {
                 leader,
                 holder,
                 groups: self.targets.groups(),
-                trigger: trigger.to_vec(),
+                trigger: claim.trigger.to_vec(),
             }
         };
         let wait = Duration::from_nanos(params.duration_ns(WAIT.name));
         let now = timeout(wait.max(POLL_INTERVAL), known)
             .await
             .unwrap_or_default();
-        let mut dice = Seed::new(self.plan.seed).dice(&format!("strike/{id}"));
+        let mut dice = Seed::new(self.plan.seed).dice(&match claim.attempt {
+            0 => format!("strike/{id}"),
+            attempt => format!("strike/{id}/{attempt}"),
+        });
         let servers = self.run.active_faults().servers.clone();
         let roster = Roster {
             servers,

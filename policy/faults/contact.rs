@@ -29,7 +29,8 @@ struct MeasuredEffect {
 struct MeasuredFault<'a> {
     fault: &'a FaultObligation,
     name: &'a str,
-    is_random: bool,
+    /// Whether the fault is random or optional, so that any other fault can make up for it.
+    is_dispensable: bool,
     touched: MeasuredEffect,
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> Ineffective
         let covers_case = |other: &MeasuredFault<'_>| {
             let is_alike = (other.name, &other.touched.unit) == (one.name, &one.touched.unit);
             other.touched.remedy.is_none()
-                && (one.is_random
+                && (one.is_dispensable
                     || (is_alike && one.touched.count == Some(0) && other.touched.gap.is_none()))
         };
         match &one.touched.remedy {
@@ -65,6 +66,8 @@ pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> Ineffective
             _ => tolerated.entry(gap).or_default().push(fault),
         }
     }
+    // The occurrences of a periodic fault may all have the same gap.
+    gaps.unmet.dedup();
     for (gap, faults) in tolerated {
         let (first, more) = (faults[0], faults.len() - 1);
         let more = match more {
@@ -90,7 +93,8 @@ fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<MeasuredFault<'
         Some(MeasuredFault {
             fault,
             name: recorded.begin.f(),
-            is_random: random.is_some_and(|ids| ids.contains(&fault.id.into())),
+            is_dispensable: random.is_some_and(|ids| ids.contains(&fault.id.into()))
+                || evidence.optional.contains(&fault.id),
             touched: touched.unwrap_or_default(),
         })
     });

@@ -114,8 +114,41 @@ pub fn fault_bands(run: &RunResult, history: &History) -> Vec<FaultBand> {
         band.moves_clocks = fault.text("clock") == Some("moved");
         band.details = describe_fault_details(begin);
     }
+    let mut bands: Vec<FaultBand> = bands
+        .into_iter()
+        .flat_map(|band| split_into_occurrences(band, &recorded, run))
+        .collect();
     bands.sort_by_key(|band| (band.begin, band.id));
     bands
+}
+
+/// One band for each occurrence of a periodic fault. Maintenance that disrupts nothing keeps a single
+/// band, because hundreds would hide the other faults.
+fn split_into_occurrences(
+    band: FaultBand,
+    recorded: &[RecordedFault<'_>],
+    run: &RunResult,
+) -> Vec<FaultBand> {
+    let occurrences = recorded.iter().filter(|fault| fault.id() == Some(band.id));
+    let occurrences: Vec<&RecordedFault<'_>> = occurrences.collect();
+    let is_from_history = run.faults.iter().all(|fault| fault.begin_ms.is_none());
+    if occurrences.len() < 2 || is_from_history {
+        return vec![band];
+    }
+    if occurrences[0].text("programs") == Some("running") {
+        let details = vec![format!("{} occurrences", occurrences.len())];
+        return vec![FaultBand { details, ..band }];
+    }
+    let own = occurrences.into_iter().filter_map(|fault| {
+        Some(FaultBand {
+            begin: fault.begin_time(),
+            landed: fault.held(),
+            ends_programs: band.ends_programs,
+            moves_clocks: band.moves_clocks,
+            ..band_from_history(fault)?
+        })
+    });
+    own.collect()
 }
 
 /// When the injection of a gradual fault started, which is earlier than its recorded begin.
@@ -147,6 +180,15 @@ fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
     let named = kinds
         .iter()
         .find_map(|(kind, words)| Some(format!("{words} `{}`", event.get(kind)?.as_str()?)));
+    let counted = || {
+        let (what, subject) = match event.get("op") {
+            Some(function) => (event.get("type")?, function),
+            None => (event.get("call")?, trigger.get("path")?),
+        };
+        let (what, nth) = (what.as_str()?, event.get("nth")?.as_u64()?);
+        Some(format!("{what} {nth} of `{}`", subject.as_str()?))
+    };
+    let named = named.or_else(counted);
     let nodes = trigger
         .get("nodes")
         .map(text::format_targets)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use nemeses::Effect;
+use nemeses::{Effect, Until};
 use params::{Params, SpecError};
 use serde_json::Value;
 
@@ -134,6 +134,15 @@ fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, 
         refusals.insert(
             "a fault cannot reconfigure an attached service: remove its `system-params`".to_owned(),
         );
+    }
+    if cell.has_file_trigger() {
+        refusals.insert(
+            "a file trigger needs control of the cluster's disks: use another `on`".to_owned(),
+        );
+    }
+    let mut conditions = cell.faults.iter().map(|fault| &fault.until);
+    if conditions.any(|until| matches!(until, Some(Until::Command(_)))) {
+        refusals.insert("an `until` command may change any data: use `log` or `writes`".to_owned());
     }
     Ok(refusals)
 }

@@ -9,6 +9,8 @@ use serde_json::{Map, Value, json};
 
 use crate::suite::VAULT;
 
+const INSTANT: &str = "instant";
+
 /// Converts nemesis events to history events, adding the targeted services, and tracks which
 /// services the faults killed.
 #[derive(Debug, Default)]
@@ -33,7 +35,7 @@ impl FaultEvents {
         let instant = (1..)
             .zip(plan)
             .filter(|(_, planned)| planned.fault.is_instant(&planned.params));
-        let field = || Map::from_iter([("instant".to_owned(), json!(true))]);
+        let field = || Map::from_iter([(INSTANT.to_owned(), json!(true))]);
         FaultEvents {
             fields: instant.map(|(id, _)| (id, field())).collect(),
             ..FaultEvents::default()
@@ -54,6 +56,12 @@ impl FaultEvents {
         }
         for (field, content) in self.fields.get(&event.id).into_iter().flatten() {
             value[field] = content.clone();
+        }
+        if let Some(fields) = self.fields.get_mut(&event.id)
+            && event.phase == Phase::End
+        {
+            // The next occurrence of a periodic fault has its own evidence.
+            fields.retain(|name, _| name == INSTANT);
         }
         if value["data"] == "damaged" && event.phase == Phase::End {
             let nodes = victims.iter().map(|(node, _)| node.clone());

@@ -13,7 +13,7 @@ use cluster::actions::{Action, script::Script};
 use cluster::{Cluster, Node, ShellCommand};
 use history::Event;
 use history::clock::Clock;
-use nemeses::{Deployment, PlannedFault, Restart};
+use nemeses::{Deployment, PlannedFault, Restart, TriggerEvent, Until};
 use params::Params;
 use systems::hooks::Hook;
 use systems::{Server, Service, System};
@@ -33,6 +33,8 @@ pub use member_reads::LiveHistory;
 
 const POLL: Duration = Duration::from_millis(100);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
+/// The time limit of one run of an `until` command.
+const COMMAND_WITHIN: Duration = Duration::from_secs(10);
 
 type SharedObserver = Arc<tokio::sync::Mutex<Observer>>;
 
@@ -149,16 +151,19 @@ impl LiveSystem {
 
     fn follow_logs(&self) -> Result<(), StageError> {
         let mut patterns: Vec<regex::bytes::Regex> = Vec::new();
-        for trigger in self
-            .cell
-            .faults
-            .iter()
-            .filter_map(|fault| fault.trigger.as_ref())
-        {
-            if let nemeses::TriggerEvent::Log(pattern) = &trigger.on
-                && patterns.iter().all(|known| known.as_str() != pattern)
-            {
-                patterns.push(pattern.parse()?);
+        for fault in &self.cell.faults {
+            let start = match fault.trigger.as_ref().map(|trigger| &trigger.on) {
+                Some(TriggerEvent::Log(pattern)) => Some(pattern),
+                _ => None,
+            };
+            let end = match &fault.until {
+                Some(Until::Log(pattern)) => Some(pattern),
+                _ => None,
+            };
+            for pattern in start.into_iter().chain(end) {
+                if patterns.iter().all(|known| known.as_str() != pattern) {
+                    patterns.push(pattern.parse()?);
+                }
             }
         }
         for node in Layout::new(&self.cell)
@@ -319,6 +324,11 @@ impl Deployment for LiveSystem {
             env: self.cell.system.secrets().env().to_vec(),
             timeout: custom.timeout,
         }))
+    }
+
+    async fn run_command(&self, node: &str, command: &str) -> Result<(), String> {
+        let output = self.run_script(node, command.to_owned(), COMMAND_WITHIN);
+        output.await.map(drop)
     }
 
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String> {

@@ -102,11 +102,14 @@ impl NemesisTask {
                     id: event.id,
                     what: begins.then(|| format!("{} {}", event.fault, event.target)),
                 });
-                if planned.schedule.derives_time_limit && event.verified {
+                let fault = &planned.faults[event.id as usize - 1];
+                if planned.schedule.derives_time_limit
+                    && event.verified
+                    && !fault.repeats_endlessly()
+                {
                     let until_ns = run_clock.now()
                         + match event.phase {
-                            Phase::Begin => planned
-                                .duration_and_recovery_ns(&planned.faults[event.id as usize - 1]),
+                            Phase::Begin => planned.duration_and_recovery_ns(fault),
                             Phase::End => planned.post_heal_ns(),
                         };
                     limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
@@ -119,6 +122,11 @@ impl NemesisTask {
             }),
         );
         system.supervisor().set_restart_veto(nemesis.keeps_down());
+        let (limit, planned) = (time_limit.clone(), cell.clone());
+        let nemesis = nemesis.with_time_check(move |fault| {
+            let limit_ns = limit.load(Ordering::Relaxed);
+            planned.has_time_for(fault, limit_ns.saturating_sub(run_clock.now()))
+        });
         let nemesis = Arc::new(nemesis.with_system(system.clone(), state.occurrences.clone()));
         let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
@@ -145,7 +153,7 @@ impl NemesisTask {
     }
 
     /// The time at which the workload stops. A derived limit moves when a fault begins late, or is
-    /// still being injected or healed.
+    /// still being injected or healed, or waiting for its `until` condition.
     pub fn time_limit(&self, now_ns: u64) -> u64 {
         if self
             .elastic

@@ -69,6 +69,7 @@ impl<'a> Recording<'a> {
         let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;
+        recorder.state.operations = run.cell.workload_declaration().operations.into();
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }

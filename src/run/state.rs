@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use history::{Event, Header, Kind, Process};
-use nemeses::{Occurrences, TriggerEvent};
+use history::{Access, Event, Header, Kind, Operations, Process};
+use nemeses::{Occurrences, OpType, TriggerEvent};
 
 use super::holders::HolderTracker;
 use super::logs::follow::LOG_MATCH;
@@ -18,6 +18,8 @@ pub struct RunState {
     pub holders: HolderTracker,
     /// Notified when an invocation by a named process, such as a member reader, has been recorded.
     pub named_invocation: Arc<tokio::sync::Notify>,
+    /// The workload's functions, to recognize writes.
+    pub operations: Arc<Operations>,
     /// The context for tracking lock holders; `None` in workloads without locks.
     locks: Option<Arc<LockWorkload>>,
 }
@@ -47,7 +49,30 @@ impl RunState {
         }));
     }
 
+    /// Whether an operation's event belongs to one that changes the system's stored state.
+    fn is_write(&self, event: &Event) -> bool {
+        match self.operations.functions.get(&event.f).map(|f| f.access) {
+            Some(Access::Write) => true,
+            Some(Access::Transaction) => {
+                let steps = event.value.as_array();
+                steps.is_none_or(|steps| steps.iter().any(|step| step[0] != "r"))
+            }
+            _ => false,
+        }
+    }
+
     fn observe_client(&self, process: u64, event: &Event) {
+        let kind = match event.kind {
+            Kind::Invoke => OpType::Invoke,
+            Kind::Ok => OpType::Ok,
+            Kind::Fail => OpType::Fail,
+            Kind::Info => OpType::Info,
+        };
+        self.occurrences
+            .record_operation(&event.f, kind, event.time, event.node.as_deref());
+        if kind == OpType::Ok && self.is_write(event) {
+            self.occurrences.record_write(event.time);
+        }
         if let Some(locks) = &self.locks
             && locks.is_for_tracked_lock(event)
             && let Some(thread) = (process as usize).checked_rem(locks.clients.len())

@@ -83,6 +83,9 @@ async fn run_workload(
     let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
     driver.record_external_event(asked);
     driver.record_external_event(run.cell.obligations().to_event());
+    if let Some(optional) = run.cell.optional_faults() {
+        driver.record_external_event(optional.to_event());
+    }
     if let Some(window) = nemesis.window {
         driver.record_external_event(window.to_event());
     }

@@ -232,6 +232,19 @@ const FAULT: &[DocumentedKey] = &[
     ),
     Bounded(&fields::DELAY),
     Bounded(&fields::REPEAT),
+    Within(&fields::EVERY, "none"),
+    Plain(
+        "until",
+        "{ writes = 5000 }",
+        "none",
+        "a [condition](faults.md#ending-on-a-condition) that ends the fault; `for` is then its upper bound",
+    ),
+    Plain(
+        "optional",
+        "true",
+        "`false`",
+        "whether a run can pass although the fault did not take effect; see [optional faults](faults.md#optional-faults)",
+    ),
     Plain(
         "name",
         "\"outage\"",

@@ -1,7 +1,8 @@
 //! The faults that a cell can use, built in or defined by its system, and what they need.
 
 use cluster::actions::Action;
-use nemeses::{ANY_EXIT, Effect, Fault, Requirement, ScriptedFault};
+use cluster::actions::disk::Disk;
+use nemeses::{ANY_EXIT, Effect, Fault, Requirement, ScriptedFault, TriggerEvent};
 use params::Params;
 use systems::System;
 use systems::hooks::DeclaredEffect;
@@ -103,7 +104,19 @@ impl Cell {
             let action = fault.action(&params).map(|action| (fault.name(), action));
             actions.extend(action.filter(|action| !actions.contains(action)));
         }
+        if self.has_file_trigger() {
+            actions.push(("on.file", Action::Disk(Disk::Mount)));
+        }
         actions
+    }
+
+    /// Whether a fault waits for a call on the data directory, which needs the disk layer.
+    pub fn has_file_trigger(&self) -> bool {
+        let mut triggers = self
+            .faults
+            .iter()
+            .filter_map(|fault| fault.trigger.as_ref());
+        triggers.any(|trigger| matches!(trigger.on, TriggerEvent::File(_)))
     }
 
     /// The number of spare nodes that the cell's faults can use at once.

@@ -51,6 +51,51 @@ fn invalid_fault_entries_are_rejected() {
             "{ fault = 'pause', target = 'clients', params = { process = 'conclave' } }",
             "has no process",
         ),
+        (
+            "{ fault = 'kill', on = { op = 'wrte' } }",
+            "no function `wrte`",
+        ),
+        (
+            "{ fault = 'kill', on = { op = 'write', type = 'okay' } }",
+            "`okay`",
+        ),
+        (
+            "{ fault = 'kill', on = { op = 'write', nth = 0 } }",
+            "at least 1",
+        ),
+        (
+            "{ fault = 'kill', on = { file = '*' } }",
+            "missing field `call`",
+        ),
+        (
+            "{ fault = 'kill', on = { file = '*', call = 'sync', n = 2 } }",
+            "unknown field `n`",
+        ),
+        (
+            "{ fault = 'kill', on = { file = '../x', call = 'sync' } }",
+            "`file` must be relative",
+        ),
+        (
+            "{ fault = 'kill', every = '1s', on = 'leader-change' }",
+            "both `every` and `on`",
+        ),
+        (
+            "{ fault = 'kill', every = '1s', for = 'end' }",
+            "cannot repeat",
+        ),
+        (
+            "{ fault = 'kill', until = { reads = 1 } }",
+            "unknown condition",
+        ),
+        ("{ fault = 'kill', until = { writes = 0 } }", "at least 1"),
+        (
+            "{ fault = 'kill', until = { log = '(' } }",
+            "unclosed group",
+        ),
+        (
+            "{ fault = 'kill', until = { writes = 1 }, params = { restart = false } }",
+            "until the run ends",
+        ),
         ("{ fault = 'add-member' }", "membership hooks"),
         ("{ fault = 'wipe', target = 'clients' }", "cannot target"),
     ] {
@@ -74,6 +119,47 @@ fn a_stored_plan_keeps_triggers_and_changed_parameters() {
     let triggers = again.faults.iter().filter_map(|one| one.trigger.as_ref());
     assert_eq!(triggers.count(), 4);
     assert_eq!(again.timing().election_timeout_ns, Some(4_000_000_000));
+}
+
+#[test]
+fn a_stored_plan_keeps_counted_triggers_periods_and_conditions() {
+    let faults = "faults = [{ fault = 'kill', on = { file = '*.wal', call = 'sync', nth = 3 }, repeat = 2 }, \
+        { fault = 'cut', on = { op = 'write', type = 'info' }, optional = true, until = { writes = 50 } }, \
+        { fault = 'pause', every = '2s', for = '1s', repeat = 4 }, { fault = 'reset', every = '500ms' }, \
+        { fault = 'kill', until = { command = \"test -e 'a b'\" } }]";
+    let cell = parse_cell("register", faults).with_drawn_plan(1).unwrap();
+    let again = parse("plan.toml", &cell.to_toml(1, &[])).unwrap();
+    let again = again.cells[0].with_drawn_plan(1).unwrap();
+    let settings = |cell: &Cell| {
+        let faults = cell.faults.iter().cloned();
+        Vec::from_iter(faults.map(|f| {
+            (
+                f.trigger.map(|t| t.on),
+                f.every,
+                f.until,
+                f.optional,
+                f.for_ns,
+            )
+        }))
+    };
+    assert_eq!(settings(&again), settings(&cell));
+    assert_eq!((cell.faults.len(), again.digest()), (6, cell.digest()));
+}
+
+#[test]
+fn only_what_must_happen_extends_a_derived_time_limit() {
+    let limit_s = |fault: &str| {
+        let faults = format!("faults = [{{ fault = 'kill', {fault} }}]");
+        parse_cell("register", &faults).time_limit / 1_000_000_000
+    };
+    assert!(limit_s("on = 'leader-change', for = '1m'") > 60);
+    assert!(limit_s("every = '10s', for = '1s', repeat = 7") > 60);
+    assert_eq!(
+        limit_s("on = 'leader-change', for = '1m', optional = true"),
+        20
+    );
+    assert_eq!(limit_s("every = '10s', for = '1s'"), 20);
+    assert_eq!(limit_s("until = { writes = 9 }, for = '1m'"), 20);
 }
 
 #[test]

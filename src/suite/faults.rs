@@ -26,17 +26,21 @@ impl SuiteResolver<'_> {
     ) -> Result<(), SpecError> {
         let entries = raw.faults.as_deref().unwrap_or_default();
         let mut written = Vec::new();
-        // The entry of each fault of the cell, which has one fault for each repetition.
+        // The entry of each fault of the cell, which has one fault for each repetition of a trigger.
         let mut origins = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
             let raw = entry.get_ref();
             let mut planned = self.resolve_fault(entry, cell, usage)?;
             planned.name = raw.name.clone().map(Spanned::into_inner);
             planned.trigger = self.resolve_trigger(raw, index, cell)?;
+            planned.every = self.resolve_every(raw, &planned)?;
+            planned.until = self.resolve_until(raw, &planned, cell)?;
+            planned.optional = raw.optional;
             planned.system_params = self.resolve_restart_params(entry, &planned, cell)?;
             self.check_fault_support(entry, &planned, cell)?;
             self.check_target_process(entry, &planned, cell)?;
-            for _ in 0..self.parse_count(raw.repeat.as_ref(), &fields::REPEAT)? {
+            let repeat = raw.repeat.as_ref().filter(|_| raw.on.is_some());
+            for _ in 0..self.parse_count(repeat, &fields::REPEAT)? {
                 cell.faults.push(planned.clone());
                 cell.schedule.faults.push(DerivedTimes {
                     start: raw.at.is_none() && raw.on.is_none(),

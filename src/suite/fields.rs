@@ -107,7 +107,13 @@ pub const DELAY: Param = duration_param(
 pub const REPEAT: Param = int_param(
     "repeat",
     [1, 1, 1_000],
-    "with `on`: how many times to inject it, each on the first event after the previous injection",
+    "with `on`: how many times to inject it, each on the first event after the previous injection; with `every`: the number of occurrences, by default as many as fit",
+);
+
+pub const EVERY: Param = duration_param(
+    "every",
+    ["1s", "10ms", "24h"],
+    "repeats the fault from `at` with this period; see [periodic faults](faults.md#periodic-faults)",
 );
 
 pub const RATE: Param = int_param(

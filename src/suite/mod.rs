@@ -18,6 +18,7 @@ mod fault_catalog;
 mod fault_tests;
 mod faults;
 mod fields;
+mod lifetime;
 mod names;
 mod obligations;
 mod origin;

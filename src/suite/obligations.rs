@@ -3,7 +3,7 @@
 
 use checkers::Situation;
 use nemeses::PlannedFault;
-use policy::{FaultObligation, Obligations, Scenario};
+use policy::{FaultObligation, Obligations, OptionalFaults, Scenario};
 
 use super::{Cell, Expect};
 
@@ -41,6 +41,13 @@ impl Cell {
             election_ns: self.timing().election_timeout_ns,
             optional,
         }
+    }
+
+    /// The faults that need not take effect, if there are any.
+    pub fn optional_faults(&self) -> Option<OptionalFaults> {
+        let optional = (1..).zip(&self.faults).filter(|(_, fault)| fault.optional);
+        let ids: Vec<u64> = optional.map(|(id, _)| id).collect();
+        (!ids.is_empty()).then(|| OptionalFaults::new(ids))
     }
 
     /// How long a fault must last to count: the longest timeout that it is planned to exceed, or

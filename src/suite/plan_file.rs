@@ -178,6 +178,16 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
         put("delay", Some(exact_ns(trigger.delay_ns).into()));
         put("repeat", Some(toml_int(series.len() as u64)));
     }
+    if let Some(every) = fault.every {
+        put("every", Some(exact_ns(every.period_ns).into()));
+        put("repeat", every.count.map(toml_int));
+    }
+    let until = fault.until.as_ref();
+    put(
+        "until",
+        until.and_then(|until| toml::Value::try_from(until).ok()),
+    );
+    put("optional", fault.optional.then_some(true.into()));
     table.into()
 }
 

@@ -218,8 +218,15 @@ pub struct RawFault {
     pub on: Option<Spanned<toml::Value>>,
     /// The time from the event to the injection.
     pub delay: Option<Spanned<String>>,
-    /// The maximum number of times that the trigger fires.
+    /// The number of injections of a triggered or periodic fault.
     pub repeat: Option<Spanned<u64>>,
+    /// The period with which the fault repeats.
+    pub every: Option<Spanned<String>>,
+    /// The condition that ends the fault.
+    pub until: Option<Spanned<toml::Value>>,
+    /// Whether a run can pass although the fault did not take effect.
+    #[serde(default)]
+    pub optional: bool,
     /// The name by which triggers refer to the fault.
     pub name: Option<Spanned<String>>,
     /// The parameters of the system that a rolling restart changes.

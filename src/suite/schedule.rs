@@ -10,6 +10,7 @@ use params::{Params, exact_ns, format_ns};
 use random::Seed;
 
 use super::Cell;
+use super::lifetime::derived_duration_ns;
 
 const SECOND: u64 = 1_000_000_000;
 /// How long the workload runs before a fault that has no `at`.
@@ -113,10 +114,7 @@ impl Cell {
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
     pub fn duration_and_recovery_ns(&self, fault: &PlannedFault) -> u64 {
-        fault
-            .for_ns
-            .unwrap_or_else(|| self.default_fault_duration_ns())
-            + self.post_heal_ns()
+        self.expected_duration_ns(fault) + self.post_heal_ns()
     }
 
     pub(super) fn derive_fault_times_and_limit(&mut self) {
@@ -127,22 +125,26 @@ impl Cell {
                 fault.at_ns = previous_end_ns + WARM_UP_NS;
             }
             if derived.duration {
-                fault.for_ns = fault.for_ns.and(Some(duration_ns));
+                fault.for_ns = fault
+                    .for_ns
+                    .and(Some(derived_duration_ns(fault, duration_ns)));
             }
-            if fault.trigger.is_none() {
-                previous_end_ns =
-                    fault.at_ns + fault.overhead_ns() + fault.for_ns.unwrap_or(duration_ns);
+            if fault.trigger.is_none() && fault.every.is_none() {
+                let for_ns = fault.for_ns.unwrap_or(duration_ns);
+                let for_ns = fault
+                    .until
+                    .as_ref()
+                    .map_or(for_ns, |_| for_ns.min(duration_ns));
+                previous_end_ns = fault.at_ns + fault.overhead_ns() + for_ns;
             }
         }
         if self.schedule.derives_time_limit {
-            let ends = self
-                .faults
-                .iter()
-                .map(|fault| fault.at_ns + self.duration_and_recovery_ns(fault));
+            let ends = self.faults.iter().map(|fault| self.time_needed_ns(fault));
             // Triggers are given time to fire one after another, after the last timed fault.
             let waits = self
                 .faults
                 .iter()
+                .filter(|fault| !fault.optional)
                 .filter_map(|fault| Some(fault.trigger.as_ref()?.delay_ns + duration_ns));
             self.time_limit = (ends.max().unwrap_or(0) + waits.sum::<u64>())
                 .max(self.time_limit)
@@ -162,6 +164,8 @@ impl Cell {
             if planned
                 .for_ns
                 .is_some_and(|for_ns| planned.at_ns + for_ns > self.time_limit)
+                && planned.until.is_none()
+                && !planned.optional
             {
                 let (name, at) = (planned.fault.name(), format_ns(planned.at_ns));
                 warnings.push(format!("the {name} at {at} outlasts the time limit"));

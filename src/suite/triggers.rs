@@ -1,15 +1,14 @@
 //! Resolves `on`, `delay` and `name` of a fault, and refuses triggers that can never fire.
 
-use nemeses::{PlannedFault, Trigger, TriggerEvent};
-use params::SpecError;
+use nemeses::{FileTrigger, OpTrigger, PlannedFault, Trigger, TriggerEvent};
+use params::{SpecError, did_you_mean};
 use toml::Spanned;
 
 use super::context::{SuiteResolver, toml_to_json};
 use super::raw::RawFault;
 use super::{Cell, fields};
 
-const EVENTS: &str =
-    r#"write "leader-change", "grant", { log = "REGEX" }, { start = "NAME" } or { end = "NAME" }"#;
+const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" } or { file = "GLOB", call = "sync" }"#;
 
 impl SuiteResolver<'_> {
     /// The trigger of the fault at `index` in the cell's list.
@@ -20,20 +19,18 @@ impl SuiteResolver<'_> {
         cell: &Cell,
     ) -> Result<Option<Trigger>, SpecError> {
         let Some(written) = &raw.on else {
-            let stray = raw
-                .delay
-                .as_ref()
-                .map(Spanned::span)
-                .or(raw.repeat.as_ref().map(Spanned::span));
-            return stray.map_or(Ok(None), |span| {
-                Err(self
-                    .error_at(span, "`delay` and `repeat` need `on`")
-                    .help("add `on`, or list the fault once for each `at`"))
-            });
+            if let Some(delay) = &raw.delay {
+                let error = self.error_at(delay.span(), "`delay` needs `on`");
+                return Err(error.help("add `on`, or set `at`"));
+            }
+            if let (Some(repeat), None) = (&raw.repeat, &raw.every) {
+                let error = self.error_at(repeat.span(), "repetitions need `on` or `every`");
+                return Err(error.help("add one, or list the fault once for each `at`"));
+            }
+            return Ok(None);
         };
         let error = |message: String| self.error_at(written.span(), message);
-        let on = serde_json::from_value(toml_to_json(written.get_ref()))
-            .map_err(|_| error("unknown event".to_owned()).help(EVENTS))?;
+        let on = parse_event(written.get_ref()).map_err(|why| error(why).help(EVENTS))?;
         match &on {
             TriggerEvent::Log(pattern) => {
                 drop(regex::bytes::Regex::new(pattern).map_err(|why| error(why.to_string()))?)
@@ -41,6 +38,38 @@ impl SuiteResolver<'_> {
             TriggerEvent::Grant if !cell.has_holders() => {
                 return Err(error("this workload has no grants".to_owned())
                     .help("use the workload `lock` or `leader`"));
+            }
+            TriggerEvent::File(FileTrigger { nth: 0, .. })
+            | TriggerEvent::Op(OpTrigger { nth: 0, .. }) => {
+                return Err(error("`nth` must be at least 1".to_owned()));
+            }
+            TriggerEvent::File(_) if cell.system.data_dir().is_none() => {
+                let name = cell.system.name();
+                return Err(error(format!(
+                    "a file trigger needs a data directory, which {name} does not declare"
+                ))
+                .help("add `data = \"DIRECTORY\"` to its system.toml, relative to the node's directory"));
+            }
+            TriggerEvent::File(trigger) => trigger.check().map_err(error)?,
+            TriggerEvent::Op(_) if cell.is_observed() => {
+                return Err(error(
+                    "an observed application's operations arrive too late to trigger a fault"
+                        .to_owned(),
+                )
+                .help("use `{ log = \"REGEX\" }` or `\"grant\"`"));
+            }
+            TriggerEvent::Op(OpTrigger { op, .. }) => {
+                let functions = cell.workload.functions(&cell.workload_params);
+                let names: Vec<&str> = functions.iter().map(|(name, _)| *name).collect();
+                if !names.contains(&op.as_str()) {
+                    let help = did_you_mean(op, names.iter().copied())
+                        .unwrap_or_else(|| format!("its functions are: {}", names.join(", ")));
+                    let workload = cell.workload.name();
+                    return Err(
+                        error(format!("the workload `{workload}` has no function `{op}`"))
+                            .help(help),
+                    );
+                }
             }
             _ => {}
         }
@@ -103,13 +132,15 @@ impl SuiteResolver<'_> {
                     "these triggers form a cycle: give one fault `at` instead of `on`".to_owned(),
                 );
             }
-            if matches!(event(index), Some(TriggerEvent::End(_))) && faults[source].for_ns.is_none()
+            if matches!(event(index), Some(TriggerEvent::End(_)))
+                && faults[source].for_ns.is_none()
+                && faults[source].until.is_none()
             {
                 return refuse(format!(
                     "`{name}` lasts until the workload stops: give it a duration, or wait for its start"
                 ));
             }
-            if repeats(index) > repeats(source) {
+            if repeats(index) > repeats(source) && !faults[source].repeats_endlessly() {
                 return refuse(format!(
                     "this fault repeats more often than `{name}`: lower `repeat`"
                 ));
@@ -122,4 +153,17 @@ impl SuiteResolver<'_> {
         }
         Ok(())
     }
+}
+
+/// Parses the value of `on`. A table with `file` or `op` gets an error that names the wrong key.
+fn parse_event(written: &toml::Value) -> Result<TriggerEvent, String> {
+    let json = toml_to_json(written);
+    let event = if written.get("file").is_some() {
+        serde_json::from_value(json).map(TriggerEvent::File)
+    } else if written.get("op").is_some() {
+        serde_json::from_value(json).map(TriggerEvent::Op)
+    } else {
+        return serde_json::from_value(json).map_err(|_| "unknown event".to_owned());
+    };
+    event.map_err(|error| format!("invalid event: {error}"))
 }

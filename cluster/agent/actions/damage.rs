@@ -16,7 +16,7 @@ use serde_json::json;
 use self::snapshot::{Extent, Snapshot};
 use super::context::Context;
 use super::data_dir;
-use crate::actions::damage::{Corruption, Damage, parse_glob};
+use crate::actions::damage::{Corruption, Damage, glob_matches, parse_glob};
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::run_blocking;
 use crate::agent::service::Service;
@@ -267,13 +267,8 @@ fn matching_files<'a>(
     data: &'a Snapshot,
     files: &str,
 ) -> Result<BTreeMap<&'a Path, &'a [Extent]>, Refusal> {
-    let pattern = parse_glob(files).map_err(Refusal::not_verified)?;
-    let found = data.files(|path| {
-        pattern.matches_path(path)
-            || path
-                .file_name()
-                .is_some_and(|name| pattern.matches_path(name.as_ref()))
-    });
+    let pattern = parse_glob("files", files).map_err(Refusal::not_verified)?;
+    let found = data.files(|path| glob_matches(&pattern, path));
     if found.is_empty() {
         let all = data.files(|_| true).into_keys().take(PATHS_MAX);
         let all: Vec<_> = all.map(Path::to_string_lossy).collect();

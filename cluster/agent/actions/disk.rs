@@ -5,6 +5,7 @@
 //! keeps an undo log of the writes that are not durable yet.
 
 mod filesystem;
+mod held_calls;
 mod inodes;
 mod layer;
 mod probe;
@@ -14,17 +15,22 @@ mod sync_calls;
 mod unsynced;
 
 use std::path::PathBuf;
+use std::sync::mpsc;
 
 use serde_json::json;
 use tokio::sync::OnceCell;
 
+use self::held_calls::Watch;
 pub(super) use self::layer::FuseLayer;
 use self::probe::ProbeFile;
 use super::context::Context;
 use super::data_dir;
+use crate::actions::damage::parse_glob;
 use crate::actions::disk::{Disk, Impairment};
+use crate::actions::file_trigger::FileTrigger;
 use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::run_blocking;
+use crate::clock::monotonic_ns;
 use crate::error::Refusal;
 
 /// The maximum number of files that a power loss summary names. The report's `facts` list all.
@@ -62,17 +68,57 @@ impl Disk {
             Disk::Impair(impairment) => {
                 run_impairment_stage(node, call, layer, dir, impairment).await
             }
-            Disk::Sync => Ok(ActionReport::default()),
+            Disk::Sync | Disk::Mount => Ok(ActionReport::default()),
         }
     }
 
     async fn prepare_layer(self, layer: FuseLayer) -> Result<ActionReport, Refusal> {
         match self {
             Disk::PowerLoss { .. } => layer.require_sync_interception()?,
-            Disk::Impair(_) => {}
+            Disk::Impair(_) | Disk::Mount => {}
             Disk::Sync => run_blocking(move || layer.sync()).await?,
         }
         Ok("the disk layer is mounted".to_owned().into())
+    }
+}
+
+impl FileTrigger {
+    pub(super) async fn run_stage(
+        &self,
+        call: &ActionCall,
+        mounted: &OnceCell<FuseLayer>,
+    ) -> Result<ActionReport, Refusal> {
+        let layer = mounted.get();
+        let layer = layer.ok_or_else(|| Refusal::not_verified("this node has no disk layer"))?;
+        let fault = call.fault;
+        match call.stage {
+            Stage::Arm => {
+                let (fired, path) = mpsc::channel();
+                let watch = Watch {
+                    pattern: parse_glob("file", &self.file).map_err(Refusal::not_verified)?,
+                    call: self.call,
+                    left: self.nth,
+                    fired,
+                };
+                layer
+                    .with_state(move |state| state.held.watch(fault, watch))
+                    .await?;
+                let cancelled = |_| Refusal::not_verified("the trigger was cancelled");
+                let path = run_blocking(move || path.recv().map_err(cancelled)).await?;
+                Ok(ActionReport {
+                    summary: "a call is held".to_owned(),
+                    facts: json!({ "path": path.to_string_lossy() }),
+                })
+            }
+            Stage::Heal => {
+                let hold = layer.with_state(move |state| state.held.release(fault, monotonic_ns()));
+                Ok(ActionReport {
+                    summary: "no call is held".to_owned(),
+                    facts: json!(hold.await?),
+                })
+            }
+            _ => Ok(ActionReport::default()),
+        }
     }
 }
 

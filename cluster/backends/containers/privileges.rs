@@ -30,7 +30,7 @@ impl Privileges {
     pub(super) fn with_actions(mut self, actions: &[Action]) -> Privileges {
         for action in actions {
             match action {
-                Action::Disk(_) => self.disk_layer = true,
+                Action::Disk(_) | Action::FileTrigger(_) => self.disk_layer = true,
                 Action::ClockDrift(_) | Action::Reset(_) => self.tracing = true,
                 Action::Script(_) | Action::Suspend | Action::Damage(_) => {}
             }

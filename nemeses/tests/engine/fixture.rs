@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nemeses::{
-    Entry, FaultOutcome, Ledger, Nemesis, NemesisEvent, NemesisOutcome, Phase, Plan, PlannedFault,
-    RawFault, Roster, Step, Timing,
+    Entry, FaultOutcome, Ledger, Nemesis, NemesisEvent, NemesisOutcome, Occurrences, Phase, Plan,
+    PlannedFault, RawFault, Roster, Step, Timing,
 };
 use tokio::time::Instant;
 
@@ -19,6 +19,7 @@ pub struct Fixture {
     pub began: Instant,
     pub events: Arc<Mutex<Vec<(Duration, NemesisEvent)>>>,
     pub ledger: SharedBuffer,
+    pub occurrences: Occurrences,
 }
 
 pub fn roster(cluster: &FakeCluster) -> Roster {
@@ -50,7 +51,16 @@ impl Fixture {
             .into_iter()
             .map(|raw| PlannedFault::resolve(raw, &roster, &timing));
         let faults = faults.collect::<Result<_, _>>().unwrap();
-        let plan = Plan::new(roster, 7, faults, max_harmed).unwrap();
+        Fixture::of_planned(cluster, faults, max_harmed)
+    }
+
+    pub fn of_planned(
+        cluster: &Arc<FakeCluster>,
+        faults: Vec<PlannedFault>,
+        max_harmed: Option<usize>,
+    ) -> Fixture {
+        let plan = Plan::new(roster(cluster), 7, faults, max_harmed).unwrap();
+        let occurrences = Occurrences::default();
         let began = Instant::now();
         let (events, ledger) = (Arc::default(), SharedBuffer::default());
         let timing = Timing {
@@ -71,7 +81,8 @@ impl Fixture {
         );
         Fixture {
             cluster: Arc::clone(cluster),
-            nemesis,
+            nemesis: nemesis.with_occurrences(occurrences.clone()),
+            occurrences,
             began,
             events,
             ledger,

@@ -8,4 +8,5 @@ mod links;
 #[path = "../support/mod.rs"]
 mod support;
 mod targets;
+mod triggers;
 mod verification;

@@ -29,6 +29,8 @@ use super::inodes::Inodes;
 use super::probe;
 use super::rules::{CallKind, Caller};
 use super::state::{CallOutcome, Command, LayerState};
+use crate::actions::file_trigger::FileCall;
+use crate::clock::monotonic_ns;
 use crate::lock::lock;
 
 pub(super) struct PassthroughFs {
@@ -48,13 +50,45 @@ impl PassthroughFs {
         caller: Caller,
         call: CallKind,
         complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
-    ) -> CallOutcome {
+    ) {
         let submitted = lock(&self.state).submit_call(thread, caller, call, complete);
         if submitted == CallOutcome::Delayed {
             // The receiver lasts as long as the agent.
             let _ = self.wake.send(Box::new(|_| {}));
         }
-        submitted
+    }
+
+    /// Runs `resume` at once, unless a file trigger holds the call. Triggers count only the calls
+    /// for which a service's `thread` waits. `files` are inodes, or entries of directories.
+    fn submit_unless_held(
+        &self,
+        kind: FileCall,
+        thread: Option<u32>,
+        files: &[(INodeNo, Option<&OsStr>)],
+        resume: impl FnOnce(io::Result<&mut LayerState>) + Send + 'static,
+    ) {
+        let state = &mut *lock(&self.state);
+        let is_counted = |thread: &u32| {
+            state.held.is_watching(kind) && Caller::of_thread(*thread) == Caller::Service
+        };
+        let mut is_held = false;
+        if let Some(thread) = thread.filter(is_counted) {
+            let paths = files.iter();
+            let paths = paths.filter_map(|&(ino, name)| state.inodes.relative_path(ino, name));
+            let (paths, now_ns) = (Vec::from_iter(paths), monotonic_ns());
+            match state
+                .held
+                .intercept((kind, &paths), thread, now_ns, Box::new(resume))
+            {
+                Some(resume) => resume(Ok(state)),
+                None => is_held = true,
+            }
+        } else {
+            resume(Ok(state));
+        }
+        if is_held || state.rules.is_delaying() {
+            let _ = self.wake.send(Box::new(|_| {}));
+        }
     }
 
     /// Updates an inode's count of read-write handles when one is opened or closed.
@@ -271,9 +305,17 @@ impl Filesystem for PassthroughFs {
         }
     }
 
-    fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.with_inodes(|inodes| fs::remove_file(inodes.child_path(parent, name)?));
-        reply_empty(reply, removed);
+    fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let (files, name) = ([(parent, Some(name))], name.to_owned());
+        self.submit_unless_held(
+            FileCall::Unlink,
+            Some(request.pid()),
+            &files,
+            move |state| {
+                let path = state.and_then(|state| state.inodes.child_path(parent, &name));
+                reply_empty(reply, path.and_then(fs::remove_file));
+            },
+        );
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -283,7 +325,7 @@ impl Filesystem for PassthroughFs {
 
     fn rename(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         new_parent: INodeNo,
@@ -291,12 +333,21 @@ impl Filesystem for PassthroughFs {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let renamed = self.with_inodes(|inodes| {
-            let from = inodes.child_path(parent, name)?;
-            let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
-            inodes.rename(&from, (new_parent, new_name), flags)
-        });
-        reply_empty(reply, renamed);
+        let files = [(parent, Some(name)), (new_parent, Some(new_name))];
+        let (name, new_name) = (name.to_owned(), new_name.to_owned());
+        self.submit_unless_held(
+            FileCall::Rename,
+            Some(request.pid()),
+            &files,
+            move |state| {
+                let renamed = state.and_then(|LayerState { inodes, .. }| {
+                    let from = inodes.child_path(parent, &name)?;
+                    let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
+                    inodes.rename(&from, (new_parent, &new_name), flags)
+                });
+                reply_empty(reply, renamed);
+            },
+        );
     }
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -373,7 +424,7 @@ impl Filesystem for PassthroughFs {
         let synchronous = thread.filter(|_| flags.0 & libc::O_DSYNC != 0);
         // A direct synchronous write flushes the disk's cache, and with it earlier direct writes.
         let is_direct = flags.0 & libc::O_DIRECT != 0;
-        self.submit_call(thread, caller, call, move |inodes| {
+        let complete = move |inodes: io::Result<&mut Inodes>| {
             let written = inodes.and_then(|inodes| {
                 let inode = inodes.get(ino)?;
                 inode.write(offset, &data)?;
@@ -390,7 +441,16 @@ impl Filesystem for PassthroughFs {
                 Ok(()) => reply.written(data.len() as u32),
                 Err(error) => reply.error(error.into()),
             }
-        });
+        };
+        self.submit_unless_held(
+            FileCall::Write,
+            thread,
+            &[(ino, None)],
+            move |state| match state {
+                Ok(state) => _ = state.submit_call(thread, caller, call, complete),
+                Err(error) => complete(Err(error)),
+            },
+        );
     }
 
     fn fallocate(
@@ -430,15 +490,22 @@ impl Filesystem for PassthroughFs {
             Err(error) => return reply.error(error.into()),
         };
         let to_sync = range.clone();
-        let submitted = self.submit_call(Some(thread), caller, CallKind::Sync, move |inodes| {
+        let complete = move |inodes: io::Result<&mut Inodes>| {
             let synced = inodes.and_then(|inodes| inodes.get(ino)?.sync(to_sync.as_ref()));
             reply_empty(reply, synced);
+        };
+        self.submit_unless_held(FileCall::Sync, Some(thread), &[(ino, None)], move |state| {
+            let state = match state {
+                Ok(state) => state,
+                Err(error) => return complete(Err(error)),
+            };
+            let submitted = state.submit_call(Some(thread), caller, CallKind::Sync, complete);
+            if submitted == CallOutcome::Discarded
+                && let Ok(inode) = state.inodes.get(ino)
+            {
+                inode.discard_unsynced(range.as_ref());
+            }
         });
-        if submitted == CallOutcome::Discarded
-            && let Ok(inode) = lock(&self.state).inodes.get(ino)
-        {
-            inode.discard_unsynced(range.as_ref());
-        }
     }
 
     // Never delayed: the kernel locks the directory meanwhile, which would block the agent too.

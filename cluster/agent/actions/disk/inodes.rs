@@ -167,6 +167,14 @@ impl Inodes {
         Ok(self.get(parent)?.path().join(name))
     }
 
+    /// The path of an inode, or of an entry of that directory, relative to the data directory.
+    pub(super) fn relative_path(&mut self, ino: INodeNo, name: Option<&OsStr>) -> Option<PathBuf> {
+        let root = fs::read_link(self.get(INodeNo::ROOT).ok()?.path()).ok()?;
+        let mut path = fs::read_link(self.get(ino).ok()?.path()).ok()?;
+        path.extend(name);
+        Some(path.strip_prefix(root).ok()?.to_owned())
+    }
+
     /// Looks up a directory entry and increments the kernel's reference count of its inode.
     pub(super) fn lookup(&mut self, parent: INodeNo, name: &OsStr) -> io::Result<FileAttr> {
         let path = self.child_path(parent, name)?;

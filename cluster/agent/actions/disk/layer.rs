@@ -24,6 +24,7 @@ use nix::sys::stat::{Mode, umask};
 use nix::unistd::{getegid, geteuid};
 
 use super::filesystem::PassthroughFs;
+use super::held_calls::HeldCalls;
 use super::inodes::Inodes;
 use super::rules::{CallKind, Caller, ImpairmentRules};
 use super::state::{CallOutcome, Command, LayerState};
@@ -181,6 +182,7 @@ fn start_fuse_session(
     let state = Arc::new(Mutex::new(LayerState {
         inodes: Inodes::new(dir).map_err(Refusal::io("open the data directory"))?,
         rules: ImpairmentRules::default(),
+        held: HeldCalls::new(),
         used: false,
         is_writing_back: false,
         dropped: Vec::new(),
@@ -248,10 +250,7 @@ fn unshare_files_and_fs() -> io::Result<()> {
 
 fn serve_commands(state: &Mutex<LayerState>, commands: &mpsc::Receiver<Command>) {
     loop {
-        let wait = {
-            let LayerState { inodes, rules, .. } = &mut *lock(state);
-            rules.release_due_calls(inodes)
-        };
+        let wait = lock(state).release_due_calls();
         match commands.recv_timeout(wait) {
             Ok(command) => command(&mut lock(state)),
             Err(RecvTimeoutError::Timeout) => {}

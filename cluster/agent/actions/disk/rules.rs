@@ -144,6 +144,10 @@ impl ImpairmentRules {
             .any(|call| call.until_ns.contains_key(&fault))
     }
 
+    pub(super) fn is_delaying(&self) -> bool {
+        !self.delayed.is_empty()
+    }
+
     pub(super) fn is_disk_full(&mut self, caller: Caller) -> bool {
         self.rules_for(caller)
             .any(|(_, rule)| matches!(rule.impairment, Impairment::Full { .. }))
@@ -238,12 +242,13 @@ impl ImpairmentRules {
     }
 }
 
-enum Interruption {
+#[derive(Clone, Copy)]
+pub(super) enum Interruption {
     Kill,
     Stop,
 }
 
-fn pending_interruption(thread: u32) -> Option<Interruption> {
+pub(super) fn pending_interruption(thread: u32) -> Option<Interruption> {
     // A readahead outlives its thread, and keeps pages locked.
     let Ok(status) = fs::read(format!("/proc/{thread}/status")) else {
         return Some(Interruption::Stop);

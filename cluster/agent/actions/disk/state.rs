@@ -1,13 +1,21 @@
 //! The state that the disk layer's threads share.
 
 use std::io;
+use std::time::Duration;
 
+use super::held_calls::HeldCalls;
 use super::inodes::Inodes;
-use super::rules::{CallKind, Caller, DelayedCall, ImpairmentRules};
+use super::rules::{CallKind, Caller, DelayedCall, ImpairmentRules, pending_interruption};
+use crate::actions::file_trigger::HoldEnd;
+use crate::clock::monotonic_ns;
+
+/// A callback that submits a call that may have been held, or replies with an error.
+pub(super) type Resume = Box<dyn FnOnce(io::Result<&mut LayerState>) + Send>;
 
 pub(super) struct LayerState {
     pub inodes: Inodes,
     pub rules: ImpairmentRules,
+    pub held: HeldCalls<Resume>,
     /// Whether a service has written through the layer.
     pub used: bool,
     /// Whether the periodic writeback of mapped pages is in progress.
@@ -25,6 +33,18 @@ pub(super) enum CallOutcome {
 }
 
 impl LayerState {
+    /// Continues the held and delayed calls that are due. Returns the time to the next check.
+    pub(super) fn release_due_calls(&mut self) -> Duration {
+        for (resume, end) in self.held.take_due(monotonic_ns(), pending_interruption) {
+            match end {
+                HoldEnd::Dropped => resume(Err(io::Error::from_raw_os_error(libc::EINTR))),
+                _ => resume(Ok(self)),
+            }
+        }
+        let wait = self.rules.release_due_calls(&mut self.inodes);
+        wait.min(self.held.next_check())
+    }
+
     /// Fails, delays or performs a call. It is delayed only if a known thread waits for it.
     pub(super) fn submit_call(
         &mut self,

@@ -1,0 +1,134 @@
+//! File triggers: has every server count its calls, and keeps the first held call waiting until
+//! the fault has been installed.
+
+use std::sync::Arc;
+
+use cluster::actions::file_trigger::{FileTrigger, HOLD_MAX, Hold, HoldEnd};
+use cluster::actions::{Action, ActionCall, Stage};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use serde_json::json;
+
+use super::Nemesis;
+use crate::access::ClusterAccess;
+use crate::effect::Effect;
+use crate::evidence::{Evidence, Proof};
+use crate::trigger::{Occurrence, TriggerEvent};
+
+/// A trigger on one server. Dropping it stops the count there, and releases any held call.
+struct ServerTrigger {
+    access: Arc<dyn ClusterAccess>,
+    node: String,
+    release: ActionCall,
+}
+
+impl Drop for ServerTrigger {
+    fn drop(&mut self) {
+        let (access, node) = (Arc::clone(&self.access), self.node.clone());
+        let release = self.release.clone();
+        // A suspended server must not delay the fault. If the request is lost, the agent ends the
+        // hold by itself.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { drop(access.act(&node, &release).await) });
+        }
+    }
+}
+
+/// A call that a server is waiting for. Dropping it releases the call.
+pub(super) struct HeldCall {
+    trigger: ServerTrigger,
+    /// The file, relative to the data directory.
+    pub(super) path: String,
+    pub(super) occurrence: Occurrence,
+}
+
+impl HeldCall {
+    pub(super) fn node(&self) -> &str {
+        &self.trigger.node
+    }
+
+    /// Releases the call once a fault with this effect is installed. Fails if the call had gone
+    /// ahead before.
+    pub(super) async fn release(self, effect: Effect) -> Proof {
+        let ServerTrigger {
+            access,
+            node,
+            release,
+        } = &self.trigger;
+        let call = format!("the call on {} of {node}", self.path);
+        let report = access.act(node, release).await;
+        let facts = report.map_err(|error| format!("{call}: {error}"))?.facts;
+        let hold: Hold = serde_json::from_value(facts.clone())
+            .map_err(|_| format!("{call} was no longer held"))?;
+        let stops_threads = matches!(effect, Effect::Frozen | Effect::ClockMoved { .. });
+        let held = params::format_ns(hold.held_ns.next_multiple_of(1_000_000));
+        let says = |what: &str| Evidence::new(format!("{call} {what}"), facts.clone());
+        match hold.end {
+            HoldEnd::Released => Ok(says(&format!("was held for {held}"))),
+            HoldEnd::Dropped => Ok(says(&format!("was held for {held} and never performed"))),
+            HoldEnd::Stopped if stops_threads => Ok(says(&format!(
+                "was held for {held} and completed as its process stopped"
+            ))),
+            HoldEnd::Stopped => Err(says(
+                "went ahead before the fault, because another fault stopped its process",
+            )),
+            _ => Err(says(&format!(
+                "went ahead before the fault, which took more than {HOLD_MAX:?} to install"
+            ))),
+        }
+    }
+}
+
+impl Nemesis {
+    /// Waits until a server holds the trigger's call, and releases those of all other servers.
+    pub(super) async fn wait_for_file_call(
+        &self,
+        id: u64,
+        trigger: &FileTrigger,
+    ) -> Result<HeldCall, String> {
+        let call = |stage| ActionCall {
+            fault: id,
+            stage,
+            action: Action::FileTrigger(trigger.clone()),
+            services: Vec::new(),
+            data_dir: None,
+        };
+        let servers = self.run.active_faults().servers.clone();
+        let waits = servers.into_iter().map(async |node| {
+            let server = ServerTrigger {
+                access: Arc::clone(&self.run.installed.access),
+                node,
+                release: call(Stage::Heal),
+            };
+            let fired = server.access.act(&server.node, &call(Stage::Arm)).await;
+            (server, fired)
+        });
+        let mut waits: FuturesUnordered<_> = waits.collect();
+        let mut errors = Vec::new();
+        while let Some((server, fired)) = waits.next().await {
+            match fired {
+                Err(error) => errors.push(error.to_string()),
+                Ok(report) => {
+                    return Ok(HeldCall {
+                        path: report.facts["path"].as_str().unwrap_or_default().to_owned(),
+                        occurrence: Occurrence {
+                            event: TriggerEvent::File(trigger.clone()),
+                            at_ns: self.run.now(),
+                            nodes: vec![server.node.clone()],
+                        },
+                        trigger: server,
+                    });
+                }
+            }
+        }
+        Err(format!("no server counts its calls: {}", errors.join("; ")))
+    }
+
+    /// Releases the call that triggered a fault, and records in its events what became of it.
+    pub(super) async fn release_call(&self, id: u64, held: HeldCall, effect: Effect) -> Proof {
+        let proof = held.release(effect).await;
+        let (Ok(evidence) | Err(evidence)) = &proof;
+        self.targets
+            .annotate(id, "held_call", json!(evidence.facts));
+        proof
+    }
+}

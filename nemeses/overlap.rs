@@ -1,0 +1,57 @@
+//! What a planned fault may overlap: other faults on its processes, and the call that triggered it.
+
+use cluster::actions::file_trigger::FileCall;
+
+use crate::effect::{ANY_EXIT, Effect};
+use crate::plan::PlannedFault;
+use crate::trigger::{Trigger, TriggerEvent};
+
+impl PlannedFault {
+    /// Whether the fault is periodic maintenance during which its target keeps serving. It runs
+    /// beside other faults, which may make some of its occurrences fail.
+    pub fn is_background(&self) -> bool {
+        self.every.is_some() && self.effect() == Effect::Transparent && !self.fault.is_gradual()
+    }
+
+    /// Whether the fault repeats until the workload stops, and so must not extend the time limit.
+    pub fn repeats_endlessly(&self) -> bool {
+        self.every.is_some_and(|every| every.count.is_none())
+    }
+
+    /// Whether the effect is a state of the target processes, which a kill ends.
+    pub(crate) fn ends_with_processes(&self) -> bool {
+        matches!(self.effect(), Effect::Frozen | Effect::ClockMoved { .. })
+            && !self.fault.stops_agent()
+    }
+
+    /// Whether the fault kills whole services at an event, which it would miss by waiting for
+    /// other faults.
+    pub(crate) fn kills_on_trigger(&self) -> bool {
+        self.trigger.is_some()
+            && matches!(
+                self.effect(),
+                Effect::Ended {
+                    exits: ["signal 9"],
+                    ..
+                }
+            )
+    }
+
+    /// Whether the call that triggers the fault is held until the fault is installed.
+    pub(crate) fn holds_call(&self) -> bool {
+        let Some(Trigger {
+            on: TriggerEvent::File(trigger),
+            delay_ns: 0,
+            ..
+        }) = &self.trigger
+        else {
+            return false;
+        };
+        // The kernel locks the directory during these calls, and a fault under which services may
+        // exit first looks for their logs there.
+        let locks_directory = matches!(trigger.call, FileCall::Rename | FileCall::Unlink);
+        let reads_directory =
+            matches!(self.effect(), Effect::Degraded { exits } if exits.contains(&ANY_EXIT));
+        self.fault.installs_at_once(&self.params) && !(locks_directory && reads_directory)
+    }
+}
