@@ -389,19 +389,10 @@ impl Nemesis {
         let installed = run.run_step(id, Step::Installed, limit, install).await;
         let begin_ns = run.now();
         let held = held.filter(|_| installed);
-        let verify = async {
-            let released = match held {
-                Some(held) => Some(self.release_call(id, held, planned.effect()).await),
-                None => None,
-            };
-            // Verification also completes some faults, so it runs in any case.
-            let mut evidence = self.unless_abandoned(planned, injection.verify()).await?;
-            if let Some(released) = released.transpose()? {
-                evidence.says += &format!("; {}", released.says);
-            }
-            Ok(evidence)
+        let verified = installed && {
+            let verify = self.release_and_verify(planned, injection, held);
+            run.run_step(id, Step::Verified, limit, verify).await
         };
-        let verified = installed && run.run_step(id, Step::Verified, limit, verify).await;
         run.update_outcome(id, |outcome| {
             outcome.begin_ns = Some(begin_ns);
             outcome.landed = verified;
@@ -426,6 +417,26 @@ impl Nemesis {
             )
             .await;
         run.update_outcome(id, |outcome| outcome.landed &= held.is_ok() && still);
+    }
+
+    /// Verifies an installed fault, and that the call that triggered it was held until now.
+    async fn release_and_verify(
+        &self,
+        planned: &PlannedFault,
+        injection: &mut dyn Injection,
+        held: Option<HeldCall>,
+    ) -> Proof {
+        let id = injection.strike().id();
+        let released = match held {
+            Some(held) => Some(self.release_call(id, held, planned.effect()).await),
+            None => None,
+        };
+        // Verification also completes some faults, so it runs in any case.
+        let mut evidence = self.unless_abandoned(planned, injection.verify()).await?;
+        if let Some(released) = released.transpose()? {
+            evidence.says += &format!("; {}", released.says);
+        }
+        Ok(evidence)
     }
 
     /// Runs a step. That of background maintenance fails if it delays the end of the run.
