@@ -10,12 +10,13 @@ import socketserver
 import ssl
 import subprocess
 import sys
+import threading
 import time
 import unittest
 from pathlib import Path
 from typing import Any
 
-from support import HANG_S, ROOT, SCHISM, TTL, Case, Program, Routes
+from support import HANG_S, ROOT, SCHISM, TTL, Case, Program, Reply, Routes
 
 ZOOKEEPER = "/usr/share/java/zookeeper.jar"
 
@@ -124,6 +125,69 @@ class Consul(Case):
     def test_an_expired_lock_is_not_released(self) -> None:
         self.assertEqual(self.client.ask("acquire", TTL)[0], "ok")
         self.assertEqual(self.client.ask("release"), ("fail", "not-held"))
+
+
+class ConsulRecipes(Case):
+    def client(self, workload: str, routes: Routes, *commits: tuple[int, Any]) -> Program:
+        """Each transaction gets the next of `commits`."""
+        replies = list(commits)
+
+        def on_request(path: str, _body: bytes) -> None:
+            if path.startswith("/v1/txn"):
+                routes[path] = replies.pop(0)
+
+        argv = [sys.executable, str(ROOT / "systems/consul/client.py")]
+        return self.start(argv, self.serve_http(routes, on_request), workload)
+
+    def test_only_an_error_in_the_commit_is_indefinite(self) -> None:
+        empty, lost, conflict = (200, {"Results": None}), (500, "leadership lost"), (409, {})
+        client = self.client("append", {}, lost, empty, conflict, empty, lost)
+        for expected in ("fail", "unavailable"), ("fail", "mismatch"), ("info", "unknown"):
+            self.assertEqual(client.ask("txn", [["append", 1, 2]]), expected)
+
+    def test_a_message_is_delivered_unless_another_consumer_deleted_it(self) -> None:
+        client = self.client("queue", {"/v1/kv/queue/?keys&consistent": (200, ["queue/7/"])}, (409, {}), (500, ""))
+        self.assertEqual(client.ask("dequeue"), ("fail", "no-message"))
+        self.assertEqual(client.ask("dequeue"), ("ok", 7))
+
+
+class NatsWatch(Case):
+    def poll(self, deliveries: list[tuple[int, int]]) -> Reply:
+        """Watches from revision 2. A delivery has its sequence numbers in the stream and in the consumer."""
+        subscribers: dict[str, Any] = {}
+        subscribed = threading.Condition()
+
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                for line in self.rfile:
+                    if line.startswith(b"SUB"):
+                        inbox = line.split()[1].decode()
+                        with subscribed:
+                            subscribers[inbox] = self.wfile
+                            subscribed.notify_all()
+                    elif line.startswith(b"{"):
+                        self.deliver(json.loads(line)["config"]["deliver_subject"])
+                        self.wfile.write(f"MSG {inbox} 1 2\r\n{{}}\r\n".encode())
+
+            def deliver(self, subject: str) -> None:
+                with subscribed:
+                    subscribed.wait_for(lambda: subject in subscribers, HANG_S)
+                for revision, number in deliveries:
+                    message = f'MSG {subject} 1 $JS.ACK.watch.c.1.{revision}.{number}.9.0 7\r\n["k",1]\r\n'
+                    subscribers[subject].write(message.encode())
+
+        client = self.start([sys.executable, str(ROOT / "systems/nats/client.py")], self.serve(Handler), "watch")
+        self.assertEqual(client.ask("watch", {"from": 2}), ("ok", None))
+        while (reply := client.ask("poll")) == ("fail", "empty"):
+            pass
+        kind, messages = reply
+        return kind, [message["events"][0]["revision"] for message in messages] if kind == "ok" else messages
+
+    def test_a_lost_delivery_ends_the_watch(self) -> None:
+        self.assertEqual(self.poll([(3, 2)]), ("fail", "no-watch"))
+
+    def test_a_revision_that_the_server_skips_is_left_to_the_checker(self) -> None:
+        self.assertEqual(self.poll([(1, 1), (4, 2)]), ("ok", [4]))
 
 
 class HashicorpVault(Case):

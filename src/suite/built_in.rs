@@ -41,6 +41,7 @@ pub static SUITES: &[(&str, &str)] = embed![
     "postgres-lease",
     "transactions",
     "messaging",
+    "recipes",
     "vm",
     "redis",
     "redis-cluster",

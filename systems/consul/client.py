@@ -6,9 +6,10 @@ import urllib.error
 import urllib.request
 
 import schism
+from recipes import Recipes
 
 
-class Client:
+class Client(Recipes):
     def __init__(self, nodes):
         self._nodes, self._sessions = nodes, {}  # lock -> (session, its TTL in ms)
 
@@ -60,6 +61,10 @@ class Client:
         del self._sessions[op.key]
 
     def read(self, op, mode="consistent"):
+        if schism.hello["workload"] == "counter":
+            return self._read_counter(op)
+        if schism.hello["workload"] == "bank":
+            return self._read_balances(op)
         found = self._ask(op, "GET", f"kv/{op.key}?{mode}")
         return json.loads(base64.b64decode(found[0]["Value"])) if found else None
 
@@ -67,6 +72,8 @@ class Client:
         return self.read(op, "stale")
 
     def write(self, op):
+        if schism.hello["workload"] == "watch":
+            return self._log_change(op)
         if not self._ask(op, "PUT", f"kv/{op.key}", op.value):
             raise RuntimeError("the write was not acknowledged")
         return op.value

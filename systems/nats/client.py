@@ -1,12 +1,16 @@
 import base64
 import json
+import os
+import urllib.request
 import uuid
 
 import schism
-from jetstream import STORAGE, WORKLOADS, Connection, Streams
+from jetstream import STORAGE, WORKLOADS, Connection
+from watches import Watches
 
 BUCKET = {"name": "KV_it", "subjects": ["$KV.it.>"], "max_msgs_per_subject": 1, "discard": "new", "allow_direct": True}
 BUCKET["storage"] = STORAGE
+HISTORY = int(os.environ.get("HISTORY", "1"))
 
 
 def node_of(server: str) -> str:
@@ -14,7 +18,11 @@ def node_of(server: str) -> str:
     return server.split("-")[0]
 
 
-class Client(Streams):
+def workload_stream() -> str:
+    return schism.hello["workload"] if schism.hello["workload"] in WORKLOADS else "KV_it"
+
+
+class Client(Watches):
     def __init__(self, nodes):
         self._nodes, self._ttl_ms, self._owners = nodes, None, {}  # lock -> owner id
 
@@ -40,6 +48,8 @@ class Client(Streams):
         return self._ask(op, "$JS.API.DIRECT.GET.KV_it", {"last_by_subj": f"$KV.it.{op.key}"})
 
     def write(self, op, header="", bucket="it"):
+        if schism.hello["workload"] == "watch":
+            return self._log_change(op)
         answer = self._ask(op, f"$KV.{bucket}.{op.key}", op.value, header)
         if answer.get("error", {}).get("err_code") == 10164:  # also "wrong last sequence", but nothing was compared
             raise schism.Fail("unavailable: another write to the key is in flight")
@@ -57,6 +67,11 @@ class Client(Streams):
             return amount
         op.key = f"set.{op.value}"
         return self.write(op)
+
+    def generate(self, op: schism.Op) -> int:
+        """An id is the revision of a write."""
+        self.write(op)
+        return op.revision
 
     def final_read(self, op):
         """The leader answers, whichever node is asked. Without one, a replica may answer from stale state."""
@@ -109,13 +124,26 @@ class Client(Streams):
         op.value = new
         return [old, self.write(op, f"Nats-Expected-Last-Subject-Sequence: {op.revision}\r\n")]
 
+    def replica_state(self, op: schism.Op) -> dict[str, object] | None:
+        """No request reads the messages of a given replica, but the monitoring port counts them. The bucket of locks
+        is left out, because each server expires them by its own clock."""
+        url = f"http://{self._nodes[op.node].split(':')[0]}:8222/jsz?accounts=true&streams=true"
+        with urllib.request.urlopen(url, timeout=op.timeout) as response:
+            accounts = json.load(response).get("account_details", [])
+        for stream in (stream for account in accounts for stream in account.get("stream_detail", [])):
+            if stream["name"] == workload_stream():
+                fields = "messages", "last_seq"
+                return {"state": {f"{field} of {stream['name']}": stream["state"][field] for field in fields}}
+        return None
+
     def status(self, op):
-        stream = schism.hello["workload"] if schism.hello["workload"] in WORKLOADS else "KV_it"
+        stream = workload_stream()
         created = {}
         if op.value and stream in WORKLOADS:  # whether it is ready
             self._create(op)
         elif op.value:
-            created = self._ask(op, "$JS.API.STREAM.CREATE.KV_it", {**BUCKET, "num_replicas": len(self._nodes)})
+            config = {**BUCKET, "num_replicas": len(self._nodes), "max_msgs_per_subject": HISTORY}
+            created = self._ask(op, "$JS.API.STREAM.CREATE.KV_it", config)
         answer = self._ask(op, f"$JS.API.STREAM.INFO.{stream}")
         if "error" in answer:  # not enough servers have found each other to make it
             raise RuntimeError(created.get("error") or answer["error"])

@@ -1,4 +1,4 @@
-"""The workloads `queue` and `message-log`. Each has one stream, named after it and replicated on all nodes."""
+"""The workloads `queue` and `message-log`. Like `watch`, each has a stream of its name, replicated on all nodes."""
 
 import base64
 import json
@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 import schism
 
-WORKLOADS = ("queue", "message-log")
+WORKLOADS = ("queue", "message-log", "watch")
+PADDING = int(os.environ.get("PADDING", "0"))
 STORAGE = os.environ.get("STORAGE", "file")
 HELLO = 'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\n'
 CONSUMER = "queue.workers"
@@ -31,9 +32,14 @@ class Message(NamedTuple):
         tokens = self.reply_to.split(".")
         return tokens[5 if len(tokens) == 9 else 7]
 
+    def delivery(self) -> str:
+        """The consumer's own sequence number, which follows the stream's."""
+        tokens = self.reply_to.split(".")
+        return tokens[6 if len(tokens) == 9 else 8]
+
 
 class Connection:
-    """Used for one operation, so that no late reply is mistaken for that of another."""
+    """Used for one operation or one watch, so that no late reply is mistaken for that of another."""
 
     def __init__(self, address: str, op: schism.Op) -> None:
         host, port = address.split(":")
@@ -42,18 +48,23 @@ class Connection:
         except OSError as error:
             raise schism.Fail(f"unreachable: {error}") from error
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._op, self._buffer, self._inbox = op, b"", f"_INBOX.{uuid.uuid4().hex}"
-        self._socket.sendall(f"{HELLO}SUB {self._inbox} 1\r\n".encode())
+        self.op, self._buffer, self.inbox = op, b"", f"_INBOX.{uuid.uuid4().hex}"
+        self._socket.sendall(f"{HELLO}SUB {self.inbox} 1\r\n".encode())
 
     def __enter__(self) -> "Connection":
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
         self._socket.close()
 
     def publish(self, subject: str, body: str = "", header: str = "") -> None:
+        if PADDING and not subject.startswith("$JS."):
+            header += f"Padding: {'x' * PADDING}\r\n"
         head = f"NATS/1.0\r\n{header}\r\n"
-        command = f"HPUB {subject} {self._inbox} {len(head)}"
+        command = f"HPUB {subject} {self.inbox} {len(head)}"
         self._socket.sendall(f"{command} {len(head + body)}\r\n{head}{body}\r\n".encode())
 
     def receive(self, reserve: float = 0.001) -> Message:
@@ -68,7 +79,7 @@ class Connection:
                 self._buffer = rest[size:]
                 headers, _, body = rest[:size].decode().rpartition("\r\n\r\n")
                 return Message(line.split()[3].decode(), headers, body)
-            elif not self._op.wait(lambda seconds: select.select([self._socket], [], [], seconds)[0], -reserve):
+            elif not self.op.wait(lambda seconds: select.select([self._socket], [], [], seconds)[0], -reserve):
                 raise TimeoutError("no reply")
             elif data := self._socket.recv(65536):
                 self._buffer += data
@@ -133,7 +144,7 @@ class Streams:
                 checked(server.api(f"CONSUMER.DURABLE.CREATE.{CONSUMER}", {"stream_name": name, "config": config}))
         Streams._exists = True
 
-    def _store(self, op: schism.Op, subject: str, value: int, resend: str = "never") -> int:
+    def _store(self, op: schism.Op, subject: str, value: int | str, resend: str = "never") -> int:
         if not self._exists:
             self._create(op)
         header = f"Nats-Msg-Id: {uuid.uuid4()}\r\n" if resend == "idempotent" else ""

@@ -1,4 +1,4 @@
-"""The workloads `append`, `wr` and `bank`, with one SQL statement for each step."""
+"""Transactions, with one SQL statement for each step. The other workloads' operations are single statements."""
 
 import json
 from collections.abc import Iterator
@@ -14,6 +14,7 @@ LEVELS = {"serializable": "serializable", "snapshot-isolation": "repeatable read
 UPSERT = "insert into items values (%s, %s) on conflict (key) do update set value = "
 WRITE = UPSERT + "excluded.value"
 APPEND = UPSERT + "items.value || excluded.value"
+INCREMENT = UPSERT + "to_jsonb(items.value::bigint + excluded.value::bigint) returning value"
 
 
 def select(cursor: Any, key: str, default: Any = None) -> Any:
@@ -35,7 +36,7 @@ class Client:
             if self._connection is None or self._connection.closed:
                 limit = max(round(op.timeout), 2)
                 self._connection = psycopg2.connect(self._server, connect_timeout=limit, tcp_user_timeout=limit * 1000)
-                self._connection.isolation_level = LEVELS[self._params.get("txn_isolation", "serializable")]
+                self._connection.isolation_level = LEVELS[self._params.get("txn_isolation", "read-committed")]
             with self._connection, self._connection.cursor() as cursor:
                 yield cursor
                 committing = True
@@ -71,9 +72,42 @@ class Client:
                 cursor.execute(WRITE, [account, json.dumps(balance)])
         return op.value
 
-    def read(self, op: schism.Op) -> dict[str, int]:
+    def read(self, op: schism.Op) -> Any:
         with self._transaction(op) as cursor:
+            if (workload := schism.hello["workload"]) != "bank":
+                return select(cursor, f"{workload}/{op.key}", 0 if workload == "counter" else None)
             return {name: select(cursor, name, self._params["opening_balance"]) for name in self._params["accounts"]}
+
+    def write(self, op: schism.Op) -> Any:
+        with self._transaction(op) as cursor:
+            cursor.execute(WRITE, [f"register/{op.key}", json.dumps(op.value)])
+        return op.value
+
+    def cas(self, op: schism.Op) -> Any:
+        old, new = map(json.dumps, op.value)
+        with self._transaction(op) as cursor:
+            cursor.execute("update items set value = %s where key = %s and value = %s", [new, f"register/{op.key}", old])
+            if not cursor.rowcount:
+                raise schism.Fail("mismatch")
+        return op.value
+
+    def add(self, op: schism.Op) -> Any:
+        with self._transaction(op) as cursor:
+            if schism.hello["workload"] == "counter":
+                cursor.execute(INCREMENT, [f"counter/{op.key}", json.dumps(op.value)])
+            else:
+                cursor.execute(WRITE, [f"set/{op.value}", json.dumps(op.value)])
+        return op.value
+
+    def final_read(self, op: schism.Op) -> list[int]:
+        with self._transaction(op) as cursor:
+            cursor.execute("select value from items where key like 'set/%'")
+            return [value for (value,) in cursor]
+
+    def generate(self, op: schism.Op) -> int:
+        with self._transaction(op) as cursor:
+            cursor.execute(INCREMENT, ["ids", "1"])
+            return int(cursor.fetchone()[0])
 
     def status(self, op: schism.Op) -> dict[str, str]:
         with self._transaction(op) as cursor:

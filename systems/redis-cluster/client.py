@@ -1,4 +1,4 @@
-"""Registers and a set on Redis Cluster. Each reply names its shard and the server that was asked."""
+"""Registers, a set, a counter and ids on Redis Cluster. Each reply names its shard and the server that was asked."""
 
 import sys
 from dataclasses import dataclass
@@ -82,7 +82,9 @@ class Client:
 
     def read(self, op: schism.Op) -> int | None:
         value = self._route(op, op.key, "GET", op.key)
-        return None if value is None else int(value)
+        if value is None:
+            return 0 if schism.hello["workload"] == "counter" else None
+        return int(value)
 
     def write(self, op: schism.Op) -> Any:
         self._route(op, op.key, "SET", op.key, op.value, writes=True)
@@ -94,9 +96,15 @@ class Client:
         return op.value
 
     def add(self, op: schism.Op) -> Any:
-        part = SET_PARTS[op.value % SHARDS]
-        self._route(op, part, "SADD", part, op.value, writes=True)
+        if schism.hello["workload"] == "counter":
+            self._route(op, op.key, "INCRBY", op.key, op.value, writes=True)
+        else:
+            part = SET_PARTS[op.value % SHARDS]
+            self._route(op, part, "SADD", part, op.value, writes=True)
         return op.value
+
+    def generate(self, op: schism.Op) -> int:
+        return int(self._route(op, "id", "INCR", "id", writes=True))
 
     def final_read(self, op: schism.Op) -> list[int]:
         self._masters.clear()
@@ -119,6 +127,25 @@ class Client:
         is_formed = replicas == len(self._addresses) - SHARDS and "cluster_state:ok" in state
         is_orphan = any("myself" in peer.flags and "slave" in peer.flags for peer in peers) and "status:down" in state
         return is_formed and not is_orphan
+
+    def replica_state(self, op: schism.Op) -> dict[str, Any]:
+        def ask(*command: object) -> Any:
+            if isinstance(reply := self._send(op, op.node, *command), redis.ResponseError):
+                raise reply
+            return reply
+
+        [shard] = self.status(op)["groups"]
+        state = {}
+        try:
+            ask("READONLY")
+            for key in ask("KEYS", "*"):
+                if ask("TYPE", key) == "set":
+                    state.update({f"{element} in {key}": "present" for element in ask("SMEMBERS", key)})
+                else:
+                    state[key] = ask("GET", key)
+        finally:
+            self._idle.pop(op.node, None)  # no other read may use a connection that replicas answer
+        return {"group": shard, "state": state}
 
     def status(self, op: schism.Op) -> dict[str, Any]:
         """A server reports its own shard. The masters of all shards vote, and the term is the master's epoch."""

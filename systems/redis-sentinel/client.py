@@ -53,6 +53,12 @@ class Client:
     def final_read(self, op):
         return [int(element) for element in self._do(op, "SMEMBERS", op.key)]
 
+    def replica_state(self, op: schism.Op) -> dict[str, object]:
+        """Locks are left out, because each server expires them by its own clock."""
+        server = redis.Redis(self._hosts[op.node], self._port, socket_timeout=op.timeout, retry=ONCE)
+        sets = server.scan_iter(_type="set")
+        return {"state": {f"{int(v)} in {key.decode()}": "present" for key in sets for v in server.smembers(key)}}
+
     def status(self, op):
         """Whom its Redis follows. A node is ready when its sentinel says the same and knows all others."""
         host, others = self._hosts[op.node], len(self._hosts) - 1

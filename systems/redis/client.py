@@ -3,16 +3,16 @@ import uuid
 
 import redis
 import schism
+from recipes import Recipes
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from streams import Streams
 
 ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a timeout by default
 # Does a command if the key has the value that is expected.
 IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) or 0"
 
 
-class Client(Streams):
+class Client(Recipes):
     def __init__(self, nodes):
         self._host, self._port = nodes["n1"].split(":")
         self._pools, self._ids = {}, {}
@@ -42,9 +42,15 @@ class Client(Streams):
         self._if(op, self._ids[op.key], "not-held", "del")
 
     def read(self, op):
+        if schism.hello["workload"] == "counter":
+            return self._read_counter(op)
+        if schism.hello["workload"] == "bank":
+            return self._read_balances(op)
         return json.loads(self._open(op).get(op.key) or "null")
 
     def write(self, op):
+        if schism.hello["workload"] == "watch":
+            return self._log_change(op)
         self._open(op).set(op.key, json.dumps(op.value))
         return op.value
 

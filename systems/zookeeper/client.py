@@ -1,6 +1,7 @@
 import json
 import re
 import socket
+import sys
 import threading
 import uuid
 from contextlib import nullcontext
@@ -8,7 +9,10 @@ from typing import Any
 
 import schism
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, RolledBackError, SessionExpiredError
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
+from recipes import Recipes, catch_up, commit, reply
+
+QUORUM_READS = "--quorum-reads" in sys.argv
 
 
 class Session(KazooClient):
@@ -42,17 +46,6 @@ class Session(KazooClient):
     def discard(self):
         """Ends the session in the background. Without a connection it is left to expire."""
         threading.Thread(target=lambda: (self.stop(), self.close()), daemon=True).start()
-
-
-def reply(op, result):
-    op.wait(result.wait)
-    return result.get_nowait()
-
-
-def commit(op, transaction):
-    for result in reply(op, transaction.commit_async()):
-        if isinstance(result, Exception) and not isinstance(result, RolledBackError):
-            raise result
 
 
 class Candidate:
@@ -171,7 +164,7 @@ class Elections:
             self._candidates.pop(op.key).session.discard()
 
 
-class Client:
+class Client(Recipes):
     """A lock is an ephemeral node. After an expiry kazoo silently opens a new session, so a second ephemeral node
     with a unique name, created and deleted together with the lock, proves that it is still ours."""
 
@@ -233,15 +226,25 @@ class Client:
         finally:
             self._locks.pop(op.key)[0].discard()
 
-    def _at(self, op):
+    def _session(self, op: schism.Op) -> Session:
         session = self._sessions[op.node] = self._sessions.get(op.node) or Session(self._nodes[op.node])
+        return session
+
+    def _at(self, op):
+        session = self._session(op)
         session.ask(op, "ensure_path")
         return session
 
     def read(self, op, sync=True):
         """sync is not a quorum operation: at a deposed leader, the read after it may still be stale."""
+        if schism.hello["workload"] == "counter":
+            return self._read_counter(op)
+        if schism.hello["workload"] == "bank":
+            return self._read_balances(op)
         session = self._at(op)
-        if sync:
+        if sync and QUORUM_READS:
+            catch_up(op, session)
+        elif sync:
             session.ask(op, "sync")
         data, self._stat = session.ask(op, "get")
         return json.loads(data or "null")
@@ -250,6 +253,8 @@ class Client:
         return self.read(op, sync=False)
 
     def write(self, op):
+        if schism.hello["workload"] == "watch":
+            return self._log_change(op)
         self._at(op).ask(op, "set", json.dumps(op.value).encode())
         return op.value
 
