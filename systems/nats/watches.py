@@ -9,6 +9,7 @@ import schism
 from jetstream import Connection, Streams, checked
 
 HEARTBEAT_S = 0.5
+SILENCE_S = 4 * HEARTBEAT_S
 POLL_S = 0.1
 
 
@@ -31,7 +32,9 @@ class Watch:
         }
         try:
             with Connection(address, op) as server:
-                checked(server.api("CONSUMER.CREATE.watch", {"stream_name": "watch", "config": config}))
+                server.publish("$JS.API.CONSUMER.CREATE.watch", json.dumps({"stream_name": "watch", "config": config}))
+                # Nobody replies if the consumer is placed on an unreachable server.
+                checked(server.reply(max(op.timeout - SILENCE_S, 0.001)))
         except (OSError, RuntimeError) as error:
             self.connection.close()
             raise schism.Fail(f"unavailable: {error}") from error
@@ -46,7 +49,7 @@ class Watch:
             try:
                 message = self.connection.receive(reserve)
             except TimeoutError:
-                if not messages and time.monotonic() - self._heard_at > 4 * HEARTBEAT_S:
+                if not messages and time.monotonic() - self._heard_at > SILENCE_S:
                     raise ConnectionError("no heartbeat") from None
                 break
             self._heard_at = time.monotonic()
