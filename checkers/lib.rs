@@ -61,6 +61,7 @@ pub use shared::registry::{CHECKERS, declaration, find, needs};
 pub use shared::vocabulary::functions;
 pub use shared::{docs, leaders, params, progress};
 pub use split_brain::rivals::rival_leaders_limit;
+pub use transactions::{Edge as TransactionEdge, Finding as TransactionFinding};
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{
     Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Exhausted,

@@ -5,6 +5,7 @@
 
 mod end_marker;
 mod guarantees;
+mod missed_write;
 mod silence;
 mod stream;
 #[cfg(test)]
@@ -259,8 +260,12 @@ fn explain_violation(
     story.add(event, note);
     let from = before.map_or(0, |before| before.event as usize);
     story.add_faults(history, from..event.index());
-    story.finish(format!(
+    let mut counterexample = story.finish(format!(
         "{}: {who} {}, which violates {}: \"{}\" ({})",
         guarantee.title, violation.words, guarantee.name, guarantee.promise, guarantee.source
-    ))
+    ));
+    if let Some(revision) = violation.missed {
+        missed_write::add_missed_write(&mut counterexample, history, stream.key, revision);
+    }
+    counterexample
 }

@@ -1,11 +1,12 @@
 //! Renders transaction names, values and cycles, in at most ten rows.
 
 use history::{EventRef, Mop, MopKind, MopValue, Outcome, Word};
-use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
+use verdict::{Counterexample, Row};
 
 use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::CycleAnomaly;
+use super::finding::short_cycle_text;
 use super::graph::Dep;
 use super::input::{NEVER, Transactions};
 use super::report::AnomalyInstance;
@@ -28,6 +29,24 @@ impl TxnNames {
             self.txns.len() - 1
         });
         format!("T{}", at + 1)
+    }
+
+    /// Adds a context row for each named transaction that has no row, while there is room.
+    pub(crate) fn add_missing_rows(
+        &self,
+        txns: &Transactions<'_>,
+        mut counterexample: Counterexample,
+    ) -> Counterexample {
+        let rows = &mut counterexample.rows;
+        for (&txn, number) in self.txns.iter().zip(1..) {
+            let event = txns.event(txn);
+            if rows.len() < ROWS_MAX && rows.iter().all(|row| row.event != event.index()) {
+                let note = format!("T{number} ({})", words::who(event));
+                rows.push(Row::context(event.index(), note));
+            }
+        }
+        rows.sort_by_key(|row| row.event);
+        counterexample
     }
 }
 
@@ -55,8 +74,13 @@ impl<'h> Transactions<'h> {
         }
     }
 
+    /// Formats a key: `x` if it is a string, or else `key 3`.
     pub(crate) fn key_text(&self, key: u32) -> String {
-        self.value_text(self.keys.word(key))
+        let key = self.history.word(self.keys.word(key));
+        match key.as_str() {
+            Some(_) => words::value(key),
+            None => format!("key {}", words::value(key)),
+        }
     }
 
     /// Formats a list, eliding the start of a long one.
@@ -96,7 +120,11 @@ pub(crate) fn explain_cycle(
 ) -> Counterexample {
     let steps = &found.cycle.steps;
     let mut names = TxnNames::default();
-    let order: Vec<String> = steps.iter().map(|&(txn, _)| names.name_of(txn)).collect();
+    let order = Vec::from_iter(
+        steps
+            .iter()
+            .map(|&(txn, dep)| (names.name_of(txn), dep.into())),
+    );
     let mut story = Story::default();
     for (at, &(txn, dep)) in steps.iter().enumerate() {
         // Elide the middle of a long cycle, but keep its last step.
@@ -114,16 +142,8 @@ pub(crate) fn explain_cycle(
         let client = words::who(event);
         story.add(event, format!("{a} ({client}): {reason}, so {a} < {b}"));
     }
-    let (description, cycle) = (describe_cycle(found), cycle_text(order));
+    let (description, cycle) = (describe_cycle(found), short_cycle_text(order));
     story.finish(format!("{}: {description}; {cycle}", found.anomaly))
-}
-
-/// Formats a cycle as `T1 < T2 < T1`, eliding the middle of a long one.
-pub(crate) fn cycle_text(mut names: Vec<String>) -> String {
-    if names.len() > ROWS_MAX {
-        names.splice(ROWS_MAX - 1..names.len() - 1, ["...".to_owned()]);
-    }
-    format!("{} < {}", names.join(" < "), names[0])
 }
 
 /// Describes the length and the dependency kinds of a cycle.
@@ -144,13 +164,13 @@ fn describe_cycle(found: &CycleAnomaly) -> String {
     format!("a cycle of {count} transactions through {made_of}{orders}")
 }
 
-/// Formats the last write of `txn` to `key`: `x = 3` for a register, `3 in x` for a list.
+/// Formats the last write of `txn` to `key`: `x = 3` for a register, `element 3 in x` for a list.
 pub(crate) fn describe_write(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
     let (word, mut mops) = (txns.keys.word(key), txns.mops(txn).iter());
     let last = mops.rfind(|mop| mop.kind() != MopKind::Read && mop.key() == word);
     let value = last.map_or_else(|| "null".to_owned(), |&mop| txns.mop_value_text(mop));
     match last.map(|mop| mop.kind()) {
-        Some(MopKind::Append) => format!("{value} in {}", txns.key_text(key)),
+        Some(MopKind::Append) => format!("element {value} in {}", txns.key_text(key)),
         _ => format!("{} = {value}", txns.key_text(key)),
     }
 }

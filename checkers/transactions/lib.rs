@@ -4,7 +4,8 @@
 //!   writes;
 //! - [`Wr`] checks transactions that read and write registers, each value written once;
 //! - [`page`] explains the levels, from read uncommitted to strictly serializable, and the
-//!   anomalies that each forbids, in Markdown.
+//!   anomalies that each forbids, in Markdown;
+//! - [`Finding`] gives reports the anomaly and the cycle of a counterexample.
 //!
 //! Both checkers implement [`verdict::Checker`] and read `level` from the history header. The
 //! default is strict serializability.
@@ -40,6 +41,7 @@ mod append;
 mod cycles;
 mod dsg;
 mod explain;
+mod finding;
 mod graph;
 mod id;
 mod input;
@@ -53,4 +55,5 @@ mod weak;
 mod wr;
 
 pub use append::Append;
+pub use finding::{Edge, Finding};
 pub use wr::Wr;

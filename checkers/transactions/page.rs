@@ -6,7 +6,7 @@ use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::levels::LEVELS;
 
 /// The description and literature source of each anomaly.
-const ANOMALIES: &[(AnomalyKind, &str, &str)] = &[
+pub(crate) const ANOMALIES: &[(AnomalyKind, &str, &str)] = &[
     (
         AnomalyKind::DuplicateElements,
         "an element is in a list more than once, though it was appended once",

@@ -7,6 +7,9 @@ use crate::{Count, Exhausted};
 /// The prefix of a note about a tolerated failure or something that was not checked.
 const BLIND_SPOT: &str = "blind spot: ";
 
+/// The prefix of a row that helps a reader, and is not part of the proof.
+const CONTEXT: &str = "context: ";
+
 /// Whether a history satisfies a property.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "verdict", content = "reason")]
@@ -98,7 +101,7 @@ pub struct Setting {
     pub given: bool,
 }
 
-/// The events that show a violation, in at most ten rows.
+/// The events that show a violation, in at most ten rows besides [context](Row::context).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counterexample {
     /// One sentence that describes the violation.
@@ -114,6 +117,20 @@ pub struct Row {
     pub event: usize,
     /// The event's role in the violation.
     pub note: String,
+}
+
+impl Row {
+    /// A row that shows an event which the other rows refer to. It is never marked as the
+    /// violation. Published reports omit it, so adding one keeps earlier reports verifiable.
+    pub fn context(event: usize, note: impl std::fmt::Display) -> Row {
+        let note = format!("{CONTEXT}{note}");
+        Row { event, note }
+    }
+
+    /// The note of a [context](Row::context) row; `None` for any other row.
+    pub fn context_note(&self) -> Option<&str> {
+        self.note.strip_prefix(CONTEXT)
+    }
 }
 
 impl Checked {

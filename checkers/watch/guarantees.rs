@@ -124,6 +124,8 @@ pub(super) struct Violation {
     pub(super) index: usize,
     /// A description of what the watcher received.
     pub(super) words: String,
+    /// The first committed revision that the watcher missed, if the violation is a gap.
+    pub(super) missed: Option<i128>,
 }
 
 /// The result of checking one guarantee on one stream.
@@ -147,7 +149,23 @@ impl GuaranteeFindings {
             item: stream.items[index],
             index,
             words: words(),
+            missed: None,
         });
+    }
+
+    /// Adds a violation for each of the `missing` revisions.
+    fn add_gap(
+        &mut self,
+        stream: &Stream,
+        index: usize,
+        missing: &[i128],
+        words: impl FnOnce() -> String,
+    ) {
+        let is_first = self.first.is_none();
+        self.add_violation(stream, index, missing.len(), words);
+        if let Some(violation) = self.first.as_mut().filter(|_| is_first) {
+            violation.missed = missing.first().copied();
+        }
     }
 }
 
@@ -230,7 +248,7 @@ fn check_reliable(
                                 item.revision
                             )
                         };
-                        found.add_violation(stream, index, missing.len(), words);
+                        found.add_gap(stream, index, missing, words);
                     }
                 }
                 at = at.max(Some(item.revision));
@@ -298,7 +316,7 @@ fn check_resumable(
                             item.revision
                         )
                     };
-                    found.add_violation(stream, index, missing.len(), words);
+                    found.add_gap(stream, index, missing, words);
                 }
             }
         }
@@ -342,7 +360,7 @@ fn check_bookmarkable(
                             "got a notification for revision {revision} without having seen the committed revision {first}"
                         )
                     };
-                    found.add_violation(stream, index, missing.len(), words);
+                    found.add_gap(stream, index, missing, words);
                 } else if let Some(at) = at.filter(|&at| revision < at) {
                     let words = || match from.filter(|_| precedes_watch_start(item, from)) {
                         Some(from) => format!(

@@ -6,6 +6,7 @@ use history::{EventRef, History, Op};
 use verdict::params::{Param, Takes};
 
 use super::end_marker::{ends_watch, last_revision};
+use super::missed_write::kind_of_write;
 use crate::Counterexample;
 use crate::ident::integer_at;
 use crate::shared::damaged_nodes::DamagedNodes;
@@ -60,7 +61,11 @@ pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
         }
         let (mut story, who) = (Story::default(), words::who(poll.invoke));
         story.add(watch.open.invoke, format!("{who} opens a watch on {node}"));
-        story.add(*commit, format!("revision {revision} is acknowledged"));
+        let kind = kind_of_write(commit.partner()?.op());
+        story.add(
+            *commit,
+            format!("the missed write: {kind}, acknowledged with revision {revision}"),
+        );
         story.add(
             poll.completion?,
             format!("the watch of {who} is still open, and has not delivered it"),

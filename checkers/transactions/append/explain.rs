@@ -30,7 +30,9 @@ impl<'h> Explainer<'_, 'h> {
         );
         let other = other.unwrap_or_else(|| "nobody".to_owned());
         let key = txns.key_text(case.key);
-        let element = case.element.map(|word| txns.value_text(word));
+        let element = case
+            .element
+            .map(|word| format!("element {}", txns.value_text(word)));
         let element = element.as_deref().unwrap_or("nothing");
         let is_same_version =
             kind == AnomalyKind::LostUpdate && self.did_other_txn_read_same_version(case);
@@ -95,7 +97,7 @@ impl<'h> Explainer<'_, 'h> {
         match dep {
             Dep::Ww => match self.find_ww_evidence(from, to) {
                 Some((key, first, second)) => format!(
-                    "{a} appended {} to {}, {b} appended {} after it",
+                    "{a} appended element {} to {}, and {b} appended element {} after it",
                     txns.value_text(first),
                     txns.key_text(key),
                     txns.value_text(second)
@@ -115,7 +117,7 @@ impl<'h> Explainer<'_, 'h> {
             },
             _ => match self.find_rw_evidence(from, to) {
                 Some((key, list, element)) => format!(
-                    "{a} read {} = {}, without {} that {b} appended",
+                    "{a} read {} = {}, without element {} that {b} appended",
                     txns.key_text(key),
                     txns.list_text(list),
                     txns.value_text(element)

@@ -5,7 +5,8 @@ use verdict::words::{self, ROWS_MAX, Story};
 
 use super::query::{Step, StepReason, VersionOrder, Visibility};
 use crate::anomalies::OrderKind;
-use crate::explain::{TxnNames, cycle_text, describe_write};
+use crate::explain::{TxnNames, describe_write};
+use crate::finding::{EdgeKind, WROTE_FIRST, short_cycle_text};
 use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, RegisterTxns};
@@ -36,11 +37,17 @@ impl Explainer<'_, '_> {
                 unreachable!("only a read of the initial value needs no other transaction");
             };
             let text = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
-            self.add_txn_note(&mut story, &mut names, step.txn, "wrote first");
+            self.add_txn_note(&mut story, &mut names, step.txn, WROTE_FIRST);
             let note = self.add_txn_note(&mut story, &mut names, reader, &text);
-            return story.finish(format!("{anomaly}: {note}"));
+            return names.add_missing_rows(self.txns, story.finish(format!("{anomaly}: {note}")));
         }
-        let order: Vec<String> = steps.iter().map(|step| names.name_of(step.txn)).collect();
+        let order = Vec::from_iter(steps.iter().map(|step| {
+            let kind = match step.why {
+                StepReason::Dep(dep) => dep.into(),
+                StepReason::VisibleTo(_) | StepReason::Earlier(_) => EdgeKind::Ww,
+            };
+            (names.name_of(step.txn), kind)
+        }));
         for (at, step) in steps.iter().enumerate() {
             let next = steps[(at + 1) % steps.len()].txn;
             let (a, b) = (names.name_of(step.txn), names.name_of(next));
@@ -58,10 +65,9 @@ impl Explainer<'_, '_> {
                 self.add_txn_note(&mut story, &mut names, txn, &text);
             }
         }
-        story.finish(format!(
-            "{anomaly}: each would have to commit before the next: {}",
-            cycle_text(order)
-        ))
+        let cycle = short_cycle_text(order);
+        let summary = format!("{anomaly}: each would have to commit before the next: {cycle}");
+        names.add_missing_rows(self.txns, story.finish(summary))
     }
 
     /// Adds a row that describes `txn`, and returns its text.

@@ -12,6 +12,7 @@ use super::versions::{VersionAssumptions, Versions};
 use super::witness::TxnSubset;
 use crate::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use crate::explain::{TxnNames, anomaly_counterexample, describe_write};
+use crate::finding::{EdgeKind, cycle_text};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{AmbiguousRead, INIT, RegisterTxns};
@@ -242,7 +243,7 @@ fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
     let value = txns.mop_value_text(mop);
     let is_read = mop.kind() == MopKind::Read;
     let did = if is_read { "read" } else { "wrote" };
-    format!("{did} {} = {value}", txns.value_text(mop.key()))
+    format!("{did} {} = {value}", txns.key_text(txns.keys.id(mop.key())))
 }
 
 /// Renders a proof that no valid transaction order exists.
@@ -255,8 +256,12 @@ struct ProofExplainer<'a, 'h> {
 impl ProofExplainer<'_, '_> {
     fn explain_proof(&self, proof: &Proof) -> Counterexample {
         let mut names = TxnNames::default();
-        let cycle = proof.cycle.iter();
-        let mut cycle: Vec<String> = cycle.map(|&at| self.point_name(&mut names, at)).collect();
+        let pairs = proof.cycle.iter().zip(proof.cycle.iter().cycle().skip(1));
+        let cycle = Vec::from_iter(pairs.map(|(&from, &to)| {
+            let step = proof.steps.iter().find(|step| step.pair == (from, to));
+            let kind = step.map_or(EdgeKind::Then, |step| self.edge_kind(step));
+            (self.point_name(&mut names, from), kind)
+        }));
         let mut rows: BTreeMap<u32, Vec<String>> = BTreeMap::new();
         let is_shown = |step: &&Step| step.why != StepReason::ReadsBeforeCommit;
         for step in proof.steps.iter().filter(is_shown) {
@@ -273,15 +278,28 @@ impl ProofExplainer<'_, '_> {
             let (client, actions) = (words::who(event), description.join("; it "));
             story.add(event, format!("{name} ({client}) {actions}"));
         }
-        cycle.push(cycle[0].clone());
-        story.finish(format!(
+        let counterexample = story.finish(format!(
             "{}: each would have to be before the next: {}",
             self.query
                 .points
                 .anomaly_kind()
                 .with_order(self.query.needs),
-            cycle.join(" < ")
-        ))
+            cycle_text(&cycle)
+        ));
+        names.add_missing_rows(self.txns, counterexample)
+    }
+
+    fn edge_kind(&self, step: &Step) -> EdgeKind {
+        let (from, ..) = self.query.decode_point(step.pair.0);
+        match step.why {
+            StepReason::ReadsBeforeCommit => EdgeKind::Then,
+            StepReason::Session => EdgeKind::Session,
+            StepReason::Realtime => EdgeKind::Realtime,
+            StepReason::Read(_) => EdgeKind::Wr,
+            StepReason::Written(_) => EdgeKind::Ww,
+            StepReason::Missed { other, .. } if from == other => EdgeKind::Ww,
+            StepReason::Missed { .. } => EdgeKind::Rw,
+        }
     }
 
     fn txn_name(&self, names: &mut TxnNames, txn: u32) -> String {

@@ -2,6 +2,7 @@
 //! brute-force oracles and metamorphic tests.
 
 mod databases;
+mod findings;
 mod metamorphic;
 mod oracles;
 mod public_bugs;

@@ -109,7 +109,7 @@ fn counterexample_proves_that_no_order_exists() {
     ] {
         let found = check_at_level(&script::history("wr", text), level);
         let example = found.counterexample.expect("a counterexample");
-        let cycle = "each would have to be before the next: T1 < T2 < T3 < T4 < T1";
+        let cycle = "each would have to be before the next: T1 -rw-> T2 -wr-> T3 -rw-> T4 -wr-> T1";
         assert_eq!(example.summary, format!("{anomaly}: {cycle}"), "{level}");
         let notes: Vec<&str> = example.rows.iter().map(|row| row.note.as_str()).collect();
         let steps = [
