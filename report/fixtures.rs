@@ -320,6 +320,35 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
     (run, history)
 }
 
+/// A run without observed leaders or faults. Its `append` results are G1a and G0, in that order.
+pub fn transactions_run() -> (RunResult, History) {
+    let mut script = HistoryScript::new("append", 3);
+    let txns = [
+        (Kind::Ok, json!([["append", 1, 1], ["append", "<b>", 2]])),
+        (Kind::Ok, json!([["append", 1, 2], ["append", "<b>", 1]])),
+        (Kind::Ok, json!([["r", 1, [1, 2]], ["r", "<b>", [1, 2]]])),
+        (Kind::Fail, json!([["r", 1, null], ["append", 3, 9]])),
+        (Kind::Ok, json!([["r", 3, [9]]])),
+    ];
+    for ((kind, mops), n) in txns.into_iter().zip(1..) {
+        let event = |at, kind| Event::new(at, Process::Number(n), kind, "txn", mops.clone());
+        script.push(event(n * S, Kind::Invoke).with_node("n2"));
+        let mut completion = event(n * S + MS, kind);
+        completion.error = (kind == Kind::Fail).then(|| "conflict".to_owned());
+        script.push(completion);
+    }
+    let level = json!("read-committed");
+    script.header.params.insert("level".to_owned(), level);
+    let history = script.finish();
+    let mut run = base_run_result("append/none", "append", &history);
+    run_checkers(&mut run, &history, &["append", "append"], &[]);
+    let checker = checkers::find("append").expect("a checker of this name");
+    let second = checker.violations(&history, &Budget::unlimited()).remove(1);
+    run.properties[1].checked = Checked::invalid(second);
+    set_outcome(&mut run);
+    (run, history)
+}
+
 /// A run in which a server did not start.
 pub fn harness_failure_run() -> (RunResult, History) {
     let history = HistoryBuilder::new(Header::new("register", &[])).finish();

@@ -8,6 +8,7 @@ mod cards;
 mod charts;
 mod evidence;
 mod logs_and_files;
+mod operation;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -42,30 +43,43 @@ struct Page<'a> {
     stories: Vec<(&'a Property, CounterexampleView)>,
     /// The times at which asserted properties were violated, in ns and in order.
     violations: Vec<u64>,
+    focus: Option<Focus>,
     /// The run's directory, if its files are available.
     dir: Option<&'a Path>,
     logs: Logs,
     trends: Trends,
 }
 
+/// The times of the leading counterexample of an asserted property, in ns.
+#[derive(Clone, Copy)]
+struct Focus {
+    first_event: u64,
+    violation: u64,
+}
+
 /// Renders the report of a run, in time linear in the history and with bounded size. With the run's
 /// directory, the report includes its logs and the trend of earlier suite runs.
 pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String {
     let timeline = Timeline::of(run, history);
-    let mut stories: Vec<(&Property, CounterexampleView)> = run
-        .properties
-        .iter()
-        .filter_map(|property| {
-            let counterexample = property.checked.counterexample.as_ref()?;
-            let story = CounterexampleView::of(counterexample, history, Some(&timeline));
-            Some((property, story))
-        })
-        .collect();
-    stories.sort_by_key(|(property, _)| !property.asserted);
+    let mut stories: Vec<(&Property, CounterexampleView)> =
+        crate::most_basic_first(&run.properties)
+            .into_iter()
+            .filter_map(|property| {
+                let counterexample = property.checked.counterexample.as_ref()?;
+                let story = CounterexampleView::of(counterexample, history, Some(&timeline));
+                Some((property, story))
+            })
+            .collect();
+    stories.sort_by_key(|(property, _)| (!property.asserted, !property.is_red()));
     let violations = violation_times(run, history, &stories);
-    let moment = violations.first().copied();
+    let focus = focus(run, history, &stories);
+    let moment = focus.map(|focus| focus.violation);
     let samples = Samples::of(history, timeline.end, moment);
-    let logs = dir.map(|dir| Logs::read(dir, run.clock_zero, moment));
+    let times = focus
+        .iter()
+        .flat_map(|it| [it.first_event, it.violation, violations[0]]);
+    let times = Vec::from_iter(times);
+    let logs = dir.map(|dir| Logs::read(dir, run.clock_zero, &times, timeline.end));
     let trends = dir.map(|dir| Trends::of_run(dir, run, NIGHTS_SHOWN));
     let page = Page {
         run,
@@ -74,6 +88,7 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
         samples,
         stories,
         violations,
+        focus,
         dir,
         logs: logs.unwrap_or_default(),
         trends: trends.unwrap_or_default(),
@@ -81,6 +96,25 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
     let label = Label::of(run).words;
     let title = format!("{label} · {}/{} · schism", run.suite, run.cell);
     document(&title, &page.body()).into_string()
+}
+
+fn focus(
+    run: &RunResult,
+    history: &History,
+    stories: &[(&Property, CounterexampleView)],
+) -> Option<Focus> {
+    let mut asserted = stories.iter().filter(|(property, _)| property.asserted);
+    asserted.find_map(|(_, story)| {
+        let violation = violation_time(run, history, story)?;
+        Some(Focus {
+            first_event: story
+                .rows
+                .iter()
+                .map(|row| row.at)
+                .fold(violation, u64::min),
+            violation,
+        })
+    })
 }
 
 /// Times at which asserted properties were violated.
@@ -202,7 +236,7 @@ impl Page<'_> {
             nav aria-label="contents" {
                 @if !self.stories.is_empty() { a href="#happened" { "What happened" } }
                 a href="#timeline" { "Timeline" }
-                @if !self.violations.is_empty() && !self.logs.logs.is_empty() { a href="#logs" { "Logs" } }
+                @if self.focus.is_some() && !self.logs.logs.is_empty() { a href="#logs" { "Logs" } }
                 a href="#properties" { "Properties" }
                 a href="#elections" { "Elections" }
                 a href="#faults" { "Faults" }

@@ -54,6 +54,7 @@ mod story;
 pub mod terminal;
 mod text;
 mod timeline;
+mod transactions;
 pub mod trends;
 
 #[cfg(test)]
@@ -63,6 +64,7 @@ pub use fingerprint::{fingerprint, precise_fingerprint};
 pub use label::Label;
 pub use sentence::sentence;
 pub use text::{plural, printable};
+pub use transactions::most_basic_first;
 
 use crate::result::RunResult;
 

@@ -1,26 +1,21 @@
-//! Extracts node log lines around a point in a run, aligned to the clock of its history.
+//! Extracts node log lines from a run, aligned to the clock of its history.
 //!
 //! The timestamp formats of the known systems are recognized. A log without a recognized timestamp
 //! is reported, and its times are not guessed. Timestamps are not corrected for clock skew.
 
+mod excerpt;
 mod time;
 
-use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use chrono::{DateTime, Utc};
 
+use self::excerpt::Excerpt;
 use crate::night::folders;
+use crate::text;
 
-/// How far the log excerpt extends before the violation, in ns.
-const BEFORE: u64 = 10_000_000_000;
-/// How far the log excerpt extends after the violation, in ns.
-const AFTER: u64 = 2_000_000_000;
-/// The maximum numbers of excerpt lines before and after the violation.
-const LINES_BEFORE: usize = 24;
-const LINES_AFTER: usize = 8;
 /// The maximum number of bytes scanned in each log.
 const BYTES_MAX: u64 = 256 << 20;
 /// The maximum length of a log line; longer lines are split.
@@ -57,45 +52,47 @@ pub struct Line {
     pub log: usize,
     /// The line number, from 1.
     pub number: u64,
-    /// The text, without trailing whitespace.
+    /// The text, without trailing whitespace, and truncated if it is long.
     pub text: String,
 }
 
-/// The logs of a run, and an excerpt around a point in time.
+/// The logs of a run, and an excerpt of them.
 #[derive(Debug, Default)]
 pub struct Logs {
     /// All log files of the run.
     pub logs: Vec<Log>,
     /// The lines of the excerpt, in time order.
     pub lines: Vec<Line>,
+    /// How many lines of all logs could be placed on the run's clock.
+    pub timed_lines: u64,
 }
 
 impl Logs {
-    /// Lists the logs of a run, and extracts the lines near the time `around`, in ns, if it is
-    /// given. `zero` is the wall-clock time at which the run's clock read 0.
-    pub fn read(run: &Path, zero: Option<DateTime<Utc>>, around: Option<u64>) -> Logs {
+    /// Lists the logs of a run. If there are `times` of interest, also extracts the lines near them
+    /// and some from the whole run, up to `end`. All are in ns since the wall-clock time `zero`.
+    pub fn read(run: &Path, zero: Option<DateTime<Utc>>, times: &[u64], end: u64) -> Logs {
         let mut logs = list_logs(run);
-        let (Some(zero), Some(around)) = (zero, around) else {
+        let Some(zero) = zero.filter(|_| !times.is_empty()) else {
             return Logs {
                 logs,
-                lines: Vec::new(),
+                ..Logs::default()
             };
         };
-        let mut window = ExcerptBuilder {
+        let mut scanner = Scanner {
             zero,
-            around,
-            before: Vec::new(),
-            after: Vec::new(),
+            excerpt: Excerpt::new(times, end),
+            timed_lines: 0,
         };
         for (index, log) in logs.iter_mut().enumerate() {
-            log.warning = match window.scan_log(index, &run.join(&log.path)) {
+            log.warning = match scanner.scan_log(index, &run.join(&log.path)) {
                 Ok(warning) => warning,
                 Err(error) => Some(error.to_string()),
             };
         }
         Logs {
             logs,
-            lines: window.into_lines(),
+            lines: scanner.excerpt.into_lines(),
+            timed_lines: scanner.timed_lines,
         }
     }
 }
@@ -149,21 +146,19 @@ fn list_logs(run: &Path) -> Vec<Log> {
     all
 }
 
-/// Collects the log lines nearest to a point in time.
-struct ExcerptBuilder {
+/// Places the lines of logs on the run's clock, and offers them to an excerpt.
+struct Scanner {
     zero: DateTime<Utc>,
-    around: u64,
-    before: Vec<Line>,
-    after: Vec<Line>,
+    excerpt: Excerpt,
+    timed_lines: u64,
 }
 
-impl ExcerptBuilder {
+impl Scanner {
     /// Scans a log, and returns a warning if it has no timestamps or is too large.
     fn scan_log(&mut self, log: usize, path: &Path) -> io::Result<Option<String>> {
         let file = File::open(path)?;
         let bytes = file.metadata()?.len();
         let mut reader = BufReader::new(file.take(BYTES_MAX));
-        let (mut before, mut after) = (VecDeque::new(), Vec::new());
         let (mut number, mut timed) = (0, false);
         // A line without a timestamp takes that of the previous line.
         let mut last = None;
@@ -182,28 +177,12 @@ impl ExcerptBuilder {
                 timed = true;
                 last = elapsed_ns(self.zero, time);
             }
-            let Some(at) = last.filter(|at| self.is_in_time_window(*at)) else {
-                continue;
-            };
-            let text = String::from_utf8_lossy(&line);
-            let text = text.trim_end().to_owned();
-            let line = Line {
-                at,
-                log,
-                number,
-                text,
-            };
-            if at <= self.around {
-                before.push_back(line);
-                if before.len() > LINES_BEFORE {
-                    before.pop_front();
-                }
-            } else if after.len() < LINES_AFTER {
-                after.push(line);
+            if let Some(at) = last {
+                self.timed_lines += 1;
+                let text = || text::truncate_long(String::from_utf8_lossy(&line).trim_end());
+                self.excerpt.offer((at, log, number), text);
             }
         }
-        self.before.extend(before);
-        self.after.extend(after);
         Ok(match (number, timed) {
             (0, _) => None,
             (_, false) => Some("no recognized timestamps".to_owned()),
@@ -212,22 +191,6 @@ impl ExcerptBuilder {
             }
             _ => None,
         })
-    }
-
-    fn is_in_time_window(&self, at: u64) -> bool {
-        at + BEFORE >= self.around && at <= self.around.saturating_add(AFTER)
-    }
-
-    /// The nearest lines of all logs, in time order.
-    fn into_lines(mut self) -> Vec<Line> {
-        let sort_key = |line: &Line| (line.at, line.log, line.number);
-        self.before.sort_by_key(sort_key);
-        self.after.sort_by_key(sort_key);
-        let far = self.before.len().saturating_sub(LINES_BEFORE);
-        self.before.drain(..far);
-        self.after.truncate(LINES_AFTER);
-        self.before.append(&mut self.after);
-        self.before
     }
 }
 
@@ -261,29 +224,25 @@ mod tests {
         write("nodes/n3/data.bin", "2026-12-17T06:00:02.000Z not a log\n");
         std::os::unix::fs::symlink("/etc/passwd", dir.path().join("nodes/n3/out.log")).unwrap();
         let zero = "2026-12-17T06:00:00Z".parse().unwrap();
-        let logs = Logs::read(dir.path(), Some(zero), Some(2_000_500_000));
+        let logs = Logs::read(dir.path(), Some(zero), &[2_000_500_000], 5_000_000_000);
         let paths: Vec<&str> = logs.logs.iter().map(|log| log.path.as_str()).collect();
         assert_eq!(
             paths,
             ["nodes/n1/db/x.log", "nodes/n2/y.log", "nodes/n3/z.log"]
         );
         assert!(logs.logs[2].warning.is_some() && logs.logs[1].warning.is_none());
-        let mut before = logs.lines[..LINES_BEFORE].iter();
-        assert!(before.clone().all(|line| line.at <= 2_000_500_000));
-        let last = before.next_back().unwrap();
+        assert_eq!(logs.timed_lines, 1003);
+        let after = logs.lines.partition_point(|line| line.at <= 2_000_500_000);
+        let last = &logs.lines[after - 1];
         assert_eq!((last.number, last.at), (401, 2_000_000_000));
-        let after: Vec<&str> = (logs.lines[LINES_BEFORE..].iter())
-            .map(|line| line.text.as_str())
-            .collect();
-        assert_eq!(after.len(), LINES_AFTER);
         assert_eq!(
-            after[..2],
+            [&logs.lines[after].text, &logs.lines[after + 1].text],
             ["12:M 17 Dec 2026 06:00:02.001 * two", "  and why"]
         );
 
-        let unaligned = Logs::read(dir.path(), None, Some(0));
+        let unaligned = Logs::read(dir.path(), None, &[0], 1);
         assert_eq!((unaligned.logs.len(), unaligned.lines.len()), (3, 0));
-        let missing = Logs::read(Path::new("/nowhere"), None, None);
+        let missing = Logs::read(Path::new("/nowhere"), None, &[], 1);
         assert!(missing.logs.is_empty());
     }
 }

@@ -33,7 +33,10 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
     write_run_details(out, run)?;
     write_properties(out, &run.properties)?;
     let is_invalid = |property: &&Property| property.checked.verdict == Verdict::Invalid;
-    for property in run.properties.iter().filter(is_invalid) {
+    for property in crate::most_basic_first(&run.properties)
+        .into_iter()
+        .filter(is_invalid)
+    {
         write_counterexample(out, property)?;
     }
     write_fault_table(out, &run.faults)?;
@@ -137,12 +140,13 @@ fn write_counterexample(out: &mut String, property: &Property) -> fmt::Result {
         "{}\n",
         text(&text::truncate_long(&counterexample.summary))
     )?;
-    for row in counterexample.rows.iter().take(10) {
+    for row in counterexample.rows.iter().take(ROWS_MAX) {
+        let note = row.context_note().unwrap_or(&row.note);
         writeln!(
             out,
             "- event {}: {}",
             row.event,
-            text(&text::truncate_long(&row.note))
+            text(&text::truncate_long(note))
         )?;
     }
     writeln!(out)

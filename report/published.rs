@@ -61,6 +61,12 @@ pub fn runs_of(dir: &Path, night: Night) -> Vec<(PathBuf, RunResult)> {
     runs.map(|run| (dir.join(&run.dir), run.result)).collect()
 }
 
+/// The [sentence](crate::sentence()) of a published run. It keeps the checkers' order of violations,
+/// which `schism verify` finds in the reports of earlier releases.
+pub fn sentence(run: &RunResult) -> String {
+    crate::sentence::sentence_in_order(run, run.properties.iter().collect())
+}
+
 /// Describes each stored verdict of a run that differs from the recomputed one in `checked`.
 pub fn differences(run: &RunResult, checked: &[Property]) -> Vec<String> {
     let word = |verdict: &Verdict| match verdict {

@@ -8,10 +8,15 @@ use crate::text;
 
 /// Summarizes a run's outcome in one sentence. Counts that `coverage` lacks are omitted.
 pub fn sentence(run: &RunResult) -> String {
+    sentence_in_order(run, crate::most_basic_first(&run.properties))
+}
+
+/// Like [`sentence`], but considers the run's properties in the given order.
+pub fn sentence_in_order(run: &RunResult, properties: Vec<&Property>) -> String {
     match run.outcome {
-        Outcome::Violation => describe_violation(&run.properties),
+        Outcome::Violation => describe_violation(properties),
         Outcome::KnownViolation => {
-            let violation = describe_violation(&run.properties);
+            let violation = describe_violation(properties);
             format!("{violation} {}", describe_known_violations(&run.properties))
         }
         Outcome::Passed => describe_pass(run),
@@ -59,11 +64,8 @@ pub fn describe_verified_faults(faults: &[FaultOutcome]) -> String {
     format!("{landed} of {} {noun} verified", faults.len())
 }
 
-fn describe_violation(properties: &[Property]) -> String {
-    let mut violated: Vec<&Property> = properties
-        .iter()
-        .filter(|property| property.is_violated())
-        .collect();
+fn describe_violation(mut violated: Vec<&Property>) -> String {
+    violated.retain(|property| property.is_violated());
     // New violations come before known ones.
     violated.sort_by_key(|property| !property.is_red());
     let Some(first) = violated.first() else {

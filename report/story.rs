@@ -4,13 +4,13 @@
 //! each node's view of the leader, the active faults and, if there is room, the faults that began
 //! or ended in between.
 
-use checkers::Counterexample;
+use checkers::{Counterexample, Row, TransactionFinding};
 use history::{EventRef, History, Kind, Meaning, Outcome, ValueRef};
 
-use super::text;
 use super::timeline::Timeline;
+use super::{text, transactions};
 
-/// The most rows that a counterexample shows.
+/// The most rows that a counterexample shows, besides the checker's context rows.
 const ROWS_MAX: usize = 10;
 /// The text in the result column of an invocation whose completion has its own row.
 const INVOKED: &str = "invoked";
@@ -25,6 +25,8 @@ pub struct CounterexampleView {
     pub left_out: usize,
     /// The time of the violating event, in ns.
     pub violated_at: Option<u64>,
+    /// The anomaly and its cycle, if the events are transactions.
+    pub finding: Option<TransactionFinding>,
 }
 
 /// One event of a counterexample.
@@ -40,7 +42,7 @@ pub struct CounterexampleRow {
     pub operation: String,
     /// The operation's result.
     pub result: String,
-    /// The leader that the operation's server last reported.
+    /// The leader that the operation's server last reported; empty if it is unknown.
     pub leader: String,
     /// The active faults.
     pub fault: String,
@@ -48,6 +50,12 @@ pub struct CounterexampleRow {
     pub note: String,
     /// Whether this is the violating event.
     pub is_violation: bool,
+    /// Whether the checker added the row as [context](Row::context).
+    pub is_context: bool,
+    /// The name that the checker gave the event's transaction.
+    pub transaction: Option<String>,
+    /// The micro-operations of the event's transaction.
+    pub contents: Vec<String>,
 }
 
 impl CounterexampleView {
@@ -57,16 +65,19 @@ impl CounterexampleView {
         history: &History,
         timeline: Option<&Timeline>,
     ) -> CounterexampleView {
+        let known = counterexample
+            .rows
+            .iter()
+            .filter(|row| row.event < history.len());
+        let (context, proof): (Vec<&Row>, Vec<&Row>) =
+            known.partition(|row| row.context_note().is_some());
         let mut rows: Vec<CounterexampleRow> = Vec::new();
-        let events: Vec<usize> = counterexample.rows.iter().map(|row| row.event).collect();
-        for row in &counterexample.rows {
-            if row.event >= history.len() {
-                continue;
-            }
+        let events: Vec<usize> = proof.iter().map(|row| row.event).collect();
+        for row in proof {
             let event = history.event(row.event);
             let completion = event.partner().filter(|_| event.kind() == Kind::Invoke);
             let has_row = completion.is_some_and(|done| events.contains(&done.index()));
-            rows.push(event_row(history, event, &row.note, has_row, timeline));
+            rows.push(event_row(history, row, has_row, timeline));
         }
         let breaking = rows
             .iter()
@@ -76,6 +87,11 @@ impl CounterexampleView {
         }
         let violated_at = breaking.map(|at| rows[at].at);
         let left_out = drop_middle_rows(&mut rows);
+        for row in context.into_iter().take(ROWS_MAX) {
+            let at = rows.partition_point(|other| other.event < Some(row.event));
+            rows.insert(at, event_row(history, row, false, timeline));
+        }
+        let has_transactions = rows.iter().any(|row| !row.contents.is_empty());
         if let Some(timeline) = timeline {
             insert_fault_rows(&mut rows, history, timeline);
         }
@@ -84,6 +100,7 @@ impl CounterexampleView {
             rows,
             left_out,
             violated_at,
+            finding: TransactionFinding::of(counterexample).filter(|_| has_transactions),
         }
     }
 
@@ -156,11 +173,12 @@ impl CounterexampleRow {
 
 fn event_row(
     history: &History,
-    event: EventRef<'_>,
-    note: &str,
+    row: &Row,
     completion_follows: bool,
     timeline: Option<&Timeline>,
 ) -> CounterexampleRow {
+    let event = history.event(row.event);
+    let note = row.context_note().unwrap_or(&row.note);
     let result = match (event.kind(), event.partner()) {
         (Kind::Invoke, _) if completion_follows => INVOKED.to_owned(),
         (Kind::Invoke, Some(done)) => {
@@ -183,11 +201,7 @@ fn event_row(
         operation: text::describe_operation(history, event),
         result,
         leader: seen
-            .map(|timeline| {
-                timeline
-                    .leader_seen_by_node(node, event.time())
-                    .unwrap_or_else(|| "unknown".to_owned())
-            })
+            .and_then(|timeline| timeline.leader_seen_by_node(node, event.time()))
             .unwrap_or_default(),
         fault: timeline
             .map(|timeline| timeline.describe_faults_at(event.time()))
@@ -199,6 +213,9 @@ fn event_row(
             text::truncate_long(note)
         },
         is_violation: false,
+        is_context: row.context_note().is_some(),
+        transaction: TransactionFinding::transaction_of(row).map(str::to_owned),
+        contents: transactions::contents(event),
     }
 }
 
@@ -310,6 +327,9 @@ fn insert_fault_rows(rows: &mut Vec<CounterexampleRow>, history: &History, timel
                 fault: format!("#{}", band.id),
                 note: String::new(),
                 is_violation: false,
+                is_context: false,
+                transaction: None,
+                contents: Vec::new(),
             });
         }
     }

@@ -4,7 +4,7 @@
 //! they are not wanted. No information is conveyed by colour alone.
 
 use anstyle::{AnsiColor, Style};
-use checkers::{Checked, Counterexample, Verdict};
+use checkers::{Checked, Counterexample, TransactionFinding, Verdict};
 use history::History;
 use tabled::builder::Builder;
 use tabled::settings::Style as Border;
@@ -14,7 +14,7 @@ use crate::counts;
 use crate::label::Label;
 use crate::result::{Exit, Outcome, RunResult};
 use crate::story::CounterexampleView;
-use crate::{Cell, sentence, text};
+use crate::{Cell, sentence, text, transactions};
 use checkers::Count;
 
 /// The table width if the terminal's width is unknown.
@@ -359,10 +359,11 @@ fn verdict_label(checked: &Checked, asserted: bool) -> String {
     }
 }
 
-/// Renders a counterexample: its summary and at most ten events.
+/// Renders a counterexample: its summary, its cycle if it has one, and its events.
 pub fn story(counterexample: &Counterexample, history: &History) -> String {
     let story = CounterexampleView::of(counterexample, history, None);
     let mut out = format!("{}\n", text::printable(&story.summary));
+    out.extend(story.finding.as_ref().map(draw_anomaly));
     for (line, row) in story.lines().iter().zip(&story.rows) {
         let line = text::printable(line);
         if row.is_violation {
@@ -371,11 +372,39 @@ pub fn story(counterexample: &Counterexample, history: &History) -> String {
             out.push_str(&line);
         }
         out.push('\n');
+        if !row.contents.is_empty() {
+            for line in row.contents.iter().chain([&format!("→ {}", row.result)]) {
+                out.push_str(&format!("{:18}{}\n", "", text::printable(line)));
+            }
+        }
     }
     if story.left_out > 0 {
         out.push_str(&format!(
             "  {} in between omitted\n",
             text::plural(story.left_out as u64, "row")
+        ));
+    }
+    out
+}
+
+/// Defines a transaction anomaly, and draws its cycle from top to bottom.
+fn draw_anomaly(finding: &TransactionFinding) -> String {
+    let mut out = format!("  {}\n", transactions::define(finding));
+    for (at, edge) in finding.cycle.iter().enumerate() {
+        let into = if at == 0 { "┌─▶" } else { "│  " };
+        let is_last = at + 1 == finding.cycle.len();
+        let out_of = if is_last {
+            "└───┘"
+        } else {
+            "│   ▼"
+        };
+        let vertex = match edge.source() {
+            (name, Some(part)) => format!("{name}'s {}", text::printable(part)),
+            (name, None) => name.to_owned(),
+        };
+        let (label, meaning) = (edge.label(), edge.meaning());
+        out.push_str(&format!(
+            "  {into} {vertex}\n  {out_of} {label}: {meaning}\n"
         ));
     }
     out
@@ -498,6 +527,20 @@ mod tests {
                     "{part} is not in:\n{table}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_transaction_anomaly_shows_its_cycle_and_transactions() {
+        let (run, history) = fixtures::transactions_run();
+        let counterexample = run.properties[1].checked.counterexample.as_ref();
+        let story = strip_colours(&story(counterexample.expect("G0"), &history));
+        for part in [
+            "Forbidden by read-uncommitted and every stronger level.\n  ┌─▶ T1\n  │   ▼ ww: ",
+            "  │   T2\n  └───┘ ww: a write of T2 precedes a write of T1 to the same key\n",
+            "  append 1 to key 1\n",
+        ] {
+            assert!(story.contains(part), "{part} is not in:\n{story}");
         }
     }
 

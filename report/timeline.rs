@@ -23,7 +23,7 @@ pub struct Timeline {
     pub end: u64,
     /// The injected faults, sorted by start time.
     pub bands: Vec<FaultBand>,
-    /// One lane for each server, in the order of the nodes.
+    /// One lane for each server that was observed, in the order of the nodes.
     pub servers: Vec<Lane>,
     /// One lane for each client and lock that was held.
     pub holders: Vec<Lane>,
@@ -46,6 +46,14 @@ pub struct Lane {
     pub segments: Vec<Segment>,
     /// The lease expiry times at which the client still believed that it held the lock, in ns.
     pub outlived: Vec<u64>,
+}
+
+impl Lane {
+    fn has_observations(&self) -> bool {
+        self.segments
+            .iter()
+            .any(|segment| segment.state != State::Unseen)
+    }
 }
 
 /// An interval of a lane with one state.
@@ -139,12 +147,12 @@ impl Timeline {
         let holders = holders::holder_lanes(history, &meanings, &bands, end, &keys);
         Timeline {
             end,
-            servers: seen.lanes,
+            servers: Vec::from_iter(seen.lanes.into_iter().filter(Lane::has_observations)),
             leaderships: seen.leaderships,
             gaps: seen.gaps,
             sampling: seen.sampling,
             views: seen.views,
-            holders: holders.lanes,
+            holders: Vec::from_iter(holders.lanes.into_iter().filter(Lane::has_observations)),
             holders_left_out: holders.left_out,
             bands,
         }

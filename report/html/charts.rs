@@ -20,10 +20,14 @@ impl Page<'_> {
             };
         }
         let axis = Axis::new(&self.timeline, &self.violations);
+        let timeline = &self.timeline;
+        // Without lanes, the chart still numbers the faults.
+        let is_empty =
+            timeline.servers.is_empty() && timeline.holders.is_empty() && timeline.bands.is_empty();
         html! {
             h2 id="timeline" { "Timeline" }
             // The script adds the zoom buttons here.
-            div id="zoom" data-moment=[self.violations.first()] {}
+            div id="zoom" data-moment=[self.focus.map(|focus| focus.violation)] {}
             (self.fault_legend(&axis))
             figure {
                 figcaption { (self.lanes_caption()) }
@@ -38,7 +42,7 @@ impl Page<'_> {
                         }
                     }
                 }
-                div.scroll { (plot::draw_lane_chart(&axis)) }
+                @if !is_empty { div.scroll { (plot::draw_lane_chart(&axis)) } }
             }
             h3 { "Latency" small { "log scale, by invocation time" } }
             figure {

@@ -1,20 +1,21 @@
 //! Report sections for counterexamples and the property table.
 
-use checkers::{Checked, Verdict};
+use checkers::{Checked, TransactionFinding, Verdict};
 use maud::{Markup, html};
 
 use super::Page;
-use crate::counts;
+use super::operation::Operations;
 use crate::result::{Known, Property};
 use crate::story::{CounterexampleRow, CounterexampleView};
-use crate::text;
+use crate::{counts, plot, text, transactions};
 
 /// At most this many counterexamples are shown; `result.json` has all.
-const COUNTEREXAMPLES_MAX: usize = 6;
+const COUNTEREXAMPLES_MAX: usize = 12;
 
 impl Page<'_> {
     pub(super) fn counterexample_sections(&self) -> Markup {
         let all = self.samples.outcome_totals().iter().sum();
+        let mut operations = Operations::new();
         html! {
             @for (at, (property, story)) in self.stories.iter().take(COUNTEREXAMPLES_MAX).enumerate() {
                 @let shown = text::plural(story.rows.len() as u64, "event");
@@ -23,7 +24,7 @@ impl Page<'_> {
                     small { (shown) " out of a run of " (text::plural(all, "operation"))
                         @if !property.asserted { " · not asserted in this cell" } }
                 }
-                (self.render_counterexample(property, story))
+                (self.render_counterexample(at, property, story, &mut operations))
             }
             @if self.stories.len() > COUNTEREXAMPLES_MAX {
                 p.muted { (self.stories.len() - COUNTEREXAMPLES_MAX) " more in result.json." }
@@ -31,7 +32,16 @@ impl Page<'_> {
         }
     }
 
-    fn render_counterexample(&self, property: &Property, story: &CounterexampleView) -> Markup {
+    fn render_counterexample(
+        &self,
+        position: usize,
+        property: &Property,
+        story: &CounterexampleView,
+        operations: &mut Operations,
+    ) -> Markup {
+        let columns = Columns::of(&story.rows);
+        // Several counterexamples may show the same event.
+        let id = |event: usize| format!("event-{event}-{position}");
         html! {
             p { b { (text::truncate_long(&story.summary)) } }
             @if let Some(promise) = checker_guarantee(&property.name) {
@@ -40,16 +50,25 @@ impl Page<'_> {
             @if let Some(prose) = story.explain_in_prose(self.history) {
                 p.story { (prose) }
             }
+            @if let Some(finding) = &story.finding { (anomaly_figure(finding, &story.rows, id)) }
             div.scroll {
-                table.wide {
+                table.wide.events {
                     caption.muted hidden { "The events that show that " (property.name) " was violated" }
                     thead { tr {
                         th scope="col" { "t (s)" } th scope="col" { "actor" } th scope="col" { "operation" }
-                        th scope="col" { "result" } th scope="col" { "leader seen" }
-                        th scope="col" { "fault" } th scope="col" { "explanation" }
+                        @for (title, _) in columns.optional().filter(|(_, is_shown)| *is_shown) {
+                            th scope="col" { (title) }
+                        }
                         th.n scope="col" { "event" }
                     } }
-                    tbody { @for row in &story.rows { (counterexample_row(row)) } }
+                    tbody { @for row in &story.rows {
+                        (counterexample_row(row, columns, id))
+                        @if let Some(event) = row.event {
+                            tr.operation id=(id(event)) { td colspan=(columns.count()) {
+                                (operations.render(self.history.event(event)))
+                            } }
+                        }
+                    } }
                 }
             }
             @if story.left_out > 0 {
@@ -77,7 +96,70 @@ impl Page<'_> {
     }
 }
 
-fn counterexample_row(row: &CounterexampleRow) -> Markup {
+/// Which optional columns of a counterexample have content.
+#[derive(Clone, Copy)]
+struct Columns {
+    result: bool,
+    leader: bool,
+    fault: bool,
+    note: bool,
+}
+
+impl Columns {
+    fn of(rows: &[CounterexampleRow]) -> Columns {
+        Columns {
+            result: rows.iter().any(|row| !row.result.is_empty()),
+            leader: rows.iter().any(|row| !row.leader.is_empty()),
+            fault: rows.iter().any(|row| !row.fault.is_empty()),
+            note: rows.iter().any(|row| !row.note.is_empty()),
+        }
+    }
+
+    /// The title of each optional column, and whether it is shown.
+    fn optional(self) -> impl Iterator<Item = (&'static str, bool)> {
+        let titles = ["result", "leader seen", "fault", "explanation"];
+        titles
+            .into_iter()
+            .zip([self.result, self.leader, self.fault, self.note])
+    }
+
+    /// The number of columns, with time, actor, operation and event.
+    fn count(self) -> usize {
+        4 + self.optional().filter(|(_, is_shown)| *is_shown).count()
+    }
+}
+
+/// The definition of a transaction anomaly, and its cycle. `id` names an event's operation.
+fn anomaly_figure(
+    finding: &TransactionFinding,
+    rows: &[CounterexampleRow],
+    id: impl Fn(usize) -> String,
+) -> Markup {
+    let link = |name: &str| {
+        let row = rows
+            .iter()
+            .find(|row| row.transaction.as_deref() == Some(name))?;
+        Some(format!("#{}", id(row.event?)))
+    };
+    html! {
+        p.story { (transactions::define(finding)) }
+        @if !finding.cycle.is_empty() {
+            figure.anomaly {
+                (plot::draw_cycle(&finding.cycle, link))
+                figcaption {
+                    "Each arrow orders two transactions. The arrows form a cycle, so no order satisfies them all."
+                    ul { @for edge in &finding.cycle { li { b { (edge.label()) } ": " (edge.meaning()) } } }
+                }
+            }
+        }
+    }
+}
+
+fn counterexample_row(
+    row: &CounterexampleRow,
+    columns: Columns,
+    id: impl Fn(usize) -> String,
+) -> Markup {
     let class = match (row.is_violation, row.event) {
         (true, _) => "bad",
         (false, None) => "context",
@@ -87,12 +169,19 @@ fn counterexample_row(row: &CounterexampleRow) -> Markup {
         tr class=[(!class.is_empty()).then_some(class)] {
             td.t { (text::format_seconds(row.at)) }
             td.w { @if row.is_violation { "✗ " } (row.actor) }
-            td.any { (row.operation) }
-            td.any { (row.result) }
-            td.w data-l="leader seen" { (row.leader) }
-            td data-l="fault" { (row.fault) }
-            td.any { (row.note) }
-            td.n data-l="event" { @if let Some(event) = row.event { (event) } }
+            td.any {
+                @if row.contents.is_empty() { (row.operation) } @else {
+                    b { (row.transaction.as_ref().unwrap_or(&row.operation)) }
+                    ol.mops { @for mop in &row.contents { li { (mop) } } }
+                }
+            }
+            @if columns.result { td.any { (row.result) } }
+            @if columns.leader { td.w data-l="leader seen" { (row.leader) } }
+            @if columns.fault { td data-l="fault" { (row.fault) } }
+            @if columns.note { td.any { (row.note) } }
+            td.n data-l="event" { @if let Some(event) = row.event {
+                a.event href={ "#" (id(event)) } title="show the whole operation" { (event) }
+            } }
         }
     }
 }

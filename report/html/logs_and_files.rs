@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::Page;
+use super::{Focus, Page};
 use crate::logs::{Line, Log};
 use crate::{link, text};
 
@@ -20,31 +20,23 @@ const FILES: [(&str, &str); 4] = [
 ];
 
 impl Page<'_> {
-    /// The section with the log lines around the first violation.
+    /// The section with the log lines, which opens at the first event of the counterexample.
     pub(super) fn logs_section(&self) -> Markup {
-        let Some(&moment) = self.violations.first() else {
+        let Some(focus) = self.focus else {
             return html! {};
         };
         let (lines, logs) = (&self.logs.lines, &self.logs.logs);
-        let broken = lines.partition_point(|line| line.at <= moment);
         let with_warnings: Vec<&Log> = logs.iter().filter(|log| log.warning.is_some()).collect();
         html! {
             @if !logs.is_empty() {
-                h2 id="logs" { "Logs around the violation" small { "all nodes, on the run's time axis" } }
+                h2 id="logs" { "Logs" small { "all nodes, on the run's time axis" } }
                 @if self.run.clock_zero.is_none() {
                     p.muted { "This result does not record when its clock started, so log lines cannot be aligned. The logs are \
                         among the " a href="#files" { "files" } "." }
                 } @else if lines.is_empty() {
-                    p.muted { "No log has a line from the ten seconds before the violation to two seconds after it." }
+                    p.muted { "No log has a line with a timestamp from this run." }
                 } @else {
-                    div.scroll { table.wide.log {
-                        thead { tr { th scope="col" { "t (s)" } th scope="col" { "log" } th scope="col" { "line" } } }
-                        tbody {
-                            @for line in &lines[..broken] { (log_row(&logs[line.log], line)) }
-                            tr.bad { td.t { (text::format_seconds(moment)) } td {} td { "✗ the violation" } }
-                            @for line in &lines[broken..] { (log_row(&logs[line.log], line)) }
-                        }
-                    } }
+                    (self.log_table(focus))
                 }
                 @for log in with_warnings {
                     p.muted { a href=(link::to_path(&log.path)) { (log.path) } ": " (log.warning.as_deref().unwrap_or_default()) }
@@ -54,6 +46,42 @@ impl Page<'_> {
                         " s on: its log lines are placed by their skewed timestamps." }
                 }
             }
+        }
+    }
+
+    /// The lines, with marks for the first event and the violation. The script hides the rows
+    /// outside the timeline's zoom.
+    fn log_table(&self, focus: Focus) -> Markup {
+        let (lines, logs) = (&self.logs.lines, &self.logs.logs);
+        let [first, broken] = [focus.first_event, focus.violation]
+            .map(|time| lines.partition_point(|line| line.at <= time));
+        let rows =
+            |lines: &[Line]| html! { @for line in lines { (log_row(&logs[line.log], line)) } };
+        let mark = |id: &str, class: &str, at: u64, words: &str| {
+            html! {
+                tr id=(id) class=(class) data-at=(at) { td.t { (text::format_seconds(at)) } td {} td { (words) } }
+            }
+        };
+        html! {
+            p.muted {
+                "Go to the " a href="#log-first" { "first event" } " or the " a href="#log-violation" { "violation" } ". "
+                @if self.logs.timed_lines > lines.len() as u64 {
+                    "This page has " (text::format_thousands(lines.len() as u64)) " of "
+                    (text::plural(self.logs.timed_lines, "line")) ": those nearest to the counterexample, and a sample \
+                    of the rest. Each links to its file. "
+                }
+                output id="log-range" {}
+            }
+            div.scroll id="log" tabindex="0" { table.wide.log {
+                thead { tr { th scope="col" { "t (s)" } th scope="col" { "log" } th scope="col" { "line" } } }
+                tbody {
+                    (rows(&lines[..first]))
+                    (mark("log-first", "first", focus.first_event, "▸ the first event of the counterexample"))
+                    (rows(&lines[first..broken]))
+                    (mark("log-violation", "bad", focus.violation, "✗ the violation"))
+                    (rows(&lines[broken..]))
+                }
+            } }
         }
     }
 
@@ -89,10 +117,10 @@ fn log_row(log: &Log, line: &Line) -> Markup {
     // Text fragments match only whole words.
     let start = start.rsplit_once(' ').map_or(&*start, |(words, _)| words);
     html! {
-        tr {
+        tr data-at=(line.at) {
             td.t { (text::format_seconds(line.at)) }
             td.w { a href=(link::to_fragment(&log.path, start)) { (log.node) " " (log.name) ":" (line.number) } }
-            td { (text::truncate_long(&line.text)) }
+            td { (line.text) }
         }
     }
 }

@@ -1,11 +1,57 @@
 // Optional enhancements: the charts zoom together, one line marks the same time in
-// all of them, and a button copies the command.
+// all of them, the logs follow the zoom, event numbers open operations in place, and a
+// button copies the command.
 (() => {
   const plots = [...document.querySelectorAll('svg.plot')];
   const bar = document.getElementById('zoom');
+  const log = document.getElementById('log');
+  if (log) logs(log);
+  document.querySelectorAll('a.event, a.vertex[href]').forEach(operation);
   if (plots.length && bar) zoom(plots, bar);
   document.querySelectorAll('code[data-copy]').forEach(copy);
   document.querySelectorAll('#filter').forEach(filter);
+
+  // An event number toggles its operation, and a vertex of a cycle opens it.
+  function operation(link) {
+    const row = document.getElementById(link.getAttribute('href').slice(1));
+    const number = row.previousElementSibling.querySelector('a.event');
+    const show = (open) => {
+      row.classList.toggle('open', open);
+      row.classList.toggle('closed', !open);
+      number.setAttribute('aria-expanded', open);
+    };
+    show(location.hash === `#${row.id}`);
+    link.addEventListener('click', (event) => {
+      event.preventDefault();
+      const open = link !== number || !row.classList.contains('open');
+      show(open);
+      if (open) row.scrollIntoView({ block: 'nearest' });
+    });
+  }
+
+  // Opens the logs at the first event, and shows only the lines within the zoom.
+  function logs(box) {
+    const rows = [...box.querySelectorAll('tr[data-at]')];
+    const first = document.getElementById('log-first');
+    const scrollTo = (row) => {
+      box.scrollTop += row.getBoundingClientRect().top - box.getBoundingClientRect().top - 72;
+    };
+    const show = ({ from, to, label }) => {
+      rows.forEach((row) => { row.hidden = !!label && (row.dataset.at < from || row.dataset.at > to); });
+      const count = rows.filter((row) => !row.hidden && !row.id).length;
+      document.getElementById('log-range').value =
+        label && `Zoomed to ${label}: ${count} ${count === 1 ? 'line' : 'lines'}.`;
+      if (first.hidden) box.scrollTop = 0; else scrollTo(first);
+    };
+    scrollTo(first);
+    document.addEventListener('zoom', ({ detail }) => show(detail));
+    document.querySelectorAll('a[href^="#log-"]').forEach((link) => link.addEventListener('click', (event) => {
+      event.preventDefault();
+      const row = document.getElementById(link.getAttribute('href').slice(1));
+      if (row.hidden) document.dispatchEvent(new Event('unzoom'));
+      scrollTo(row);
+    }));
+  }
 
   // Shows the cells of a suite whose id, system or result contains every word typed.
   function filter(box) {
@@ -107,7 +153,9 @@
         if (whole) layers[at].labels.replaceChildren(); else label(svg, layers[at].labels);
       });
       readout.textContent = whole ? '' : `${seconds(from)} to ${seconds(to)} s`;
+      document.dispatchEvent(new CustomEvent('zoom', { detail: { from, to, label: readout.textContent } }));
     }
+    document.addEventListener('unzoom', () => show(0, end));
 
     const by = (factor) => show((from + to - (to - from) * factor) / 2, (from + to + (to - from) * factor) / 2);
     const pan = (share) => show(from + (to - from) * share, to + (to - from) * share);

@@ -19,6 +19,7 @@ impl Page<'_> {
     pub(super) fn elections_section(&self) -> Markup {
         let timeline = &self.timeline;
         let bound = self.history.header.param_ms("bound_ms");
+        let columns = GapColumns::of(&timeline.gaps);
         html! {
             h2 id="elections" { "Elections" small {
                 @match timeline.leader_changes() {
@@ -36,11 +37,13 @@ impl Page<'_> {
                 div.scroll { table {
                     thead { tr {
                         th scope="col" { "at (s)" } th scope="col" { "from" } th scope="col" { "to" }
-                        th.n scope="col" { "no leader" } th.n scope="col" { "two leaders" }
-                        th.n scope="col" { "no successful write" } th scope="col" { "active fault" }
-                        th scope="col" { "bound" }
+                        th.n scope="col" { "no leader" }
+                        @if columns.both_led { th.n scope="col" { "two leaders" } }
+                        @if columns.no_write { th.n scope="col" { "no successful write" } }
+                        @if columns.cause { th scope="col" { "active fault" } }
+                        @if bound.is_some() { th scope="col" { "bound" } }
                     } }
-                    tbody { @for gap in timeline.gaps.iter().take(ROWS_MAX) { (leader_gap_row(gap, bound)) } }
+                    tbody { @for gap in timeline.gaps.iter().take(ROWS_MAX) { (leader_gap_row(gap, columns, bound)) } }
                 } }
                 (truncation_note(timeline.gaps.len(), "the history"))
             }
@@ -77,6 +80,11 @@ impl Page<'_> {
 
     pub(super) fn operations_section(&self) -> Markup {
         let quantile = |ns: Option<u64>| ns.map_or_else(|| "–".to_owned(), text::format_duration);
+        let has_errors = self
+            .samples
+            .functions
+            .iter()
+            .any(|stats| !stats.reasons.is_empty());
         html! {
             h2 id="operations" { "Operations" small { "latency percentiles of successful operations" } }
             @if self.samples.functions.is_empty() {
@@ -86,7 +94,7 @@ impl Page<'_> {
                     thead { tr {
                         th scope="col" { "function" } th.n scope="col" { "ok" } th.n scope="col" { "failed" }
                         th.n scope="col" { "unknown" } th.n scope="col" { "p50" } th.n scope="col" { "p99" }
-                        th.n scope="col" { "max" } th scope="col" { "errors" }
+                        th.n scope="col" { "max" } @if has_errors { th scope="col" { "errors" } }
                     } }
                     tbody { @for stats in self.samples.functions.iter().take(ROWS_MAX) {
                         tr {
@@ -95,7 +103,7 @@ impl Page<'_> {
                             td.n { (quantile(stats.quantile(0.5))) }
                             td.n { (quantile(stats.quantile(0.99))) }
                             td.n { (quantile((stats.counts[0] > 0).then_some(stats.max))) }
-                            td.any { (text::truncate_long(&format_errors(&stats.reasons))) }
+                            @if has_errors { td.any { (text::truncate_long(&format_errors(&stats.reasons))) } }
                         }
                     } }
                 } }
@@ -280,7 +288,25 @@ fn format_errors(reasons: &[(String, u64)]) -> String {
     formatted.join(", ")
 }
 
-fn leader_gap_row(gap: &LeaderGap, bound: Option<u64>) -> Markup {
+/// Which optional columns of the elections table have content.
+#[derive(Clone, Copy)]
+struct GapColumns {
+    both_led: bool,
+    no_write: bool,
+    cause: bool,
+}
+
+impl GapColumns {
+    fn of(gaps: &[LeaderGap]) -> GapColumns {
+        GapColumns {
+            both_led: gaps.iter().any(|gap| gap.both_led > 0),
+            no_write: gaps.iter().any(|gap| gap.no_write.is_some()),
+            cause: gaps.iter().any(|gap| !gap.cause.is_empty()),
+        }
+    }
+}
+
+fn leader_gap_row(gap: &LeaderGap, columns: GapColumns, bound: Option<u64>) -> Markup {
     let length = gap.end - gap.begin;
     html! {
         tr {
@@ -292,16 +318,19 @@ fn leader_gap_row(gap: &LeaderGap, bound: Option<u64>) -> Markup {
                 None => b { "none until the end" },
             } }
             td.n { (text::format_duration(length)) }
-            td.n { @if gap.both_led > 0 { b { (text::format_duration(gap.both_led)) } } @else { "–" } }
-            td.n { (gap.no_write.map_or_else(|| "unknown".to_owned(), text::format_duration)) }
-            td { @if gap.cause.is_empty() { "none injected" } @else { (text::truncate_long(&gap.cause)) } }
-            td { @match bound {
-                None => "none declared",
-                Some(bound) if length <= bound && gap.to.is_some() => {
-                    "✓ within " (text::format_duration(bound))
-                }
-                Some(bound) if length <= bound => { "? run ended before " (text::format_duration(bound)) }
-                Some(bound) => b { "✗ over " (text::format_duration(bound)) },
+            @if columns.both_led {
+                td.n { @if gap.both_led > 0 { b { (text::format_duration(gap.both_led)) } } @else { "–" } }
+            }
+            @if columns.no_write {
+                td.n { (gap.no_write.map_or_else(|| "unknown".to_owned(), text::format_duration)) }
+            }
+            @if columns.cause {
+                td { @if gap.cause.is_empty() { "none injected" } @else { (text::truncate_long(&gap.cause)) } }
+            }
+            @if let Some(bound) = bound { td {
+                @if length > bound { b { "✗ over " (text::format_duration(bound)) } }
+                @else if gap.to.is_some() { "✓ within " (text::format_duration(bound)) }
+                @else { "? run ended before " (text::format_duration(bound)) }
             } }
         }
     }
@@ -379,7 +408,7 @@ mod tests {
             cause: String::new(),
         }];
         for (bound, expected) in [(4, "over"), (5, "run ended")] {
-            let row = leader_gap_row(&gaps[0], Some(bound)).into_string();
+            let row = leader_gap_row(&gaps[0], GapColumns::of(&gaps), Some(bound)).into_string();
             assert!(row.contains(expected));
             assert!(describe_gaps(&gaps, Some(bound)).contains(expected));
         }

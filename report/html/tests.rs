@@ -129,6 +129,55 @@ fn a_report_shows_first_occurrence_frequency_and_log_links() {
 }
 
 #[test]
+fn a_transaction_anomaly_shows_its_cycle_contents_and_whole_operations() {
+    let (run, history) = fixtures::transactions_run();
+    let page = render(&run, &history, None);
+    let mut rest = &*page;
+    for part in [
+        "G0: a cycle of ww dependencies.",
+        "<svg class=\"cycle\"",
+        ">ww</text>",
+        "<a class=\"vertex\" href=\"#event-",
+        "<li>append 1 to key 1</li><li>append 2 to &lt;b&gt;</li>",
+        "href=\"#event-1-0\"",
+        "id=\"event-1-0\"",
+        "event 0: invoke txn</b> at 1.000000000 s · process 1 · node n2",
+        "event 1: ok txn</b> at 1.001000000 s",
+        "G1a: a read of an aborted",
+        "error: conflict",
+    ] {
+        rest = &rest[rest.find(part).unwrap_or_else(|| panic!("{part}"))..];
+    }
+    assert_eq!(page.matches("<svg class=\"cycle\"").count(), 1);
+}
+
+#[test]
+fn empty_lanes_and_columns_are_omitted() {
+    let [empty, full] = [fixtures::transactions_run(), fixtures::stale_write_run()]
+        .map(|(run, history)| render(&run, &history, None));
+    for part in ["class=\"lane\"", ">leader seen</th>", ">fault</th>"] {
+        assert!(full.contains(part) && !empty.contains(part), "{part}");
+    }
+}
+
+#[test]
+fn a_context_row_is_never_the_violation_and_is_not_published() {
+    let (mut run, history) = fixtures::stale_write_run();
+    let stories = |run: &RunResult| {
+        let mut published = crate::published::PublishedRun::new(run.clone());
+        published.tell(&history);
+        published.stories
+    };
+    let before = stories(&run);
+    let counterexample = run.properties[0].checked.counterexample.as_mut();
+    let last = checkers::Row::context(history.len() - 1, "a later event");
+    counterexample.expect("a violation").rows.push(last);
+    assert_eq!(stories(&run), before);
+    let page = render(&run, &history, None);
+    assert!(page.contains(">a later event<") && page.contains("data-moment=\"11607000000\""));
+}
+
+#[test]
 fn inconclusive_and_failed_runs_are_not_styled_as_passes() {
     let (run, history) = fixtures::inconclusive_run();
     let page = render(&run, &history, None);
@@ -400,6 +449,55 @@ fn pages_fit_and_zoom_in_a_real_browser() {
         ],
         "{log}"
     );
+}
+
+/// A script that opens operations, reads the logs and zooms, and writes what it sees into the page.
+const EXPLORATION_SCRIPT: &str = r#"
+addEventListener('load', () => {
+  const one = (selector) => document.querySelector(selector);
+  const visible = (selector) => [...document.querySelectorAll(selector)].filter((row) => row.offsetParent);
+  const click = (selector) => one(selector).dispatchEvent(new MouseEvent('click', { cancelable: true }));
+  const said = [];
+  for (const link of ['a.event', 'a.event', 'a.vertex']) {
+    click(link);
+    said.push(`open: ${visible('tr.operation').length}`);
+  }
+  const inView = (id) => {
+    const [row, box] = [id, '#log'].map((selector) => one(selector).getBoundingClientRect());
+    return row.height > 0 && row.top >= box.top && row.bottom <= box.bottom;
+  };
+  said.push(`first event: ${one('#log').scrollTop > 0 && inView('#log-first')}`);
+  click('#zoom button');
+  said.push(one('#log-range').value, `rows: ${visible('#log tbody tr:not([id])').length}`);
+  click('a[href$=log-first]');
+  said.push(`rows: ${visible('#log tbody tr:not([id])').length} ${inView('#log-first')}`);
+  document.body.textContent = said.join('|');
+});
+"#;
+
+#[test]
+#[ignore = "needs chromium"]
+fn operations_open_and_logs_follow_the_zoom_in_a_real_browser() {
+    let browser = find_chromium().expect("chromium is installed");
+    let (run, history) = fixtures::transactions_run();
+    let files = tempfile::tempdir().expect("a temporary directory");
+    let zero = run.clock_zero.expect("a time");
+    let line = |n: i64| {
+        format!(
+            "{:?} tick\n",
+            zero + chrono::TimeDelta::milliseconds(20 * n)
+        )
+    };
+    let node = files.path().join("nodes/n1");
+    std::fs::create_dir_all(&node).expect("a directory");
+    std::fs::write(node.join("db.log"), String::from_iter((0..250).map(line))).expect("a log");
+    let page = render(&run, &history, Some(files.path()));
+    let (dir, url) = write_temporary_page(&format!("{page}<script>{EXPLORATION_SCRIPT}</script>"));
+    let (dom, log) = run_browser(&browser, dir.path(), &["--dump-dom", &url]);
+    let expected = "open: 1|open: 0|open: 1|first event: true|\
+                    Zoomed to 1.25 to 3.75 s: 125 lines.|rows: 125|rows: 250 true";
+    let body = dom.rsplit("<body>").next().unwrap_or_default();
+    assert!(body.starts_with(expected), "{body:.300}\n{log}");
 }
 
 #[test]

@@ -47,7 +47,8 @@ impl PublishedRun {
     pub fn tell(&mut self, history: &History) {
         let stories = self.violated_properties().filter_map(|property| {
             let counterexample = property.checked.counterexample.as_ref()?;
-            let story = CounterexampleView::of(counterexample, history, None);
+            let mut story = CounterexampleView::of(counterexample, history, None);
+            story.rows.retain(|row| !row.is_context);
             Some((property.name.clone(), story.lines()))
         });
         let stories: Vec<_> = stories.collect();

@@ -453,7 +453,7 @@ fn print_verdicts(history: &History, properties: &[Property]) {
         .map(|property| (property.name.as_str(), property.asserted, &property.checked))
         .collect();
     output::print(terminal::properties(&rows, terminal::width()));
-    for property in properties {
+    for property in report::most_basic_first(properties) {
         if let Some(counterexample) = &property.checked.counterexample {
             output::print(format_args!(
                 "\n{}: {}",

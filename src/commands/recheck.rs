@@ -102,7 +102,7 @@ pub(super) async fn recheck(
         as_expected: judged.as_expected,
         ..run.clone()
     });
-    kept.run.sentence = report::sentence(&kept.run);
+    kept.run.sentence = published::sentence(&kept.run);
     kept.tell(&history);
     Ok(Rechecked { kept, unconfirmed })
 }
