@@ -43,5 +43,6 @@ pub use crate::folder::{Folder, FolderError};
 pub use crate::server::{Server, Service};
 pub use crate::status::Status;
 pub use crate::system::parameters::{LeaseSlack, Timing};
+pub use crate::system::ranges::ValueRange;
 pub use crate::system::{System, hooks, roles, services};
 pub use crate::template::quote;

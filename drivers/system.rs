@@ -7,6 +7,7 @@ mod instance;
 mod layout;
 mod load;
 pub(crate) mod parameters;
+pub(crate) mod ranges;
 pub mod roles;
 mod schema;
 pub mod services;
@@ -70,6 +71,7 @@ pub struct System {
     is_confined: bool,
     extra_ports: Vec<NonZeroU16>,
     defaults: Params,
+    ranges: ranges::Ranges,
     packages: Vec<String>,
     from: Option<String>,
     version: Option<Spanned<String>>,

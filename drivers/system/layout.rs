@@ -11,7 +11,7 @@ use super::schema::{Names, RawDefinition, SERVERS};
 use super::shorthand::Shorthand;
 use crate::server::{client_port_of, server_number};
 
-const NODES_MAX: usize = 100;
+pub(super) const NODES_MAX: usize = 100;
 
 #[derive(Debug, Clone)]
 pub(super) struct Layout {

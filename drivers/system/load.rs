@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use params::SpecError;
 use toml::Spanned;
 
+use super::ranges::Ranges;
 use super::schema::{RawDefinition, Setup};
 use super::shorthand::Shorthand;
 use super::{CRASH_PATTERNS, System, layout, parameters, roles, services};
@@ -95,7 +96,7 @@ impl System {
                 .map(|(name, line)| (name, line.into_inner()))
                 .collect()
         };
-        let system = System {
+        let mut system = System {
             name: name.to_owned(),
             is_built_in,
             folder,
@@ -115,6 +116,7 @@ impl System {
             is_confined: raw.confined.unwrap_or(true),
             extra_ports: raw.extra_ports,
             defaults,
+            ranges: Ranges::default(),
             packages: raw.packages,
             from: raw.from,
             version: raw.version,
@@ -127,6 +129,7 @@ impl System {
             membership: raw.membership,
             source,
         };
+        system.ranges = system.parse_ranges(&raw.ranges)?;
         system.validate_placement()?;
         system.validate_layout()?;
         system.validate(system.default_nodes().unwrap_or(3), &system.defaults)?;

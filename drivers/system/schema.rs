@@ -40,6 +40,8 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) params: BTreeMap<Spanned<String>, Spanned<toml::Value>>,
     #[serde(default)]
+    pub(super) ranges: BTreeMap<Spanned<String>, Spanned<toml::Value>>,
+    #[serde(default)]
     pub(super) packages: Vec<String>,
     pub(super) from: Option<String>,
     pub(super) version: Option<Spanned<String>>,
