@@ -274,7 +274,8 @@ fn caveat_lines(run: &RunResult) -> Vec<String> {
         .filter(|note| !run.warnings().any(|warning| warning == *note));
     lines.extend(notes.map(|note| text::truncate_long(note)));
     for fault in run.faults.iter().filter(|fault| !fault.landed) {
-        if !run.sentence.contains(&fault.evidence) {
+        let is_optional = |spot: &&str| spot.starts_with(&format!("optional fault {} ", fault.id));
+        if !run.sentence.contains(&fault.evidence) && !run.blind_spots().iter().any(is_optional) {
             let (id, name, why) = (fault.id, &fault.fault, text::truncate_long(&fault.evidence));
             lines.push(format!(
                 "fault {id} ({name} {}) not verified: {why}",

@@ -128,17 +128,25 @@ impl Story {
     }
 
     /// Adds the fault events in this range, latest first, while there is room. Only the last
-    /// thousand events are examined.
+    /// thousand events are examined. Periodic maintenance gets one row, to leave room for the rest.
     pub fn add_faults(&mut self, history: &History, events: Range<usize>) {
         let start = events.start.max(events.end.saturating_sub(1000));
+        let mut has_maintenance = false;
         for index in (start..events.end.min(history.len())).rev() {
             if self.rows.len() >= ROWS_MAX {
                 return;
             }
             let event = history.event(index);
-            if event.is_nemesis() {
+            if !event.is_nemesis() {
+                continue;
+            }
+            let value = event.value();
+            let is_maintenance = value.get("occurrence").is_some()
+                && value.get("programs").and_then(|effect| effect.as_str()) == Some("running");
+            if !(is_maintenance && has_maintenance) {
                 self.add(event, fault(event));
             }
+            has_maintenance |= is_maintenance;
         }
     }
 

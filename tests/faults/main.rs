@@ -126,6 +126,56 @@ fn disk_suite_has_its_expected_outcomes() {
 }
 
 #[test]
+#[ignore = "needs FUSE: ./test all"]
+fn faults_start_and_end_at_their_events() {
+    let suite = run_suite("events");
+    let kills = suite.result("passed/kill-at-each-call");
+    let mut logs: Vec<_> = ["n1", "n2", "n3"]
+        .map(|node| {
+            let path = format!("passed/kill-at-each-call/nodes/{node}/files.log");
+            let log = std::fs::read_to_string(suite.results.join(path)).unwrap();
+            let found = log
+                .lines()
+                .filter_map(|line| line.strip_prefix("found data/side/"));
+            (
+                node,
+                found.map(str::to_owned).collect::<Vec<_>>().into_iter(),
+            )
+        })
+        .into();
+    // What each restart found shows that the held write, sync, rename and unlink never happened.
+    let found = kills.faults.iter().map(|fault| {
+        let (_, log) = logs.iter_mut().find(|log| log.0 == fault.resolved).unwrap();
+        log.next().unwrap_or_default()
+    });
+    assert_eq!(
+        found.collect::<Vec<_>>(),
+        [
+            "file.tmp with 0 bytes",
+            "file.tmp with 0 bytes",
+            "file.tmp with 1 bytes",
+            "file.done with 1 bytes",
+        ]
+    );
+    let nested = suite.result("passed/kill-inside-other-faults").faults;
+    for pair in nested.chunks(2) {
+        assert!(pair[1].begin_ms <= pair[0].end_ms, "{pair:?}");
+    }
+    let background = suite.result("passed/background-and-conditions");
+    let begins = suite.fault_begin_values("passed/background-and-conditions");
+    assert!(begins.iter().any(|begin| begin["occurrence"] == 2));
+    let spots = background.blind_spots();
+    assert!(
+        spots
+            .iter()
+            .any(|spot| spot.starts_with("optional fault 4")),
+        "{spots:?}"
+    );
+    let unmet = suite.result("inconclusive/condition-never-holds").sentence;
+    assert!(unmet.contains("without a log line"), "{unmet}");
+}
+
+#[test]
 #[ignore = "needs real systems: ./test all"]
 fn network_suite_has_its_expected_outcomes() {
     run_suite("network");
