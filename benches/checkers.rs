@@ -132,7 +132,7 @@ const HISTORIES: &[Case] = &[
     (
         "observations",
         leader_poll_history,
-        &["split-brain", "election-churn", "availability"],
+        &["split-brain", "election-churn", "availability", "replicas"],
     ),
 ];
 
@@ -454,5 +454,8 @@ fn leader_poll_history() -> History {
         builder.push_observation(node, "leader", json!({"leader": leader, "term": term}));
     }
     builder.push_ok_op(1, "write", Some(0), json!(2), json!(2));
+    for node in ["n1", "n2", "n3"] {
+        builder.push_observation(node, "replica-state", json!({"position": 2, "state": {}}));
+    }
     builder.finish()
 }

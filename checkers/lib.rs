@@ -33,6 +33,7 @@ mod monotonic_writes;
 mod mutual_exclusion;
 mod queue;
 mod read_your_writes;
+mod replicas;
 mod sequential;
 mod set_full;
 mod split_brain;

@@ -6,6 +6,10 @@
 mod end_marker;
 mod guarantees;
 mod missed_write;
+mod old_reads;
+#[cfg(test)]
+mod revision_tests;
+mod revisions;
 mod silence;
 mod stream;
 #[cfg(test)]
@@ -41,7 +45,8 @@ pub(crate) static WATCH: Property = Property {
      `committed_revisions` for streams of all keys or the only key, and the `revision` in \
      write responses for that key's streams. Previous values are compared with the stream's \
      own last value. In a run, each event must also match a write (written) and the revisions of \
-     successive writes must increase; a watch that stays open but falls silent for good is a violation after \
+     writes must be unique and increase in real-time order; a read at an old revision must return \
+     the key's value at that revision; a watch that stays open but falls silent for good is a violation after \
      `silence_bound_ms` outside faults; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
      tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
      etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529.",
@@ -57,6 +62,8 @@ pub(crate) static WATCH: Property = Property {
         "txn",
         "delete",
         "compact",
+        "read-at",
+        "write-read-at",
         "read",
         "get",
         "final-read",
@@ -97,6 +104,7 @@ pub(crate) static WATCH: Property = Property {
             "missing_at_end",
             "revisions after the last event of their stream",
         ),
+        Metric::number("old_reads", "reads at an old revision, if there are any"),
     ],
     evidence: &[Evidence::of(&["events"], 1)],
     example: Example {
@@ -171,7 +179,10 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         .collect();
     broken.sort_by_key(|(_, (_, violation))| violation.item.event);
     let is_run = writes.is_some();
-    let reused = is_run.then(|| writes::find_reused_revision(history));
+    let checks_concurrent = history.header.rules() >= 3;
+    let shared = || checks_concurrent.then(|| revisions::find_shared_revision(history))?;
+    let reused = is_run.then(|| writes::find_reused_revision(history).or_else(shared));
+    let misread = is_run.then(|| old_reads::find_wrong_old_read(history));
     let silent =
         (is_run && history.header.rules() >= 2).then(|| silence::find_silent_watch(history));
     let violations: Vec<Counterexample> = broken
@@ -180,6 +191,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
             explain_violation(history, guarantee, stream, violation)
         })
         .chain(reused.flatten())
+        .chain(misread.flatten())
         .chain(silent.flatten())
         .collect();
     let mut result = match violations.first() {
@@ -208,6 +220,10 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         .count("committed", known.count());
     for (guarantee, total) in totals() {
         result = result.count(guarantee.counted, total.count);
+    }
+    let old_reads = old_reads::old_reads(history).count() as u64;
+    if is_run && old_reads > 0 {
+        result = result.count("old_reads", old_reads);
     }
     (result.count("missing_at_end", at_end), violations)
 }

@@ -1,6 +1,7 @@
 //! The client for conclave, schism's built-in coordination service. `system.toml` defines how the
 //! service starts; the crate `conclave` implements it.
 
+mod replica;
 mod watch;
 
 use std::rc::Rc;
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program, Route, Setup};
 use crate::http::{Answer, Endpoint};
 use crate::leases::{Grant, Leaseholder, Leases, NOT_HELD, saturating_millis};
+use crate::protocol::REPLICA_STATE;
 use crate::watch::Subscription;
 
 pub(crate) static PROGRAM: Program = Program {
@@ -29,10 +31,12 @@ pub(crate) static PROGRAM: Program = Program {
         "cas",
         "watch",
         "poll",
+        "padded-values",
         "add",
         "final-read",
         "generate",
         "status",
+        REPLICA_STATE,
     ],
     client: |setup, thread| {
         let published = (setup.workload == "leader").then(|| Value::from(thread));
@@ -62,7 +66,7 @@ struct Conclave {
 impl Client for Conclave {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         if let Some(subscription) = &mut self.watch
-            && op.f != "status"
+            && !matches!(&*op.f, "status" | REPLICA_STATE)
         {
             return watch::invoke_watch_op(&mut self.nodes, subscription, op, timeout).await;
         }
@@ -79,6 +83,9 @@ impl Client for Conclave {
             "final-read" => self.nodes.final_read(op, timeout).await,
             "generate" => self.nodes.generate_id(op, timeout).await,
             "status" => self.nodes.query_status(op, timeout).await,
+            REPLICA_STATE => {
+                (self.nodes.replica_state(op, timeout).await).map_err(Failure::harmless)
+            }
             _ => Err(Failure::unknown_function(op)),
         }
     }

@@ -13,8 +13,10 @@ use sha1::{Digest, Sha1};
 
 use crate::client::{Client, Failure, Node, Op, OpTimeout, Program, Setup};
 use crate::leases::Leaseholder;
-use crate::protocol::DELETE_PREFIX;
+use crate::protocol::{DELETE_PREFIX, REPLICA_STATE};
+use crate::watch::value_size;
 use client::election::Elections;
+use client::messaging::Messaging;
 use client::watch::WatchClient;
 use client::{LeasedKeys, MemberConnections, key_prefix};
 
@@ -42,12 +44,21 @@ pub(crate) static PROGRAM: Program = Program {
         "poll",
         "request-progress",
         "compact",
+        "read-at",
+        "write-read-at",
+        "padded-values",
+        "enqueue",
+        "dequeue",
+        "drain",
+        "send",
+        "assign",
         "txn",
         "transfer",
         "add",
         "final-read",
         "generate",
         "status",
+        REPLICA_STATE,
         DELETE_PREFIX,
     ],
     client: |setup, thread| {
@@ -60,6 +71,7 @@ struct Etcd {
     /// The election queues, which replace `leases` in the thundering-herd workload.
     elections: Option<Elections>,
     watch: Option<WatchClient>,
+    messaging: Option<Messaging>,
     held: Leaseholder,
     members: MemberConnections,
     /// Whether `add` increments a counter instead of inserting into a set.
@@ -72,12 +84,18 @@ struct Etcd {
 #[async_trait(?Send)]
 impl Client for Etcd {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        if let Some(watch) = &mut self.watch
-            && !matches!(&*op.f, "status" | DELETE_PREFIX)
-        {
-            return watch.invoke(op, timeout).await;
+        if !matches!(&*op.f, "status" | REPLICA_STATE | DELETE_PREFIX) {
+            if let Some(watch) = &mut self.watch {
+                return watch.invoke(op, timeout).await;
+            }
+            if let Some(messaging) = &mut self.messaging {
+                return messaging.invoke(op, timeout).await;
+            }
         }
         match &*op.f {
+            REPLICA_STATE => {
+                (self.members.replica_state(op, timeout).await).map_err(Failure::harmless)
+            }
             "acquire" | "renew" | "release" => match &mut self.elections {
                 Some(elections) => self.held.invoke(elections, op, timeout).await,
                 None => self.held.invoke(&mut self.leases, op, timeout).await,
@@ -119,7 +137,10 @@ impl Etcd {
             leases: LeasedKeys::new(members(), prefix, thread),
             elections: (setup.workload == "herd")
                 .then(|| Elections::new(LeasedKeys::new(members(), "queue", thread))),
-            watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
+            watch: (setup.workload == "watch")
+                .then(|| WatchClient::new(members(), value_size(setup))),
+            messaging: matches!(&*setup.workload, "queue" | "message-log")
+                .then(|| Messaging::new(setup, members())),
             held: Leaseholder::default(),
             members: members(),
             is_counter: setup.workload == "counter",

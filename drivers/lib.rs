@@ -28,6 +28,7 @@ pub mod lines;
 pub mod look;
 mod outbox;
 pub mod protocol;
+mod replica_state;
 pub mod secrets;
 mod server;
 mod status;

@@ -24,6 +24,9 @@ pub const KEY_PREFIX: &str = "key_prefix";
 /// the prefix to every key.
 pub const DELETE_PREFIX: &str = "delete-prefix";
 
+/// The optional function that returns a server's own copy of the data.
+pub const REPLICA_STATE: &str = "replica-state";
+
 const QUOTED_BYTES_MAX: usize = 300;
 
 /// A protocol violation, with the offending line.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::{Failure, Op};
+use crate::client::{Failure, Op, Setup};
 use crate::http::stream::ResponseLines;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -63,4 +63,10 @@ impl Subscription {
 pub(crate) fn start_revision(op: &Op) -> Result<u64, Failure> {
     op.int("from")
         .ok_or_else(|| Failure::bad_argument(op, r#"{"from": revision}"#))
+}
+
+/// The number of bytes to which the client must pad the values that it stores.
+pub(crate) fn value_size(setup: &Setup) -> usize {
+    let size = setup.params.get("value_size").and_then(Value::as_u64);
+    size.map_or(0, |size| size as usize)
 }

@@ -13,7 +13,7 @@ pub(crate) const END: &str = "end";
 pub(crate) const MARKED: &str = "marked";
 
 /// The version of the verdict rules that new runs record.
-const RULES_VERSION: u64 = 2;
+const RULES_VERSION: u64 = 3;
 
 /// The header field that holds the rules version.
 const RULES: &str = "rules";

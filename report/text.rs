@@ -349,6 +349,10 @@ fn describe_observer_result(event: EventRef<'_>) -> String {
     };
     match event.f() {
         "leader" => {}
+        "replica-state" => {
+            let position = part("position").and_then(ValueRef::as_u64);
+            return position.map_or_else(String::new, |at| format!("at position {at}"));
+        }
         "log-match" => return part("text").map(format_value).unwrap_or_default(),
         "exit" | "expected-exit" | "stop" => {
             let how = part("how").and_then(ValueRef::as_str);

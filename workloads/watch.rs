@@ -3,6 +3,7 @@
 mod departure;
 mod end_marker;
 mod protocol;
+mod revisions;
 mod watchers;
 
 use history::{Access, Keys, Meaning};
@@ -18,7 +19,11 @@ use crate::random::Seed;
 use crate::spec::{WorkloadSpec, int_param_kind};
 use crate::workload::Setup;
 use end_marker::EndMarker;
-use protocol::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE};
+use protocol::{
+    COMPACT, MULTI_WATCH, PADDED_VALUES, POLL, READ_AT, REQUEST_PROGRESS, WATCH, WRITE,
+    WRITE_READ_AT,
+};
+use revisions::{COMPACT_DELETE_RATIO, OLD_READ_RATIO, OLD_READ_TXN_RATIO, RevisionOps};
 use watchers::Watchers;
 
 const fn interval_param_kind(default: &'static str) -> ParamKind {
@@ -78,6 +83,27 @@ const PARAMS: &[Param] = &[
         kind: int_param_kind(0, 0..=10_000),
         about: "identical, unrecorded watches that compete with each watch for its connection",
     },
+    Param {
+        name: COMPACT_DELETE_RATIO,
+        kind: ParamKind::Ratio(0.0),
+        about: "share of the deletes after which the writer at once compacts at the delete's revision",
+    },
+    Param {
+        name: OLD_READ_RATIO,
+        kind: ParamKind::Ratio(0.0),
+        about: "share of the writes that are replaced by a read of their key at an earlier revision, which may be compacted",
+    },
+    Param {
+        name: OLD_READ_TXN_RATIO,
+        kind: ParamKind::Ratio(0.0),
+        about: "share of the puts that also read their key at such a revision, in one transaction",
+    },
+    Param {
+        name: "value-size",
+        // A batch of a thousand events, with their previous values, must fit in a client's buffer.
+        kind: int_param_kind(0, 0..=16_384),
+        about: "bytes to which the client pads each stored value; the history omits the padding",
+    },
 ];
 
 const DETAILS: &str = r#"| f | value of the invocation | value when ok |
@@ -88,6 +114,9 @@ const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 | `poll` | null | the watch's new messages in order; `fail`, `empty`, if there are none |
 | `request-progress` | null | null; a later `poll` may return the notification |
 | `compact` | the oldest revision to keep | null |
+| `read-at`, with its key | {"revision"} | {"value"} at that revision, null if the key was absent; or `fail`, `compacted` |
+| `write-read-at`, with its key | {"value", "revision"}: a put and a `read-at` in one transaction | {"revision", "value"}: of the put, and of the read; or `fail`, `compacted`, without any effect |
+| `padded-values` | never invoked; a client lists it if it pads stored values to the handshake's `params.value_size` | |
 
 | message | meaning |
 |---|---|
@@ -97,7 +126,7 @@ const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 
 There is one watcher for each server, at least three and at most half of the threads; the other
 threads write, and `route` applies to them only. After any error but `empty`, a watcher resumes on
-the next server. conclave supports only `write`, `watch` and `poll`. An attached etcd is never compacted.
+the next server. conclave supports only `write`, `watch`, `poll` and `padded-values`. An attached etcd is never compacted.
 
 Before a watcher leaves an open watch, it waits for the latest acknowledged write.
 
@@ -120,8 +149,13 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         let required: Vec<&str> = client_functions(params)
             .into_iter()
             .map(|(f, _)| f)
+            .filter(|&f| f != PADDED_VALUES)
             .collect();
-        Map::from_iter([("required".to_owned(), json!(required))])
+        let mut header = Map::from_iter([("required".to_owned(), json!(required))]);
+        if params.int("value-size") > 0 {
+            header.insert("value_size".to_owned(), params.int("value-size").into());
+        }
+        header
     },
     placement: clients::placement,
     vault: None,
@@ -140,6 +174,26 @@ fn validate_params(params: &Params) -> Result<(), Error> {
                 .to_owned(),
         });
     }
+    let (deletes, reads) = (params.ratio("delete-ratio"), params.ratio(OLD_READ_RATIO));
+    let refuse = |name, reason: &str| {
+        let reason = reason.to_owned();
+        Err(Error::Param { name, reason })
+    };
+    if reads >= 1.0 {
+        return refuse(OLD_READ_RATIO, "must be below 1, or nothing is written");
+    }
+    if params.ratio(COMPACT_DELETE_RATIO) > 0.0 && deletes <= 0.0 {
+        return refuse(COMPACT_DELETE_RATIO, "needs a `delete-ratio` above 0");
+    }
+    if params.ratio(OLD_READ_TXN_RATIO) > 0.0 && deletes >= 1.0 {
+        return refuse(OLD_READ_TXN_RATIO, "needs a `delete-ratio` below 1");
+    }
+    if params.ratio(OLD_READ_TXN_RATIO) >= 1.0 && deletes <= 0.0 {
+        return refuse(
+            OLD_READ_TXN_RATIO,
+            "must be below 1 without deletes, so that `write` is still called",
+        );
+    }
     clients::validate_params(params)
 }
 
@@ -157,8 +211,17 @@ fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
     if params.bool(REQUEST_PROGRESS) {
         functions.push((REQUEST_PROGRESS, Meaning::Other));
     }
-    if params.duration_ns("compact-every") > 0 {
+    if params.duration_ns("compact-every") > 0 || params.ratio(COMPACT_DELETE_RATIO) > 0.0 {
         functions.push((COMPACT, Meaning::Other));
+    }
+    if params.ratio(OLD_READ_RATIO) > 0.0 {
+        functions.push((READ_AT, Meaning::Other));
+    }
+    if params.ratio(OLD_READ_TXN_RATIO) > 0.0 {
+        functions.push((WRITE_READ_AT, Meaning::Write));
+    }
+    if params.int("value-size") > 0 {
+        functions.push((PADDED_VALUES, Meaning::Other));
     }
     functions
 }
@@ -167,8 +230,11 @@ fn workload_declaration(_: &Params) -> Declaration {
     Declaration::default()
         .steady(Access::Write, &[WRITE])
         .steady(Access::Read, &[POLL])
-        .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
-        .occasional(Access::Write, &[COMPACT])
+        .occasional(
+            Access::Read,
+            &[WATCH, MULTI_WATCH, REQUEST_PROGRESS, READ_AT],
+        )
+        .occasional(Access::Write, &[COMPACT, WRITE_READ_AT, PADDED_VALUES])
         .keys(Keys::Key)
         .reading_members(departure::departing_member_reads)
         .tunable(&[
@@ -184,6 +250,10 @@ fn workload_declaration(_: &Params) -> Declaration {
             "compact-every",
             REQUEST_PROGRESS,
             "extra-watches",
+            COMPACT_DELETE_RATIO,
+            OLD_READ_RATIO,
+            OLD_READ_TXN_RATIO,
+            "value-size",
         ])
 }
 
@@ -216,6 +286,23 @@ fn client_checks() -> ClientChecks {
         call(POLL, Value::Null)
             .check("poll", check_write_and_delete_events)
             .repeated(Repeat::Collecting),
+        call(READ_AT, Value::Null)
+            .returns("read-at", [json!({"value": 7})])
+            .with_argument(|results| json!({"revision": results.of("write")["revision"]})),
+        call(READ_AT, Value::Null)
+            .returns("read-at of a deleted key", [json!({"value": null})])
+            .with_argument(|results| json!({"revision": results.of("delete")["revision"]})),
+        call(WRITE_READ_AT, Value::Null)
+            .check("write-read-at", |txn, results| {
+                let grows = txn["revision"].as_u64() > results.of("delete")["revision"].as_u64();
+                require(
+                    grows && txn["value"] == 7,
+                    "a larger `revision`, and the `value` 7",
+                )
+            })
+            .with_argument(
+                |results| json!({"value": 8, "revision": results.of("write")["revision"]}),
+            ),
     ];
     ClientChecks::new(steps, |number| call(WRITE, number))
 }
@@ -234,6 +321,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     .rate(params.int("rate"), seed.named("rate"))
     .map(Route::new(params, setup).invocation_router())
     .on_threads((watchers..setup.threads).collect());
+    let writes = RevisionOps::new(writes.boxed(), params, setup, seed.named("revisions"));
     let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
     any([writes.boxed(), watchers.boxed()]).boxed()
 }

@@ -4,9 +4,9 @@ use crate::{
     Checker, Declaration, Situation, availability, bank, causal, causal_reverse, convergence,
     counter, coverage, crash, election_churn, job_once, job_skipped, lease_early, lease_stuck,
     log_pattern, long_fork, loss_notice, lost_writes, message_log, monotonic_counters,
-    monotonic_reads, monotonic_writes, mutual_exclusion, queue, read_your_writes, sequential,
-    set_full, split_brain, stale_writes, stats, total_queue, unique_ids, wake_ups, watch,
-    writes_follow_reads,
+    monotonic_reads, monotonic_writes, mutual_exclusion, queue, read_your_writes, replicas,
+    sequential, set_full, split_brain, stale_writes, stats, total_queue, unique_ids, wake_ups,
+    watch, writes_follow_reads,
 };
 
 /// All checkers, in the order in which they are listed.
@@ -30,6 +30,7 @@ pub static CHECKERS: &[&dyn Checker] = &[
     &lost_writes::LOST_WRITES,
     &set_full::SET_FULL,
     &convergence::CONVERGENCE,
+    &replicas::REPLICAS,
     &queue::QUEUE,
     &total_queue::TOTAL_QUEUE,
     &message_log::MESSAGE_LOG,

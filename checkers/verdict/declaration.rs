@@ -35,6 +35,9 @@ pub enum Situation {
     /// Every server catches up and gets a final read. Final reads are retried for up to the
     /// `settle` time while the checker finds a violation.
     CaughtUp,
+    /// Several servers report their own state after recovery. A test case runs the checker by default
+    /// only if its client has the function `replica-state`.
+    ReplicaStates,
 }
 
 /// Which test cases (cells) of a suite run a checker by default.

@@ -5,7 +5,15 @@ use history::{History, NONE, Op};
 use crate::ident::integer_at;
 use crate::{Counterexample, Row, words};
 
-const WRITES: &[&str] = &["write", "put", "append", "cas", "txn", "delete"];
+const WRITES: &[&str] = &[
+    "write",
+    "put",
+    "append",
+    "cas",
+    "txn",
+    "delete",
+    super::writes::WRITE_READ_AT,
+];
 
 /// Whether a write is `a put` or `a delete`.
 pub(super) fn kind_of_write(write: Op<'_>) -> &'static str {

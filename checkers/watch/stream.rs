@@ -240,6 +240,7 @@ impl Commits {
                     | "request-progress"
                     | "compact"
                     | "read"
+                    | "read-at"
                     | "get"
                     | "final-read"
             ) || op.outcome() != Outcome::Ok

@@ -1,11 +1,24 @@
 //! Collects the writes of a watch workload, and checks that their revisions increase.
 
-use history::{EventRef, History, Kind, Outcome, ValueRef};
+use history::{EventRef, History, Kind, Op, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Counterexample;
 use crate::ident::{Ident, integer_at};
 use crate::words::{self, Story};
+
+/// The transaction that writes a key and reads it at an old revision.
+pub(super) const WRITE_READ_AT: &str = "write-read-at";
+/// The functions that change a key.
+pub(super) const WRITES: &[&str] = &["write", WRITE_READ_AT];
+
+/// The value that a write stores; `None` for a delete.
+pub(super) fn written_value(write: Op<'_>) -> Option<ValueRef<'_>> {
+    match write.f() {
+        WRITE_READ_AT => write.input().get("value"),
+        _ => Some(write.input()).filter(|value| !value.is_null()),
+    }
+}
 
 /// The revision, key and value of each write that may have taken effect. A write without a response
 /// has no revision, and a delete no value.
@@ -15,13 +28,13 @@ impl Writes {
     /// Collects the writes; `None` unless a run of the `watch` workload recorded the history, since
     /// others may omit writes.
     pub(super) fn of(history: &History) -> Option<Writes> {
-        let writes = history.ops_of(&["write"]).filter_map(|op| {
+        let writes = history.ops_of(WRITES).filter_map(|op| {
             let revision = match op.outcome() {
                 Outcome::Ok => Some(integer_at(op.output()?, "revision")?),
                 Outcome::Info => None,
                 Outcome::Fail => return None,
             };
-            let value = Some(op.input()).filter(|value| !value.is_null());
+            let value = written_value(op);
             Some((revision, Ident::of(op.invoke.key()?), value.map(Ident::of)))
         });
         (history.header.is_of_run() && history.header.workload == "watch")
@@ -47,7 +60,7 @@ impl Writes {
 pub(super) fn find_reused_revision(history: &History) -> Option<Counterexample> {
     let mut highest: Option<(i128, EventRef<'_>)> = None;
     let mut at_invocation = FxHashMap::default();
-    for event in history.events().filter(|event| event.f() == "write") {
+    for event in history.events().filter(|event| WRITES.contains(&event.f())) {
         if event.kind() == Kind::Invoke {
             at_invocation.insert(event.process_id(), highest);
             continue;

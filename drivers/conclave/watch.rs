@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::Connections;
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::http::stream::RequestLines;
-use crate::watch::{Subscription, start_revision};
+use crate::watch::{Subscription, start_revision, value_size};
 
 pub(super) async fn invoke_watch_op(
     nodes: &mut Connections,
@@ -18,7 +18,7 @@ pub(super) async fn invoke_watch_op(
         "write" => {
             let put = PutRequest {
                 key: op.key_or(DEFAULT_KEY),
-                value: op.value.clone(),
+                value: pad(&op.value, value_size(&nodes.setup)),
             };
             let Written { revision } = nodes.request(op, "/kv/put", &put, timeout).await?;
             Ok(json!({ "revision": revision }))
@@ -37,6 +37,14 @@ pub(super) async fn invoke_watch_op(
     }
 }
 
+/// Wraps a value in an object whose JSON text has at least `size` bytes. Null still deletes.
+fn pad(value: &Value, size: usize) -> Value {
+    match size == 0 || value.is_null() {
+        true => value.clone(),
+        false => json!({"padded": value, "padding": " ".repeat(size)}),
+    }
+}
+
 fn parse_watch_line(line: &[u8]) -> Result<Value, Failure> {
     let line: WatchLine = serde_json::from_slice(line)
         .map_err(|error| Failure::definite(format!("bad-answer: {error}")))?;
@@ -51,7 +59,7 @@ fn parse_watch_line(line: &[u8]) -> Result<Value, Failure> {
                 "revision": event.revision,
                 "key": event.key,
                 "type": kind,
-                "value": event.value,
+                "value": event.value.get("padded").unwrap_or(&event.value),
             }] })
         }
         WatchLine::Progress { progress } => json!({ "progress": progress }),

@@ -6,6 +6,8 @@
 //! members.
 
 pub(super) mod election;
+pub(super) mod messaging;
+mod replica;
 pub(super) mod watch;
 
 use std::collections::BTreeMap;

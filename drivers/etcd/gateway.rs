@@ -44,6 +44,9 @@ pub(super) struct Status {
     /// The term of the last applied entry.
     #[serde(default, rename = "raftTerm", deserialize_with = "int_from_string")]
     pub(super) raft_term: u64,
+    /// The highest index of the Raft log that the member knows to be committed.
+    #[serde(default, rename = "raftIndex", deserialize_with = "int_from_string")]
+    pub(super) commit_index: u64,
 }
 
 /// The response of `/v3/cluster/member/list`.
@@ -247,6 +250,11 @@ pub(crate) static ERRORS: &[ErrorClass] = &[
         "etcdserver: request is too large",
         "unavailable",
         "the size is checked before the proposal",
+    ),
+    definite_error(
+        "etcdserver: mvcc: required revision has been compacted",
+        "compacted",
+        "the revisions of a request are checked before any of it is applied",
     ),
     indefinite_error(
         "etcdserver: mvcc: database space exceeded",

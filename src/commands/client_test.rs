@@ -5,6 +5,7 @@
 
 mod command;
 mod mock_server;
+mod replica_state;
 mod session;
 
 use std::error::Error;
@@ -287,6 +288,10 @@ impl TestCluster<'_> {
                 ));
                 checks.retain(|check| check.workload != name);
                 continue;
+            }
+            if !session.has_failed() {
+                let first_server = &self.layout.servers[0];
+                session.check_replica_state(&declared, first_server).await;
             }
             // Faults would only add consequences of the same bug.
             if !session.has_failed() {

@@ -280,7 +280,8 @@ mod tests {
 
     #[tokio::test]
     async fn unsupported_workload_error_lists_the_supported_ones() {
-        let help = "workloads that postgres supports: register, set, ids, counter, append, wr, bank";
+        let help =
+            "workloads that postgres supports: register, set, ids, counter, append, wr, bank";
         assert_eq!(
             error_lines_and_hints("postgres", "lock", "").await,
             [(5, help.into())]

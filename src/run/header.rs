@@ -1,5 +1,6 @@
 //! Builds the header of a run's history, with the parameters that checkers need besides the events.
 
+use checkers::Situation;
 use checkers::log_pattern::{MUST_NOT, RESOURCE_MUST_NOT};
 use history::{FUNCTIONS, Header, Meaning};
 use nemeses::PlannedFault;
@@ -10,6 +11,7 @@ use systems::protocol::Renews;
 use workloads::{Placement, Workload};
 
 use super::context::RunContext;
+use crate::suite::{Cell, Expect};
 
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
@@ -86,6 +88,21 @@ pub(super) fn history_header(
     header.params = map;
     crate::check::custom::add_to_header(&mut header, &cell.custom_checkers);
     header
+}
+
+/// Removes the checkers that need `replica-state`, for a client without it. One that the cell names
+/// stays, and makes the run inconclusive.
+pub(super) fn omit_replica_checkers(header: &mut Header, cell: &Cell) {
+    let expected = cell.expect.as_ref().map_or(&[][..], Expect::violations);
+    let stays = |name: &String| {
+        !checkers::needs(name, Situation::ReplicaStates)
+            || !cell.asserts_all && cell.is_asserted(name)
+            || expected.contains(name)
+    };
+    header.checkers.retain(stays);
+    if let Some(asserts) = &mut header.asserts {
+        asserts.retain(stays);
+    }
 }
 
 /// The ids of the randomly drawn faults.

@@ -114,6 +114,15 @@ impl LiveSystem {
         self.cell.system_on_node(node)
     }
 
+    /// The current members, each with the client on its node.
+    pub fn member_observers(&self) -> Vec<(String, SharedObserver)> {
+        let state = self.state();
+        let names = state.members.iter().map(|member| &member.name);
+        names
+            .filter_map(|name| Some((name.clone(), state.observers.get(name)?.clone())))
+            .collect()
+    }
+
     pub fn stop_observers(&self) {
         self.state().watches.abort_all();
     }

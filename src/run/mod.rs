@@ -35,6 +35,7 @@ mod observed;
 mod ports;
 pub mod recorder;
 mod recording;
+pub mod replicas;
 mod secrets;
 mod settle;
 mod state;

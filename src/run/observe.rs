@@ -101,6 +101,10 @@ impl Observer {
         self.session.supports(STATUS)
     }
 
+    pub fn supports(&self, function: &str) -> bool {
+        self.session.supports(function)
+    }
+
     /// Performs an operation of the workload.
     pub async fn call(
         &mut self,

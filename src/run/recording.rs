@@ -7,6 +7,7 @@ use cluster::Cluster;
 use history::clock::Clock;
 use history::{Event, Header};
 use report::results;
+use systems::protocol::REPLICA_STATE;
 use tokio::sync::mpsc;
 
 use super::clients::Clients;
@@ -14,7 +15,7 @@ use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::{self, Driver};
 use super::exits::Exits;
-use super::header::history_header;
+use super::header::{history_header, omit_replica_checkers};
 use super::host::HostMonitor;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::live_system::LiveSystem;
@@ -65,7 +66,12 @@ impl<'a> Recording<'a> {
         journal.clock_zero = Some(results::wall_clock());
         let placement = run.cell.workload.placement(&run.cell.workload_params);
         let renews = clients.links.last().and_then(|link| link.hello.renews);
-        let header = history_header(run, placement, &testbed.facts.version, renews);
+        let mut header = history_header(run, placement, &testbed.facts.version, renews);
+        if let Some(observer) = observers.first()
+            && !observer.lock().await.supports(REPLICA_STATE)
+        {
+            omit_replica_checkers(&mut header, &run.cell);
+        }
         let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;

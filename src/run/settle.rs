@@ -1,4 +1,5 @@
-//! The end of a run: waits for the cluster to recover, then performs the final reads.
+//! The end of a run: waits for the cluster to recover, then performs the final reads and reads
+//! the replicas.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use super::journal::Journal;
 use super::observe::LeaderTracker;
 use super::observed::ObservedApplication;
 use super::recording::{Recording, SharedState};
+use super::replicas::read_replicas;
 use super::workload::Healed;
 use crate::check;
 
@@ -39,6 +41,7 @@ pub(super) async fn settle_and_read(
         driver,
         shared,
         application,
+        header,
         ..
     } = recording;
     journal.announce_stage("settle");
@@ -61,6 +64,14 @@ pub(super) async fn settle_and_read(
     };
     run_final_reads(run, driver, round_ns, journal).await;
     journal.interrupted |= driver.stats().cancelled;
+    let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
+    if is_ready && !journal.interrupted && header.checkers.iter().any(needs_states) {
+        let states = read_replicas(run, &shared.system, &healed.events.down);
+        for event in driver.record_events_until(states).await {
+            driver.record_external_event(event);
+        }
+        journal.interrupted |= run.is_cancelled();
+    }
     if journal.stopped_by.is_none() && !journal.interrupted {
         driver
             .record_events_until(wait_while_leaders_conflict(run, &shared.state.leaders))

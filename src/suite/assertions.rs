@@ -1,9 +1,10 @@
 //! Resolves what a cell checks: `asserts`, `expect`, `known` and `checker-params`.
 
-use checkers::{Scope, log_pattern};
+use checkers::{Scope, Situation, log_pattern};
 use history::Header;
 use params::{SpecError, did_you_mean};
 use policy::Known;
+use systems::protocol::REPLICA_STATE;
 use toml::Spanned;
 
 use super::context::{SuiteResolver, toml_to_json};
@@ -25,6 +26,10 @@ impl Cell {
         if !self.workload_declaration().operations.functions.is_empty() {
             let missing: Vec<_> = checkers_in_scope(Scope::Clients)
                 .filter(|name| !names.contains(name))
+                .filter(|name| {
+                    self.may_have_replica_states()
+                        || !checkers::needs(name, Situation::ReplicaStates)
+                })
                 .collect();
             names.extend(missing);
         }
@@ -45,6 +50,12 @@ impl Cell {
             }
         }
         names
+    }
+
+    /// Whether there are several servers, and a client that is not known to lack `replica-state`.
+    fn may_have_replica_states(&self) -> bool {
+        let has_function = |can: Vec<String>| can.iter().any(|f| f == REPLICA_STATE);
+        self.nodes > 1 && self.system.functions().is_none_or(has_function)
     }
 
     /// The canonical name of a built-in or custom checker.

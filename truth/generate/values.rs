@@ -60,6 +60,7 @@ pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value 
         ("rate", ..) => json!([2, 10, 30, 60, 150]),
         ("ttl", ..) => json!(["1s", "2s", "4s"]),
         ("tablet-ttl", ..) => json!(["3s", "4s"]),
+        ("value-size", ..) => json!([100, 4000]),
         ("writes-per-hold", ..) => json!([5, 20, 60]),
         ("handovers", ..) => json!(["500ms", "300ms,5s"]),
         ("snapshot-every", ..) => json!([20, 200]),

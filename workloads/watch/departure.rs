@@ -3,14 +3,14 @@
 use history::History;
 use params::Params;
 
-use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WRITE, watch_request};
+use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WRITE, WRITE_READ_AT, watch_request};
 use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 
 /// Watches from the first acknowledged revision until the latest one arrives.
 pub(super) fn departing_member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let revisions = || {
-        let writes = history.ops_of(&[WRITE]);
+        let writes = history.ops_of(&[WRITE, WRITE_READ_AT]);
         writes.filter_map(|write| write.output()?.get("revision")?.as_u64())
     };
     Replay {

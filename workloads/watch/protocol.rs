@@ -10,6 +10,10 @@ pub(super) const POLL: &str = "poll";
 pub(super) const MULTI_WATCH: &str = "multi-watch";
 pub(super) const REQUEST_PROGRESS: &str = "request-progress";
 pub(super) const COMPACT: &str = "compact";
+pub(super) const READ_AT: &str = "read-at";
+pub(super) const WRITE_READ_AT: &str = "write-read-at";
+/// Never invoked: a client lists it to declare that it honors the parameter `value_size`.
+pub(super) const PADDED_VALUES: &str = "padded-values";
 
 /// The time between two polls, in case a client does not wait for messages.
 pub(super) const POLL_AFTER_NS: u64 = 10_000_000;

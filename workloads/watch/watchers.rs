@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::protocol::{
     COMPACT, MULTI_WATCH, POLL, POLL_AFTER_NS, PollResult, REQUEST_PROGRESS, WATCH, WRITE,
-    watch_request,
+    WRITE_READ_AT, watch_request,
 };
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 use crate::holder::CLIENT_EXITED;
@@ -176,18 +176,19 @@ impl Generator for Watchers {
     fn accept(&mut self) {}
 
     fn update(&mut self, update: &Update<'_>) {
-        if update.f == WRITE {
+        if matches!(update.f, WRITE | WRITE_READ_AT) {
             return self.on_write(update);
+        }
+        // Writers compact too.
+        if update.f == COMPACT && update.outcome == Outcome::Invoked {
+            self.compacted = self.compacted.max(update.value.as_u64().unwrap_or(0));
         }
         let Some(watcher) = self.watchers.get_mut(update.thread) else {
             return;
         };
         watcher.may_compact = update.f == POLL;
         match (update.f, update.outcome) {
-            (COMPACT, Outcome::Invoked) => {
-                self.compacted = update.value.as_u64().unwrap_or(self.compacted);
-                self.compacted_at_ns = update.time;
-            }
+            (COMPACT, Outcome::Invoked) => self.compacted_at_ns = update.time,
             (COMPACT, Outcome::Fail) => {}
             (WATCH | MULTI_WATCH, Outcome::Invoked) => {
                 watcher.marker = None;

@@ -10,8 +10,8 @@ use crate::shared::error_codes::{error_code, has_definite_result, is_client_side
 use crate::shared::final_state::FinalState;
 use crate::shared::groups::GroupNames;
 
-/// Error codes that mean that there was nothing to consume, rather than a failure.
-const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate"];
+/// Error codes that mean that there was nothing to consume or read, rather than a failure.
+const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate", "compacted"];
 /// The error code with which a follower rejects a request.
 const REDIRECT: &str = "not-leader";
 /// A pending request counts as failed after this many nanoseconds, or after twice its function's

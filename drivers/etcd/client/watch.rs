@@ -7,7 +7,8 @@ use tokio::sync::mpsc;
 use super::{MemberConnections, decode_value, prefix_range_end};
 use crate::client::{Failure, Op, OpTimeout};
 use crate::etcd::gateway::{
-    DeleteRequest, DeleteResponse, Done, Header, from_base64, int_from_string, to_base64,
+    DeleteRequest, DeleteResponse, Done, Header, PutResponse, RangeResponse, from_base64,
+    int_from_string, to_base64,
 };
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
@@ -17,15 +18,18 @@ const KIND: &str = "watch";
 
 pub(in crate::etcd) struct WatchClient {
     members: MemberConnections,
+    /// The length to which stored values are padded.
+    value_size: usize,
     subscription: Subscription,
     /// Sends further requests on the stream of the latest watch.
     requests: Option<mpsc::UnboundedSender<Value>>,
 }
 
 impl WatchClient {
-    pub(in crate::etcd) fn new(members: MemberConnections) -> WatchClient {
+    pub(in crate::etcd) fn new(members: MemberConnections, value_size: usize) -> WatchClient {
         WatchClient {
             members,
+            value_size,
             subscription: Subscription::default(),
             requests: None,
         }
@@ -49,17 +53,62 @@ impl WatchClient {
                 .and_then(|requests| requests.send(json!({ "progress_request": {} })).ok())
                 .map(|()| Value::Null)
                 .ok_or_else(|| Failure::definite("no-watch")),
+            "read-at" => self.read_at(op, timeout).await.map_err(Failure::harmless),
+            "write-read-at" => self.write_and_read_at(op, timeout).await,
             "compact" => self.compact(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
 
+    fn key(&self, op: &Op) -> String {
+        to_base64(self.members.prefixed_key(KIND, op))
+    }
+
+    /// A put of the value's JSON text, padded with spaces.
+    fn put_request(&self, op: &Op, value: &Value) -> Value {
+        let mut text = value.to_string().into_bytes();
+        text.resize(text.len().max(self.value_size), b' ');
+        json!({"key": self.key(op), "value": to_base64(text)})
+    }
+
+    fn old_range_request(&self, op: &Op) -> Result<Value, Failure> {
+        let revision = (op.int("revision"))
+            .ok_or_else(|| Failure::bad_argument(op, r#"an object with "revision""#))?;
+        Ok(json!({"key": self.key(op), "revision": revision.to_string()}))
+    }
+
+    async fn read_at(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let (path, range) = ("/v3/kv/range", self.old_range_request(op)?);
+        let found = self.members.request(op, path, &range, timeout).await?;
+        Ok(json!({ "value": first_value(&found)? }))
+    }
+
+    async fn write_and_read_at(
+        &mut self,
+        op: &Op,
+        timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
+        let txn = json!({"success": [
+            {"request_put": self.put_request(op, &op.value["value"])},
+            {"request_range": self.old_range_request(op)?},
+        ]});
+        let reply: WriteAndRead = self
+            .members
+            .request(op, "/v3/kv/txn", &txn, timeout)
+            .await?;
+        // The write has happened, so an error in the result is not a definite failure.
+        let value = first_value(&reply.responses.1.response_range)
+            .map_err(|failure| Failure::indefinite(failure.text().to_owned()))?;
+        Ok(json!({"revision": reply.header.revision, "value": value}))
+    }
+
     async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = to_base64(self.members.prefixed_key(KIND, op));
         if !op.value.is_null() {
-            return Ok(json!({ "revision": self.members.put(op, key, &op.value, timeout).await? }));
+            let (path, put) = ("/v3/kv/put", self.put_request(op, &op.value));
+            let written: PutResponse = self.members.request(op, path, &put, timeout).await?;
+            return Ok(json!({ "revision": written.header.revision }));
         }
-        let (path, delete) = ("/v3/kv/deleterange", DeleteRequest { key });
+        let (path, delete) = ("/v3/kv/deleterange", DeleteRequest { key: self.key(op) });
         let response: DeleteResponse = self.members.request(op, path, &delete, timeout).await?;
         Ok(match response.deleted {
             // The header has the revision of some earlier write.
@@ -106,6 +155,23 @@ impl WatchClient {
             .await?;
         Ok(Value::Null)
     }
+}
+
+/// The response to the transaction of `write-read-at`.
+#[derive(Deserialize)]
+struct WriteAndRead {
+    header: Header,
+    responses: (Done, RangeStep),
+}
+
+#[derive(Deserialize)]
+struct RangeStep {
+    response_range: RangeResponse,
+}
+
+/// The value of the key that was read; null if it was absent.
+fn first_value(found: &RangeResponse) -> Result<Value, Failure> {
+    (found.kvs.first()).map_or(Ok(Value::Null), |kv| decode_value(&kv.value))
 }
 
 /// One line of the `/v3/watch` response stream.

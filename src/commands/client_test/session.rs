@@ -271,7 +271,7 @@ fn lease_lifetime(grant: &Value, requested_ms: u64, slack: LeaseSlack) -> Durati
     ttl.mul_f64(slack.expiry_factor) + Duration::from_nanos(slack.lock_delay_ns)
 }
 
-fn describe_response(response: &Result<Response, CallError>) -> String {
+pub(super) fn describe_response(response: &Result<Response, CallError>) -> String {
     match response {
         Ok(Response::Ok(value)) => format!("`ok` with {value}"),
         Ok(Response::Fail(error)) => format!("`fail`: {error}"),

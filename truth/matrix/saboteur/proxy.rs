@@ -67,7 +67,9 @@ fn thread_of(invoke: &Value) -> u64 {
 }
 
 fn is_workload_invoke(message: &Value) -> bool {
-    message["x"] == "invoke" && message["f"] != "status"
+    message["x"] == "invoke"
+        && message["f"] != "status"
+        && message["f"] != systems::protocol::REPLICA_STATE
 }
 
 impl Proxy {

@@ -1,0 +1,94 @@
+//! `replica-state` for etcd: a member's keys and revision, at an index of the Raft log.
+//!
+//! The revision is part of the state and not the position, because members that have diverged count
+//! differently.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{MemberConnections, prefix_range_end};
+use crate::client::{Failure, Op, OpTimeout};
+use crate::etcd::gateway::{Header, from_base64, int_from_string, to_base64};
+use crate::replica_state::Entries;
+
+/// The number of keys in one response, which fits even with the largest `value-size`.
+const PAGE_KEYS: u64 = 2_000;
+
+#[derive(Deserialize)]
+struct Page {
+    header: Header,
+    #[serde(default)]
+    kvs: Vec<StoredKey>,
+    #[serde(default)]
+    more: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredKey {
+    key: String,
+    value: String,
+    #[serde(deserialize_with = "int_from_string")]
+    create_revision: u64,
+    #[serde(deserialize_with = "int_from_string")]
+    mod_revision: u64,
+    #[serde(deserialize_with = "int_from_string")]
+    version: u64,
+    lease: Option<String>,
+}
+
+impl MemberConnections {
+    /// Reads the member's store. A linearizable read is served from that store, once the member has
+    /// applied all that was committed. So if its commit index is the same before and after the read,
+    /// the result is the state at exactly that index.
+    pub(in crate::etcd) async fn replica_state(
+        &mut self,
+        op: &Op,
+        timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
+        let position = self.query_status(op, timeout).await?.commit_index;
+        let entries = self.read_all_keys(op, timeout).await?;
+        match self.query_status(op, timeout).await?.commit_index == position {
+            true => Ok(entries.at_position(position)),
+            false => Err(Failure::definite("busy: the log grew during the read")),
+        }
+    }
+
+    async fn read_all_keys(
+        &mut self,
+        op: &Op,
+        timeout: &mut OpTimeout,
+    ) -> Result<Entries, Failure> {
+        let decode = |text: &str| {
+            from_base64(text).ok_or_else(|| Failure::definite("bad-answer: invalid Base64"))
+        };
+        let (mut from, end) = match self.key_prefix.as_str() {
+            "" => (vec![0], to_base64([0])),
+            prefix => (prefix.into(), prefix_range_end(prefix)),
+        };
+        let mut entries = Entries::default();
+        loop {
+            let range = json!({"key": to_base64(&from), "range_end": end, "limit": PAGE_KEYS});
+            let page: Page = self.request(op, "/v3/kv/range", &range, timeout).await?;
+            for stored in &page.kvs {
+                let lease = stored.lease.as_ref().map(|id| format!(", lease {id}"));
+                let details = format!(
+                    " (revision {}, version {}, created at {}{})",
+                    stored.mod_revision,
+                    stored.version,
+                    stored.create_revision,
+                    lease.unwrap_or_default()
+                );
+                from = decode(&stored.key)?;
+                let name = format!("key {}", from.escape_ascii());
+                entries.insert(name, &decode(&stored.value)?, &details);
+                from.push(0);
+            }
+            if !page.more {
+                let revision = page.header.revision.to_string();
+                entries.insert("the revision".to_owned(), revision.as_bytes(), "");
+                return Ok(entries);
+            }
+        }
+    }
+}

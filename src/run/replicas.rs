@@ -1,0 +1,213 @@
+//! Reads each server's own state after recovery, for the checker `replicas`.
+//!
+//! Leases expire and followers catch up meanwhile, so all servers are read repeatedly until their
+//! answers can be compared. Only the last answers are recorded, without the entries on which all
+//! servers agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use history::clock::Clock;
+use history::{Event, Kind, Process};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use systems::protocol::REPLICA_STATE;
+use tokio::sync::Mutex;
+
+use super::client_session::{Request, Response};
+use super::context::RunContext;
+use super::live_system::LiveSystem;
+use super::observe::Observer;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for a reply beyond the request's own time limit.
+const RESPONSE_SLACK: Duration = Duration::from_millis(500);
+/// The pause after the first round of reads. It doubles up to [`PAUSE_MAX`].
+const PAUSE_MIN: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_millis(400);
+/// How many differing entries are recorded for each pair of servers.
+const DIFFERENCES_MAX: usize = 20;
+
+/// The result of `replica-state`.
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `state`")]
+pub struct ReplicaState {
+    pub state: BTreeMap<String, Value>,
+    position: Option<u64>,
+    group: Option<String>,
+}
+
+impl ReplicaState {
+    /// Parses a client's result; `None` for a server that stores no data.
+    pub fn parse(result: Value) -> Result<Option<ReplicaState>, String> {
+        serde_json::from_value(result).map_err(|error| format!("bad-answer: {error}"))
+    }
+
+    fn differing_names<'s>(&'s self, other: &'s ReplicaState) -> impl Iterator<Item = &'s String> {
+        let names = self.state.keys();
+        names.filter(|&name| self.state.get(name) != other.state.get(name))
+    }
+}
+
+/// A server's latest answer.
+struct Reading {
+    answer: Result<Option<ReplicaState>, String>,
+    /// When the server first gave this answer.
+    since_ns: u64,
+    /// When the server was last asked.
+    asked_ns: u64,
+}
+
+type Readings = BTreeMap<String, Reading>;
+
+/// Reads the members that are not `down` for up to the `settle` time, and returns one event for each
+/// member.
+pub(super) async fn read_replicas(
+    run: &RunContext,
+    system: &LiveSystem,
+    down: &[String],
+) -> Vec<Event> {
+    let (absent, members): (Vec<_>, Vec<_>) =
+        (system.member_observers().into_iter()).partition(|(node, _)| down.contains(node));
+    // A cell may assert the checker although its client lacks the function.
+    if let Some((_, observer)) = members.first()
+        && !observer.lock().await.supports(REPLICA_STATE)
+    {
+        return Vec::new();
+    }
+    let (clock, mut pause, mut readings) = (Clock::start(), PAUSE_MIN, Readings::new());
+    loop {
+        let asked_ns = clock.now();
+        let requests = members.iter().map(|(node, observer)| ask(node, observer));
+        let answers = join_all(requests).await;
+        for ((node, _), answer) in members.iter().zip(answers) {
+            let same = readings.get(node).filter(|last| last.answer == answer);
+            let reading = Reading {
+                since_ns: same.map_or(clock.now(), |last| last.since_ns),
+                answer,
+                asked_ns,
+            };
+            readings.insert(node.clone(), reading);
+        }
+        if run.is_cancelled() {
+            return Vec::new();
+        }
+        if are_comparable(&readings) || clock.now() > run.cell.settle {
+            break;
+        }
+        tokio::time::sleep(pause).await;
+        pause = PAUSE_MAX.min(2 * pause);
+    }
+    let absent = (absent.iter()).map(|(node, _)| event(node, Value::Null).with_error("down"));
+    absent.chain(to_events(&readings)).collect()
+}
+
+async fn ask(node: &str, observer: &Mutex<Observer>) -> Result<Option<ReplicaState>, String> {
+    let request = Request {
+        thread: 0,
+        node: Some(node),
+        f: REPLICA_STATE,
+        key: Value::Null,
+        value: Value::Null,
+        timeout: TIMEOUT,
+    };
+    let mut observer = observer.lock().await;
+    match observer.call(&request, TIMEOUT + RESPONSE_SLACK).await {
+        Ok(Response::Ok(result)) => ReplicaState::parse(result),
+        Ok(Response::Fail(error) | Response::Info(error)) => Err(error),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Every ordered pair of replicas of the same group.
+fn pairs(readings: &Readings) -> impl Iterator<Item = (&ReplicaState, &ReplicaState)> {
+    let states = || (readings.values()).filter_map(|one| one.answer.as_ref().ok()?.as_ref());
+    let all = states().flat_map(move |a| states().map(move |b| (a, b)));
+    all.filter(|(a, b)| a.group == b.group)
+}
+
+/// Whether further reads could not change the verdict.
+fn are_comparable(readings: &Readings) -> bool {
+    readings.values().all(|reading| reading.answer.is_ok())
+        && pairs(readings)
+            .all(|(a, b)| a.position == b.position && (a.position.is_some() || a.state == b.state))
+}
+
+fn to_events(readings: &Readings) -> Vec<Event> {
+    let differing: BTreeSet<&String> = pairs(readings)
+        .flat_map(|(a, b)| a.differing_names(b).take(DIFFERENCES_MAX))
+        .collect();
+    let to_event = |(node, reading): (&String, &Reading)| match &reading.answer {
+        Ok(Some(replica)) => {
+            let state: BTreeMap<_, _> = (differing.iter())
+                .filter_map(|&name| replica.state.get_key_value(name))
+                .collect();
+            let value = json!({
+                "position": replica.position,
+                "group": replica.group,
+                "entries": replica.state.len(),
+                "state": state,
+                "unchanged_ns": reading.asked_ns.saturating_sub(reading.since_ns),
+            });
+            event(node, value)
+        }
+        Ok(None) => event(node, Value::Null),
+        Err(error) => event(node, Value::Null).with_error(error),
+    };
+    readings.iter().map(to_event).collect()
+}
+
+fn event(node: &str, value: Value) -> Event {
+    Event::new(0, Process::observer(), Kind::Info, REPLICA_STATE, value).with_node(node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn readings<const N: usize>(results: [Value; N]) -> Readings {
+        let reading = |(node, result)| {
+            let reading = Reading {
+                answer: ReplicaState::parse(result),
+                since_ns: 1,
+                asked_ns: 3,
+            };
+            (format!("n{node}"), reading)
+        };
+        (1..).zip(results).map(reading).collect()
+    }
+
+    #[test]
+    fn reading_continues_until_positions_or_else_states_agree() {
+        let at = |position: Option<u64>, a: u64| json!({"position": position, "state": {"a": a}});
+        for (results, expected) in [
+            ([at(Some(1), 1), at(Some(1), 2)], true),
+            ([at(Some(1), 1), at(Some(2), 1)], false),
+            ([at(None, 1), at(None, 1)], true),
+            ([at(None, 1), at(None, 2)], false),
+            ([at(None, 1), Value::Null], true),
+            ([at(None, 1), json!({"group": "b", "state": {}})], true),
+            ([at(None, 1), json!({"a": 1})], false),
+        ] {
+            let shown = format!("{results:?}");
+            assert_eq!(are_comparable(&readings(results)), expected, "{shown}");
+        }
+    }
+
+    #[test]
+    fn the_differences_of_a_lagging_replica_do_not_displace_those_of_another_pair() {
+        let full = |last: u64| {
+            let mut state: Value = (0..100).map(|key| (format!("a{key}"), key)).collect();
+            state["z"] = last.into();
+            json!({"position": 9, "state": state})
+        };
+        let lagging = json!({"position": 1, "state": {}});
+        let events = to_events(&readings([lagging, full(1), full(2)]));
+        for (event, last) in events[1..].iter().zip([1, 2]) {
+            let state = event.value["state"].as_object().unwrap();
+            assert_eq!((state.len(), &state["z"]), (21, &json!(last)));
+            assert_eq!(event.value["entries"], 101);
+        }
+    }
+}
