@@ -256,7 +256,10 @@ fn explain_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -
     let names = a.differing_names(b);
     let entry = |replica: &Replica<'_>, name: &str| {
         let value = replica.state.get(name).copied();
-        value.map_or("absent".to_owned(), words::value)
+        // The limit of `words::value` would often cut an entry before the part that differs.
+        value.map_or("absent".to_owned(), |value| {
+            format!("{:.120}", value.in_words())
+        })
     };
     let mut story = Story::default();
     for replica in [a, b] {

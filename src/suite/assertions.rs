@@ -131,6 +131,12 @@ impl SuiteResolver<'_> {
             cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }
         cell.expect = self.resolve_expected_verdict(raw.expect.as_ref(), cell)?;
+        // Many bugs also leave the replicas different, which must not contradict `expect`.
+        if let (None, Some(Expect::Invalid(expected))) = (&raw.asserts, &cell.expect) {
+            cell.asserts.retain(|name| {
+                expected.contains(name) || !checkers::needs(name, Situation::ReplicaStates)
+            });
+        }
         if let (Some(text), Some(expect)) = (&raw.expect, &cell.expect)
             && let Some(name) = expect
                 .violations()

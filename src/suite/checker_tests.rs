@@ -26,6 +26,21 @@ fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only()
 }
 
 #[test]
+fn replicas_are_asserted_by_default_unless_another_violation_is_expected() {
+    for (text, is_run, is_asserted) in [
+        ("", true, true),
+        ("nodes = 1", false, false),
+        ("asserts = ['crash']", true, false),
+        ("expect = 'invalid:unique-ids'", true, false),
+        ("expect = 'invalid:replicas'", true, true),
+    ] {
+        let cell = parse_cell("ids", text);
+        assert_eq!(cell.checkers().contains(&"replicas"), is_run, "{text}");
+        assert_eq!(cell.is_asserted("replicas"), is_asserted, "{text}");
+    }
+}
+
+#[test]
 fn weak_consistency_checkers_require_a_read_at_the_isolated_leader() {
     let isolated = Some(policy::Scenario::IsolatedRead);
     for (name, scenario) in [
