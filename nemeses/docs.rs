@@ -246,6 +246,18 @@ close to an explicit one.
 parameters from the seed. Each listed fault is drawn once before any is drawn again. Faults that
 damage data all go to the same server.
 
+`random-faults = { faults = "all" }`, or `version = 4` with a list, draws a *dense* plan, as `schism explore` does:
+
+- Faults follow each other within one timeout, and last from 50 ms to ten timeouts. A timeout is the longer of the lease and the
+  longest election timeout.
+- Half of them have a second fault: inside the first, on the new leader, or during recovery. With `max-harmed` there is none.
+- Some start at a client operation or, if a listed fault needs /dev/fuse anyway, at a file call.
+- User-defined faults with `effect = "none"` repeat in the background.
+- All are [optional](#optional-faults). A derived time limit gives each listed fault its turn, and ends a second after the last, or
+  once `min-ok` is reached.
+
+`"all"` grows with the faults that schism and the system have, so replay such a run from its `plan.toml`, not from its seed.
+
 A system can [define further faults](systems.md) as shell commands.
 
 "#;

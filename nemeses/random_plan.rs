@@ -4,7 +4,7 @@
 //! Durations are relative to the system's timeouts: some faults end before a follower starts an
 //! election, some outlast the election timeout, some the lease, and some far outlast both. The
 //! first fault makes its target unresponsive for longer than both, so that no plan passes
-//! trivially.
+//! trivially. Version 4 is in `dense_plan.rs`.
 
 use std::collections::BTreeMap;
 
@@ -300,18 +300,18 @@ pub fn random_v3(
 
 /// A fault and target that a random plan can draw.
 #[derive(Clone)]
-struct FaultCandidate {
-    fault: &'static dyn Fault,
-    target: String,
-    effect: Effect,
+pub(crate) struct FaultCandidate {
+    pub(crate) fault: &'static dyn Fault,
+    pub(crate) target: String,
+    pub(crate) effect: Effect,
     /// Whether the fault can make its target unresponsive for longer than the system's timeouts.
     silences: bool,
-    needs_leader: bool,
+    pub(crate) needs_leader: bool,
     needs_holder: bool,
 }
 
 impl FaultCandidate {
-    fn to_raw(&self, at_ns: u64, for_ns: u64) -> RawFault {
+    pub(crate) fn to_raw(&self, at_ns: u64, for_ns: u64) -> RawFault {
         RawFault {
             at: format_ms(at_ns),
             fault: self.fault.name().to_owned(),
@@ -330,7 +330,7 @@ impl FaultCandidate {
 }
 
 /// Every combination of fault and target that is valid for this cluster and its budget.
-fn valid_fault_candidates(
+pub(crate) fn valid_fault_candidates(
     seed: u64,
     choices: &Choices,
     roster: &Roster,
@@ -394,7 +394,7 @@ fn draw_fault_duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
     }
 }
 
-fn run_too_short_error(time_ns: u64) -> Error {
+pub(crate) fn run_too_short_error(time_ns: u64) -> Error {
     let time = params::format_ns(time_ns);
     Error::NothingToDraw(format!("{time} is too short for a fault"))
 }

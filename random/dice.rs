@@ -32,6 +32,27 @@ impl Dice {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
+    /// A random number in `low..=high` on a logarithmic scale: every doubling is equally likely.
+    pub fn log_between(&mut self, low: u64, high: u64) -> u64 {
+        if low >= high {
+            return low;
+        }
+        // Zero counts as a doubling of its own.
+        let bits = |number: u64| u64::from(u64::BITS - number.leading_zeros());
+        loop {
+            let last = u64::MAX.checked_shr((64 - self.between(bits(low), bits(high))) as u32);
+            let last = last.unwrap_or(0);
+            let drawn = self.between(last.div_ceil(2), last);
+            // Rejection gives a partly covered doubling its share. A narrow range would reject too
+            // often, and is nearly linear.
+            if (low..=high).contains(&drawn) {
+                return drawn;
+            } else if high / 2 < low {
+                return self.between(low, high);
+            }
+        }
+    }
+
     /// A random element; `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         items.get(self.below(items.len() as u64) as usize)
@@ -57,6 +78,23 @@ mod tests {
         let draws: Vec<u64> = (0..6).map(|_| dice.below(1000)).collect();
         assert_eq!(draws, [593, 403, 22, 54, 655, 874]);
         assert_eq!(dice.shuffled(&[1, 2, 3, 4, 5]), [4, 3, 2, 1, 5]);
+    }
+
+    #[test]
+    fn every_doubling_of_a_logarithmic_range_is_equally_likely() {
+        let mut dice = Seed::new(1).dice("log");
+        let mut counts = [0; 11];
+        for _ in 0..8000 {
+            counts[dice.log_between(4, 1023).ilog2() as usize] += 1;
+        }
+        assert_eq!((counts[0], counts[1], counts[10]), (0, 0, 0));
+        assert!(
+            counts[2..10]
+                .iter()
+                .all(|count| (900..1100).contains(count))
+        );
+        assert!((0..50).any(|_| dice.log_between(0, 3) == 0));
+        assert!(dice.log_between(u64::MAX - 1, u64::MAX) >= u64::MAX - 1);
     }
 
     #[test]

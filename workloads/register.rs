@@ -137,8 +137,14 @@ fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
 }
 
 fn workload_declaration(params: &Params) -> Declaration {
-    Declaration::default()
-        .steady(Access::Write, &["write", "cas"])
+    // Without a share of its own, `write` only gives each key its first value.
+    let has_writes = params.ratio("read-ratio") + params.ratio("cas-ratio") < 1.0 - 1e-9;
+    let writes = match has_writes {
+        true => Declaration::default().steady(Access::Write, &["write"]),
+        false => Declaration::default().occasional(Access::Write, &["write"]),
+    };
+    writes
+        .steady(Access::Write, &["cas"])
         .steady(Access::Read, &[READ, READ_SERIALIZABLE])
         .keys(Keys::Key)
         .reading(params.ratio("read-ratio"))

@@ -41,7 +41,13 @@ pub(super) async fn start(
     let failure = abort_in_stage::<StageError>("system");
     // Prepare for every possible fault: random faults may be drawn again for the granted lease.
     let actions = run.suite_cell.needed_actions().into_iter();
-    let actions: Vec<Action> = actions.map(|(_, action)| action).collect();
+    let mut actions: Vec<Action> = actions.map(|(_, action)| action).collect();
+    // A dense plan may have file triggers as well.
+    for (_, action) in cell.needed_actions() {
+        if !actions.contains(&action) {
+            actions.push(action);
+        }
+    }
     prepare_nodes(run, cluster, &actions)
         .await
         .map_err(&failure)?;

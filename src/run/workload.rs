@@ -113,12 +113,27 @@ async fn inject_faults(
         .functions
         .is_empty()
     {
+        extend_dense_plan_to_min_ok(run, shared).await;
         let (path, within_ns) = (run.history_path(), run.cell.progress_timeout_ns());
         nemesis
             .heal_and_await_progress(&path, within_ns, shared.clock, &shared.sink)
             .await;
     }
     Ok(())
+}
+
+/// Prolongs a derived time limit until `min-ok` operations have succeeded, because the faults of a
+/// dense plan may leave the system hardly any time to serve.
+async fn extend_dense_plan_to_min_ok(run: &mut RunContext, shared: &SharedState<'_>) {
+    let schedule = &run.cell.schedule;
+    if schedule.dense.is_none() || !schedule.derives_time_limit {
+        return;
+    }
+    let until_ns = run.cell.time_limit + run.cell.progress_timeout_ns();
+    while shared.ok.load(Ordering::Relaxed) < run.cell.min_ok && run.cell.time_limit < until_ns {
+        run.cell.time_limit += 1_000_000_000;
+        tokio::time::sleep_until(shared.clock.instant(run.cell.time_limit).into()).await;
+    }
 }
 
 /// Waits for the first lock grant, unless a fault is due earlier, and adjusts the derived fault
@@ -149,6 +164,8 @@ async fn retime_faults_for_granted_lease(
         .with_granted_ttl(ttl_ns)
         .with_drawn_plan(run.seed)
     {
+        // The nodes were prepared for the first plan.
+        Ok(fitted) if fitted.has_file_trigger() && !run.cell.has_file_trigger() => {}
         Ok(fitted) => {
             run.cell.faults = fitted.faults;
             run.cell.time_limit = fitted.time_limit;

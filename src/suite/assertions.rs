@@ -182,7 +182,7 @@ impl SuiteResolver<'_> {
             })
     }
 
-    fn resolve_known_violations(
+    pub(super) fn resolve_known_violations(
         &self,
         raw: Option<&RawKnowns>,
         cell: &Cell,

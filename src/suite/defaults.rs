@@ -30,7 +30,8 @@ impl Cell {
             if self.needs_lock_contention() {
                 self.schedule.derives_handovers =
                     is_default("writes-per-hold") && is_default("handovers");
-                if is_default("clients") && self.workload_param("keys").is_some() {
+                let has_groups = self.workload_param("keys").is_some() || self.has_fixed_route();
+                if is_default("clients") && has_groups {
                     self.add_competing_clients();
                 }
             }
@@ -50,16 +51,17 @@ impl Cell {
         self.schedule.derives_op_timeout = raw.op_timeout.is_none();
         self.schedule.derives_time_limit = raw.time_limit.is_none();
         if raw.time_limit.is_none() {
-            // Followers may refuse their share of the requests.
-            let requests = self.min_ok.saturating_mul(2 * self.nodes as u64);
-            let rate = self.workload_param("rate").and_then(Value::as_u64);
-            let seconds = rate
-                .and_then(|rate| requests.checked_div(rate))
-                .unwrap_or(0);
-            self.time_limit = self
-                .time_limit
-                .max(seconds.min(LOW_RATE_SECONDS_MAX) * 1_000_000_000);
+            self.time_limit = self.time_limit.max(self.time_for_min_ok_ns());
         }
+    }
+
+    /// The time that the workload needs to reach `min-ok` at its request rate.
+    pub(super) fn time_for_min_ok_ns(&self) -> u64 {
+        // Followers may refuse their share of the requests.
+        let requests = self.min_ok.saturating_mul(2 * self.nodes as u64);
+        let rate = self.workload_param("rate").and_then(Value::as_u64);
+        let seconds = rate.and_then(|rate| requests.checked_div(rate));
+        seconds.unwrap_or(0).min(LOW_RATE_SECONDS_MAX) * 1_000_000_000
     }
 
     /// Shortens the default `op-timeout`, so that requests blocked by a pause or partition time out
@@ -128,7 +130,11 @@ impl Cell {
     }
 
     fn add_competing_clients(&mut self) {
-        let int = |name| self.workload_params.int(name);
+        let int = |name| {
+            self.workload_param(name)
+                .and_then(Value::as_u64)
+                .unwrap_or(1)
+        };
         // With a fixed route, only the threads of the leader may be served.
         let servers = if self.has_fixed_route() {
             self.nodes as u64
@@ -161,7 +167,7 @@ impl Cell {
         self.set_workload_param(name, needed.min(most).max(current));
     }
 
-    fn has_fixed_route(&self) -> bool {
+    pub(super) fn has_fixed_route(&self) -> bool {
         self.workload_param("route")
             .is_some_and(|route| route == "fixed")
     }

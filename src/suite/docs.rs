@@ -321,11 +321,11 @@ const RANDOM: &[DocumentedKey] = &[
         "faults",
         "[\"cut\", \"kill\"]",
         REQUIRED,
-        "the faults to draw from",
+        "the faults to draw from, or `\"all\"`: every fault that the system supports, except those that destroy data or need a host for each node",
     ),
     Within(
         &fields::VERSION,
-        "the one that the seed was chosen for, and 1 for your own seeds, so that every recorded seed replays its plan; 3 with `rate` or a fault that the others cannot draw",
+        "the one that the seed was chosen for, and 1 for your own seeds, so that every recorded seed replays its plan; 3 with `rate` or a fault that 1 and 2 cannot draw; otherwise 4 with `\"all\"`",
     ),
     Within(
         &fields::RATE,

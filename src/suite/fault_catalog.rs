@@ -75,6 +75,39 @@ impl Cell {
         Some(fault.intern())
     }
 
+    /// The built-in and user-defined faults that a random plan can inject into this cell's cluster.
+    pub fn drawable_faults(&self) -> Vec<&'static dyn Fault> {
+        let built_in = nemeses::FAULTS.iter().map(|fault| fault.name());
+        let built_in = built_in.filter(|name| self.system.fault(name).is_none());
+        let names = built_in.chain(self.system.faults().map(|(name, _)| name));
+        let faults = names.filter_map(|name| self.find_fault(name));
+        faults.filter(|&fault| self.can_draw(fault)).collect()
+    }
+
+    /// Whether a random plan can inject this fault into the cell's cluster.
+    pub fn can_draw(&self, fault: &'static dyn Fault) -> bool {
+        let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
+        let renders = self.system.fault(fault.name()).is_none_or(|custom| {
+            let params = defaults.merged(&self.system_params);
+            let rendered = self.system.validate_fault(custom, self.nodes, &params);
+            rendered.is_ok()
+        });
+        // A smaller cluster has no majority without the server that these faults remove or damage.
+        let needs_three =
+            fault.damages_data() || fault.requirements().contains(&Requirement::Membership);
+        let mut alone = Cell {
+            faults: Vec::new(),
+            random_faults: vec![fault.name().to_owned()],
+            ..self.clone()
+        };
+        alone.prepare_for_dense_plan();
+        renders
+            && (self.nodes >= 3 || !needs_three)
+            && unmet_requirement(fault, &self.system).is_none()
+            && alone.reject_unsuitable_role_faults().is_ok()
+            && alone.with_drawn_plan(0).is_ok()
+    }
+
     /// Every fault that a run may inject, with each set of parameters that it may have.
     pub fn possible_faults(&self) -> impl Iterator<Item = (&'static dyn Fault, Params)> {
         let written = self
@@ -135,6 +168,12 @@ impl Cell {
         // A slow change may still be using its spare when the next is due.
         (written.sum::<usize>() + 2 * usize::from(random.any(adds))).min(self.nodes + 2)
     }
+}
+
+/// Whether a fault affects a node's whole host, and so needs a host for each node.
+pub fn needs_own_host(fault: &dyn Fault) -> bool {
+    let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
+    fault.stops_agent() || matches!(fault.effect(&defaults), Effect::MachineClockMoved { .. })
 }
 
 /// The error and remedy if a system's definition lacks a requirement of a fault.

@@ -8,8 +8,9 @@ use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
 use super::context::{SuiteResolver, toml_to_json};
-use super::fault_catalog::unmet_requirement;
-use super::raw::{RawCell, RawFault, RawRandom};
+use super::dense::DENSE;
+use super::fault_catalog::{needs_own_host, unmet_requirement};
+use super::raw::{RawCell, RawFault, RawFaultNames, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
 use super::usage::SettingUsage;
 use super::{Cell, VAULT, fields};
@@ -339,7 +340,17 @@ impl SuiteResolver<'_> {
         cell: &mut Cell,
     ) -> Result<(), SpecError> {
         let (version, rate) = (&raw.get_ref().version, &raw.get_ref().rate);
-        for name in &raw.get_ref().faults {
+        let (listed, is_all) = match &raw.get_ref().faults {
+            RawFaultNames::Listed(names) => (&names[..], false),
+            RawFaultNames::All => (&[][..], true),
+        };
+        if is_all {
+            let mut all = cell.drawable_faults();
+            all.retain(|&fault| !fault.damages_data() && !needs_own_host(fault));
+            cell.random_faults = all.iter().map(|fault| fault.name().to_owned()).collect();
+            cell.schedule.generator = rate.is_none().then_some(DENSE);
+        }
+        for name in listed {
             let fault = self.find_fault(name, cell)?;
             if let Some((message, remedy)) = unmet_requirement(fault, &cell.system) {
                 return Err(self.error_at(name.span(), message).help(remedy));
@@ -363,6 +374,13 @@ impl SuiteResolver<'_> {
                 raw.span(),
                 format!("`{what}` needs version 3 of the generator: remove `version`"),
             ));
+        }
+        if cell.schedule.generator == Some(DENSE) {
+            if let Some(rate) = rate {
+                let error = self.error_at(rate.span(), "version 4 of the generator has no `rate`");
+                return Err(error.help("remove `rate` or `version`"));
+            }
+            cell.prepare_for_dense_plan();
         }
         match cell.with_drawn_plan(cell.seed.unwrap_or(FRESH_SEEDS.start)) {
             Ok(_) => Ok(()),

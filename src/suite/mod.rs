@@ -6,11 +6,13 @@
 mod assertions;
 pub mod built_in;
 mod cell;
+mod cell_text;
 #[cfg(test)]
 mod checker_tests;
 mod context;
 mod custom_checkers;
 mod defaults;
+mod dense;
 pub mod docs;
 mod error;
 mod fault_catalog;
@@ -18,6 +20,7 @@ mod fault_catalog;
 mod fault_tests;
 mod faults;
 mod fields;
+mod known_file;
 mod lifetime;
 mod names;
 mod obligations;
@@ -39,9 +42,13 @@ use report::night::identity::Identity;
 
 pub use cell::{Cell, VAULT};
 use context::SuiteResolver;
+pub use dense::uses_disk_layer;
 pub use error::{print_error, render};
+pub use fault_catalog::needs_own_host;
+pub use known_file::load_known;
 use origin::Origin;
 pub use origin::Setting;
+pub use plan_file::suite_of_one_cell;
 pub use policy::Expect;
 use raw::RawSuite;
 pub use schedule::fresh_seed;

@@ -43,6 +43,13 @@ impl Cell {
         }
     }
 
+    /// Whether the plan requires a read of an isolated server, although its clients are free to
+    /// avoid that server.
+    pub fn may_avoid_isolated_read(&self) -> bool {
+        let isolates = |fault| self.required_scenario(fault) == Some(Scenario::IsolatedRead);
+        !self.has_fixed_route() && self.faults.iter().any(isolates)
+    }
+
     /// The faults that need not take effect, if there are any.
     pub fn optional_faults(&self) -> Option<OptionalFaults> {
         let optional = (1..).zip(&self.faults).filter(|(_, fault)| fault.optional);

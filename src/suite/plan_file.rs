@@ -29,6 +29,11 @@ impl Cell {
     /// The cell as a spec with every setting explicit. `seed` is the run's seed, and `hits` has the
     /// resolved target of each fault, or an empty string.
     pub fn to_toml(&self, seed: u64, hits: &[&str]) -> String {
+        suite_of_one_cell(&self.suite, self.to_table(seed, hits))
+    }
+
+    /// The `[[cell]]` table of [`Cell::to_toml`].
+    pub(super) fn to_table(&self, seed: u64, hits: &[&str]) -> Table {
         let mut cell = Table::new();
         let mut put = |name: &str, value: toml::Value| {
             cell.insert(name.to_owned(), value);
@@ -102,11 +107,16 @@ impl Cell {
             faults.chunk_by(|(a, _), (b, _)| a.trigger.is_some() && a.trigger == b.trigger);
         let faults: Vec<toml::Value> = series.map(repeated_fault_table).collect();
         put("faults", faults.into());
-        let mut suite = Table::new();
-        suite.insert("name".to_owned(), self.suite.clone().into());
-        suite.insert("cell".to_owned(), toml::Value::Array(vec![cell.into()]));
-        toml::to_string_pretty(&suite).unwrap_or_default()
+        cell
     }
+}
+
+/// The text of a suite with this name and cell.
+pub fn suite_of_one_cell(name: &str, cell: Table) -> String {
+    let mut suite = Table::new();
+    suite.insert("name".to_owned(), name.into());
+    suite.insert("cell".to_owned(), toml::Value::Array(vec![cell.into()]));
+    toml::to_string_pretty(&suite).unwrap_or_default()
 }
 
 /// A digest that all shards of a suite share, however its file is formatted.

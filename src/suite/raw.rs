@@ -249,11 +249,43 @@ pub struct RawFault {
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawRandom {
     /// The faults to draw from.
-    pub faults: Vec<Spanned<String>>,
+    pub faults: RawFaultNames,
     /// Faults per minute.
     pub rate: Option<Spanned<u64>>,
     /// The version of the plan generator.
     pub version: Option<Spanned<u64>>,
+}
+
+/// The `faults` of a random plan.
+#[derive(Debug, Clone, PartialEq)]
+pub enum RawFaultNames {
+    All,
+    Listed(Vec<Spanned<String>>),
+}
+
+impl<'de> Deserialize<'de> for RawFaultNames {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<RawFaultNames, D::Error> {
+        struct AllOrList;
+        impl<'de> Visitor<'de> for AllOrList {
+            type Value = RawFaultNames;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a list of faults, or \"all\"")
+            }
+
+            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<RawFaultNames, E> {
+                match text {
+                    "all" => Ok(RawFaultNames::All),
+                    _ => Err(E::invalid_value(serde::de::Unexpected::Str(text), &self)),
+                }
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<RawFaultNames, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(list)).map(RawFaultNames::Listed)
+            }
+        }
+        deserializer.deserialize_any(AllOrList)
+    }
 }
 
 /// The minimum activity for a conclusive verdict.

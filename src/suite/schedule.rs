@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use nemeses::{Choices, Plan, PlannedFault, Timing};
+use nemeses::{Choices, DenseOptions, Plan, PlannedFault, Timing};
 use params::{Params, exact_ns, format_ns};
 use random::Seed;
 
@@ -41,6 +41,8 @@ pub struct Schedule {
     pub(super) faults: Vec<DerivedTimes>,
     /// The `version` of `random-faults`.
     pub(super) generator: Option<usize>,
+    /// The options of a dense plan, which also shortens the time after its faults.
+    pub dense: Option<DenseOptions>,
     /// The `rate` of `random-faults`.
     pub(super) rate: Option<u64>,
     /// The cell's `fault-jitter`. Cleared when it is applied.
@@ -83,6 +85,10 @@ impl Cell {
         cell.derive_fault_times_and_limit();
         cell.shorten_op_timeout();
         if std::mem::take(&mut cell.schedule.derives_handovers) {
+            if cell.schedule.dense.is_some() && cell.schedule.derives_time_limit {
+                // Leave time for the handover after the faults.
+                cell.time_limit += cell.handover_ns().next_multiple_of(SECOND);
+            }
             cell.set_workload_param("handovers", cell.lock_release_times());
         }
         Ok(cell)
@@ -102,6 +108,10 @@ impl Cell {
 
     /// How long the workload must go on after a fault is healed, if the time limit is derived.
     pub fn post_heal_ns(&self) -> u64 {
+        if self.schedule.dense.is_some() {
+            // The workload goes on by itself for as long as a unit is stalled.
+            return SECOND;
+        }
         (5 * SECOND).max(2 * self.timing().election_timeout_ns.unwrap_or(0))
     }
 
@@ -197,10 +207,15 @@ impl Cell {
         (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))
     }
 
+    /// How long a released lock may take to reach another client.
+    fn handover_ns(&self) -> u64 {
+        3 * self.workload_params.duration_ns("backoff")
+    }
+
     /// The times at which locks are released, once before the faults and once after them, if there
     /// is time.
     fn lock_release_times(&self) -> String {
-        let takes_ns = 3 * self.workload_params.duration_ns("backoff");
+        let takes_ns = self.handover_ns();
         let first_ns = self
             .faults
             .first()
@@ -249,6 +264,13 @@ impl Cell {
             false => (self.time_limit, self.time_limit),
         };
         let stream = Seed::new(seed).part("plan").number();
+        if let Some(options) = &self.schedule.dense {
+            let choices = Choices {
+                from_ns: SECOND.min(self.time_limit / 4),
+                ..choices(self.dense_plan_end_ns())
+            };
+            return nemeses::random_v4(stream, &choices, options, &roster, &timing);
+        }
         let version = self.schedule.generator.unwrap_or(match seed {
             _ if FRESH_SEEDS.contains(&seed) => 3,
             _ if V2_SEEDS.contains(&seed) => 2,

@@ -1,0 +1,120 @@
+//! The settings that a cell derives for version 4 of the plan generator.
+
+use cluster::actions::Action;
+use nemeses::{DenseOptions, Fault};
+use params::Params;
+
+use super::Cell;
+
+/// The `version` of `random-faults` that draws dense plans.
+pub(super) const DENSE: usize = 4;
+
+const SECOND: u64 = 1_000_000_000;
+/// The shortest derived time limit.
+const TIME_LIMIT_MIN_NS: u64 = 6 * SECOND;
+/// With a derived time limit, new faults start for this long, and for at least two timeouts.
+const FAULTS_FOR_NS: u64 = 8 * SECOND;
+
+impl Cell {
+    /// Makes the cell draw a dense plan. Its faults start at file calls if one of them needs the
+    /// disk layer anyway.
+    pub fn prepare_for_dense_plan(&mut self) {
+        let mut options = DenseOptions::default();
+        options.has_leader = true;
+        options.may_extend = self.schedule.derives_time_limit;
+        options.file_triggers = self
+            .possible_faults()
+            .any(|(fault, _)| uses_disk_layer(fault));
+        if !self.is_observed() {
+            let functions = self.workload.functions(&self.workload_params);
+            options.functions = functions.into_iter().map(|(name, _)| name).collect();
+        }
+        self.schedule.dense = Some(options);
+        // A hold may well outlast so short a run, whatever `writes-per-hold` is.
+        let handovers = self.workload_param("handovers");
+        self.schedule.derives_handovers |=
+            self.needs_lock_contention() && handovers.is_some_and(|times| times == "");
+        if self.schedule.derives_time_limit {
+            self.time_limit = TIME_LIMIT_MIN_NS.max(self.time_for_min_ok_ns());
+            self.derive_fault_times_and_limit();
+        }
+    }
+
+    /// The time up to which a dense plan starts new faults.
+    pub(super) fn dense_plan_end_ns(&self) -> u64 {
+        let end_ns = self.time_limit.saturating_sub(self.post_heal_ns());
+        match self.schedule.derives_time_limit {
+            true => end_ns
+                .max(FAULTS_FOR_NS)
+                .max(2 * self.effective_timing().longest_ns()),
+            false => end_ns,
+        }
+    }
+}
+
+/// Whether a fault needs the layer that intercepts calls on the data directory.
+pub fn uses_disk_layer(fault: &dyn Fault) -> bool {
+    let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
+    matches!(fault.action(&defaults), Some(Action::Disk(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use params::SpecError;
+
+    use super::*;
+    use crate::suite::parse;
+
+    fn parse_cell(rest: &str) -> Result<Cell, SpecError> {
+        let text = format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = 'etcd'\n{rest}");
+        Ok(parse("s.toml", &text)?.cells.remove(0))
+    }
+
+    #[test]
+    fn all_faults_are_those_that_apply_and_destroy_no_data() {
+        let names = |nodes| {
+            let rest = format!("workload = 'set'\nnodes = {nodes}\nrandom-faults.faults = 'all'");
+            parse_cell(&rest).unwrap().random_faults
+        };
+        let has = |nodes, name: &str| names(nodes).iter().any(|other| other == name);
+        for name in ["cut", "remove-member", "transfer-leader"] {
+            assert!(has(3, name) && !has(1, name), "{name}");
+        }
+        assert!(has(1, "power-loss") && has(1, "compact"));
+        for name in ["wipe", "corrupt", "rollback", "machine-clock", "suspend"] {
+            assert!(!has(3, name), "{name}");
+        }
+    }
+
+    #[test]
+    fn every_dense_plan_is_a_valid_suite_with_the_same_faults() {
+        for rest in [
+            "workload = 'lock'",
+            "workload = 'watch'\nnodes = 1",
+            "workload = 'register'\nnodes = 5\ntime-limit = '15s'",
+        ] {
+            let cell = parse_cell(&format!("{rest}\nrandom-faults.faults = 'all'")).unwrap();
+            for seed in 0..40 {
+                let drawn = cell.with_drawn_plan(seed).unwrap();
+                let text = drawn.to_toml(seed, &[]);
+                let stored = parse("s.toml", &text).unwrap_or_else(|why| panic!("{why}\n{text}"));
+                assert_eq!(stored.cells[0].digest(), drawn.digest());
+            }
+        }
+    }
+
+    #[test]
+    fn invalid_settings_of_a_dense_plan_are_refused() {
+        for (random, expected) in [
+            ("{ faults = 'every' }", "a list of faults, or \"all\""),
+            (
+                "{ faults = ['kill'], version = 4, rate = 9 }",
+                "has no `rate`",
+            ),
+            ("{ faults = 'all', version = 2 }", "needs version 3"),
+        ] {
+            let error = parse_cell(&format!("random-faults = {random}")).unwrap_err();
+            assert!(error.message.contains(expected), "{error}");
+        }
+    }
+}
