@@ -62,6 +62,11 @@ pub struct Shard {
 pub struct NoShard(String);
 
 impl Shard {
+    /// The number of shards.
+    pub fn count(self) -> usize {
+        self.of
+    }
+
     /// Whether the suite's cell at this index belongs to the shard. Adjacent cells, which often
     /// take equally long, go to different shards, and appending a cell moves no other.
     pub fn has(self, index: usize) -> bool {

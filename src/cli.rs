@@ -1,6 +1,7 @@
 //! Command-line arguments and their help text.
 
 mod cluster;
+mod explore;
 mod help;
 
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use report::night::Shard;
 
 pub use self::cluster::{BackendArgs, CellArgs, ExecArgs, UpArgs};
+pub use self::explore::ExploreArgs;
 use crate::check::custom::Permission;
 use crate::completion;
 
@@ -41,6 +43,8 @@ pub struct Cli {
 pub enum Command {
     /// Run a suite: start clusters, run workloads, inject faults, check the histories.
     Run(Box<RunArgs>),
+    /// Search a system for bugs, with random workloads, settings and faults; needs no suite.
+    Explore(Box<ExploreArgs>),
     /// Start a system's cluster and keep it running until Ctrl-C.
     Up(UpArgs),
     /// Run a command on a node of the cluster that `schism up` started.
@@ -49,7 +53,7 @@ pub enum Command {
     Plan(PlanArgs),
     /// Merge results from shards and retries.
     Merge(MergeArgs),
-    /// Generate a sharded nightly job for Slurm or GitHub Actions.
+    /// Generate a sharded nightly suite run or search for Slurm or GitHub Actions.
     Render(RenderArgs),
     /// Show a suite's results over time, with each violation's first occurrence and frequency.
     Trends(TrendsArgs),
@@ -231,10 +235,14 @@ pub struct RenderArgs {
     /// The scheduler to generate a job for.
     pub scheduler: Scheduler,
     /// The path of the suite file on the scheduler's hosts.
-    pub spec: PathBuf,
+    #[arg(required_unless_present = "search", conflicts_with = "search")]
+    pub spec: Option<PathBuf>,
     /// The number of shards.
     #[arg(long, value_name = "N")]
     pub shards: usize,
+    /// A search to schedule instead of a suite: `-- explore etcd --within 4h`.
+    #[arg(last = true, value_name = "explore ARGS")]
+    pub search: Vec<String>,
 }
 
 /// A scheduler that `schism render` supports.

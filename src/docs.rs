@@ -37,6 +37,7 @@ const fn generated_page(topic: &'static str, about: &'static str, render: fn() -
 }
 pub static PAGES: &[Page] = &[
     written!("tutorial", "find and fix a stale write with etcd"),
+    written!("explore", "search a system for bugs, without a suite"),
     written!("verdicts", "what a verdict means, and what to do"),
     generated_page("suites", "the keys of a suite file", suite::docs::markdown),
     written!(

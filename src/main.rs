@@ -18,6 +18,7 @@ mod compose;
 mod docs;
 mod environment;
 mod events;
+mod explore;
 mod interrupt;
 mod machines;
 mod output;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
     }
     let exit = match cli.command {
         Command::Run(args) => with_runtime_fallible(commands::run::run(*args)),
+        Command::Explore(args) => with_runtime_fallible(commands::explore::explore(*args)),
         Command::Up(args) => with_runtime_fallible(commands::up::up(&args)),
         Command::Exec(args) => {
             return block_on(commands::exec::exec(args))

@@ -251,7 +251,7 @@ pub fn print_suite_results(dir: &Path, night: &Night, exit: Exit) {
 }
 
 /// Formats a path relative to the current directory, if it is inside it.
-fn display_path(path: &Path) -> String {
+pub fn display_path(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here)
         .unwrap_or(path)

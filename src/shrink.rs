@@ -1,22 +1,18 @@
 //! Minimizes a plan while it still reproduces a violation: shorter, with fewer and earlier faults,
-//! and with fewer clients.
+//! more default settings, and fewer servers and clients.
 //!
 //! The search is greedy and tries the largest reductions first. A candidate that reproduces the
 //! violation replaces the current plan; any other is discarded. The final plan has therefore
-//! reproduced the violation and no smaller one has, although a candidate that reproduces it rarely
-//! may have been discarded too early.
+//! reproduced the violation, although a candidate that reproduces it rarely may have been discarded
+//! too early.
 
-use std::collections::BTreeSet;
+mod candidates;
+pub mod settings;
 
-use nemeses::PlannedFault;
 use params::format_ns;
 
+use self::candidates::Candidate;
 use crate::suite::Cell;
-
-/// The shortest time limit, and the unit to which limits are rounded.
-const SECOND: u64 = 1_000_000_000;
-/// The workload parameters that set the number of clients.
-const CLIENTS: &[&str] = &["clients", "processes"];
 
 /// The outcome of running a candidate plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,156 +25,69 @@ pub enum TrialOutcome {
     Stopped,
 }
 
-/// Minimizes a plan whose violation occurred after `violation_ns`. `try_plan` receives each
-/// candidate with a description.
+/// Lists the candidates for a plan and the time of its violation.
+type Reduction<'a> = &'a dyn Fn(&Cell, u64) -> Vec<Candidate>;
+
+/// Minimizes a plan whose violation occurred after `violation_ns`. The settings whose keys are in
+/// `pinned` keep their values. `try_plan` receives each candidate with a description.
 pub async fn minimize(
     cell: Cell,
     violation_ns: u64,
+    pinned: &[String],
     mut try_plan: impl AsyncFnMut(&str, &Cell) -> TrialOutcome,
 ) -> Cell {
+    let reductions: [Reduction<'_>; 9] = [
+        &candidates::shorter,
+        &|cell, _| candidates::fewer_faults(cell),
+        &|cell, _| candidates::without_triggering_faults(cell),
+        &candidates::shorter,
+        &|cell, _| candidates::fewer_nodes(cell),
+        &|cell, _| candidates::more_defaults(cell, pinned),
+        &|cell, _| candidates::earlier_faults(cell),
+        &candidates::shorter,
+        &|cell, _| candidates::fewer_clients(cell, pinned),
+    ];
     let (mut best, mut violation_ns) = (cell, violation_ns);
-    let mut rejected = BTreeSet::new();
-    'smaller: loop {
-        for (what, cell) in smaller_plans(&best, violation_ns) {
-            if rejected.contains(&cell.digest()) {
-                continue;
-            }
-            match try_plan(&what, &cell).await {
-                TrialOutcome::Reproduced(after) => {
-                    (best, violation_ns) = (cell, after);
-                    continue 'smaller;
-                }
-                TrialOutcome::NotReproduced => rejected.insert(cell.digest()),
+    let mut rejected: Vec<Vec<String>> = Vec::new();
+    for reduction in reductions {
+        while let Some(candidate) = reduction(&best, violation_ns)
+            .into_iter()
+            .find(|one| !rejected.iter().any(|parts| includes(&one.removes, parts)))
+        {
+            match try_plan(&candidate.what, &candidate.cell).await {
+                TrialOutcome::Reproduced(after) => (best, violation_ns) = (candidate.cell, after),
+                TrialOutcome::NotReproduced => rejected.push(candidate.removes),
                 TrialOutcome::Stopped => return best,
-            };
+            }
         }
-        return best;
     }
+    best
 }
 
-/// Describes the size of a plan: `2 faults, 9s, 3 clients`.
+/// Whether `all` has each item of `part` at least as often.
+fn includes(all: &[String], part: &[String]) -> bool {
+    let count = |items: &[String], item| items.iter().filter(|other| *other == item).count();
+    part.iter()
+        .all(|item| count(all, item) >= count(part, item))
+}
+
+/// Describes the size of a plan: `2 faults, 9s, 3 servers, 3 clients`.
 pub fn describe_size(cell: &Cell) -> String {
     let placement = cell.workload.placement(&cell.workload_params);
     format!(
-        "{}, {}, {}",
+        "{}, {}, {}, {}",
         report::plural(cell.faults.len() as u64, "fault"),
         format_ns(cell.time_limit),
+        report::plural(cell.nodes as u64, "server"),
         report::plural(placement.threads() as u64, "client")
     )
-}
-
-/// The candidates that each reduce this plan in one way, with their descriptions.
-fn smaller_plans(cell: &Cell, violation_ns: u64) -> Vec<(String, Cell)> {
-    let mut all = Vec::new();
-    // Events after the violation are irrelevant, except for operations in flight.
-    let enough = (violation_ns.div_ceil(SECOND) + 1) * SECOND;
-    if enough < cell.time_limit {
-        let what = format!("time limit {}", format_ns(enough));
-        all.push((what, with_time_limit(cell, enough)));
-    }
-    let count = cell.faults.len();
-    let sizes = std::iter::successors(Some(count), |size| Some(size / 2));
-    for size in sizes.take_while(|&size| size > 0) {
-        for from in (0..count).step_by(size) {
-            let to = count.min(from + size);
-            let mut faults = cell.faults.clone();
-            let gone: Vec<String> = faults
-                .drain(from..to)
-                .map(|fault| describe_fault(&fault))
-                .collect();
-            all.push((
-                format!("without {}", gone.join(", ")),
-                with_faults(cell, faults),
-            ));
-        }
-    }
-    if let Some(first) = cell.faults.first()
-        && first.at_ns > SECOND
-    {
-        let sooner = first.at_ns / 2;
-        let mut faults = cell.faults.clone();
-        faults.iter_mut().for_each(|fault| fault.at_ns -= sooner);
-        let what = format!("faults {} earlier", format_ns(sooner));
-        all.push((what, with_faults(cell, faults)));
-    }
-    for &name in CLIENTS {
-        let mut params = cell.workload_params.iter();
-        let number = params.find(|(other, _)| *other == name);
-        let Some(number) = number.and_then(|(_, value)| value.as_u64()) else {
-            continue;
-        };
-        let fewer = BTreeSet::from([1, number / 2, number.saturating_sub(1)]);
-        let fewer = fewer
-            .into_iter()
-            .filter(|fewer| (1..number).contains(fewer));
-        all.extend(fewer.filter_map(|fewer| {
-            let what = format!("{name} = {fewer}");
-            Some((what, with_client_count(cell, name, fewer)?))
-        }));
-    }
-    all
-}
-
-/// Describes a fault: `the freeze at 2s`.
-fn describe_fault(fault: &PlannedFault) -> String {
-    format!("the {} {}", fault.fault.name(), fault.start())
-}
-
-/// The plan with a shorter time limit, and without the faults that would start after it.
-fn with_time_limit(cell: &Cell, time_limit: u64) -> Cell {
-    let faults = cell.faults.iter().filter(|fault| fault.at_ns < time_limit);
-    Cell {
-        time_limit,
-        ..with_faults(cell, faults.cloned().collect())
-    }
-}
-
-/// The plan with these faults. Removed faults are no longer required.
-fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
-    // A trigger cannot fire more often than the fault that it waits for.
-    while let Some(orphan) = faults.iter().rposition(|fault| {
-        let source = fault
-            .trigger
-            .as_ref()
-            .and_then(|trigger| trigger.on.fault());
-        let is_source = |other: &&PlannedFault| other.name.as_deref() == source;
-        let is_sibling = |other: &&PlannedFault| other.trigger == fault.trigger;
-        let sources = faults.iter().filter(is_source).count();
-        source.is_some() && sources < faults.iter().filter(is_sibling).count()
-    }) {
-        faults.remove(orphan);
-    }
-    let is_planned = |name: &String| {
-        cell.find_fault(name).is_none() || faults.iter().any(|fault| fault.fault.name() == name)
-    };
-    let required = cell.required.as_ref();
-    let required = required.map(|names| names.iter().filter(|name| is_planned(name)));
-    Cell {
-        required: required.map(|names| names.cloned().collect()),
-        faults,
-        ..cell.clone()
-    }
-}
-
-/// The plan with fewer clients, if the workload and the targets of its faults allow it.
-fn with_client_count(cell: &Cell, name: &str, number: u64) -> Option<Cell> {
-    let workload_params = cell.workload_params_with(name, number.into()).ok()?;
-    cell.workload.validate(&workload_params).ok()?;
-    let fewer = Cell {
-        workload_params,
-        ..cell.clone()
-    };
-    let (roster, timing) = (fewer.roster(), fewer.timing());
-    let still_matches = |fault: &PlannedFault| {
-        PlannedFault::of(fault.fault, fault.to_raw(), &roster, &timing).is_ok()
-    };
-    cell.faults.iter().all(still_matches).then_some(fewer)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const SECOND: u64 = 1_000_000_000;
     const PLAN: &str = r#"
         name = "s"
         [[cell]]
@@ -220,12 +129,17 @@ mod tests {
     #[tokio::test]
     async fn faults_clients_and_time_that_are_not_needed_are_removed() {
         let mut tried = 0;
-        let found = minimize(sample_plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
-            tried += 1;
-            fake_trial(cell)
-        });
+        let found = minimize(
+            sample_plan(),
+            23 * SECOND,
+            &[],
+            async |_: &str, cell: &Cell| {
+                tried += 1;
+                fake_trial(cell)
+            },
+        );
         let found = found.await;
-        assert_eq!(describe_size(&found), "1 fault, 5s, 2 clients");
+        assert_eq!(describe_size(&found), "1 fault, 5s, 1 server, 2 clients");
         assert_eq!(found.required_coverage(), ["freeze", "acquire"]);
         assert!(tried < 30, "{tried}");
         // The minimized plan round-trips like any other.
@@ -235,15 +149,58 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn running_out_of_time_returns_the_smallest_plan_so_far() {
-        let mut left = 2;
-        let found = minimize(sample_plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
-            left -= 1;
-            match left {
-                0 => TrialOutcome::Stopped,
-                _ => fake_trial(cell),
+    async fn only_needless_settings_are_reset_and_never_those_of_the_promise() {
+        let plan = r#"
+            name = "s"
+            [[cell]]
+            id = "a"
+            workload = "lock"
+            workload-params = { holder = "fenced", keys = 2, backoff = "1s", get-ratio = 0.5 }
+            system = "conclave"
+            system-params = { dup-ids = true, snapshot-every = 9, election-timeout = "1s" }
+            nodes = 5
+            faults = [
+                { at = "2s", fault = "freeze", target = "leader", for = "1s", name = "pause" },
+                { on = { end = "pause" }, fault = "kill", target = "trigger", for = "1s" },
+            ]
+        "#;
+        let cell = crate::suite::parse("s.toml", plan).unwrap().cells.remove(0);
+        let pinned = ["system-params.election-timeout".to_owned()];
+        let found = minimize(cell, 5 * SECOND, &pinned, async |_: &str, cell: &Cell| {
+            let kills = cell.faults.iter().any(|one| one.fault.name() == "kill");
+            match kills && cell.nodes >= 3 && cell.workload_params.int("keys") == 2 {
+                true => TrialOutcome::Reproduced(5 * SECOND),
+                false => TrialOutcome::NotReproduced,
             }
         });
-        assert_eq!(describe_size(&found.await), "4 faults, 24s, 5 clients");
+        let found = found.await;
+        let changed = settings::changed_settings(&found, &[]);
+        let keys = Vec::from_iter(changed.iter().map(settings::ChangedSetting::key));
+        assert_eq!(keys, ["workload-params.keys", &pinned[0]]);
+        assert_eq!(found.workload_params.text("holder"), "fenced");
+        assert!(found.system_params.bool("dup-ids"));
+        assert_eq!((found.nodes, found.faults.len()), (3, 1));
+        assert_eq!(found.faults[0].target(), "leader");
+    }
+
+    #[tokio::test]
+    async fn running_out_of_time_returns_the_smallest_plan_so_far() {
+        let mut left = 2;
+        let found = minimize(
+            sample_plan(),
+            23 * SECOND,
+            &[],
+            async |_: &str, cell: &Cell| {
+                left -= 1;
+                match left {
+                    0 => TrialOutcome::Stopped,
+                    _ => fake_trial(cell),
+                }
+            },
+        );
+        assert_eq!(
+            describe_size(&found.await),
+            "4 faults, 24s, 3 servers, 5 clients"
+        );
     }
 }

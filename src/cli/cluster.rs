@@ -24,7 +24,7 @@ pub struct BackendArgs {
 }
 
 /// The cell of `schism run --system`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Without a suite file")]
 #[group(requires = "system")]
 pub struct CellArgs {

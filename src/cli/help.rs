@@ -9,7 +9,9 @@ pub(super) const WIDTH_MAX: usize = 100;
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "Run tests",
-        &["run", "plan", "shrink", "power", "render", "merge"],
+        &[
+            "explore", "run", "plan", "shrink", "power", "render", "merge",
+        ],
     ),
     (
         "Examine results",

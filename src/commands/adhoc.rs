@@ -58,14 +58,16 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
     Ok(suite)
 }
 
-/// Builds the suite for `schism up`. Its workload never runs, and only provides one client node.
-pub(super) fn suite_for_up(
+/// Builds the suite of a command that takes only a cluster, such as `up`. Its workload never runs,
+/// and only provides one client node.
+pub(super) fn suite_for_cluster(
+    command: &str,
     system: &str,
     nodes: Option<u32>,
     params: &[String],
 ) -> Result<Suite, SpecError> {
-    let mut draft = SuiteBuilder::new("up");
-    draft.add_cluster_settings("up", system, nodes, params)?;
+    let mut draft = SuiteBuilder::new(command);
+    draft.add_cluster_settings(command, system, nodes, params)?;
     match draft.build() {
         Ok(suite) if lacks_workload(&suite) => {
             draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
@@ -125,12 +127,7 @@ impl SuiteBuilder {
         nodes: Option<u32>,
         params: &[String],
     ) -> Result<(), SpecError> {
-        let name = match (super::is_system_dir(system), system.contains('/')) {
-            (true, false) => Ok(format!("./{system}")),
-            (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
-            _ => Ok(system.to_owned()),
-        };
-        let line = name.map(|name| format!("system = {}", Value::from(name)));
+        let line = system_key(system).map(|name| format!("system = {}", Value::from(name)));
         self.add_flag(flag, system, line)?;
         if let Some(nodes) = nodes {
             self.add_flag_as_setting("nodes", &nodes.to_string(), nodes)?;
@@ -167,8 +164,17 @@ impl SuiteBuilder {
     }
 }
 
+/// The value of the key `system` for a name or directory on the command line.
+pub(super) fn system_key(system: &str) -> Result<String, String> {
+    match (super::is_system_dir(system), system.contains('/')) {
+        (true, false) => Ok(format!("./{system}")),
+        (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
+        _ => Ok(system.to_owned()),
+    }
+}
+
 /// Parses `NAME=VALUE`, whose value is TOML or else a plain string.
-fn parse_setting(text: &str) -> Result<(&str, Value), String> {
+pub(super) fn parse_setting(text: &str) -> Result<(&str, Value), String> {
     let (name, value) = text
         .split_once('=')
         .ok_or_else(|| format!("expected NAME=VALUE, found `{text}`"))?;

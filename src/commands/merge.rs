@@ -1,15 +1,49 @@
-//! `schism merge`: merges results from shards and retries into one suite run.
+//! `schism merge`: merges results from shards and retries into one suite run or search.
 
+use std::path::PathBuf;
+
+use report::night::identity::Identity;
 use report::night::merge;
 use report::result::Exit;
 
+use super::{harness_error, usage_error};
 use crate::cli::MergeArgs;
+use crate::explore::{self, store};
 use crate::summary::{self, GithubErrors};
 use crate::{output, progress};
 
 /// Merges suite runs, writes the summary, and returns the exit code that a single run would have
 /// had.
 pub fn merge(args: &MergeArgs) -> Exit {
+    let run_id = args.run_id.as_deref();
+    let is_selected = |id: Option<String>| run_id.is_none() || id.as_deref() == run_id;
+    let mut searches = store::find(&args.dirs);
+    // The run id of a damaged search is unknown.
+    searches.retain(|dir| store::read_head(dir).map_or(true, |search| is_selected(search.run_id)));
+    let mut suite_runs = merge::find(&args.dirs).into_iter();
+    match suite_runs.find(|dir| is_selected(Identity::read(dir).run_id)) {
+        _ if searches.is_empty() => merge_suite_runs(args),
+        None => merge_searches(&searches, args),
+        Some(suite_run) => usage_error(format_args!(
+            "{} is a search and {} is a suite run: merge them separately",
+            searches[0].display(),
+            suite_run.display()
+        )),
+    }
+}
+
+fn merge_searches(dirs: &[PathBuf], args: &MergeArgs) -> Exit {
+    if let Some(missing) = args.dirs.iter().find(|dir| !dir.is_dir()) {
+        return harness_error(format_args!("{}: no such directory", missing.display()));
+    }
+    match explore::merge::merge(dirs, &args.results, args.run_id.as_deref()) {
+        Ok((dir, search)) => explore::publish::conclude(&dir, &search),
+        Err(explore::merge::MergeError::Mixed(why)) => usage_error(why),
+        Err(explore::merge::MergeError::Files(why)) => harness_error(why),
+    }
+}
+
+fn merge_suite_runs(args: &MergeArgs) -> Exit {
     let (dir, night) = match merge::merge_run(&args.dirs, &args.results, args.run_id.as_deref()) {
         Ok(merged) => merged,
         Err(error) => {

@@ -9,6 +9,7 @@ pub mod client_test;
 pub mod docs;
 pub mod doctor;
 pub mod exec;
+pub mod explore;
 pub mod image;
 pub mod init;
 pub mod list;

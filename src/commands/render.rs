@@ -1,28 +1,44 @@
-//! `schism render`: generates a scheduler job for a sharded suite run. The job relies only on the
-//! exit codes of `schism run --shard` and `schism merge`, so any other scheduler can do the same
-//! (`docs/nights.md`).
+//! `schism render`: generates a scheduler job for a sharded suite run or search. The job relies
+//! only on the exit codes of its shards and of `schism merge`, so any other scheduler can do the
+//! same (`docs/nights.md`).
 
+use std::path::Path;
+
+use clap::Parser;
 use report::result::Exit;
 
+use super::adhoc::suite_for_cluster;
 use super::{CommandResult, usage_error};
-use crate::cli::{RenderArgs, Scheduler};
+use crate::cli::{Cli, Command, RenderArgs, Scheduler};
 use crate::output;
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
+/// The most jobs that a GitHub Actions matrix may have.
+const SEARCH_SHARDS_MAX: usize = 256;
 
-pub fn render(args: &RenderArgs) -> CommandResult {
-    let suite = super::read_suite(&args.spec)?;
+/// What the shards of a job run.
+struct Work {
+    name: String,
+    /// `suite` or `search`.
+    kind: &'static str,
+    /// The subcommand, its first argument, and its further arguments.
+    command: &'static str,
+    subject: String,
+    options: Vec<String>,
+}
+
+fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
+    let suite = super::read_suite(spec)?;
     let cells = suite.cells.len();
-    if args.shards == 0 || args.shards > cells {
+    if shards == 0 || shards > cells {
         let cells = report::plural(cells as u64, "cell");
         return Err(usage_error(format_args!(
             "{} has {cells}: --shards must be between 1 and the number of cells",
             suite.name
         )));
     }
-    let Some(spec) = args
-        .spec
+    let Some(spec) = spec
         .to_str()
         .filter(|spec| !spec.contains(char::is_control))
     else {
@@ -30,10 +46,84 @@ pub fn render(args: &RenderArgs) -> CommandResult {
             "the suite path must be valid UTF-8 without control characters",
         ));
     };
+    Ok(Work {
+        name: suite.name,
+        kind: "suite",
+        command: "run",
+        subject: spec.to_owned(),
+        options: Vec::new(),
+    })
+}
+
+fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
+    const FORM: &str = "after `--`, write a search such as `explore etcd --within 4h`";
+    let line = ["schism"]
+        .into_iter()
+        .chain(words.iter().map(String::as_str));
+    let (search, options) = match (Cli::try_parse_from(line), words) {
+        (
+            Ok(Cli {
+                command: Command::Explore(search),
+                ..
+            }),
+            [_, system, options @ ..],
+        ) if *system == search.system => (search, options),
+        (Err(error), [first, ..]) if first == "explore" => {
+            let error = error.to_string();
+            return Err(usage_error(
+                error
+                    .trim_start_matches("error: ")
+                    .lines()
+                    .next()
+                    .unwrap_or(FORM),
+            ));
+        }
+        _ => return Err(usage_error(FORM)),
+    };
+    let sets_results = options.iter().any(|word| word.starts_with("--results"));
+    if search.shard.is_some() || search.run_id.is_some() || search.resume || sets_results {
+        return Err(usage_error(
+            "the job sets `--shard`, `--run-id` and `--results`, and resumes by itself: remove them",
+        ));
+    }
+    if !(1..=SEARCH_SHARDS_MAX).contains(&shards) {
+        return Err(usage_error(format_args!(
+            "--shards must be between 1 and {SEARCH_SHARDS_MAX}"
+        )));
+    }
+    if words.iter().any(|word| word.contains(char::is_control)) {
+        return Err(usage_error("the search must have no control characters"));
+    }
+    super::explore::parse_within(&search)?;
+    let nodes = search.nodes.first().copied();
+    let suite = suite_for_cluster("explore", &search.system, nodes, &search.system_param);
+    let suite = suite.map_err(super::spec_error)?;
+    Ok(Work {
+        name: format!("explore-{}", suite.cells[0].system.name()),
+        kind: "search",
+        command: "explore",
+        subject: search.system,
+        options: options.to_vec(),
+    })
+}
+
+pub fn render(args: &RenderArgs) -> CommandResult {
+    let work = match &args.spec {
+        Some(spec) => suite_work(spec, args.shards)?,
+        None => search_work(&args.search, args.shards)?,
+    };
+    let spec = &work.subject;
+    let options = work.options.iter();
+    let options = options.map(|word| format!(" {}", shell_words::quote(word)));
+    let options = match args.scheduler {
+        Scheduler::Slurm => options.collect(),
+        // GitHub evaluates `${{` in a script too. A word that has it is in single quotes.
+        Scheduler::Github => String::from_iter(options).replace("${{", "$''{{"),
+    };
     let plain = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
     let job: String = "night-"
         .chars()
-        .chain(suite.name.chars().filter(plain))
+        .chain(work.name.chars().filter(plain))
         .collect();
     let numbers: Vec<String> = (1..=args.shards).map(|number| number.to_string()).collect();
     let template = match args.scheduler {
@@ -41,7 +131,10 @@ pub fn render(args: &RenderArgs) -> CommandResult {
         Scheduler::Github => GITHUB,
     };
     let file = [
-        ("@NAME@", suite.name.replace("${{", "$ {{")),
+        ("@NAME@", work.name.replace("${{", "$ {{")),
+        ("@KIND@", work.kind.to_owned()),
+        ("@COMMAND@", work.command.to_owned()),
+        ("@OPTIONS@", options),
         ("@JOB@", job.clone()),
         ("@FILE@", format!("{job}.sh")),
         ("@SHARDS@", args.shards.to_string()),

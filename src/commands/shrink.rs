@@ -95,7 +95,7 @@ pub(super) async fn shrink_with_time_limit(
     };
     trial.tries = runs * TRIES;
     let was = describe_size(&cell);
-    let smallest = minimize(cell, violation_ns, async |what: &str, cell: &Cell| {
+    let smallest = minimize(cell, violation_ns, &[], async |what: &str, cell: &Cell| {
         trial.try_plan(what, cell).await.0
     });
     let smallest = smallest.await;

@@ -17,7 +17,7 @@ use crate::{interrupt, output, preflight};
 /// Runs a cluster until a signal stops it.
 pub async fn up(args: &UpArgs) -> CommandResult {
     let mut interrupt = interrupt::listen();
-    let suite = adhoc::suite_for_up(&args.system, args.nodes, &args.system_param)
+    let suite = adhoc::suite_for_cluster("up", &args.system, args.nodes, &args.system_param)
         .map_err(super::spec_error)?;
     let listener = Listener::bind(&args.dir).map_err(|error| {
         usage_error(format_args!(

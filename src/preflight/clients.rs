@@ -181,7 +181,7 @@ fn check_workload_functions(
 }
 
 /// The functions of a workload that are not in `client_functions`.
-fn missing_workload_functions(
+pub fn missing_workload_functions(
     client_functions: &[String],
     workload: &dyn Workload,
     params: &Params,
@@ -225,7 +225,7 @@ fn supported_workloads(client_functions: &[String]) -> Vec<String> {
 }
 
 /// Finds a parameter value with which the workload needs only `client_functions`.
-fn find_param_avoiding_missing_functions(
+pub fn find_param_avoiding_missing_functions(
     client_functions: &[String],
     workload: &dyn Workload,
     params: &Params,

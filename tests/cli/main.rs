@@ -11,6 +11,7 @@ mod custom_checkers;
 mod disks;
 mod docs;
 mod event_files;
+mod explore;
 mod files;
 mod host;
 mod imports;

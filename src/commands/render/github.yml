@@ -1,4 +1,4 @@
-# Runs the suite @NAME@ nightly in @SHARDS@ shards. Save this file in .github/workflows/.
+# Runs the @KIND@ @NAME@ nightly in @SHARDS@ shards. Save this file in .github/workflows/.
 #
 # Validated against the workflow schema, but never run. `schism` must be on the runners' PATH:
 # install it at the marked steps.
@@ -32,7 +32,7 @@ jobs:
         run: |
           for try in 1 2 3; do
             code=0
-            schism run "$SUITE" --shard "$SHARD" --run-id "$GITHUB_RUN_ID" --results shards || code=$?
+            schism @COMMAND@ "$SUITE"@OPTIONS@ --shard "$SHARD" --run-id "$GITHUB_RUN_ID" --results shards || code=$?
             [ "$code" = 4 ] || break
           done
           exit "$code"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A night of the suite @NAME@ on Slurm, in @SHARDS@ shards.
+# A night of the @KIND@ @NAME@ on Slurm, in @SHARDS@ shards.
 #
 # Start it on a machine that submits jobs, in a folder that all nodes see:
 #
@@ -30,7 +30,7 @@ night)
     ;;
 shard)
     code=0
-    "$schism" run "$suite" --shard "$SLURM_ARRAY_TASK_ID/@SHARDS@" --run-id "${2##*-}" --results "$2" || code=$?
+    "$schism" @COMMAND@ "$suite"@OPTIONS@ --shard "$SLURM_ARRAY_TASK_ID/@SHARDS@" --run-id "${2##*-}" --results "$2" || code=$?
     # Only what broke is run again, twice at most: a violation stays one.
     if [ "$code" = 4 ] && [ "${SLURM_RESTART_COUNT:-0}" -lt 2 ]; then
         scontrol requeue "${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"

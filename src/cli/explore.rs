@@ -1,0 +1,78 @@
+//! Arguments of `schism explore`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
+use report::night::Shard;
+
+use super::cluster::BackendArgs;
+use crate::completion;
+
+/// Arguments of `schism explore`.
+#[derive(Debug, Args)]
+#[command(after_help = "`schism docs explore` describes the search and its results.")]
+pub struct ExploreArgs {
+    /// The name of a built-in system, or the directory of a system definition.
+    #[arg(add = ArgValueCandidates::new(completion::systems))]
+    pub system: String,
+    /// The time for the search and for minimizing its findings, including earlier sessions if it
+    /// resumes.
+    #[arg(long, default_value = "10m", value_name = "DURATION")]
+    pub within: String,
+    /// Set a system parameter in every trial; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub system_param: Vec<String>,
+    /// Set a parameter of every workload that has it; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub workload_param: Vec<String>,
+    /// Set a parameter of every checker that has it; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub checker_param: Vec<String>,
+    /// The numbers of servers to try; by default the system's, or 1, 3 and 5.
+    #[arg(long, value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub nodes: Vec<u32>,
+    /// Only these workloads; by default all that the client supports.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', add = ArgValueCandidates::new(completion::workloads))]
+    pub workload: Vec<String>,
+    /// Leave these workloads out.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', add = ArgValueCandidates::new(completion::workloads))]
+    pub skip_workload: Vec<String>,
+    /// Only these faults. `all`, the default, is every fault that destroys no data, so
+    /// `all,corrupt` adds one that does; `none` is no fault.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', add = ArgValueCandidates::new(completion::faults))]
+    pub fault: Vec<String>,
+    /// Leave these faults out.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', add = ArgValueCandidates::new(completion::faults))]
+    pub skip_fault: Vec<String>,
+    /// A file of `[[known]]` violations, which are reported but do not fail the search.
+    #[arg(long, value_name = "FILE")]
+    pub known: Option<PathBuf>,
+    /// Rerun each finding with this system parameter, such as the `bin` of another version; may be
+    /// repeated.
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with = "fail_fast")]
+    pub control: Vec<String>,
+    /// Stop at the first new violation, without minimizing it.
+    #[arg(long)]
+    pub fail_fast: bool,
+    /// Continue the latest search with the same settings.
+    #[arg(long)]
+    pub resume: bool,
+    /// Run one shard of the search, `2/3` for the second of three; `schism merge` combines shards.
+    #[arg(long, value_name = "I/N")]
+    pub shard: Option<Shard>,
+    /// An id that all shards of one search share. A shard that has already run under it resumes.
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub run_id: Option<String>,
+    #[command(flatten)]
+    pub backend: BackendArgs,
+    /// How many runs execute at once; by default as many as the host runs without starving them.
+    #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub jobs: Option<u16>,
+    /// The random seed of the search.
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// The directory for results.
+    #[arg(long, default_value = "results", value_name = "DIR")]
+    pub results: PathBuf,
+}

@@ -1,0 +1,163 @@
+//! `schism explore`: searches a system for bugs, without a suite.
+
+mod discover;
+
+use std::path::Path;
+
+use cluster::Backend;
+use random::Seed;
+use report::result::Exit;
+use report::results::{short_id, wall_clock};
+
+use super::prepare::HINT;
+use super::{CommandResult, harness_error, parse_duration_flag, usage_error};
+use crate::cli::ExploreArgs;
+use crate::explore::publish;
+use crate::explore::record::{SCHEMA, Search, Settings};
+use crate::explore::scheduler::{self, Limits};
+use crate::explore::space::Space;
+use crate::explore::store::{self, Store};
+use crate::{interrupt, output};
+
+/// Runs or resumes a search, and prints its findings.
+pub async fn explore(args: ExploreArgs) -> CommandResult {
+    let within_ns = parse_within(&args)?;
+    let interrupt = interrupt::listen();
+    let (space, left_out) = discover::discover(&args).await?;
+    if let Some(exit) = *interrupt.borrow() {
+        return Err(exit);
+    }
+    let new = new_search(&args, &space, left_out);
+    let (mut store, mut search) = match find_earlier(&args, &new)? {
+        Some(dir) => {
+            let store = Store::open(&dir).map_err(usage_error)?;
+            let search = Search {
+                control: new.control,
+                ..store::read(&dir).map_err(harness_error)?
+            };
+            (store, search)
+        }
+        None => (
+            Store::create(&args.results, &new).map_err(harness_error)?,
+            new,
+        ),
+    };
+    // Each run needs exclusive use of the SSH hosts, or of this host for its VMs.
+    let is_exclusive = matches!(
+        space.base.backend,
+        Backend::Machines(_) | Backend::Guests(_)
+    );
+    let limits = Limits {
+        within_ns,
+        jobs: is_exclusive.then_some(1).or(args.jobs.map(usize::from)),
+        fail_fast: args.fail_fast,
+    };
+    let result = scheduler::run(&space, &mut search, &mut store, &limits, &interrupt).await;
+    let exit = publish::conclude(&store.dir, &search);
+    let failure = result.err().map(harness_error);
+    if failure.is_some() {
+        output::eprintln(HINT);
+    }
+    // A violation outranks an interruption, which outranks everything else.
+    Ok(match exit {
+        Exit::Violation => exit,
+        _ => (*interrupt.borrow()).or(failure).unwrap_or(exit),
+    })
+}
+
+/// The time of `--within`, in nanoseconds.
+pub(super) fn parse_within(args: &ExploreArgs) -> Result<u64, Exit> {
+    let within_ns = parse_duration_flag("--within", Some(&args.within))?;
+    within_ns
+        .filter(|&ns| ns > 0)
+        .ok_or_else(|| usage_error("--within: a search needs time; try `--within 10m`"))
+}
+
+fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Search {
+    let system = &space.base.system;
+    let nodes = Vec::from_iter(args.nodes.iter().map(u32::to_string));
+    let lists = [
+        ("system-param", &args.system_param),
+        ("workload-param", &args.workload_param),
+        ("checker-param", &args.checker_param),
+        ("nodes", &nodes),
+        ("workload", &args.workload),
+        ("skip-workload", &args.skip_workload),
+        ("fault", &args.fault),
+        ("skip-fault", &args.skip_fault),
+        ("backend", &Vec::from_iter(args.backend.backend.clone())),
+        ("image", &Vec::from_iter(args.backend.image.clone())),
+        (
+            "seed",
+            &Vec::from_iter(args.seed.map(|seed| seed.to_string())),
+        ),
+        (
+            "known",
+            &Vec::from_iter(args.known.iter().map(|path| path.display().to_string())),
+        ),
+    ];
+    let options = lists.iter().flat_map(|(flag, values)| {
+        let values = values.iter();
+        values.map(move |value| format!("--{flag} {}", shell_words::quote(value)))
+    });
+    let workloads = space.workloads.iter().map(|choice| choice.workload.name());
+    Search {
+        schema: SCHEMA,
+        id: short_id(),
+        settings: Settings {
+            system: system.name().to_owned(),
+            definition: system.folder().digest(),
+            options: options.collect(),
+        },
+        run_id: args.run_id.clone(),
+        shard: args.shard,
+        seed: args.seed.unwrap_or_else(|| Seed::fresh().number()),
+        started: wall_clock(),
+        workloads: workloads.map(str::to_owned).collect(),
+        faults: Vec::from_iter(space.faults.iter().map(|fault| fault.name().to_owned())),
+        left_out,
+        control: args.control.clone(),
+        system_dir: system.directory().map(|dir| dir.display().to_string()),
+        ..Search::default()
+    }
+}
+
+/// The directory of the search that `--resume` or `--run-id` continues.
+fn find_earlier(args: &ExploreArgs, new: &Search) -> Result<Option<std::path::PathBuf>, Exit> {
+    if !args.resume && args.run_id.is_none() {
+        return Ok(None);
+    }
+    let parent = store::searches_dir(&args.results, &new.settings.system);
+    let read = |dir: &Path| store::read_head(dir).ok();
+    let all = store::find(std::slice::from_ref(&parent)).into_iter();
+    let mut same_shard: Vec<_> = all
+        .filter_map(|dir| Some((read(&dir)?, dir)))
+        .filter(|(old, _)| !old.is_merged && (&old.run_id, old.shard) == (&new.run_id, new.shard))
+        .collect();
+    same_shard.sort_by_key(|(old, _)| (old.settings == new.settings, old.started));
+    match same_shard.pop() {
+        Some((old, dir)) if old.settings == new.settings => Ok(Some(dir)),
+        Some((old, dir)) => Err(usage_error(format_args!(
+            "{} cannot be resumed: {}. Use its settings, or start a new search {}",
+            dir.display(),
+            match old.settings.options.join(" ") {
+                _ if old.settings.options == new.settings.options => {
+                    "the system's files have changed".to_owned()
+                }
+                none if none.is_empty() => "it has no options".to_owned(),
+                options => format!("its options are `{options}`"),
+            },
+            if args.run_id.is_some() {
+                "with another `--run-id`"
+            } else {
+                "without `--resume`"
+            },
+        ))),
+        None if args.resume => Err(usage_error(format_args!(
+            "{} has no search to resume: check `--results`, `--shard` and `--run-id`, or leave \
+             out `--resume`",
+            parent.display()
+        ))),
+        None => Ok(None),
+    }
+}

@@ -1,0 +1,357 @@
+//! Finds out what a search can vary on this host, and applies the options that select or fix
+//! something. Every option must have an effect.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster::Backend;
+use nemeses::Fault;
+use params::Params;
+use report::result::Exit;
+use systems::ValueRange;
+use toml::Table;
+use workloads::Workload;
+
+use crate::cli::{CellArgs, ExploreArgs};
+use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
+use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
+use crate::commands::{harness_error, spec_error, usage_error};
+use crate::explore::space::{Space, WorkloadChoice, set_param};
+use crate::preflight::clients::{
+    find_param_avoiding_missing_functions, missing_workload_functions,
+};
+use crate::run::observe::STATUS;
+use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
+use crate::suite::{self, Cell, Suite, uses_disk_layer};
+use crate::{backend, machines, output, preflight, run};
+
+const ALL: &str = "all";
+const NONE: &str = "none";
+
+/// The space of a search, and a sentence for each thing that it leaves out unasked.
+pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>), Exit> {
+    let cluster = |nodes, params: &[String]| {
+        suite_for_cluster("explore", &args.system, nodes, params).map_err(spec_error)
+    };
+    let mut suite = cluster(args.nodes.first().copied(), &args.system_param)?;
+    for &nodes in args.nodes.iter().skip(1) {
+        cluster(Some(nodes), &args.system_param)?;
+    }
+    assign_and_check_backends(
+        &mut suite,
+        &SuiteSelection::from_backend_args(&args.backend),
+    )
+    .await?;
+    let mut base = suite.cells.remove(0);
+    "explore".clone_into(&mut base.suite);
+    if let Some(path) = &args.known {
+        base.known = suite::load_known(path, &base).map_err(spec_error)?;
+    }
+    let control = parse_params(&args.control, "--control")?;
+    let control_params = base
+        .system
+        .params(control.iter().map(|(k, v)| (k.to_owned(), v.clone())));
+    control_params.map_err(|error| usage_error(format_args!("--control: {error}")))?;
+    if !args.control.is_empty() {
+        client_functions(&base, &base.system_params.merged(&control)).await?;
+    }
+    let keys = |table: &str, given: &[String]| -> Vec<String> {
+        let names = given.iter().filter_map(|text| text.split_once('='));
+        names.map(|(name, _)| format!("{table}.{name}")).collect()
+    };
+    let nodes: BTreeSet<usize> = match args.nodes[..] {
+        [] => base.system.node_counts().into_iter().collect(),
+        _ => args.nodes.iter().map(|&nodes| nodes as usize).collect(),
+    };
+    let hosts = args.backend.machines.as_deref().map(machines::load);
+    let mut space = Space {
+        system: system_key(&args.system).map_err(usage_error)?,
+        machines: hosts.transpose().map_err(spec_error)?.unwrap_or_default(),
+        functions: client_functions(&base, &base.system_params).await?,
+        workloads: Vec::new(),
+        faults: Vec::new(),
+        nodes: nodes.into_iter().collect(),
+        has_disk_layer: false,
+        pinned: [
+            keys(SYSTEM_PARAMS, &args.system_param),
+            keys(WORKLOAD_PARAMS, &args.workload_param),
+        ]
+        .concat(),
+        control,
+        base,
+    };
+    space.workloads = choose_workloads(args, &space)?;
+    let left_out = choose_faults(args, &mut space).await?;
+    Ok((space, left_out))
+}
+
+fn parse_params(given: &[String], flag: &str) -> Result<Params, Exit> {
+    let parse = |text: &String| {
+        let (name, value) =
+            parse_setting(text).map_err(|why| usage_error(format_args!("{flag}: {why}")))?;
+        Ok((name.to_owned(), serde_json::json!(value)))
+    };
+    given.iter().map(parse).collect()
+}
+
+/// Checks that the system is installed, and asks its client for its functions.
+async fn client_functions(cell: &Cell, params: &Params) -> Result<Vec<String>, Exit> {
+    let (system, exe) = (&cell.system, run::own_executable().map_err(harness_error)?);
+    let within = Duration::from_nanos(cell.start_within);
+    let is_remote = matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_));
+    let probed = match system.functions() {
+        Some(declared) if is_remote => return Ok(declared),
+        None if is_remote => system.probe_without_secrets(params, &exe, within).await,
+        _ => backend::probe_system(&cell.backend, system, params, &exe, within)
+            .await
+            .map(|info| info.client),
+    };
+    let hello = probed.map_err(|error| {
+        let why = system.secrets().hide(error.to_string());
+        output::error(format_args!("{}: {why}", system.name()));
+        output::eprintln(match is_remote {
+            true => "hint: list the client's `functions` in system.toml",
+            false => HINT,
+        });
+        Exit::Usage
+    })?;
+    system.check_functions(&hello).map_err(spec_error)?;
+    Ok(hello.can)
+}
+
+fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadChoice>, Exit> {
+    let mut supported: Vec<WorkloadChoice> = match space.base.is_observed() {
+        true => Vec::from_iter(with_safe_settings(space, space.base.workload)),
+        false => {
+            Vec::from_iter(workloads::driven().filter_map(|one| with_safe_settings(space, one)))
+        }
+    };
+    if supported.is_empty() && space.functions.iter().any(|name| name == STATUS) {
+        let status = workloads::find(workloads::STATUS);
+        supported.extend(status.and_then(|status| with_safe_settings(space, status)));
+    }
+    let names = Vec::from_iter(supported.iter().map(|choice| choice.workload.name()));
+    let system = space.base.system.name();
+    if names.is_empty() {
+        return Err(usage_error(format_args!(
+            "the client of {system} supports no workload: `schism client-test` lists what each needs"
+        )));
+    }
+    for name in args.workload.iter().chain(&args.skip_workload) {
+        let all = workloads::WORKLOADS.iter().map(|workload| workload.name());
+        if workloads::find(name).is_none() {
+            return Err(usage_error(params::Error::unknown("workload", name, all)));
+        } else if args.workload.contains(name) && !names.contains(&name.as_str()) {
+            return Err(usage_error(format_args!(
+                "the client of {system} does not support the workload {name}: choose from {}",
+                names.join(", ")
+            )));
+        }
+    }
+    supported.retain(|choice| {
+        let name = choice.workload.name().to_owned();
+        (args.workload.is_empty() || args.workload.contains(&name))
+            && !args.skip_workload.contains(&name)
+    });
+    if supported.is_empty() {
+        output::error("`--skip-workload` leaves no workload");
+        return Err(Exit::Nothing);
+    }
+    let system_params = parse_params(&args.system_param, "--system-param")?;
+    for choice in &mut supported {
+        for (name, value) in system_params.iter() {
+            set_param(&mut choice.fixed, SYSTEM_PARAMS, name, value);
+        }
+    }
+    pin_params(args, space, &mut supported)?;
+    Ok(supported)
+}
+
+/// A workload with the settings under which a correct system passes; `None` if the client does not
+/// support it.
+fn with_safe_settings(space: &Space, workload: &'static dyn Workload) -> Option<WorkloadChoice> {
+    let defaults = Params::resolve(workload.params(), []).ok()?;
+    let declaration = workload.declaration(&defaults).unwrap_or_default();
+    let mut settings = declaration.safe;
+    let named = settings.iter().map(|(k, v)| ((*k).to_owned(), v.clone()));
+    let params = defaults.merged(&named.collect());
+    if !missing_workload_functions(&space.functions, workload, &params).is_empty() {
+        let avoiding = find_param_avoiding_missing_functions(&space.functions, workload, &params);
+        settings.push(avoiding.filter(|(name, _)| declaration.tunable.contains(name))?);
+    }
+    let mut fixed = Table::from_iter([("workload".to_owned(), workload.name().into())]);
+    for (name, value) in settings {
+        set_param(&mut fixed, WORKLOAD_PARAMS, name, value);
+    }
+    for (name, range) in space.base.system.ranges() {
+        if let ValueRange::Fixed(value) = range {
+            set_param(&mut fixed, SYSTEM_PARAMS, name, value);
+        }
+    }
+    Some(WorkloadChoice { workload, fixed })
+}
+
+/// Sets each `--workload-param` and `--checker-param` for the workloads that accept it. One that
+/// none accepts is an error.
+fn pin_params(
+    args: &ExploreArgs,
+    space: &Space,
+    choices: &mut [WorkloadChoice],
+) -> Result<(), Exit> {
+    let of_workloads = args
+        .workload_param
+        .iter()
+        .map(|text| (WORKLOAD_PARAMS, text));
+    let of_checkers = args
+        .checker_param
+        .iter()
+        .map(|text| ("checker-params", text));
+    for (table, text) in of_workloads.chain(of_checkers) {
+        let given_if = |wanted: bool| Vec::from_iter(wanted.then(|| text.clone()));
+        let (name, value) = parse_setting(text).map_err(usage_error)?;
+        let (mut is_used, mut errors) = (false, Vec::new());
+        for choice in &mut *choices {
+            let cell = CellArgs {
+                workload: Some(choice.workload.name().to_owned()),
+                nodes: Some(space.base.nodes as u32),
+                system_param: args.system_param.clone(),
+                workload_param: given_if(table == WORKLOAD_PARAMS),
+                checker_param: given_if(table != WORKLOAD_PARAMS),
+                ..CellArgs::default()
+            };
+            let mut declared = choice.workload.params().iter();
+            let has_it = table == WORKLOAD_PARAMS && declared.any(|param| param.name == name);
+            match suite_for_run(&args.system, &cell) {
+                Ok(_) => {
+                    set_param(&mut choice.fixed, table, name, &value);
+                    is_used = true;
+                }
+                Err(error) if has_it => return Err(spec_error(error)),
+                Err(error) => errors.push(error),
+            }
+        }
+        if let Some(error) = errors.into_iter().next().filter(|_| !is_used) {
+            return Err(spec_error(error));
+        }
+    }
+    for choice in choices {
+        let missing = choice.missing_functions(&choice.fixed, &space.functions);
+        if let Some(missing) = missing.filter(|missing| !missing.is_empty()) {
+            return Err(usage_error(format_args!(
+                "--workload-param: with it, {} needs {}, which the client does not support",
+                choice.workload.name(),
+                missing.join(", ")
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Sets the faults of the space, and returns why some are left out.
+async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<String>, Exit> {
+    let possible = possible_faults(space).map_err(usage_error)?;
+    let find = |names: &[String]| -> Result<Vec<&'static str>, Exit> {
+        let names = names
+            .iter()
+            .filter(|name| ![ALL, NONE].contains(&name.as_str()));
+        let find = |name: &String| {
+            let own = space.base.system.faults().map(|(name, _)| name);
+            let all = own.chain(nemeses::FAULTS.iter().map(|fault| fault.name()));
+            let found = space.base.find_fault(name).map(Fault::name);
+            found.ok_or_else(|| usage_error(params::Error::unknown("fault", name, all)))
+        };
+        names.map(find).collect()
+    };
+    let (named, skipped) = (find(&args.fault)?, find(&args.skip_fault)?);
+    let has = |names: &[String], word: &str| names.iter().any(|name| name == word);
+    let takes_all = (args.fault.is_empty() || has(&args.fault, ALL)) && !has(&args.skip_fault, ALL);
+    let mut refusals = refusals_by_fault(space, &possible).await?;
+    let mut left_out = Vec::new();
+    for (fault, _) in &possible {
+        let (name, refusal) = (fault.name(), refusals.remove(0));
+        space.has_disk_layer |= refusal.is_none() && uses_disk_layer(*fault);
+        let is_named = named.contains(&name);
+        match refusal {
+            _ if skipped.contains(&name) || !(is_named || takes_all) => {}
+            _ if fault.damages_data() && !is_named => {}
+            Some(why) if is_named => return Err(usage_error(why)),
+            Some(_) if suite::needs_own_host(*fault) => {}
+            Some(why) => left_out.push(why),
+            None => space.faults.push(*fault),
+        }
+    }
+    let is_possible = |name: &&&str| possible.iter().any(|(fault, _)| fault.name() == **name);
+    if let Some(name) = named.iter().find(|name| !is_possible(name)) {
+        let names = Vec::from_iter(possible.iter().map(|(fault, _)| fault.name()));
+        return Err(usage_error(format_args!(
+            "`{name}` does not apply to {} with these workloads and numbers of servers: choose from {}",
+            space.base.system.name(),
+            names.join(", ")
+        )));
+    }
+    if takes_all && space.base.system.data_dir().is_none() {
+        left_out.push("disk faults, because system.toml declares no `data` directory".to_owned());
+    }
+    Ok(left_out)
+}
+
+/// The faults that some trial can draw, each with the cell of such a trial.
+fn possible_faults(space: &Space) -> Result<Vec<(&'static dyn Fault, Cell)>, String> {
+    let mut possible: Vec<(&'static dyn Fault, Cell)> = Vec::new();
+    let mut errors = Vec::new();
+    let sizes = space.nodes.iter().rev();
+    for (choice, &nodes) in sizes.flat_map(|n| space.workloads.iter().map(move |w| (w, n))) {
+        let mut table = choice.fixed.clone();
+        table.insert("nodes".to_owned(), (nodes as i64).into());
+        match space.resolve(table) {
+            Ok(cell) => {
+                for fault in cell.drawable_faults() {
+                    if possible
+                        .iter()
+                        .all(|(other, _)| other.name() != fault.name())
+                    {
+                        possible.push((fault, cell.clone()));
+                    }
+                }
+            }
+            Err(why) => errors.push(why),
+        }
+    }
+    match errors.len() == space.nodes.len() * space.workloads.len() {
+        true => Err(errors.remove(0)),
+        false => Ok(possible),
+    }
+}
+
+/// For each fault, why the backend cannot inject it.
+async fn refusals_by_fault(
+    space: &Space,
+    faults: &[(&'static dyn Fault, Cell)],
+) -> Result<Vec<Option<String>>, Exit> {
+    let id = |fault: &dyn Fault| format!("fault/{}", fault.name());
+    let cells = faults.iter().map(|(fault, cell)| Cell {
+        id: id(*fault),
+        random_faults: vec![fault.name().to_owned()],
+        ..cell.clone()
+    });
+    let mut suite = Suite {
+        name: space.base.suite.clone(),
+        cells: cells.collect(),
+        ..Suite::default()
+    };
+    let mut reasons = vec![None; faults.len()];
+    // Actions are probed only once no capability is missing.
+    loop {
+        let refusals = preflight::unsupported_faults(&suite).await;
+        if refusals.is_empty() {
+            return Ok(reasons);
+        }
+        for refusal in refusals {
+            let prefix = |index: &usize| format!("{}: ", id(faults[*index].0));
+            let index = (0..faults.len()).find(|index| refusal.contains(&prefix(index)));
+            let index = index.ok_or_else(|| harness_error(&refusal))?;
+            reasons[index] = Some(refusal.replacen(&prefix(&index), "", 1));
+            suite.cells.retain(|cell| cell.id != id(faults[index].0));
+        }
+    }
+}

@@ -1,0 +1,369 @@
+//! Groups the violations of a search into findings, by anomaly and smallest plan.
+//!
+//! A minimized finding explains a violation that has its anomaly, in a trial that has all features
+//! of its plan. Any other violation joins a finding with its anomaly that is yet to be minimized, or
+//! opens one. So a finding never absorbs a violation that happened without its cause.
+
+use std::collections::BTreeSet;
+
+use super::record::{Anomaly, Evidence, Finding, Search, Stage, Trial, Violation};
+
+/// How many trials of a finding are repeated before the search gives up on reproducing it.
+const ATTEMPTS_MAX: u32 = 3;
+/// How many plans of one anomaly are minimized as soon as they are found.
+const PLANS_PER_ANOMALY: usize = 2;
+/// A system is taken to have no leader if none of this many trials with a verdict had one.
+const LEADERLESS_AFTER: usize = 3;
+
+impl Finding {
+    pub fn is_minimized(&self) -> bool {
+        matches!(self.stage, Stage::Minimized | Stage::PartlyMinimized)
+    }
+
+    fn has_anomaly(&self, anomaly: &Anomaly) -> bool {
+        let mut all = self.evidence.anomalies.iter().chain([&self.anomaly]);
+        all.any(|own| match self.evidence.any_wording {
+            true => own.fingerprint == anomaly.fingerprint,
+            false => own == anomaly,
+        })
+    }
+
+    fn explains(&self, trial: &Trial, anomaly: &Anomaly) -> bool {
+        self.is_minimized()
+            && self.has_anomaly(anomaly)
+            && self.evidence.features.is_subset(&trial.features)
+    }
+
+    fn add_trial(&mut self, trial: &Trial) {
+        if !self.trials.contains(&trial.number) {
+            self.trials.push(trial.number);
+            self.workloads.insert(trial.workload.clone());
+        }
+    }
+
+    /// Makes a trial the one to minimize.
+    fn start_from(&mut self, trial: &Trial, violation: &Violation) {
+        (self.origin, self.stage) = (trial.number, Stage::Found);
+        self.evidence = Evidence {
+            summary: violation.summary.clone(),
+            after_ms: violation.after_ms,
+            plan: trial.plan.clone(),
+            features: trial.features.clone(),
+            run: trial.run.clone(),
+            ..Evidence::default()
+        };
+    }
+
+    /// Whether two findings have the same anomaly and, but for needless features, the same plan.
+    pub(super) fn is_same_as(&self, other: &Finding) -> bool {
+        let (ours, theirs) = (&self.evidence.features, &other.evidence.features);
+        let same_anomaly = self.has_anomaly(&other.anomaly) || other.has_anomaly(&self.anomaly);
+        match (self.is_minimized(), other.is_minimized()) {
+            _ if self.known != other.known => false,
+            _ if self.known.is_some() => self.anomaly.fingerprint == other.anomaly.fingerprint,
+            (true, true) if ours == theirs => {
+                same_anomaly || self.anomaly.fingerprint == other.anomaly.fingerprint
+            }
+            (true, true) => same_anomaly && (ours.is_subset(theirs) || theirs.is_subset(ours)),
+            (false, false) => same_anomaly,
+            _ => false,
+        }
+    }
+
+    /// Adds the trials of a finding that is the same, and keeps the smaller plan.
+    pub(super) fn absorb(&mut self, mut other: Finding) {
+        if other.evidence.features.len() < self.evidence.features.len() {
+            std::mem::swap(&mut self.evidence, &mut other.evidence);
+            (self.origin, self.stage) = (other.origin, other.stage);
+        }
+        self.evidence.anomalies.extend(other.evidence.anomalies);
+        self.evidence.anomalies.insert(other.anomaly);
+        self.evidence.any_wording |= other.evidence.any_wording;
+        other.trials.retain(|trial| !self.trials.contains(trial));
+        self.trials.extend(other.trials);
+        self.workloads.extend(other.workloads);
+    }
+}
+
+impl Search {
+    pub fn trial(&self, number: u64) -> Option<&Trial> {
+        self.trials.iter().find(|trial| trial.number == number)
+    }
+
+    /// The findings that `known` does not cover.
+    pub fn new_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|one| one.known.is_none())
+    }
+
+    pub(super) fn is_leaderless(&self) -> bool {
+        let decided = self.trials.iter().filter(|trial| trial.has_verdict());
+        decided.count() >= LEADERLESS_AFTER && !self.trials.iter().any(|trial| trial.had_leader)
+    }
+
+    /// Whether a trial with these features would probably show a minimized finding again.
+    pub(super) fn avoids(&self, workload: &str, features: &BTreeSet<String>) -> bool {
+        self.findings.iter().any(|finding| {
+            finding.is_minimized()
+                && finding.workloads.contains(workload)
+                && finding.evidence.features.is_subset(features)
+        })
+    }
+
+    /// The first violation of a trial that is neither known nor explained.
+    pub(super) fn unexplained<'t>(&self, trial: &'t Trial) -> Option<&'t Violation> {
+        trial.violations.iter().find(|violation| {
+            let explains = |finding: &Finding| finding.explains(trial, &violation.anomaly);
+            violation.known.is_none() && !self.findings.iter().any(explains)
+        })
+    }
+
+    /// Adds the violations of a trial to the findings.
+    pub(super) fn assign_violations(&mut self, trial: &Trial) {
+        let unexplained = self.unexplained(trial);
+        for violation in &trial.violations {
+            let is_unexplained = unexplained.is_some_and(|first| std::ptr::eq(first, violation));
+            let takes = |finding: &&mut Finding| match &violation.known {
+                Some(_) => {
+                    finding.known == violation.known
+                        && finding.anomaly.fingerprint == violation.anomaly.fingerprint
+                }
+                None if is_unexplained => {
+                    finding.known.is_none()
+                        && !finding.is_minimized()
+                        && finding.anomaly == violation.anomaly
+                }
+                None => finding.explains(trial, &violation.anomaly),
+            };
+            if let Some(finding) = self.findings.iter_mut().find(takes) {
+                finding.add_trial(trial);
+                if finding.stage == Stage::NotReproduced && finding.failed_attempts < ATTEMPTS_MAX {
+                    finding.start_from(trial, violation);
+                }
+            } else if is_unexplained || violation.known.is_some() {
+                self.findings_opened += 1;
+                let mut finding = Finding {
+                    number: self.findings_opened,
+                    anomaly: violation.anomaly.clone(),
+                    known: violation.known.clone(),
+                    ..Finding::default()
+                };
+                finding.add_trial(trial);
+                finding.start_from(trial, violation);
+                self.findings.push(finding);
+            }
+        }
+    }
+
+    /// The finding to minimize next: one whose fingerprint has the fewest minimized findings, and
+    /// none in progress. An anomaly that keeps recurring with other plans is probably one bug with
+    /// many causes, and waits until it `is_late`.
+    pub(super) fn next_to_minimize(&self, in_progress: &[u64], is_late: bool) -> Option<&Finding> {
+        let alike = |of: &Finding| {
+            let fingerprint = of.anomaly.fingerprint.clone();
+            let all = self.findings.iter();
+            all.filter(move |other| other.anomaly.fingerprint == fingerprint)
+        };
+        self.new_findings()
+            .filter(|finding| finding.stage == Stage::Found)
+            .filter(|finding| {
+                let done = alike(finding).filter(|other| other.is_minimized());
+                let same = done.filter(|other| other.has_anomaly(&finding.anomaly));
+                is_late || same.count() < PLANS_PER_ANOMALY
+            })
+            .filter(|finding| !alike(finding).any(|other| in_progress.contains(&other.number)))
+            .min_by_key(|finding| alike(finding).filter(|other| other.is_minimized()).count())
+    }
+
+    /// Stores the result of minimizing a finding, and regroups the violations that it may explain.
+    /// Returns the number of the finding that it has become part of.
+    pub(super) fn conclude_finding(
+        &mut self,
+        number: u64,
+        (stage, evidence): (Stage, Evidence),
+        in_progress: &[u64],
+    ) -> u64 {
+        let Some(index) = self.findings.iter().position(|one| one.number == number) else {
+            return number;
+        };
+        let mut finding = self.findings.remove(index);
+        (finding.stage, finding.evidence) = (stage, evidence);
+        if !finding.is_minimized() {
+            self.retry_with_later_trial(&mut finding);
+            self.findings.insert(index, finding);
+            return number;
+        }
+        // Its other trials have its anomaly, but perhaps not its cause.
+        let mut loose = std::mem::take(&mut finding.trials);
+        loose.retain(|&trial| trial != finding.origin);
+        finding.workloads.clear();
+        if let Some(origin) = self.trial(finding.origin) {
+            finding.add_trial(origin);
+        }
+        let same = |other: &&mut Finding| other.is_same_as(&finding);
+        let number = if let Some(earlier) = self.findings.iter_mut().find(same) {
+            earlier.absorb(finding);
+            earlier.number
+        } else {
+            self.findings.insert(index, finding);
+            number
+        };
+        loose.extend(self.remove_explained_findings(in_progress));
+        for number in loose {
+            if let Some(trial) = self.trial(number).cloned() {
+                self.assign_violations(&trial);
+            }
+        }
+        number
+    }
+
+    fn retry_with_later_trial(&self, finding: &mut Finding) {
+        if finding.stage != Stage::NotReproduced {
+            return;
+        }
+        finding.failed_attempts += 1;
+        let later = finding.trials.iter().skip_while(|&&n| n != finding.origin);
+        let next = later.copied().nth(1).and_then(|number| self.trial(number));
+        if let Some(trial) = next.filter(|_| finding.failed_attempts < ATTEMPTS_MAX)
+            && let Some(violation) =
+                (trial.violations.iter()).find(|one| one.anomaly == finding.anomaly)
+        {
+            finding.start_from(trial, violation);
+        }
+    }
+
+    /// Removes the unminimized findings whose origin a minimized one explains, and returns their
+    /// trials.
+    pub(super) fn remove_explained_findings(&mut self, in_progress: &[u64]) -> Vec<u64> {
+        let is_explained = |finding: &&Finding| {
+            let origin = self.trial(finding.origin);
+            let mut all = self.findings.iter();
+            !finding.is_minimized()
+                && !in_progress.contains(&finding.number)
+                && origin.is_some_and(|trial| all.any(|one| one.explains(trial, &finding.anomaly)))
+        };
+        let explained = self.new_findings().filter(is_explained);
+        let numbers: Vec<u64> = explained.map(|finding| finding.number).collect();
+        let removed = self
+            .findings
+            .extract_if(.., |finding| numbers.contains(&finding.number));
+        removed.flat_map(|finding| finding.trials).collect()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use report::result::Outcome;
+
+    use super::*;
+
+    fn set_of(names: &[&str]) -> BTreeSet<String> {
+        names.iter().map(|&name| name.to_owned()).collect()
+    }
+
+    /// Adds a trial of `watch`. Each anomaly is written as `fingerprint/wording`.
+    pub fn add_trial(search: &mut Search, features: &[&str], anomalies: &[&str]) {
+        let violation = |text: &&str| {
+            let (fingerprint, wording) = text.split_once('/').unwrap();
+            Violation {
+                anomaly: Anomaly {
+                    fingerprint: fingerprint.to_owned(),
+                    wording: wording.to_owned(),
+                },
+                summary: (*text).to_owned(),
+                after_ms: 1,
+                known: (fingerprint == "known").then(|| "https://issue".to_owned()),
+            }
+        };
+        let trial = Trial {
+            number: search.trials.len() as u64 + 1,
+            workload: "watch".to_owned(),
+            features: set_of(features),
+            faults: BTreeSet::new(),
+            outcome: match anomalies {
+                [] => Outcome::Passed,
+                _ => Outcome::Violation,
+            },
+            sentence: String::new(),
+            blind_spots: Vec::new(),
+            at_ms: 0,
+            duration_ms: 1,
+            faulty_ms: 0,
+            had_leader: true,
+            behaviours: Vec::new(),
+            violations: anomalies.iter().map(violation).collect(),
+            plan: String::new(),
+            run: None,
+        };
+        search.trials.push(trial.clone());
+        search.assign_violations(&trial);
+    }
+
+    pub fn minimize(search: &mut Search, number: u64, features: &[&str]) -> u64 {
+        let evidence = Evidence {
+            features: set_of(features),
+            ..Evidence::default()
+        };
+        search.conclude_finding(number, (Stage::Minimized, evidence), &[])
+    }
+
+    fn trials_by_finding(search: &Search) -> Vec<Vec<u64>> {
+        let findings = search.findings.iter();
+        findings.map(|finding| finding.trials.clone()).collect()
+    }
+
+    #[test]
+    fn one_anomaly_with_two_causes_is_two_findings() {
+        let mut search = Search::default();
+        add_trial(&mut search, &["kill", "rate"], &["gap/a"]);
+        add_trial(&mut search, &["kill"], &["gap/a"]);
+        add_trial(&mut search, &["cut"], &["gap/a"]);
+        assert_eq!(trials_by_finding(&search), [[1, 2, 3]]);
+        assert!(!search.avoids("watch", &set_of(&["kill", "rate"])));
+        minimize(&mut search, 1, &["kill"]);
+        assert_eq!(trials_by_finding(&search), [vec![1, 2], vec![3]]);
+        assert_eq!(search.next_to_minimize(&[], false).unwrap().origin, 3);
+        assert!(search.avoids("watch", &set_of(&["kill", "cut"])));
+        assert!(!search.avoids("watch", &set_of(&["cut"])));
+        assert!(!search.avoids("set", &set_of(&["kill"])));
+    }
+
+    #[test]
+    fn another_wording_is_another_finding_unless_it_has_the_same_plan() {
+        let mut search = Search::default();
+        add_trial(&mut search, &["progress"], &["gap/a"]);
+        minimize(&mut search, 1, &["progress"]);
+        add_trial(&mut search, &["progress", "skip"], &["gap/b"]);
+        assert_eq!(minimize(&mut search, 2, &["progress", "skip"]), 2);
+        add_trial(&mut search, &["progress", "rate"], &["gap/c"]);
+        assert_eq!(minimize(&mut search, 3, &["progress"]), 1);
+        add_trial(&mut search, &["progress"], &["gap/c"]);
+        assert_eq!(trials_by_finding(&search), [vec![1, 3, 4], vec![2]]);
+    }
+
+    #[test]
+    fn a_known_or_explained_violation_does_not_hide_another_in_its_trial() {
+        let mut search = Search::default();
+        add_trial(&mut search, &["kill"], &["gap/a"]);
+        minimize(&mut search, 1, &["kill"]);
+        add_trial(&mut search, &["kill"], &["known/a", "gap/a", "crash/a"]);
+        let new = search.new_findings().map(|one| &one.anomaly.fingerprint);
+        assert_eq!(Vec::from_iter(new), ["gap", "crash"]);
+        assert_eq!(search.findings.len(), 3);
+    }
+
+    #[test]
+    fn a_finding_that_does_not_reproduce_stays_and_is_retried_with_later_trials() {
+        let mut search = Search::default();
+        for attempt in 1..=5 {
+            add_trial(&mut search, &["kill"], &["gap/a"]);
+            let next = search
+                .next_to_minimize(&[], false)
+                .map(|finding| finding.origin);
+            assert_eq!(next, Some(attempt).filter(|_| attempt <= 3));
+            if next.is_some() {
+                search.conclude_finding(1, (Stage::NotReproduced, Evidence::default()), &[]);
+            }
+        }
+        assert_eq!(trials_by_finding(&search), [[1, 2, 3, 4, 5]]);
+    }
+}

@@ -1,0 +1,233 @@
+//! Follows up a finding: repeats its plan, minimizes it, measures how often the smallest plan shows
+//! it, and reruns that plan with the `--control` parameters.
+
+use std::collections::BTreeSet;
+
+use super::record::{Anomaly, Evidence, Finding, Rate, Stage, Violation};
+use super::runner::{Observation, Runner};
+use super::space::Space;
+use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS};
+use crate::shrink::{TrialOutcome, describe_size, minimize};
+use crate::suite::Cell;
+
+const SECOND: u64 = 1_000_000_000;
+/// A plan that has not shown its finding again in this many runs is not minimized.
+const REPEATS_MAX: u32 = 6;
+/// A candidate gets this many times the runs that the original plan needed, up to `TRIES_MAX`.
+const TRIES_FACTOR: u32 = 2;
+const TRIES_MAX: u32 = 6;
+/// The number of runs that measure a rate.
+const RATE_RUNS: u32 = 5;
+
+pub(super) struct FollowUp<'s> {
+    space: &'s Space,
+    runner: &'s Runner,
+    anomaly: Anomaly,
+    /// The anomalies of other findings. Minimizing must not turn this finding into one of them.
+    taken: BTreeSet<Anomaly>,
+    /// The end of the time for minimizing, on the runner's clock.
+    until_ns: u64,
+    evidence: Evidence,
+    /// The latest run that showed the finding.
+    shown_by: Option<Observation>,
+    number: u64,
+    has_stopped: bool,
+    /// Why a run could not be started.
+    error: Option<String>,
+}
+
+impl<'s> FollowUp<'s> {
+    pub fn new(
+        space: &'s Space,
+        runner: &'s Runner,
+        finding: &Finding,
+        others: &[Finding],
+        until_ns: u64,
+    ) -> FollowUp<'s> {
+        let others = others.iter().filter(|other| other.is_minimized());
+        let anomalies = |one: &Finding| {
+            let all = one.evidence.anomalies.clone().into_iter();
+            all.chain([one.anomaly.clone()])
+        };
+        FollowUp {
+            space,
+            runner,
+            anomaly: finding.anomaly.clone(),
+            taken: others.flat_map(anomalies).collect(),
+            until_ns,
+            evidence: finding.evidence.clone(),
+            shown_by: None,
+            number: finding.number,
+            has_stopped: false,
+            error: None,
+        }
+    }
+
+    /// Returns the finding's new stage and evidence. If the search stops first, the stage is
+    /// [`Stage::Found`], with the smallest plan so far.
+    ///
+    /// # Errors
+    /// If the plan cannot be run. That says nothing about the finding.
+    pub async fn run(mut self) -> Result<(Stage, Evidence), String> {
+        let mut cell = self.space.resolve_plan(&self.evidence.plan)?;
+        cell.id = format!("finding-{}", self.number);
+        let repeats = self.repeat_until_shown(&cell).await;
+        self.evidence.rate = repeats;
+        let stage = if repeats.hits > 0 {
+            let tries = (TRIES_FACTOR * (repeats.runs + repeats.undecided)).min(TRIES_MAX);
+            cell = self.minimize(cell, tries).await;
+            let stage = match self.has_stopped {
+                _ if self.runner.is_cancelled() => Stage::Found,
+                true => Stage::PartlyMinimized,
+                false => Stage::Minimized,
+            };
+            self.measure(&cell).await;
+            stage
+        } else if self.runner.is_cancelled() {
+            Stage::Found
+        } else {
+            Stage::NotReproduced
+        };
+        self.evidence.plan = cell.to_toml(cell.seed.unwrap_or(0), &[]);
+        self.evidence.features = self.space.features(&cell);
+        describe_plan(self.space, &cell, &mut self.evidence);
+        let kept = self.shown_by.as_ref();
+        let kept = kept.and_then(|run| self.runner.keep(run, &cell.id));
+        self.evidence.run = kept.or(self.evidence.run.take());
+        self.error.map_or(Ok((stage, self.evidence)), Err)
+    }
+
+    /// Runs the original plan until it shows the finding. If it shows the fingerprint twice with
+    /// other words instead, the wording is taken to vary.
+    async fn repeat_until_shown(&mut self, cell: &Cell) -> Rate {
+        let (mut rate, mut reworded) = (Rate::default(), 0);
+        while rate.hits == 0 && rate.runs + rate.undecided < REPEATS_MAX {
+            let Some(run) = self.run_cell(cell).await else {
+                break;
+            };
+            let mut violations = run.trial.violations.iter();
+            reworded += u32::from(violations.any(|one| self.is_reworded(&one.anomaly)));
+            self.evidence.any_wording |= reworded >= 2;
+            self.count_run(run, &mut rate);
+        }
+        rate
+    }
+
+    async fn minimize(&mut self, cell: Cell, tries: u32) -> Cell {
+        let (after_ns, space) = (self.evidence.after_ms * 1_000_000, self.space);
+        let try_plan = async |_: &str, candidate: &Cell| {
+            let mut rate = Rate::default();
+            while rate.hits == 0 && rate.runs + rate.undecided < tries {
+                let has_time = self.runner.clock.now() < self.until_ns;
+                let run = if has_time {
+                    self.run_cell(candidate).await
+                } else {
+                    None
+                };
+                let Some(run) = run else {
+                    self.has_stopped = true;
+                    return TrialOutcome::Stopped;
+                };
+                self.count_run(run, &mut rate);
+            }
+            if candidate.faults.is_empty() && self.evidence.without_faults.hits == 0 {
+                self.evidence.without_faults = rate;
+            }
+            match rate.hits {
+                0 => TrialOutcome::NotReproduced,
+                _ => TrialOutcome::Reproduced(self.evidence.after_ms * 1_000_000),
+            }
+        };
+        // Fewer clients make a race rarer, and tell nothing about its cause.
+        let clients = CLIENTS
+            .iter()
+            .map(|name| format!("{WORKLOAD_PARAMS}.{name}"));
+        let pinned = Vec::from_iter(clients.chain(space.pinned.iter().cloned()));
+        let mut smallest = minimize(cell, after_ns, &pinned, try_plan).await;
+        // On a system without the bug, the plan must be long enough to pass.
+        let ends = smallest.faults.iter().map(|fault| {
+            let delay_ns = fault.trigger.as_ref().map_or(0, |trigger| trigger.delay_ns);
+            fault.at_ns + delay_ns + fault.for_ns.unwrap_or(0) + fault.overhead_ns() + SECOND
+        });
+        let needed_ns = ends.max().unwrap_or(0).next_multiple_of(SECOND);
+        smallest.time_limit = smallest.time_limit.max(needed_ns);
+        smallest
+    }
+
+    async fn measure(&mut self, cell: &Cell) {
+        let mut rate = Rate::default();
+        for _ in 0..RATE_RUNS {
+            let Some(run) = self.run_cell(cell).await else {
+                break;
+            };
+            self.count_run(run, &mut rate);
+        }
+        self.evidence.rate = rate;
+        if self.space.control.iter().next().is_none() {
+            return;
+        }
+        let control = Cell {
+            system_params: cell.system_params.merged(&self.space.control),
+            ..cell.clone()
+        };
+        for _ in 0..RATE_RUNS {
+            let Some(run) = self.run_cell(&control).await else {
+                break;
+            };
+            let mut found = run.trial.violations.iter();
+            let is_hit = found.any(|one| one.anomaly.fingerprint == self.anomaly.fingerprint);
+            self.evidence.control.add(is_hit, run.trial.has_verdict());
+        }
+    }
+
+    /// Runs a cell; `None` if the search stops first, or cannot run cells.
+    async fn run_cell(&mut self, cell: &Cell) -> Option<Observation> {
+        if self.runner.is_cancelled() {
+            return None;
+        }
+        let run = self.runner.run(cell).await;
+        let run = run.map_err(|why| self.error = Some(why)).ok()?;
+        (!self.runner.is_cancelled()).then_some(run)
+    }
+
+    fn is_reworded(&self, anomaly: &Anomaly) -> bool {
+        anomaly.fingerprint == self.anomaly.fingerprint
+            && *anomaly != self.anomaly
+            && !self.taken.contains(anomaly)
+    }
+
+    /// Adds a run to a rate, and keeps it as evidence if it shows the finding.
+    fn count_run(&mut self, run: Observation, rate: &mut Rate) {
+        let shows = |one: &&Violation| {
+            one.anomaly == self.anomaly
+                || (self.evidence.any_wording && self.is_reworded(&one.anomaly))
+        };
+        let shown = run.trial.violations.iter().find(shows);
+        rate.add(shown.is_some(), run.trial.has_verdict());
+        if let Some(violation) = shown {
+            self.evidence.summary.clone_from(&violation.summary);
+            self.evidence.after_ms = violation.after_ms;
+            // Only those of the latest plan: a larger one may have had other bugs too.
+            if rate.hits == 1 {
+                self.evidence.anomalies.clear();
+            }
+            let all = run.trial.violations.iter().map(|one| one.anomaly.clone());
+            self.evidence.anomalies.extend(all);
+            self.shown_by = Some(run);
+        }
+    }
+}
+
+impl Rate {
+    fn add(&mut self, is_hit: bool, has_verdict: bool) {
+        self.hits += u32::from(is_hit);
+        self.runs += u32::from(has_verdict);
+        self.undecided += u32::from(!has_verdict);
+    }
+}
+
+/// Sets the fields of `evidence` that show a plan to the user.
+pub(super) fn describe_plan(space: &Space, cell: &Cell, evidence: &mut Evidence) {
+    evidence.cell = cell.to_brief_toml(&space.system);
+    evidence.size = describe_size(cell);
+}

@@ -1,0 +1,274 @@
+//! Runs a search until its time is up: starts trials and follow-ups as capacity allows, and records
+//! each result.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use history::clock::Clock;
+use report::result::Outcome;
+use tokio::sync::watch;
+
+use super::capacity::Capacity;
+use super::draw::draw_trial;
+use super::follow_up::{FollowUp, describe_plan};
+use super::progress::SearchProgress;
+use super::publish;
+use super::record::{Evidence, Search, Stage, Trial};
+use super::runner::{Observation, Runner};
+use super::space::Space;
+use super::store::Store;
+use crate::interrupt::Interrupt;
+
+const MS: u64 = 1_000_000;
+const TICK: Duration = Duration::from_millis(100);
+/// How often the report is rewritten while the search runs.
+const PUBLISH_EVERY_NS: u64 = 30_000 * MS;
+/// One finding is minimized for at most this share of the search, and at least this long.
+const MINIMIZE_SHARE: u64 = 8;
+const MINIMIZE_FOR_MIN_NS: u64 = 180_000 * MS;
+/// A search gives up if the harness fails in this many trials in a row.
+const HARNESS_FAILURES_MAX: usize = 8;
+/// How many runs are kept of a finding before and after it is minimized, and of the trials that have
+/// one of the outcomes without a verdict.
+const KEPT_UNEXPLAINED: usize = 20;
+const KEPT_EXPLAINED: usize = 3;
+const KEPT_UNDECIDED: usize = 20;
+
+/// The limits of one session of a search.
+pub struct Limits {
+    /// The time for the whole search, including earlier sessions.
+    pub within_ns: u64,
+    pub jobs: Option<usize>,
+    pub fail_fast: bool,
+}
+
+enum Finished {
+    Trial(u64, BTreeSet<String>, Result<Box<Observation>, String>),
+    FollowUp(u64, Result<Box<(Stage, Evidence)>, String>),
+}
+
+struct Scheduler<'s> {
+    space: &'s Space,
+    runner: &'s Runner,
+    limits: &'s Limits,
+    search: &'s mut Search,
+    store: &'s mut Store,
+    progress: SearchProgress,
+    capacity: Capacity,
+    tasks: FuturesUnordered<LocalBoxFuture<'s, Finished>>,
+    /// The numbers of the findings that are being followed up.
+    minimizing: Vec<u64>,
+    last_number: u64,
+    behaviours: BTreeSet<u32>,
+    /// The time that earlier sessions spent.
+    earlier_ns: u64,
+}
+
+/// Runs a search until its time is up or a signal arrives.
+///
+/// # Errors
+/// If the harness cannot go on. The search has the results up to then.
+pub async fn run(
+    space: &Space,
+    search: &mut Search,
+    store: &mut Store,
+    limits: &Limits,
+    interrupt: &Interrupt,
+) -> Result<(), String> {
+    let (stop, cancel) = watch::channel(false);
+    let runner = Runner {
+        dir: store.dir.clone(),
+        cancel,
+        clock: Clock::start(),
+    };
+    search.is_complete = false;
+    let trials = || search.trials.iter();
+    let mut scheduler = Scheduler {
+        progress: SearchProgress::start(search, &store.dir, limits.within_ns),
+        capacity: Capacity::new(limits.jobs),
+        tasks: FuturesUnordered::new(),
+        minimizing: Vec::new(),
+        last_number: trials().map(|trial| trial.number).max().unwrap_or(0),
+        behaviours: trials().flat_map(|one| one.behaviours.clone()).collect(),
+        earlier_ns: search.spent_ms * MS,
+        runner: &runner,
+        space,
+        limits,
+        search,
+        store,
+    };
+    let (mut result, mut published_ns) = (Ok(()), 0);
+    while !runner.is_cancelled() || !scheduler.tasks.is_empty() {
+        if !runner.is_cancelled() {
+            result = result.and_then(|()| scheduler.start_runs());
+            let is_done = scheduler.is_done();
+            if is_done || result.is_err() || interrupt.borrow().is_some() {
+                scheduler.search.is_complete = is_done;
+                scheduler.progress.announce_stop(is_done);
+                stop.send_replace(true);
+            }
+        }
+        tokio::select! {
+            Some(finished) = scheduler.tasks.next() => result = result.and(scheduler.record(finished)),
+            () = tokio::time::sleep(TICK) => {}
+        }
+        scheduler.search.spent_ms = scheduler.spent_ns() / MS;
+        let (running, minimizing) = (scheduler.tasks.len(), scheduler.minimizing.len());
+        scheduler
+            .progress
+            .show(scheduler.search, running, minimizing);
+        if runner.clock.now() > published_ns + PUBLISH_EVERY_NS {
+            published_ns = runner.clock.now();
+            publish::write_reports(&scheduler.store.dir, scheduler.search);
+        }
+    }
+    scheduler.describe_unminimized_findings();
+    scheduler.store.remove_scratch();
+    result.and(scheduler.store.save(scheduler.search))
+}
+
+impl Scheduler<'_> {
+    fn spent_ns(&self) -> u64 {
+        self.earlier_ns + self.runner.clock.now()
+    }
+
+    fn left_ns(&self) -> u64 {
+        self.limits.within_ns.saturating_sub(self.spent_ns())
+    }
+
+    fn is_done(&self) -> bool {
+        self.left_ns() == 0 || (self.limits.fail_fast && self.search.new_findings().count() > 0)
+    }
+
+    /// Starts follow-ups and trials. Follow-ups get half of the capacity, and all of it in the last
+    /// quarter, when a new finding could no longer be minimized.
+    fn start_runs(&mut self) -> Result<(), String> {
+        let (space, runner) = (self.space, self.runner);
+        while !self.is_done() && self.capacity.admits(self.tasks.len(), runner.clock.now()) {
+            let is_late = self.left_ns() < self.limits.within_ns / 4;
+            let may_follow_up = is_late || 2 * self.minimizing.len() < self.tasks.len().max(1);
+            let next = self.search.next_to_minimize(&self.minimizing, is_late);
+            if let Some(finding) = next.filter(|_| may_follow_up) {
+                let for_ns = (self.limits.within_ns / MINIMIZE_SHARE).max(MINIMIZE_FOR_MIN_NS);
+                let (until_ns, number) = (runner.clock.now() + for_ns, finding.number);
+                let task = FollowUp::new(space, runner, finding, &self.search.findings, until_ns);
+                let task = task.run();
+                let task = task.map(move |result| Finished::FollowUp(number, result.map(Box::new)));
+                self.tasks.push(task.boxed_local());
+                self.minimizing.push(number);
+                continue;
+            }
+            self.last_number += 1;
+            let number = self.last_number;
+            let trial = draw_trial(space, self.search, number)
+                .map_err(|why| format!("no valid trial could be drawn: {why}"))?;
+            let task = async move {
+                let run = runner.run(&trial.cell).await;
+                Finished::Trial(number, trial.features, run.map(Box::new))
+            };
+            self.tasks.push(task.boxed_local());
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, finished: Finished) -> Result<(), String> {
+        match finished {
+            Finished::Trial(number, features, run) => {
+                self.record_trial(number, features, &*run?)?
+            }
+            Finished::FollowUp(number, result) => {
+                self.minimizing.retain(|&other| other != number);
+                let result =
+                    result.map_err(|why| format!("cannot repeat finding {number}: {why}"))?;
+                let stage = result.0;
+                let into = self
+                    .search
+                    .conclude_finding(number, *result, &self.minimizing);
+                self.progress
+                    .announce_follow_up(self.search, number, stage, into);
+            }
+        }
+        self.progress.announce_new_findings(self.search);
+        self.store.save(self.search)?;
+        let mut latest = self.search.trials.iter().rev().take(HARNESS_FAILURES_MAX);
+        let failed = latest
+            .clone()
+            .filter(|one| one.outcome == Outcome::HarnessFailed);
+        match latest.next() {
+            Some(last) if failed.count() == HARNESS_FAILURES_MAX => Err(format!(
+                "the harness failed in {HARNESS_FAILURES_MAX} trials in a row. {}",
+                last.sentence
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn record_trial(
+        &mut self,
+        number: u64,
+        features: BTreeSet<String>,
+        run: &Observation,
+    ) -> Result<(), String> {
+        // A trial that the end of the search cut short shows nothing, unless it has a violation.
+        if self.runner.is_cancelled() && !run.trial.has_verdict() {
+            return Ok(());
+        }
+        self.capacity.record_run(run.was_starved);
+        if self.search.version.is_empty() {
+            self.search.version.clone_from(&run.version);
+        }
+        let mut trial = Trial {
+            number,
+            features,
+            at_ms: self.spent_ns() / MS,
+            ..run.trial.clone()
+        };
+        trial.behaviours.retain(|&one| self.behaviours.insert(one));
+        if self.is_worth_keeping(&trial) {
+            trial.run = self.runner.keep(run, &format!("trial-{number}"));
+        }
+        self.store.append(&trial)?;
+        self.progress.announce_trial(&trial);
+        self.search.assign_violations(&trial);
+        self.search.trials.push(trial);
+        Ok(())
+    }
+
+    fn is_worth_keeping(&self, trial: &Trial) -> bool {
+        let unexplained = self.search.unexplained(trial);
+        let kept = self.search.trials.iter().filter(|one| one.run.is_some());
+        match unexplained.or(trial.violations.first()) {
+            Some(violation) => {
+                let has_anomaly = |one: &&Trial| {
+                    let mut violations = one.violations.iter();
+                    violations.any(|other| other.anomaly == violation.anomaly)
+                };
+                let alike = kept.filter(has_anomaly);
+                match unexplained {
+                    Some(_) => {
+                        let open = alike.filter(|one| self.search.unexplained(one).is_some());
+                        open.count() < KEPT_UNEXPLAINED
+                    }
+                    None => alike.count() < KEPT_EXPLAINED,
+                }
+            }
+            None if trial.has_verdict() => false,
+            None => kept.filter(|one| one.outcome == trial.outcome).count() < KEPT_UNDECIDED,
+        }
+    }
+
+    /// Gives each finding that no follow-up has reached its original plan as a cell.
+    fn describe_unminimized_findings(&mut self) {
+        for finding in &mut self.search.findings {
+            if finding.evidence.cell.is_empty()
+                && let Ok(mut cell) = self.space.resolve_plan(&finding.evidence.plan)
+            {
+                cell.id = format!("finding-{}", finding.number);
+                describe_plan(self.space, &cell, &mut finding.evidence);
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! A search's results as text: for the terminal, as Markdown, and as a suite of its findings.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use report::{plural, printable};
+
+use super::record::{Finding, Rate, Search, Stage};
+use crate::progress::display_path;
+
+/// The terminal shows this many reasons for trials without a verdict.
+const REASONS_SHOWN: usize = 3;
+
+/// Formats a time as `45s` or `12m05s`.
+pub(super) fn format_minutes(ms: u64) -> String {
+    match ((ms + 500) / 60_000, (ms + 500) / 1000 % 60) {
+        (0, seconds) => format!("{seconds}s"),
+        (minutes, 0) => format!("{minutes}m"),
+        (minutes, seconds) => format!("{minutes}m{seconds:02}s"),
+    }
+}
+
+/// Describes a rate: `shown in 4 of 5 runs`.
+pub(super) fn describe_rate(rate: Rate) -> String {
+    let shown = format!(
+        "shown in {} of {}",
+        rate.hits,
+        plural(rate.runs.into(), "run")
+    );
+    match (rate.runs, rate.undecided) {
+        (0, 0) => "not measured".to_owned(),
+        (0, undecided) => format!("no verdict in {}", plural(undecided.into(), "run")),
+        (_, 0) => shown,
+        (_, undecided) => format!("{shown}, and {undecided} more had no verdict"),
+    }
+}
+
+/// The findings in the order of a report: new before known, minimized before others, and those of
+/// one fingerprint together.
+pub(super) fn sorted_findings(search: &Search) -> Vec<&Finding> {
+    let mut findings = Vec::from_iter(&search.findings);
+    findings.sort_by_key(|one| {
+        (
+            one.known.is_some(),
+            !one.is_minimized(),
+            &one.anomaly.fingerprint,
+        )
+    });
+    findings
+}
+
+/// The facts about a finding, as pairs of label and text.
+pub(super) fn finding_facts(search: &Search, finding: &Finding) -> Vec<(&'static str, String)> {
+    let evidence = &finding.evidence;
+    let workloads = Vec::from_iter(finding.workloads.iter().cloned()).join(", ");
+    let trials = plural(finding.trials.len() as u64, "trial");
+    let mut facts = vec![("found", format!("in {trials} of {workloads}"))];
+    if let Some(issue) = &finding.known {
+        facts.push(("known", issue.clone()));
+        return facts;
+    }
+    let stage = match finding.stage {
+        Stage::Found => {
+            "not minimized, or not to the end; `--resume` with a longer `--within` goes on"
+        }
+        Stage::NotReproduced => "not minimized, because it did not reproduce",
+        Stage::PartlyMinimized => "minimized until the time for one finding was up",
+        Stage::Minimized => "minimized",
+    };
+    let plan = [evidence.size.as_str(), stage].join("; ");
+    facts.push(("plan", plan.trim_start_matches("; ").to_owned()));
+    if finding.is_minimized() {
+        let features = Vec::from_iter(evidence.features.iter().cloned());
+        facts.push(match features.join(", ") {
+            none if none.is_empty() => ("needs", "no fault and no varied setting".to_owned()),
+            features => ("needs", features),
+        });
+    }
+    facts.push(("repeated", describe_rate(evidence.rate)));
+    if evidence.without_faults != Rate::default() {
+        facts.push(("without faults", describe_rate(evidence.without_faults)));
+    }
+    if !search.control.is_empty() {
+        let (control, rate) = (search.control.join(" "), describe_rate(evidence.control));
+        facts.push(("control", format!("with {control}: {rate}")));
+    }
+    facts
+}
+
+/// The results for the terminal: the findings, what qualifies the verdict, and the verdict.
+pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
+    let mut text = String::new();
+    for finding in sorted_findings(search) {
+        let (number, evidence) = (finding.number, &finding.evidence);
+        let _ = writeln!(text, "\nfinding {number}: {}", finding.anomaly.fingerprint);
+        let _ = writeln!(text, "  {}", evidence.summary);
+        let report = evidence.run.as_ref();
+        let report = report.map(|run| ("report", display_path(&dir.join(run).join("report.html"))));
+        for (label, fact) in finding_facts(search, finding).into_iter().chain(report) {
+            let _ = writeln!(text, "  {label}: {fact}");
+        }
+        if finding.is_minimized() {
+            text.push('\n');
+            for line in evidence.cell.lines() {
+                let _ = writeln!(text, "    {line}");
+            }
+        }
+    }
+    text.push('\n');
+    for figure in search.figures() {
+        let _ = writeln!(text, "{figure}");
+    }
+    for group in search.undecided_reasons().iter().take(REASONS_SHOWN) {
+        let trials = plural(group.count, "trial");
+        let _ = writeln!(text, "no verdict in {trials}, such as: {}", group.example);
+    }
+    for spot in search.blind_spots() {
+        let _ = writeln!(text, "blind spot: {spot}");
+    }
+    let _ = writeln!(text, "{}", search.verdict().1);
+    let _ = writeln!(text, "{}", display_path(&dir.join("index.html")));
+    Vec::from_iter(text.lines().map(printable)).join("\n")
+}
+
+/// The results as Markdown. They are an indented code block, in which no text is markup.
+pub(super) fn as_markdown(search: &Search) -> String {
+    let mut text = "## schism explore\n\n".to_owned();
+    let (system, version) = (&search.settings.system, &search.version);
+    let head = printable(&format!("{system} {version}: {}", search.verdict().1)).into_owned();
+    for line in format!("{head}\n{}", for_terminal(search, Path::new(""))).lines() {
+        let _ = writeln!(text, "    {line}");
+    }
+    text
+}
+
+/// A suite with a cell for each finding; `None` if there is none.
+pub(super) fn as_suite(search: &Search) -> Option<String> {
+    let mut cells = String::new();
+    for finding in sorted_findings(search) {
+        let evidence = &finding.evidence;
+        if evidence.cell.is_empty() {
+            continue;
+        }
+        for line in evidence.summary.lines() {
+            let _ = write!(cells, "\n# {}", printable(line));
+        }
+        for line in evidence.cell.lines() {
+            // A relative path would be resolved from this file.
+            let _ = match search.system_dir.as_deref() {
+                Some(dir) if line.starts_with("system = ") => {
+                    write!(cells, "\nsystem = {}", toml::Value::from(dir))
+                }
+                _ => write!(cells, "\n{line}"),
+            };
+        }
+        cells.push('\n');
+    }
+    let name = toml::Value::from(format!("{}-findings", search.settings.system));
+    (!cells.is_empty()).then(|| format!("name = {name}\n{cells}"))
+}

@@ -1,0 +1,180 @@
+//! `schism explore`: findings, resuming, shards and options.
+
+use std::path::Path;
+use std::process::Stdio;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use crate::assertions::{assert_contains, assert_exits, split_args, wait_until};
+use crate::files::{read, read_json_lines, write};
+use crate::support::command;
+
+const LATEST: &str = "results/explore-conclave/latest";
+/// A search in which nearly every trial misses an event within seconds.
+const WATCH_GAP: &str = "explore conclave --system-param watch-gap=true --workload watch \
+    --workload-param reconnect-every=300ms --workload-param rewind=0 --workload-param skip=0 \
+    --workload-param rate=50 --nodes 1 --fault none --seed 1 --jobs 1";
+
+fn read_search(dir: &Path) -> Value {
+    serde_json::from_str(&read(dir.join(LATEST).join("search.json"))).unwrap()
+}
+
+/// Starts a search, and interrupts it once its stored state meets a condition.
+fn interrupt_when(dir: &Path, line: &str, condition: impl Fn(&Value) -> bool) -> Option<i32> {
+    let mut search = command(dir, &split_args(line));
+    let mut search = search.stdout(Stdio::null()).spawn().unwrap();
+    let stored = || {
+        let mut searches = std::fs::read_dir(dir.join("results/explore-conclave")).ok()?;
+        let text = std::fs::read(searches.next()?.ok()?.path().join("search.json")).ok()?;
+        serde_json::from_slice(&text).ok()
+    };
+    // A search has no end of its own here, so this waits for as long as the test may take.
+    while !stored().is_some_and(|stored| condition(&stored)) {
+        assert!(search.try_wait().unwrap().is_none(), "the search ended");
+        crate::assertions::sleep_briefly();
+    }
+    kill(Pid::from_raw(search.id() as i32), Signal::SIGINT).unwrap();
+    wait_until("the search stops", || search.try_wait().unwrap().is_some());
+    search.wait().unwrap().code()
+}
+
+#[test]
+fn an_interrupted_search_resumes_and_minimizes_its_finding_to_a_cell_that_shows_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let line = format!("{WATCH_GAP} --within 10m --control watch-gap=false");
+    let stage = |search: &Value| search["findings"][0]["stage"].clone();
+    assert_eq!(
+        interrupt_when(dir, &line, |all| stage(all) == "found"),
+        Some(1)
+    );
+    let id = read_search(dir)["id"].clone();
+    let other = assert_exits(2, dir, &split_args("explore conclave --resume"));
+    assert_contains(&other.stderr, &["cannot be resumed", "watch-gap=true"]);
+
+    let resumed = format!("{line} --resume");
+    let is_minimized = |all: &Value| stage(all) == "minimized";
+    assert_eq!(interrupt_when(dir, &resumed, is_minimized), Some(1));
+    let search = read_search(dir);
+    assert_eq!(search["id"], id);
+    let evidence = &search["findings"][0]["evidence"];
+    assert!(evidence["rate"]["hits"].as_u64() > Some(0), "{evidence}");
+    assert_eq!(evidence["control"]["hits"], 0);
+    assert!(evidence["control"]["runs"].as_u64() > Some(0), "{evidence}");
+    let report = dir.join(LATEST).join(evidence["run"].as_str().unwrap());
+    assert!(report.join("report.html").is_file());
+    assert!(!dir.join(LATEST).join(".running").exists());
+    let findings = format!("run {LATEST}/findings.toml --cell finding-1 --repeat 3");
+    assert_contains(
+        &assert_exits(1, dir, &split_args(&findings)).stdout,
+        &["watch"],
+    );
+}
+
+#[test]
+fn shards_of_a_correct_system_pass_only_together_and_keep_only_summaries() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    // The first shard is too short for a trial, and is then extended.
+    let shard = |shard: &str, within: &str| {
+        format!(
+            "explore conclave --workload set --workload-param rate=50 --nodes 1 --fault none \
+             --jobs 1 --run-id 7 --results shards --shard {shard} --within {within}"
+        )
+    };
+    let short = assert_exits(3, dir, &split_args(&shard("1/2", "1s")));
+    assert_contains(&short.stdout, &["no trial of set reached a verdict"]);
+    let extended = assert_exits(0, dir, &split_args(&shard("1/2", "20s")));
+    assert_contains(&extended.stderr, &["resuming"]);
+    let merge = split_args("merge shards --run-id 7");
+    assert_contains(
+        &assert_exits(4, dir, &merge).stdout,
+        &["shard 2/2 is missing"],
+    );
+    assert_exits(3, dir, &split_args(&shard("2/2", "1s")));
+    assert_exits(0, dir, &merge);
+    let trials = read_json_lines(dir.join(LATEST).join("trials.jsonl"));
+    assert!(trials.iter().all(|trial| trial["outcome"] == "passed"));
+    assert!(!trials.is_empty() && !dir.join(LATEST).join("runs").exists());
+}
+
+#[test]
+fn a_known_violation_is_listed_but_is_no_new_finding() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let first = format!("{WATCH_GAP} --within 10m --fail-fast --results first");
+    assert_exits(1, dir, &split_args(&first));
+    let trials = read_json_lines(dir.join("first/explore-conclave/latest/trials.jsonl"));
+    let violations = trials
+        .iter()
+        .filter_map(|trial| trial["violations"].as_array());
+    let known = violations.flatten().map(|violation| {
+        let fingerprint = &violation["anomaly"]["fingerprint"];
+        format!(
+            "[[known]]\nfingerprint = {fingerprint}\nissue = 'https://example.com/1'\n\
+             owner = 'us'\nexpires = 2999-01-01\n"
+        )
+    });
+    write(dir, "known.toml", String::from_iter(known));
+    let line = format!("{WATCH_GAP} --within 10m --known known.toml");
+    interrupt_when(dir, &line, |all| all["findings"][0].is_object());
+    let findings = read_search(dir)["findings"].clone();
+    let mut findings = findings.as_array().unwrap().iter();
+    assert!(findings.any(|finding| finding["known"] == "https://example.com/1"));
+}
+
+#[test]
+fn an_option_without_effect_is_refused_before_the_search() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir, "known.toml", "[[known]]\nfingerprint = 'x'");
+    for (options, expected) in [
+        ("--within 0s", "needs time"),
+        ("--workload regster", "did you mean"),
+        ("--workload bank", "does not support the workload bank"),
+        ("--workload-param rat=5", "unknown parameter"),
+        ("--workload-param rate=fast", "expected an integer"),
+        (
+            "--workload watch --workload-param compact-every=1s",
+            "needs compact",
+        ),
+        (
+            "--workload ids --checker-param max_wake_ups=1",
+            "max_wake_ups",
+        ),
+        ("--system-param snapshot-evry=5", "snapshot-every"),
+        ("--control bin=x", "--control"),
+        ("--skip-fault kil", "did you mean"),
+        ("--fault add-member", "does not apply to conclave"),
+        ("--fault machine-clock", "never set"),
+        ("--known known.toml", "known.toml"),
+        ("--resume", "no search to resume"),
+    ] {
+        let line = format!("explore conclave {options}");
+        assert_contains(
+            &assert_exits(2, &dir, &split_args(&line)).stderr,
+            &[expected],
+        );
+    }
+    assert!(!dir.path().join("results").exists());
+}
+
+#[test]
+fn a_rendered_job_runs_the_search_with_its_options_as_text() {
+    let dir = tempfile::tempdir().unwrap();
+    let render = |code, scheduler, search: &[&str]| {
+        let args = [&["render", scheduler, "--shards", "2", "--"], search].concat();
+        assert_exits(code, &dir, &args)
+    };
+    let search = ["explore", "etcd", "--system-param", "flags=$(a) ${{ b }}"];
+    let options = r#"explore "$suite" --system-param 'flags=$(a) ${{ b }}' --shard"#;
+    assert_contains(&render(0, "slurm", &search).stdout, &[options]);
+    assert_contains(
+        &render(0, "github", &search).stdout,
+        &["'flags=$(a) $''{{ b }}'"],
+    );
+    assert_contains(&render(2, "slurm", &["explore", "etc"]).stderr, &["etcd"]);
+    render(2, "slurm", &["explore", "etcd", "--shard", "1/2"]);
+    render(2, "slurm", &["run", "first"]);
+}
