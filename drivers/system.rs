@@ -176,6 +176,11 @@ impl System {
         &self.defaults
     }
 
+    /// The values that a search may give to each parameter that has a range.
+    pub fn ranges(&self) -> &BTreeMap<String, ranges::ValueRange> {
+        &self.ranges.params
+    }
+
     /// The system's parameters, with `given` overriding the defaults.
     ///
     /// # Errors

@@ -7,11 +7,9 @@ use params::SpecError;
 use toml::Spanned;
 
 use super::System;
-use super::schema::{Names, RawDefinition, SERVERS};
+use super::schema::{NODES_MAX, Names, RawDefinition, SERVERS};
 use super::shorthand::Shorthand;
 use crate::server::{client_port_of, server_number};
-
-pub(super) const NODES_MAX: usize = 100;
 
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
@@ -52,6 +50,16 @@ impl System {
     pub fn default_nodes(&self) -> Option<usize> {
         let declared = self.layout.nodes.as_ref().map(|nodes| *nodes.get_ref());
         declared.or(Some(self.layout.ports.len()).filter(|&count| count > 1))
+    }
+
+    /// The numbers of servers that a search tries: those in `[ranges]`, or else the number that the
+    /// system declares, or else 1, 3 and 5.
+    pub fn node_counts(&self) -> Vec<usize> {
+        match (self.ranges.nodes.is_empty(), self.default_nodes()) {
+            (false, _) => self.ranges.nodes.clone(),
+            (true, Some(declared)) => vec![declared],
+            (true, None) => vec![1, 3, 5],
+        }
     }
 
     /// The position of a node in `start-order`. Nodes that it does not name come last.

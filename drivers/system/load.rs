@@ -66,6 +66,7 @@ impl System {
         };
         let defaults =
             parameters::parse_defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
+        let ranges = Ranges::parse(&raw.ranges, &defaults, &at)?;
         let roles = roles::resolve_roles(raw.roles, &services, &defaults, &at)?;
         let mut bad_log: Vec<String> = CRASH_PATTERNS.iter().map(|&one| one.to_owned()).collect();
         for pattern in raw.bad_log {
@@ -96,7 +97,7 @@ impl System {
                 .map(|(name, line)| (name, line.into_inner()))
                 .collect()
         };
-        let mut system = System {
+        let system = System {
             name: name.to_owned(),
             is_built_in,
             folder,
@@ -116,7 +117,7 @@ impl System {
             is_confined: raw.confined.unwrap_or(true),
             extra_ports: raw.extra_ports,
             defaults,
-            ranges: Ranges::default(),
+            ranges,
             packages: raw.packages,
             from: raw.from,
             version: raw.version,
@@ -129,7 +130,6 @@ impl System {
             membership: raw.membership,
             source,
         };
-        system.ranges = system.parse_ranges(&raw.ranges)?;
         system.validate_placement()?;
         system.validate_layout()?;
         system.validate(system.default_nodes().unwrap_or(3), &system.defaults)?;

@@ -1,13 +1,13 @@
 //! The table `[ranges]` of `system.toml`: the values that a search may give to each parameter.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use params::{SpecError, exact_ns, parse_duration};
+use params::{Params, SpecError, exact_ns, parse_duration};
 use serde_json::Value;
 use toml::Spanned;
 
-use super::System;
-use super::layout::NODES_MAX;
+use super::schema::NODES_MAX;
 
 /// The key that lists numbers of servers, and is not a parameter.
 const NODES: &str = "nodes";
@@ -63,48 +63,36 @@ impl ValueRange {
 /// The validated table.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Ranges {
-    params: BTreeMap<String, ValueRange>,
-    nodes: Vec<usize>,
+    pub(super) params: BTreeMap<String, ValueRange>,
+    pub(super) nodes: Vec<usize>,
 }
 
-impl System {
-    /// The range of each parameter that has one.
-    pub fn ranges(&self) -> &BTreeMap<String, ValueRange> {
-        &self.ranges.params
-    }
-
-    /// The numbers of servers that a search tries: those in `[ranges]`, or else the number that the
-    /// system declares, or else 1, 3 and 5.
-    pub fn node_counts(&self) -> Vec<usize> {
-        match (self.ranges.nodes.is_empty(), self.default_nodes()) {
-            (false, _) => self.ranges.nodes.clone(),
-            (true, Some(declared)) => vec![declared],
-            (true, None) => vec![1, 3, 5],
-        }
-    }
-
-    pub(super) fn parse_ranges(&self, raw: &RawRanges) -> Result<Ranges, SpecError> {
+impl Ranges {
+    /// Validates the table against the system's parameters. `at` makes an error with a location.
+    pub(super) fn parse(
+        raw: &RawRanges,
+        defaults: &Params,
+        at: &impl Fn(Range<usize>, String) -> SpecError,
+    ) -> Result<Ranges, SpecError> {
         let mut ranges = Ranges::default();
         for (key, value) in raw {
             let name = key.get_ref();
             let plain = serde_json::to_value(value.get_ref()).unwrap_or_default();
             let range = ValueRange::parse(plain)
-                .map_err(|why| self.error_at(value.span(), why).help(FORMS))?;
+                .map_err(|why| at(value.span(), why.to_owned()).help(FORMS))?;
             if name == NODES {
                 ranges.nodes = node_counts_of(&range).ok_or_else(|| {
                     let message = format!("expected numbers of servers from 1 to {NODES_MAX}");
-                    self.error_at(value.span(), message).help("write [3, 5]")
+                    at(value.span(), message).help("write [3, 5]")
                 })?;
                 continue;
             }
             for written in range.written_values() {
-                self.params([(name.clone(), written)])
-                    .map_err(|error| match error {
-                        params::Error::Unknown { .. } => self
-                            .error_at(key.span(), error.to_string())
-                            .help("declare it in `[params]`, with its default"),
-                        _ => self.error_at(value.span(), error.to_string()),
-                    })?;
+                Params::like(defaults, [(name.clone(), written)]).map_err(|error| match error {
+                    params::Error::Unknown { .. } => at(key.span(), error.to_string())
+                        .help("declare it in `[params]`, with its default"),
+                    _ => at(value.span(), error.to_string()),
+                })?;
             }
             ranges.params.insert(name.clone(), range);
         }
@@ -131,6 +119,7 @@ mod tests {
 
     use super::super::tests::parse_definition;
     use super::*;
+    use crate::System;
 
     fn system_with_ranges(lines: &str) -> Result<System, SpecError> {
         parse_definition(&format!(

@@ -12,6 +12,9 @@ use toml::Spanned;
 use super::shorthand::Shorthand;
 use super::time_zone::TimeZone;
 
+/// The maximum number of servers.
+pub(super) const NODES_MAX: usize = 100;
+
 /// The top-level keys of `system.toml`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]

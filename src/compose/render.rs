@@ -58,10 +58,14 @@ pub(super) fn render_conversion(
     let mut system = client.keys.to_string() + &render_services(groups, &mut scripts);
     let hosts = Table::try_from(hosts).expect("lists of strings");
     system += &render_table("hosts", hosts);
-    system += &render_table("params", client.params);
+    let params = render_table("params", client.params);
+    system += &params;
     if let Some(ms) = product.and_then(|product| product.election_timeout_ms(&servers[0])) {
+        if params.is_empty() {
+            system += "\n[params]\n";
+        }
         system += &format!(
-            "\n[params]\nelection-timeout = \"{ms}ms\"  # sets fault durations only: keep it equal to the servers' setting\n"
+            "election-timeout = \"{ms}ms\"  # sets fault durations only: keep it equal to the servers' setting\n"
         );
     }
     if !scripts.files.is_empty() {

@@ -132,7 +132,7 @@ impl Proxy {
                 self.forward_reply(&invoke, &request, reply)
             }
             RequestPurpose::Relay => {
-                if self.is_sharded && reply["x"] == "ok" {
+                if self.is_sharded && invoke["f"] == "status" && reply["x"] == "ok" {
                     reply["value"] = to_sharded_status(reply["value"].take());
                 }
                 vec![Output::ToHarness(reply, NOW)]
