@@ -31,10 +31,8 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     let (mut store, mut search) = match find_earlier(&args, &new)? {
         Some(dir) => {
             let store = Store::open(&dir).map_err(usage_error)?;
-            let search = Search {
-                control: new.control,
-                ..store::read(&dir).map_err(harness_error)?
-            };
+            let mut search = store::read(&dir).map_err(harness_error)?;
+            search.set_control(new.control);
             (store, search)
         }
         None => (
@@ -106,6 +104,7 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         id: short_id(),
         settings: Settings {
             system: system.name().to_owned(),
+            installed: space.version.clone(),
             definition: system.folder().digest(),
             options: options.collect(),
         },
@@ -142,7 +141,7 @@ fn find_earlier(args: &ExploreArgs, new: &Search) -> Result<Option<std::path::Pa
             dir.display(),
             match old.settings.options.join(" ") {
                 _ if old.settings.options == new.settings.options => {
-                    "the system's files have changed".to_owned()
+                    "the system's files or its version have changed".to_owned()
                 }
                 none if none.is_empty() => "it has no options".to_owned(),
                 options => format!("its options are `{options}`"),

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::record::{Anomaly, Evidence, Finding, Search, Stage, Trial, Violation};
+use super::record::{Anomaly, Evidence, Finding, Rate, Search, Stage, Trial, Violation};
 
 /// How many trials of a finding are repeated before the search gives up on reproducing it.
 const ATTEMPTS_MAX: u32 = 3;
@@ -93,6 +93,20 @@ impl Search {
     /// The findings that `known` does not cover.
     pub fn new_findings(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|one| one.known.is_none())
+    }
+
+    /// Sets the `--control` arguments. If they differ, the findings are followed up again.
+    pub fn set_control(&mut self, control: Vec<String>) {
+        if control == self.control {
+            return;
+        }
+        for finding in &mut self.findings {
+            finding.evidence.control = Rate::default();
+            if finding.is_minimized() && !control.is_empty() {
+                finding.stage = Stage::Found;
+            }
+        }
+        self.control = control;
     }
 
     pub(super) fn is_leaderless(&self) -> bool {

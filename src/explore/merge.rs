@@ -51,7 +51,7 @@ pub fn merge(
         .find(|(_, one)| identity(one) != identity(first))
     {
         return Err(MergeError::Mixed(format!(
-            "{} and {} differ in system, options, run id or number of shards: merge them \
+            "{} and {} differ in system, version, options, run id or number of shards: merge them \
              separately, or select one search with `--run-id`",
             first_dir.display(),
             dir.display()

@@ -52,6 +52,8 @@ pub struct Search {
 pub struct Settings {
     /// The system's name.
     pub system: String,
+    /// The version that the system's programs report on this host; empty if they run on others.
+    pub installed: String,
     /// The digest of the system's files.
     pub definition: String,
     /// The options that select or fix something, as they were given.

@@ -23,6 +23,8 @@ pub struct Space {
     pub machines: Vec<Machine>,
     /// The functions that the client supports.
     pub functions: Vec<String>,
+    /// The system's version; empty if its programs are on other hosts.
+    pub version: String,
     pub workloads: Vec<WorkloadChoice>,
     pub faults: Vec<&'static dyn Fault>,
     pub nodes: Vec<usize>,

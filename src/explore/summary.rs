@@ -44,6 +44,11 @@ impl Search {
             )
         } else if 2 * decided < self.trials.len() {
             inconclusive(format!("only {decided} of {trials} reached a verdict"))
+        } else if let Some((feature, decided, all)) = self.feature_without_verdicts() {
+            inconclusive(format!(
+                "only {decided} of the {all} trials with {feature} reached a verdict, which may \
+                 be a bug; see their reports"
+            ))
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
         } else if !untested.is_empty() {
@@ -57,6 +62,24 @@ impl Search {
                 format!("No new finding in {trials}, of which {decided} reached a verdict.");
             (Exit::Passed, sentence)
         }
+    }
+
+    /// A fault or setting whose trials mostly lack a verdict, as when servers do not recover from
+    /// it, with the numbers of its trials that have one and of all.
+    fn feature_without_verdicts(&self) -> Option<(&str, usize, usize)> {
+        let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        for trial in &self.trials {
+            for feature in &trial.features {
+                let (decided, all) = counts.entry(feature).or_default();
+                (*decided, *all) = (*decided + usize::from(trial.has_verdict()), *all + 1);
+            }
+        }
+        let counts = counts.into_iter();
+        counts
+            .map(|(feature, (decided, all))| (feature, decided, all))
+            // A third at most, and never by one or two unlucky trials.
+            .filter(|(_, decided, all)| 3 * (decided + 1) <= *all)
+            .max_by_key(|(_, decided, all)| all - decided)
     }
 
     pub(super) fn outcome_count(&self, outcome: Outcome) -> usize {
@@ -210,6 +233,11 @@ mod tests {
         for change in inconclusive {
             assert_eq!(exit_after(change), Exit::Inconclusive);
         }
+        let never_recovers = exit_after(&|search| {
+            (0..3).for_each(|_| add_trial(search, &["fault cut"], &[]));
+            search.trials[3..].iter_mut().for_each(undecide);
+        });
+        assert_eq!(never_recovers, Exit::Inconclusive);
         let missing = exit_after(&|search| search.missing.push("shard 2/2".to_owned()));
         assert_eq!(missing, Exit::Harness);
         let known = exit_after(&|search| add_trial(search, &[], &["known/a"]));

@@ -107,6 +107,14 @@ pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
         }
     }
     text.push('\n');
+    if search
+        .findings
+        .iter()
+        .any(|one| !one.evidence.cell.is_empty())
+    {
+        let suite = display_path(&dir.join("findings.toml"));
+        let _ = writeln!(text, "To repeat the findings: schism run {suite}");
+    }
     for figure in search.figures() {
         let _ = writeln!(text, "{figure}");
     }

@@ -53,7 +53,7 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         .params(control.iter().map(|(k, v)| (k.to_owned(), v.clone())));
     control_params.map_err(|error| usage_error(format_args!("--control: {error}")))?;
     if !args.control.is_empty() {
-        client_functions(&base, &base.system_params.merged(&control)).await?;
+        probe(&base, &base.system_params.merged(&control)).await?;
     }
     let keys = |table: &str, given: &[String]| -> Vec<String> {
         let names = given.iter().filter_map(|text| text.split_once('='));
@@ -64,10 +64,12 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         _ => args.nodes.iter().map(|&nodes| nodes as usize).collect(),
     };
     let hosts = args.backend.machines.as_deref().map(machines::load);
+    let (functions, version) = probe(&base, &base.system_params).await?;
     let mut space = Space {
         system: system_key(&args.system).map_err(usage_error)?,
         machines: hosts.transpose().map_err(spec_error)?.unwrap_or_default(),
-        functions: client_functions(&base, &base.system_params).await?,
+        functions,
+        version,
         workloads: Vec::new(),
         faults: Vec::new(),
         nodes: nodes.into_iter().collect(),
@@ -94,19 +96,23 @@ fn parse_params(given: &[String], flag: &str) -> Result<Params, Exit> {
     given.iter().map(parse).collect()
 }
 
-/// Checks that the system is installed, and asks its client for its functions.
-async fn client_functions(cell: &Cell, params: &Params) -> Result<Vec<String>, Exit> {
+/// Checks that the system is installed, and returns its client's functions and its version.
+async fn probe(cell: &Cell, params: &Params) -> Result<(Vec<String>, String), Exit> {
     let (system, exe) = (&cell.system, run::own_executable().map_err(harness_error)?);
     let within = Duration::from_nanos(cell.start_within);
     let is_remote = matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_));
     let probed = match system.functions() {
-        Some(declared) if is_remote => return Ok(declared),
-        None if is_remote => system.probe_without_secrets(params, &exe, within).await,
-        _ => backend::probe_system(&cell.backend, system, params, &exe, within)
-            .await
-            .map(|info| info.client),
+        Some(declared) if is_remote => return Ok((declared, String::new())),
+        None if is_remote => {
+            let hello = system.probe_without_secrets(params, &exe, within).await;
+            hello.map(|hello| (hello, String::new()))
+        }
+        _ => {
+            let info = backend::probe_system(&cell.backend, system, params, &exe, within).await;
+            info.map(|info| (info.client, info.version))
+        }
     };
-    let hello = probed.map_err(|error| {
+    let (hello, version) = probed.map_err(|error| {
         let why = system.secrets().hide(error.to_string());
         output::error(format_args!("{}: {why}", system.name()));
         output::eprintln(match is_remote {
@@ -116,7 +122,7 @@ async fn client_functions(cell: &Cell, params: &Params) -> Result<Vec<String>, E
         Exit::Usage
     })?;
     system.check_functions(&hello).map_err(spec_error)?;
-    Ok(hello.can)
+    Ok((hello.can, version))
 }
 
 fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadChoice>, Exit> {
