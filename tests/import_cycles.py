@@ -2,7 +2,7 @@
 """Fails if more than three Rust files import each other in a cycle.
 
 A file imports the file that defines an item which it names, in a `use` or in a path; re-exports
-are followed. Test code and `mod` declarations do not count.
+are followed. Test code, `mod` declarations and visibilities do not count.
 
     tests/import_cycles.py [DIRECTORY...]
 """
@@ -21,6 +21,7 @@ COMMENT_OR_LITERAL = re.compile(
 )
 TEST_ITEM = re.compile(r"#\[cfg\((?:all\()?test\b[^\]]*\]")
 USE = re.compile(r"\buse\s+([^;]+);")
+VISIBILITY = re.compile(r"\bpub\(in [\w:]+\)")
 MOD = re.compile(r"\bmod\s+(\w+)\s*;")
 PATH = re.compile(r"(?<![\w:])\w+(?:::\w+)+")
 DEFINITION = re.compile(r"\b(?:fn|struct|enum|trait|type|const|static)\s+(\w+)")
@@ -81,7 +82,7 @@ def load(file: Path, parent: Module | None) -> Iterator[Module]:
                 module.globs.append(path[:-1])
             else:
                 module.aliases[name] = path
-    module.paths += [path.split("::") for path in PATH.findall(USE.sub("", code))]
+    module.paths += [path.split("::") for path in PATH.findall(USE.sub("", VISIBILITY.sub("", code)))]
     yield module
     directory = file.parent if file.stem in ("lib", "main", "mod") else file.with_suffix("")
     for name in MOD.findall(code):
