@@ -181,6 +181,11 @@ impl System {
         &self.ranges.params
     }
 
+    /// The workloads that a search leaves out unless it is asked for them.
+    pub fn skipped_workloads(&self) -> &[String] {
+        &self.ranges.skipped_workloads
+    }
+
     /// The system's parameters, with `given` overriding the defaults.
     ///
     /// # Errors

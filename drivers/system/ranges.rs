@@ -9,8 +9,9 @@ use toml::Spanned;
 
 use super::schema::NODES_MAX;
 
-/// The key that lists numbers of servers, and is not a parameter.
+/// The keys that are not parameters.
 const NODES: &str = "nodes";
+const SKIP_WORKLOADS: &str = "skip-workloads";
 const FORMS: &str = "write { min = 10, max = 1000 }, a list of values, or one value";
 
 pub(super) type RawRanges = BTreeMap<Spanned<String>, Spanned<toml::Value>>;
@@ -65,6 +66,7 @@ impl ValueRange {
 pub(super) struct Ranges {
     pub(super) params: BTreeMap<String, ValueRange>,
     pub(super) nodes: Vec<usize>,
+    pub(super) skipped_workloads: Vec<String>,
 }
 
 impl Ranges {
@@ -78,6 +80,11 @@ impl Ranges {
         for (key, value) in raw {
             let name = key.get_ref();
             let plain = serde_json::to_value(value.get_ref()).unwrap_or_default();
+            if name == SKIP_WORKLOADS {
+                ranges.skipped_workloads = serde_json::from_value(plain)
+                    .map_err(|_| at(value.span(), "expected a list of workloads".to_owned()))?;
+                continue;
+            }
             let range = ValueRange::parse(plain)
                 .map_err(|why| at(value.span(), why.to_owned()).help(FORMS))?;
             if name == NODES {
@@ -159,6 +166,7 @@ mod tests {
             ("n = { from = 1, to = 2 }", "`min` and `max`"),
             ("n = { min = 1, max = '2s' }", "or durations"),
             ("wait = { min = 1, max = 2 }", "expected a duration"),
+            ("skip-workloads = 'lock'", "a list of workloads"),
             ("nodes = [0]", "numbers of servers"),
         ] {
             let error = system_with_ranges(line).unwrap_err();

@@ -17,7 +17,7 @@ pub struct ExploreArgs {
     #[arg(add = ArgValueCandidates::new(completion::systems))]
     pub system: String,
     /// The time for the search and for minimizing its findings, including earlier sessions if it
-    /// resumes.
+    /// resumes. Trials that are running by then still finish.
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     pub within: String,
     /// Set a system parameter in every trial; may be repeated.

@@ -62,7 +62,7 @@ impl SearchProgress {
         let status = || {
             let undecided = search.trials.iter().filter(|one| !one.has_verdict());
             format!(
-                "{} of {} · {}, {} without a verdict · {} · {} running, {minimizing} minimizing",
+                "{}/{} · {}, {} undecided · {} · {} running, {minimizing} minimizing",
                 format_minutes(search.spent_ms),
                 format_minutes(self.within_ms),
                 plural(search.trials.len() as u64, "trial"),
@@ -130,9 +130,14 @@ impl SearchProgress {
         }
     }
 
-    pub fn announce_stop(&self, is_done: bool) {
-        if !is_done {
-            self.print("stopping: healing faults and writing the results so far");
+    pub fn announce_stop(&self) {
+        self.print("stopping: healing faults and writing the results so far");
+    }
+
+    pub fn announce_time_up(&self, running: usize) {
+        if running > 0 {
+            let trials = plural(running as u64, "running trial");
+            self.print(&format!("time is up: waiting for {trials}"));
         }
     }
 

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// The version of the stored format.
 pub const SCHEMA: u32 = 1;
 
+/// The beginning of a feature that is a fault, which its name follows.
+pub const FAULT_FEATURE: &str = "fault ";
+
 /// A search, or several shards of one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Search {

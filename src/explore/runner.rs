@@ -168,7 +168,9 @@ fn wording(counterexample: &Counterexample) -> String {
     let texts = notes.filter_map(checkers::Row::context_note);
     let texts = Vec::from_iter(texts.chain([counterexample.summary.as_str()]));
     let text = log_pattern::normalize(&texts.join(" "));
-    let words = text.split('-').map(|word| word.trim_end_matches('s'));
+    // A client with one process is named without that word.
+    let words = text.split('-').filter(|word| *word != "process");
+    let words = words.map(|word| word.trim_end_matches('s'));
     // Shorter words are mostly units and names.
     let words = BTreeSet::from_iter(words.filter(|word| word.len() > 2));
     digest_of(Vec::from_iter(words).join(" ").as_bytes())[..8].to_owned()
@@ -264,6 +266,7 @@ mod tests {
             of("n1 lost 1 write in 5 ms"),
             of("n3 lost 20 writes in 2 s")
         );
+        assert_eq!(of("given to c3"), of("given to process 0 on c1"));
         assert_ne!(of("n1 lost 1 write"), of("n1 repeated 1 write"));
     }
 }

@@ -52,7 +52,9 @@ enum Finished {
 
 struct Scheduler<'s> {
     space: &'s Space,
+    /// Trials and follow-ups have a runner each, because they are cancelled at different times.
     runner: &'s Runner,
+    follow_up_runner: &'s Runner,
     limits: &'s Limits,
     search: &'s mut Search,
     store: &'s mut Store,
@@ -69,6 +71,9 @@ struct Scheduler<'s> {
 
 /// Runs a search until its time is up or a signal arrives.
 ///
+/// Trials that are running when the time is up go on to their end. Cancelling them would drop
+/// mostly the slow ones, in which the system hangs, and leave those that pass.
+///
 /// # Errors
 /// If the harness cannot go on. The search has the results up to then.
 pub async fn run(
@@ -78,12 +83,12 @@ pub async fn run(
     limits: &Limits,
     interrupt: &Interrupt,
 ) -> Result<(), String> {
-    let (stop, cancel) = watch::channel(false);
-    let runner = Runner {
-        dir: store.dir.clone(),
-        cancel,
-        clock: Clock::start(),
-    };
+    let clock = Clock::start();
+    let [(stop_trials, runner), (stop_follow_ups, follow_up_runner)] = [(); 2].map(|()| {
+        let (stop, cancel) = watch::channel(false);
+        let dir = store.dir.clone();
+        (stop, Runner { dir, cancel, clock })
+    });
     search.is_complete = false;
     let trials = || search.trials.iter();
     let mut scheduler = Scheduler {
@@ -95,21 +100,31 @@ pub async fn run(
         behaviours: trials().flat_map(|one| one.behaviours.clone()).collect(),
         earlier_ns: search.spent_ms * MS,
         runner: &runner,
+        follow_up_runner: &follow_up_runner,
         space,
         limits,
         search,
         store,
     };
     let (mut result, mut published_ns) = (Ok(()), 0);
-    while !runner.is_cancelled() || !scheduler.tasks.is_empty() {
-        if !runner.is_cancelled() {
+    loop {
+        if !follow_up_runner.is_cancelled() {
             result = result.and_then(|()| scheduler.start_runs());
-            let is_done = scheduler.is_done();
-            if is_done || result.is_err() || interrupt.borrow().is_some() {
-                scheduler.search.is_complete = is_done;
-                scheduler.progress.announce_stop(is_done);
-                stop.send_replace(true);
-            }
+        }
+        let is_aborted = result.is_err() || interrupt.borrow().is_some();
+        if (is_aborted || scheduler.has_failed_fast()) && !stop_trials.send_replace(true) {
+            scheduler.progress.announce_stop();
+        }
+        if (runner.is_cancelled() || scheduler.left_ns() == 0)
+            && !stop_follow_ups.send_replace(true)
+            && !runner.is_cancelled()
+        {
+            let trials = scheduler.tasks.len() - scheduler.minimizing.len();
+            scheduler.progress.announce_time_up(trials);
+        }
+        if follow_up_runner.is_cancelled() && scheduler.tasks.is_empty() {
+            scheduler.search.is_complete = !is_aborted;
+            break;
         }
         tokio::select! {
             Some(finished) = scheduler.tasks.next() => result = result.and(scheduler.record(finished)),
@@ -139,22 +154,31 @@ impl Scheduler<'_> {
         self.limits.within_ns.saturating_sub(self.spent_ns())
     }
 
-    fn is_done(&self) -> bool {
-        self.left_ns() == 0 || (self.limits.fail_fast && self.search.new_findings().count() > 0)
+    fn has_failed_fast(&self) -> bool {
+        self.limits.fail_fast && self.search.new_findings().count() > 0
     }
 
     /// Starts follow-ups and trials. Follow-ups get half of the capacity, and all of it in the last
     /// quarter, when a new finding could no longer be minimized.
     fn start_runs(&mut self) -> Result<(), String> {
         let (space, runner) = (self.space, self.runner);
-        while !self.is_done() && self.capacity.admits(self.tasks.len(), runner.clock.now()) {
+        while self.left_ns() > 0
+            && !self.has_failed_fast()
+            && self.capacity.admits(self.tasks.len(), runner.clock.now())
+        {
             let is_late = self.left_ns() < self.limits.within_ns / 4;
             let may_follow_up = is_late || 2 * self.minimizing.len() < self.tasks.len().max(1);
             let next = self.search.next_to_minimize(&self.minimizing, is_late);
             if let Some(finding) = next.filter(|_| may_follow_up) {
                 let for_ns = (self.limits.within_ns / MINIMIZE_SHARE).max(MINIMIZE_FOR_MIN_NS);
                 let (until_ns, number) = (runner.clock.now() + for_ns, finding.number);
-                let task = FollowUp::new(space, runner, finding, &self.search.findings, until_ns);
+                let task = FollowUp::new(
+                    space,
+                    self.follow_up_runner,
+                    finding,
+                    &self.search.findings,
+                    until_ns,
+                );
                 let task = task.run();
                 let task = task.map(move |result| Finished::FollowUp(number, result.map(Box::new)));
                 self.tasks.push(task.boxed_local());
@@ -212,7 +236,7 @@ impl Scheduler<'_> {
         features: BTreeSet<String>,
         run: &Observation,
     ) -> Result<(), String> {
-        // A trial that the end of the search cut short shows nothing, unless it has a violation.
+        // A trial that a signal or `--fail-fast` cut short shows nothing, unless it has a violation.
         if self.runner.is_cancelled() && !run.trial.has_verdict() {
             return Ok(());
         }

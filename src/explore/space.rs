@@ -9,6 +9,7 @@ use params::Params;
 use toml::{Table, Value};
 use workloads::Workload;
 
+use super::record::FAULT_FEATURE;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
 use crate::shrink::settings::{WORKLOAD_PARAMS, changed_settings};
@@ -102,7 +103,7 @@ impl Space {
         let sizes = self.nodes.iter();
         let sizes = sizes.filter(|&&nodes| least < nodes && nodes <= cell.nodes);
         faults
-            .map(|name| format!("fault {name}"))
+            .map(|name| format!("{FAULT_FEATURE}{name}"))
             .chain(settings)
             .chain(sizes.map(|nodes| format!("nodes >= {nodes}")))
             .collect()

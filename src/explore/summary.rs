@@ -6,7 +6,7 @@ use checkers::log_pattern;
 use report::plural;
 use report::result::{Exit, Outcome};
 
-use super::record::{Search, Trial};
+use super::record::{FAULT_FEATURE, Search, Trial};
 
 /// How many leading words of a message identify its kind.
 const KIND_WORDS: usize = 8;
@@ -46,8 +46,8 @@ impl Search {
             inconclusive(format!("only {decided} of {trials} reached a verdict"))
         } else if let Some((feature, decided, all)) = self.feature_without_verdicts() {
             inconclusive(format!(
-                "only {decided} of the {all} trials with {feature} reached a verdict, which may \
-                 be a bug; see their reports"
+                "{decided} of {} with {feature} reached a verdict, which may be a bug",
+                plural(all as u64, "trial")
             ))
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
@@ -77,8 +77,9 @@ impl Search {
         let counts = counts.into_iter();
         counts
             .map(|(feature, (decided, all))| (feature, decided, all))
-            // A third at most, and never by one or two unlucky trials.
-            .filter(|(_, decided, all)| 3 * (decided + 1) <= *all)
+            .filter(|(feature, decided, all)| {
+                3 * (decided + 1) <= *all || (*decided == 0 && feature.starts_with(FAULT_FEATURE))
+            })
             .max_by_key(|(_, decided, all)| all - decided)
     }
 
@@ -150,7 +151,10 @@ impl Search {
         spots.extend(self.left_out.iter().map(|why| format!("left out: {why}")));
         for (what, names) in [
             ("no verdict for the workloads", self.untested_workloads()),
-            ("no verdict with the faults", self.untested_faults()),
+            (
+                "no trial with a verdict was affected by the faults",
+                self.untested_faults(),
+            ),
         ] {
             spots.extend((!names.is_empty()).then(|| format!("{what} {}", names.join(", "))));
         }
@@ -216,7 +220,10 @@ mod tests {
         (0..3).for_each(|_| add_trial(&mut passing, &[], &[]));
         passing.trials[0].faults.insert("kill".to_owned());
         assert_eq!(passing.verdict().0, Exit::Passed);
-        assert_eq!(passing.blind_spots(), ["no verdict with the faults cut"]);
+        assert_eq!(
+            passing.blind_spots(),
+            ["no trial with a verdict was affected by the faults cut"]
+        );
         let exit_after = |change: &dyn Fn(&mut Search)| {
             let mut search = passing.clone();
             change(&mut search);
@@ -234,7 +241,7 @@ mod tests {
             assert_eq!(exit_after(change), Exit::Inconclusive);
         }
         let never_recovers = exit_after(&|search| {
-            (0..3).for_each(|_| add_trial(search, &["fault cut"], &[]));
+            add_trial(search, &["fault cut"], &[]);
             search.trials[3..].iter_mut().for_each(undecide);
         });
         assert_eq!(never_recovers, Exit::Inconclusive);

@@ -60,9 +60,7 @@ pub(super) fn finding_facts(search: &Search, finding: &Finding) -> Vec<(&'static
         return facts;
     }
     let stage = match finding.stage {
-        Stage::Found => {
-            "not minimized, or not to the end; `--resume` with a longer `--within` goes on"
-        }
+        Stage::Found => "not fully minimized: to continue, use `--resume` and a longer `--within`",
         Stage::NotReproduced => "not minimized, because it did not reproduce",
         Stage::PartlyMinimized => "minimized until the time for one finding was up",
         Stage::Minimized => "minimized",

@@ -77,15 +77,15 @@ fn an_interrupted_search_resumes_and_minimizes_its_finding_to_a_cell_that_shows_
 fn shards_of_a_correct_system_pass_only_together_and_keep_only_summaries() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    // The first shard is too short for a trial, and is then extended.
+    // A second is enough to start one trial, so one workload is untested until the search goes on.
     let shard = |shard: &str, within: &str| {
         format!(
-            "explore conclave --workload set --workload-param rate=50 --nodes 1 --fault none \
+            "explore conclave --workload set,ids --workload-param rate=50 --nodes 1 --fault none \
              --jobs 1 --run-id 7 --results shards --shard {shard} --within {within}"
         )
     };
     let short = assert_exits(3, dir, &split_args(&shard("1/2", "1s")));
-    assert_contains(&short.stdout, &["no trial of set reached a verdict"]);
+    assert_contains(&short.stdout, &["reached a verdict; raise `--within`"]);
     let extended = assert_exits(0, dir, &split_args(&shard("1/2", "20s")));
     assert_contains(&extended.stderr, &["resuming"]);
     let merge = split_args("merge shards --run-id 7");
@@ -98,6 +98,28 @@ fn shards_of_a_correct_system_pass_only_together_and_keep_only_summaries() {
     let trials = read_json_lines(dir.join(LATEST).join("trials.jsonl"));
     assert!(trials.iter().all(|trial| trial["outcome"] == "passed"));
     assert!(!trials.is_empty() && !dir.join(LATEST).join("runs").exists());
+}
+
+#[test]
+fn a_trial_that_hangs_when_the_time_is_up_still_counts() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exits(0, dir, &["init", "db", "--from", "conclave"]);
+    let definition = read(dir.join("db/system.toml"));
+    // The server never serves again after a restart.
+    let stuck = "[ -e started ] && exec sleep 1000\ntouch started\nexec {{schism}}";
+    write(
+        dir,
+        "db/system.toml",
+        definition.replacen("exec {{schism}}", stuck, 1),
+    );
+    let line = "explore db --workload set --workload-param rate=50 --nodes 1 --fault kill --seed 1 \
+        --jobs 1 --within 1s";
+    let out = crate::support::schism(dir, &split_args(line));
+    assert!([1, 3].contains(&out.code), "{}", out.stdout);
+    let trials = read_json_lines(dir.join("results/explore-db/latest/trials.jsonl"));
+    assert_eq!(trials[0]["faults"], serde_json::json!(["kill"]));
+    assert_ne!(trials[0]["outcome"], "passed");
 }
 
 #[test]

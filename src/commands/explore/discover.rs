@@ -46,6 +46,13 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     "explore".clone_into(&mut base.suite);
     if let Some(path) = &args.known {
         base.known = suite::load_known(path, &base).map_err(spec_error)?;
+        let today = report::results::wall_clock().date_naive();
+        for known in base.known.iter().filter(|known| known.expires < today) {
+            output::eprintln(report::printable(&format!(
+                "warning: the known violation {} expired on {}, and counts as new",
+                known.fingerprint, known.expires
+            )));
+        }
     }
     let control = parse_params(&args.control, "--control")?;
     let control_params = base
@@ -83,7 +90,11 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         base,
     };
     space.workloads = choose_workloads(args, &space)?;
-    let left_out = choose_faults(args, &mut space).await?;
+    let mut left_out = choose_faults(args, &mut space).await?;
+    let skipped = space.base.system.skipped_workloads().join(", ");
+    if args.workload.is_empty() && !skipped.is_empty() {
+        left_out.push(format!("the workloads {skipped}, which system.toml skips"));
+    }
     Ok((space, left_out))
 }
 
@@ -154,13 +165,20 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
             )));
         }
     }
+    let skipped = space.base.system.skipped_workloads();
+    if let Some(name) = skipped.iter().find(|name| workloads::find(name).is_none()) {
+        let error = params::Error::unknown("workload", name, names);
+        return Err(usage_error(format_args!(
+            "system.toml of {system}, `skip-workloads`: {error}"
+        )));
+    }
     supported.retain(|choice| {
         let name = choice.workload.name().to_owned();
-        (args.workload.is_empty() || args.workload.contains(&name))
+        ((args.workload.is_empty() && !skipped.contains(&name)) || args.workload.contains(&name))
             && !args.skip_workload.contains(&name)
     });
     if supported.is_empty() {
-        output::error("`--skip-workload` leaves no workload");
+        output::error("every workload is skipped: name one with `--workload`");
         return Err(Exit::Nothing);
     }
     let system_params = parse_params(&args.system_param, "--system-param")?;
