@@ -59,11 +59,10 @@ impl Finding {
         let (ours, theirs) = (&self.evidence.features, &other.evidence.features);
         let same_anomaly = self.has_anomaly(&other.anomaly) || other.has_anomaly(&self.anomaly);
         match (self.is_minimized(), other.is_minimized()) {
-            _ if self.known != other.known => false,
-            _ if self.known.is_some() => self.anomaly.fingerprint == other.anomaly.fingerprint,
-            (true, true) if ours == theirs => {
-                same_anomaly || self.anomaly.fingerprint == other.anomaly.fingerprint
-            }
+            // The runs of one finding may show another bug too.
+            _ if self.anomaly.fingerprint != other.anomaly.fingerprint => false,
+            _ if self.known.is_some() || other.known.is_some() => self.known == other.known,
+            (true, true) if ours == theirs => true,
             (true, true) => same_anomaly && (ours.is_subset(theirs) || theirs.is_subset(ours)),
             (false, false) => same_anomaly,
             _ => false,
@@ -352,6 +351,21 @@ pub(super) mod tests {
         assert_eq!(minimize(&mut search, 3, &["progress"]), 1);
         add_trial(&mut search, &["progress"], &["gap/c"]);
         assert_eq!(trials_by_finding(&search), [vec![1, 3, 4], vec![2]]);
+    }
+
+    #[test]
+    fn a_finding_whose_runs_also_show_an_earlier_one_stays_separate() {
+        let mut search = Search::default();
+        add_trial(&mut search, &["progress"], &["gap/a"]);
+        minimize(&mut search, 1, &["progress"]);
+        add_trial(&mut search, &["progress", "kill"], &["gap/a", "lost/a"]);
+        let evidence = Evidence {
+            features: set_of(&["progress", "kill"]),
+            anomalies: BTreeSet::from([search.findings[0].anomaly.clone()]),
+            ..Evidence::default()
+        };
+        let number = search.conclude_finding(2, (Stage::Minimized, evidence), &[]);
+        assert_eq!((number, search.findings.len()), (2, 2));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A search's results as text: for the terminal, as Markdown, and as a suite of its findings.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -74,6 +75,13 @@ pub(super) fn finding_facts(search: &Search, finding: &Finding) -> Vec<(&'static
             features => ("needs", features),
         });
     }
+    let others = evidence
+        .anomalies
+        .iter()
+        .map(|one| one.fingerprint.as_str());
+    let others = others.filter(|other| *other != finding.anomaly.fingerprint);
+    let others = Vec::from_iter(BTreeSet::from_iter(others)).join(", ");
+    facts.extend((!others.is_empty()).then_some(("also shows", others)));
     facts.push(("repeated", describe_rate(evidence.rate)));
     if evidence.without_faults != Rate::default() {
         facts.push(("without faults", describe_rate(evidence.without_faults)));
