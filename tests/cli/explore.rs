@@ -45,9 +45,8 @@ fn an_interrupted_search_resumes_and_minimizes_its_finding_to_a_cell_that_shows_
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let line = format!("{WATCH_GAP} --within 10m --control watch-gap=false");
-    let stage = |search: &Value| search["findings"][0]["stage"].clone();
     assert_eq!(
-        interrupt_when(dir, &line, |all| stage(all) == "found"),
+        interrupt_when(dir, &line, |all| all["findings"][0].is_object()),
         Some(1)
     );
     let id = read_search(dir)["id"].clone();
@@ -55,18 +54,30 @@ fn an_interrupted_search_resumes_and_minimizes_its_finding_to_a_cell_that_shows_
     assert_contains(&other.stderr, &["cannot be resumed", "watch-gap=true"]);
 
     let resumed = format!("{line} --resume");
-    let is_minimized = |all: &Value| stage(all) == "minimized";
-    assert_eq!(interrupt_when(dir, &resumed, is_minimized), Some(1));
+    // The bug has several symptoms, and which of them a run shows first is a race.
+    let minimized = |all: &Value| {
+        let mut findings = all["findings"].as_array()?.iter();
+        findings.find(|one| one["stage"] == "minimized").cloned()
+    };
+    let exit = interrupt_when(dir, &resumed, |all| minimized(all).is_some());
+    assert_eq!(exit, Some(1));
     let search = read_search(dir);
     assert_eq!(search["id"], id);
-    let evidence = &search["findings"][0]["evidence"];
-    assert!(evidence["rate"]["hits"].as_u64() > Some(0), "{evidence}");
+    let finding = minimized(&search).unwrap();
+    let evidence = &finding["evidence"];
+    for rate in [&evidence["rate"], &evidence["control"]] {
+        let count = |name: &str| rate[name].as_u64().unwrap();
+        assert_eq!(count("runs") + count("undecided"), 5, "{evidence}");
+    }
     assert_eq!(evidence["control"]["hits"], 0);
-    assert!(evidence["control"]["runs"].as_u64() > Some(0), "{evidence}");
-    let report = dir.join(LATEST).join(evidence["run"].as_str().unwrap());
-    assert!(report.join("report.html").is_file());
+    let run = dir.join(LATEST).join(evidence["run"].as_str().unwrap());
+    let fingerprint = finding["anomaly"]["fingerprint"].as_str().unwrap();
+    assert_contains(&read(run.join("result.json")), &[fingerprint]);
     assert!(!dir.join(LATEST).join(".running").exists());
-    let findings = format!("run {LATEST}/findings.toml --cell finding-1 --repeat 3");
+    let findings = format!(
+        "run {LATEST}/findings.toml --cell finding-{} --repeat 3",
+        finding["number"]
+    );
     assert_contains(
         &assert_exits(1, dir, &split_args(&findings)).stdout,
         &["watch"],
