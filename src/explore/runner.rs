@@ -176,11 +176,12 @@ fn wording(counterexample: &Counterexample) -> String {
     digest_of(Vec::from_iter(words).join(" ").as_bytes())[..8].to_owned()
 }
 
+/// The faults that affected the system. One that missed it has a `gap`, even if the run passed.
 fn effective_faults(history: &History) -> BTreeSet<String> {
     let mut faults = history.faults();
     faults.retain(|fault| {
         let touched = fault.end.and_then(|end| end.value().get("touched"));
-        fault.held() && touched.is_none_or(|touched| touched.get("remedy").is_none())
+        fault.held() && touched.is_none_or(|touched| touched.get("gap").is_none())
     });
     let names = faults.iter().map(|fault| fault.begin.f().to_owned());
     names.collect()
