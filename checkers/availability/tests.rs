@@ -315,6 +315,22 @@ fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
 }
 
 #[test]
+fn cpu_starvation_does_not_turn_a_long_outage_under_a_suspended_bound_into_a_pass() {
+    let starved =
+        r#"9000 observer host - {"why":"starved","from_ns":2000000000,"until_ns":9000000000}"#;
+    for slow_until in [10_900, 19_000] {
+        let checked = check_script(&format!(
+            "{RUN}\n{}{}{}\n{starved}",
+            status_reports(0, "n1 n1 n1", 1),
+            repeated_writes(1100..10_500, 1, "fail unavailable @n1"),
+            fault_events(1000..slow_until, "slow", "n1-n2,n1-n3")
+        ));
+        let is_blamed_on_host = matches!(checked.verdict, Verdict::Unknown(crate::Reason::Host(_)));
+        assert!(is_blamed_on_host, "{checked:?}");
+    }
+}
+
+#[test]
 fn an_instant_fault_excuses_one_election_timeout() {
     let reset = |instant: bool| {
         format!(

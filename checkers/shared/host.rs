@@ -143,18 +143,29 @@ impl Host {
 /// violation.
 ///
 /// The check first runs with all host problems excused; a violation then is real. If it passes, it
-/// runs again, excluding only the time in which nothing ran at all. A violation in the second run
-/// cannot be attributed to the system or to the host.
+/// runs again, excluding only the time in which nothing ran at all. A violation or a doubt in the
+/// second run cannot be attributed to the system or to the host.
 pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
     let timeline = HostTimeline::of(history);
     let excused = check(&timeline.with_all_problems_excluded());
-    if excused.verdict != Verdict::Valid || timeline.has_no_problems() {
+    let keeps_doubts = history.header.rules() >= 3;
+    let lets_run_pass = match excused.verdict {
+        Verdict::Valid => true,
+        Verdict::Unknown(Reason::NotApplicable(_)) => keeps_doubts,
+        _ => false,
+    };
+    if !lets_run_pass || timeline.has_no_problems() {
         return excused;
     }
-    let strict = check(&timeline.with_full_stalls_excluded());
-    match &strict.counterexample {
-        Some(_) if strict.verdict == Verdict::Invalid => {
+    let mut strict = check(&timeline.with_full_stalls_excluded());
+    match &strict.verdict {
+        Verdict::Invalid if strict.counterexample.is_some() => {
             downgrade_for_host_problem(strict, &timeline.describe())
+        }
+        Verdict::Unknown(Reason::Coverage(doubt)) if keeps_doubts => {
+            let why = format!("{doubt}; but {}", timeline.describe());
+            strict.verdict = Verdict::Unknown(Reason::Host(why));
+            strict
         }
         _ => excused,
     }
