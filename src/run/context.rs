@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use cluster::actions::Action;
 use random::Seed;
 use tokio::sync::watch;
 
@@ -51,6 +52,19 @@ impl RunContext {
             cancel: spec.cancel,
             events: spec.events,
         }
+    }
+
+    /// The node actions of every fault that the run may inject. Random faults may be drawn again for
+    /// the granted lease, and only the drawn plan shows whether it has file triggers.
+    pub fn needed_actions(&self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let needed = [&self.suite_cell, &self.cell].map(Cell::needed_actions);
+        for (_, action) in needed.concat() {
+            if !actions.contains(&action) {
+                actions.push(action);
+            }
+        }
+        actions
     }
 
     pub fn history_path(&self) -> PathBuf {

@@ -39,15 +39,7 @@ pub(super) async fn start(
         .await
         .map_err(abort_in_stage("system"))?;
     let failure = abort_in_stage::<StageError>("system");
-    // Prepare for every possible fault: random faults may be drawn again for the granted lease.
-    let actions = run.suite_cell.needed_actions().into_iter();
-    let mut actions: Vec<Action> = actions.map(|(_, action)| action).collect();
-    // A dense plan may have file triggers as well.
-    for (_, action) in cell.needed_actions() {
-        if !actions.contains(&action) {
-            actions.push(action);
-        }
-    }
+    let actions = run.needed_actions();
     prepare_nodes(run, cluster, &actions)
         .await
         .map_err(&failure)?;

@@ -51,7 +51,8 @@ impl Testbed {
             Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
             _ => CLUSTER_WITHIN,
         };
-        let needs = crate::backend::node_needs(&run.suite_cell);
+        let mut needs = crate::backend::node_needs(&run.suite_cell);
+        needs.actions = run.needed_actions();
         let created = async {
             match run.cell.attach {
                 Some(_) => {

@@ -6,7 +6,7 @@ mod images;
 
 use std::fs::File;
 
-use crate::assertions::{assert_contains, assert_exits, wait_until};
+use crate::assertions::{assert_contains, assert_exits, split_args, wait_until};
 use crate::files::{dir_with_suite, read};
 use crate::lifecycle::BackgroundRun;
 use crate::support::{program_command, suite_run_dir};
@@ -57,6 +57,17 @@ fn a_paused_holder_in_a_container_makes_a_stale_write() {
     let run = suite_run_dir(&dir, "t").join("a");
     let plan = read(run.join("plan.toml"));
     assert!(plan.contains("image = \"schism/conclave\""), "{plan}");
+}
+
+#[test]
+#[ignore = "needs Docker and mmdebstrap: ./test all"]
+fn a_search_gives_its_containers_the_privileges_for_file_triggers() {
+    ensure_image();
+    let dir = tempfile::tempdir().unwrap();
+    let line = "explore conclave --backend docker --workload set --nodes 1 --fault kill \
+        --within 1s --jobs 3 --seed 1";
+    let out = assert_exits(0, &dir, &split_args(line));
+    assert_contains(&out.stdout, &["Trials: passed 3."]);
 }
 
 #[test]
