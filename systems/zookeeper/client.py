@@ -268,7 +268,10 @@ class Client(Recipes):
         with socket.create_connection(self._nodes[op.node].split(":"), op.timeout) as server:
             server.sendall(b"srvr")
             text = server.makefile().read()
-        epoch = int(re.search("Zxid: 0x(.*)", text)[1], 16) >> 32
+        zxid = re.search("Zxid: 0x(.*)", text)
+        if not zxid:  # a server without a quorum replies with one sentence
+            raise schism.Fail(f"unavailable: {text.strip()}")
+        epoch = int(zxid[1], 16) >> 32
         return {"leader": None if "Mode: follower" in text else op.node, "applied_term": epoch}
 
 
