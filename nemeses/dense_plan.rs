@@ -23,6 +23,7 @@ use crate::trigger::{OpTrigger, OpType, Trigger, TriggerEvent};
 
 const MS: u64 = 1_000_000;
 const DURATION_MIN_NS: u64 = 50 * MS;
+const SINGLE_SERVER_TIMEOUT_NS: u64 = 1000 * MS;
 /// The target that stands for the nodes of a trigger event.
 const TRIGGER: &str = "trigger";
 
@@ -109,7 +110,7 @@ impl PlanBuilder<'_> {
                     return Ok(());
                 }
                 let end_ns = self.add_episode(kind, at_ns)?;
-                at_ns = end_ns + self.log_between_ns(DURATION_MIN_NS, self.timing.longest_ns());
+                at_ns = end_ns + self.log_between_ns(DURATION_MIN_NS, self.timeout_ns());
             }
         }
         Ok(())
@@ -181,7 +182,7 @@ impl PlanBuilder<'_> {
             return Ok(None);
         };
         let (outer, inner) = (first.effect(), kind[0].effect);
-        let (for_ns, timeout_ns) = (first.for_ns.unwrap_or(0), self.timing.longest_ns());
+        let (for_ns, timeout_ns) = (first.for_ns.unwrap_or(0), self.timeout_ns());
         let name = format!("random-{}", self.faults.len() + 1);
         let on_servers = outer.hits_programs() && !first.is_aimed_at_clients(self.roster);
         let same_nodes = on_servers.then_some(TRIGGER);
@@ -274,13 +275,14 @@ impl PlanBuilder<'_> {
     }
 
     /// Four in ten faults end before the system's timeout, and the others outlast it up to
-    /// threefold. In one plan of ten, the first fault outlasts it up to tenfold.
+    /// threefold. In three plans of ten, the first fault outlasts it up to tenfold, because no
+    /// shorter one can exceed the availability bound.
     fn draw_duration(&mut self, fault: &PlannedFault) -> u64 {
-        let timeout_ns = self.timing.longest_ns();
+        let timeout_ns = self.timeout_ns();
         let mut for_ns = match self.dice.below(10) {
             _ if fault.fault.is_instant(&fault.params) => DURATION_MIN_NS,
             0..4 => self.log_between_ns(DURATION_MIN_NS, timeout_ns),
-            9 if fault.at_ns == self.choices.from_ns => {
+            7.. if fault.at_ns == self.choices.from_ns => {
                 self.log_between_ns(3 * timeout_ns, 10 * timeout_ns)
             }
             _ => self.log_between_ns(timeout_ns, 3 * timeout_ns),
@@ -309,6 +311,15 @@ impl PlanBuilder<'_> {
         PlannedFault {
             trigger: Some(trigger),
             ..fault
+        }
+    }
+
+    /// The unit of durations. A single server without leases has no timeout to outlast, so its
+    /// faults are short.
+    fn timeout_ns(&self) -> u64 {
+        match self.roster.servers.len() == 1 && self.timing.ttl_ns.is_none() {
+            true => self.timing.longest_ns().min(SINGLE_SERVER_TIMEOUT_NS),
+            false => self.timing.longest_ns(),
         }
     }
 

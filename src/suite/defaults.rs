@@ -48,6 +48,7 @@ impl Cell {
             let lease_ns = timing.ttl_ns.filter(|_| self.is_observed()).unwrap_or(0);
             self.settle = self.settle.max(4 * election_ns).max(2 * lease_ns);
         }
+        self.schedule.derives_settle = raw.settle.is_none();
         self.schedule.derives_op_timeout = raw.op_timeout.is_none();
         self.schedule.derives_time_limit = raw.time_limit.is_none();
         if raw.time_limit.is_none() {

@@ -1,7 +1,7 @@
 //! The settings that a cell derives for version 4 of the plan generator.
 
 use cluster::actions::Action;
-use nemeses::{DenseOptions, Fault};
+use nemeses::{DenseOptions, Effect, Fault};
 use params::Params;
 
 use super::Cell;
@@ -13,7 +13,9 @@ const SECOND: u64 = 1_000_000_000;
 /// The shortest derived time limit.
 const TIME_LIMIT_MIN_NS: u64 = 6 * SECOND;
 /// With a derived time limit, new faults start for this long, and for at least two timeouts.
-const FAULTS_FOR_NS: u64 = 8 * SECOND;
+const FAULTS_FOR_NS: u64 = 10 * SECOND;
+/// TCP's longest retransmission timeout on Linux.
+const RETRANSMIT_TIMEOUT_MAX_NS: u64 = 120 * SECOND;
 
 impl Cell {
     /// Makes the cell draw a dense plan. Its faults start at file calls if one of them needs the
@@ -37,6 +39,21 @@ impl Cell {
         if self.schedule.derives_time_limit {
             self.time_limit = TIME_LIMIT_MIN_NS.max(self.time_for_min_ok_ns());
             self.derive_fault_times_and_limit();
+        }
+    }
+
+    /// Raises a derived `settle` to the length of a drawn plan's partitions. TCP doubles its
+    /// retransmission timeout, so a connection may stay silent for as long again as it was cut.
+    pub(super) fn extend_settle_for_retransmissions(&mut self) {
+        if self.schedule.dense.is_none() || !self.schedule.derives_settle {
+            return;
+        }
+        let partitions = self.faults.iter().filter(|one| one.effect() == Effect::Cut);
+        let cut_ns: u64 = partitions.filter_map(|one| one.for_ns).sum();
+        let silent_ns =
+            cut_ns.min(RETRANSMIT_TIMEOUT_MAX_NS) + self.effective_timing().longest_ns();
+        if cut_ns > 0 {
+            self.settle = self.settle.max(silent_ns.next_multiple_of(SECOND));
         }
     }
 
@@ -101,6 +118,22 @@ mod tests {
                 assert_eq!(stored.cells[0].digest(), drawn.digest());
             }
         }
+    }
+
+    #[test]
+    fn a_derived_settle_outlasts_the_partitions_of_a_dense_plan() {
+        let drawn = |rest: &str, seed| {
+            let random = "random-faults = { faults = ['cut'], version = 4 }";
+            let cell = parse_cell(&format!("workload = 'set'\n{random}\n{rest}")).unwrap();
+            cell.with_drawn_plan(seed).unwrap()
+        };
+        let cut_ns = |cell: &Cell| cell.faults.iter().filter_map(|one| one.for_ns).sum::<u64>();
+        let longest = (0..40)
+            .max_by_key(|&seed| cut_ns(&drawn("", seed)))
+            .unwrap();
+        let cell = drawn("", longest);
+        assert!(cell.settle > cut_ns(&cell) && cut_ns(&cell) > 15 * SECOND);
+        assert_eq!(drawn("settle = '3s'", longest).settle, 3 * SECOND);
     }
 
     #[test]

@@ -37,6 +37,7 @@ pub struct Schedule {
     /// Whether `op-timeout` is derived from the faults.
     pub derives_op_timeout: bool,
     pub(super) derives_handovers: bool,
+    pub(super) derives_settle: bool,
     /// Which times of each listed fault are derived. Cleared when the random faults are drawn.
     pub(super) faults: Vec<DerivedTimes>,
     /// The `version` of `random-faults`.
@@ -84,6 +85,7 @@ impl Cell {
         cell.schedule.faults.clear();
         cell.derive_fault_times_and_limit();
         cell.shorten_op_timeout();
+        cell.extend_settle_for_retransmissions();
         if std::mem::take(&mut cell.schedule.derives_handovers) {
             if cell.schedule.dense.is_some() && cell.schedule.derives_time_limit {
                 // Leave time for the handover after the faults.
