@@ -30,6 +30,8 @@ pub(super) struct FollowUp<'s> {
     evidence: Evidence,
     /// The latest run that showed the finding.
     shown_by: Option<Observation>,
+    /// The plans that have shown the finding, from the original to the smallest.
+    plans: Vec<Cell>,
     number: u64,
     has_stopped: bool,
     /// Why a run could not be started.
@@ -57,6 +59,7 @@ impl<'s> FollowUp<'s> {
             until_ns,
             evidence: finding.evidence.clone(),
             shown_by: None,
+            plans: Vec::new(),
             number: finding.number,
             has_stopped: false,
             error: None,
@@ -81,7 +84,9 @@ impl<'s> FollowUp<'s> {
                 true => Stage::PartlyMinimized,
                 false => Stage::Minimized,
             };
-            self.measure(&cell).await;
+            self.evidence.features = self.space.features(&cell);
+            cell = self.choose_reproducer(cell).await;
+            self.measure_control(&cell).await;
             stage
         } else if self.runner.is_cancelled() {
             Stage::Found
@@ -89,7 +94,6 @@ impl<'s> FollowUp<'s> {
             Stage::NotReproduced
         };
         self.evidence.plan = cell.to_toml(cell.seed.unwrap_or(0), &[]);
-        self.evidence.features = self.space.features(&cell);
         describe_plan(self.space, &cell, &mut self.evidence);
         let kept = self.shown_by.as_ref();
         let kept = kept.and_then(|run| self.runner.keep(run, &cell.id));
@@ -115,6 +119,7 @@ impl<'s> FollowUp<'s> {
 
     async fn minimize(&mut self, cell: Cell, tries: u32) -> Cell {
         let (after_ns, space) = (self.evidence.after_ms * 1_000_000, self.space);
+        self.plans.push(cell.clone());
         let try_plan = async |_: &str, candidate: &Cell| {
             let mut rate = Rate::default();
             while rate.hits == 0 && rate.runs + rate.undecided < tries {
@@ -133,28 +138,39 @@ impl<'s> FollowUp<'s> {
             if candidate.faults.is_empty() && self.evidence.without_faults.hits == 0 {
                 self.evidence.without_faults = rate;
             }
-            match rate.hits {
-                0 => TrialOutcome::NotReproduced,
-                _ => TrialOutcome::Reproduced(self.evidence.after_ms * 1_000_000),
+            if rate.hits == 0 {
+                return TrialOutcome::NotReproduced;
             }
+            self.plans.push(candidate.clone());
+            TrialOutcome::Reproduced(self.evidence.after_ms * 1_000_000)
         };
         // Fewer clients make a race rarer, and tell nothing about its cause.
         let clients = CLIENTS
             .iter()
             .map(|name| format!("{WORKLOAD_PARAMS}.{name}"));
         let pinned = Vec::from_iter(clients.chain(space.pinned.iter().cloned()));
-        let mut smallest = minimize(cell, after_ns, &pinned, try_plan).await;
-        // On a system without the bug, the plan must be long enough to pass.
-        let ends = smallest.faults.iter().map(|fault| {
-            let delay_ns = fault.trigger.as_ref().map_or(0, |trigger| trigger.delay_ns);
-            fault.at_ns + delay_ns + fault.for_ns.unwrap_or(0) + fault.overhead_ns() + SECOND
-        });
-        let needed_ns = ends.max().unwrap_or(0).next_multiple_of(SECOND);
-        smallest.time_limit = smallest.time_limit.max(needed_ns);
+        with_time_to_pass(minimize(cell, after_ns, &pinned, try_plan).await)
+    }
+
+    /// Measures the rate of the smallest plan. If it never shows the finding, minimizing has kept a
+    /// reduction for one lucky run, so an earlier plan that does show it takes its place.
+    async fn choose_reproducer(&mut self, smallest: Cell) -> Cell {
+        self.evidence.rate = self.measure_rate(&smallest).await;
+        for index in fallback_indices(self.plans.len()) {
+            if self.evidence.rate.hits > 0 {
+                break;
+            }
+            let earlier = with_time_to_pass(self.plans[index].clone());
+            let rate = self.measure_rate(&earlier).await;
+            if rate.hits > 0 {
+                self.evidence.rate = rate;
+                return earlier;
+            }
+        }
         smallest
     }
 
-    async fn measure(&mut self, cell: &Cell) {
+    async fn measure_rate(&mut self, cell: &Cell) -> Rate {
         let mut rate = Rate::default();
         for _ in 0..RATE_RUNS {
             let Some(run) = self.run_cell(cell).await else {
@@ -162,7 +178,10 @@ impl<'s> FollowUp<'s> {
             };
             self.count_run(run, &mut rate);
         }
-        self.evidence.rate = rate;
+        rate
+    }
+
+    async fn measure_control(&mut self, cell: &Cell) {
         if self.space.control.iter().next().is_none() {
             return;
         }
@@ -226,8 +245,39 @@ impl Rate {
     }
 }
 
+/// Extends a plan so that it can pass on a system without the bug.
+fn with_time_to_pass(mut cell: Cell) -> Cell {
+    let ends = cell.faults.iter().map(|fault| {
+        let delay_ns = fault.trigger.as_ref().map_or(0, |trigger| trigger.delay_ns);
+        fault.at_ns + delay_ns + fault.for_ns.unwrap_or(0) + fault.overhead_ns() + SECOND
+    });
+    let needed_ns = ends.max().unwrap_or(0).next_multiple_of(SECOND);
+    cell.time_limit = cell.time_limit.max(needed_ns);
+    cell
+}
+
+/// Which of this many plans to try if the last does not repeat: the middle one, then the first.
+fn fallback_indices(plans: usize) -> Vec<usize> {
+    let last = plans.saturating_sub(1);
+    let mut indices = vec![last / 2, 0];
+    indices.dedup();
+    indices.retain(|&index| index < last);
+    indices
+}
+
 /// Sets the fields of `evidence` that show a plan to the user.
 pub(super) fn describe_plan(space: &Space, cell: &Cell, evidence: &mut Evidence) {
     evidence.cell = cell.to_brief_toml(&space.system);
     evidence.size = describe_size(cell);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fallback_plans_are_distinct_and_earlier_than_the_smallest() {
+        let indices = [1, 2, 3, 8].map(fallback_indices);
+        assert_eq!(indices, [vec![], vec![0], vec![1, 0], vec![3, 0]]);
+    }
 }
