@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
 use checkers::{Counterexample, log_pattern};
-use history::History;
 use history::clock::Clock;
+use history::{History, ValueRef};
+use params::Params;
 use report::night::folders;
 use report::result::{Outcome, RunResult};
 use report::results::{digest_of, short_id};
@@ -104,14 +105,15 @@ fn observe(result: &RunResult, scratch: ScratchDir) -> Observation {
     let blind_spots = result.blind_spots().into_iter();
     let blind_spots = blind_spots
         .filter(|spot| !spot.starts_with("fault ") && !spot.starts_with("optional fault "));
+    let (faults, uncounted) = history.map(effective_faults).unwrap_or_default();
     let trial = Trial {
         number: 0,
         workload: result.workload.clone(),
         features: BTreeSet::new(),
-        faults: history.map(effective_faults).unwrap_or_default(),
+        faults,
         outcome: result.outcome,
         sentence: unless_passed(&result.sentence),
-        blind_spots: blind_spots.map(str::to_owned).collect(),
+        blind_spots: blind_spots.map(str::to_owned).chain(uncounted).collect(),
         at_ms: 0,
         duration_ms: result.duration_ms,
         faulty_ms: history.map_or(0, time_under_faults_ns) / 1_000_000,
@@ -162,7 +164,8 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
     violated.into_iter().map(describe).collect()
 }
 
-/// A digest of the words that describe a violation, whatever their order and number.
+/// A digest of the words that describe a violation, whatever their order and number. Function names
+/// are left out, so that one failure has the same words in every workload.
 fn wording(counterexample: &Counterexample) -> String {
     let notes = counterexample.rows.iter();
     let texts = notes.filter_map(checkers::Row::context_note);
@@ -170,21 +173,35 @@ fn wording(counterexample: &Counterexample) -> String {
     let text = log_pattern::normalize(&texts.join(" "));
     // A client with one process is named without that word.
     let words = text.split('-').filter(|word| *word != "process");
+    let words = words.filter(|word| !is_function_name(word));
     let words = words.map(|word| word.trim_end_matches('s'));
     // Shorter words are mostly units and names.
     let words = BTreeSet::from_iter(words.filter(|word| word.len() > 2));
     digest_of(Vec::from_iter(words).join(" ").as_bytes())[..8].to_owned()
 }
 
-/// The faults that affected the system. One that missed it has a `gap`, even if the run passed.
-fn effective_faults(history: &History) -> BTreeSet<String> {
-    let mut faults = history.faults();
-    faults.retain(|fault| {
+fn is_function_name(word: &str) -> bool {
+    workloads::driven().any(|workload| {
+        let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
+        let functions = workload.functions(&defaults);
+        functions.iter().any(|(name, _)| *name == word)
+    })
+}
+
+/// The faults that affected the system, and the blind spots of those whose effect could not be
+/// counted. A fault that missed the system has a count and a `gap`, even if the run passed.
+fn effective_faults(history: &History) -> (BTreeSet<String>, BTreeSet<String>) {
+    let (mut names, mut blind_spots) = (BTreeSet::new(), BTreeSet::new());
+    for fault in history.faults().iter().filter(|fault| fault.held()) {
         let touched = fault.end.and_then(|end| end.value().get("touched"));
-        fault.held() && touched.is_none_or(|touched| touched.get("gap").is_none())
-    });
-    let names = faults.iter().map(|fault| fault.begin.f().to_owned());
-    names.collect()
+        let touched = touched.map(ValueRef::to_json).unwrap_or_default();
+        match touched["gap"].as_str() {
+            Some(_) if touched["count"].is_number() => continue,
+            gap => blind_spots.extend(gap.map(str::to_owned)),
+        }
+        names.insert(fault.begin.f().to_owned());
+    }
+    (names, blind_spots)
 }
 
 fn time_under_faults_ns(history: &History) -> u64 {
@@ -258,6 +275,22 @@ mod tests {
     }
 
     #[test]
+    fn a_fault_that_touched_nothing_was_not_tried_and_an_uncounted_one_is_a_blind_spot() {
+        let history = testing::script::history(
+            "register",
+            r#"1 nemesis kill - {"id":1,"phase":"begin","verified":true}
+            2 nemesis kill - {"id":1,"phase":"end","verified":true}
+            3 nemesis disk-full - {"id":2,"phase":"begin","verified":true}
+            4 nemesis disk-full - {"id":2,"phase":"end","verified":true,"touched":{"count":0,"gap":"no call"}}
+            5 nemesis cut - {"id":3,"phase":"begin","verified":true}
+            6 nemesis cut - {"id":3,"phase":"end","verified":true,"touched":{"count":null,"gap":"not counted"}}"#,
+        );
+        let (faults, blind_spots) = effective_faults(&history);
+        assert_eq!(Vec::from_iter(faults), ["cut", "kill"]);
+        assert_eq!(Vec::from_iter(blind_spots), ["not counted"]);
+    }
+
+    #[test]
     fn a_wording_ignores_numbers_and_names_but_not_words() {
         let of = |summary: &str| {
             let (summary, rows) = (summary.to_owned(), Vec::new());
@@ -268,6 +301,7 @@ mod tests {
             of("n3 lost 20 writes in 2 s")
         );
         assert_eq!(of("given to c3"), of("given to process 0 on c1"));
+        assert_eq!(of("acquire failed"), of("add failed"));
         assert_ne!(of("n1 lost 1 write"), of("n1 repeated 1 write"));
     }
 }

@@ -15,7 +15,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::assertions::{assert_contains, sleep_briefly};
+use crate::assertions::{assert_contains, sleep_briefly, split_args};
 use crate::files::{read, read_json_lines, write};
 use crate::lifecycle::read_result;
 use crate::support::{program_command, run_to_exit, suite_run_dir};
@@ -119,6 +119,18 @@ impl SshHosts {
         spec: &str,
         first: &[(&str, &str)],
     ) -> Command {
+        write(dir, "s.toml", spec);
+        self.command_on_hosts(hosts, dir, &["run", "s.toml"], first)
+    }
+
+    /// Prepares a schism command that takes `--machines`.
+    fn command_on_hosts(
+        &self,
+        hosts: u32,
+        dir: &Path,
+        args: &[&str],
+        first: &[(&str, &str)],
+    ) -> Command {
         let mut machines = String::new();
         for host_id in 1..=hosts {
             let (host, name) = (format!("10.77.0.{host_id}"), format!("vm{host_id}"));
@@ -140,12 +152,12 @@ impl SshHosts {
             machines.extend(lines);
         }
         write(dir, "machines.toml", machines);
-        write(dir, "s.toml", spec);
         let network = format!("--net=/proc/{}/ns/net", self.machines.id());
         let mut command = program_command(dir, "nsenter", &[&network]);
         command
             .arg(&self.schism)
-            .args(["run", "s.toml", "--machines", "machines.toml"]);
+            .args(args)
+            .args(["--machines", "machines.toml"]);
         command.env("HOME", &self.home).env_remove("SSH_AUTH_SOCK");
         command
     }
@@ -435,4 +447,18 @@ time-limit = "1s"
     refused(&[], "unknown host key", "log in once manually");
     lab.write_known_hosts(Some("host.pub"));
     assert_eq!(lab.leaked_resources(), "");
+}
+
+#[test]
+#[ignore = "needs root, sshd and nftables: ./test all"]
+fn a_search_runs_its_trials_on_the_hosts() {
+    let (lab, dir) = (SshHosts::new(), tempfile::tempdir().unwrap());
+    let line = "explore conclave --workload set --nodes 3 --fault cut --within 1s --seed 1";
+    let out = run_to_exit(&mut lab.command_on_hosts(6, dir.path(), &split_args(line), &[]));
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    assert_contains(
+        &out.stdout,
+        &["Trials: passed 1.", "packets were not counted"],
+    );
+    lab.wait_until_clean();
 }
