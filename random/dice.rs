@@ -58,6 +58,16 @@ impl Dice {
         items.get(self.below(items.len() as u64) as usize)
     }
 
+    /// The index of a random weight, in proportion to its size; `None` if all are zero.
+    pub fn weighted_index(&mut self, weights: &[u64]) -> Option<usize> {
+        let drawn = self.below(weights.iter().sum());
+        let mut sum = 0;
+        weights.iter().position(|weight| {
+            sum += weight;
+            drawn < sum
+        })
+    }
+
     /// A copy of the slice in random order.
     pub fn shuffled<T: Clone>(&mut self, items: &[T]) -> Vec<T> {
         let mut items = items.to_vec();
@@ -95,6 +105,17 @@ mod tests {
         );
         assert!((0..50).any(|_| dice.log_between(0, 3) == 0));
         assert!(dice.log_between(u64::MAX - 1, u64::MAX) >= u64::MAX - 1);
+    }
+
+    #[test]
+    fn weighted_indices_follow_their_weights() {
+        let mut dice = Seed::new(1).dice("weights");
+        let mut counts = [0; 3];
+        for _ in 0..4000 {
+            counts[dice.weighted_index(&[1, 0, 3]).unwrap()] += 1;
+        }
+        assert!((900..1100).contains(&counts[0]) && counts[1] == 0);
+        assert_eq!(dice.weighted_index(&[0, 0]), None);
     }
 
     #[test]

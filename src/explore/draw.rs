@@ -8,7 +8,7 @@ use params::{Param, Params};
 use random::{Dice, Seed};
 use toml::Table;
 
-use super::record::Search;
+use super::record::{FAULT_FEATURE, Search};
 use super::space::{Space, WorkloadChoice, has_param, set_param};
 use super::values::{draw_from_range, draw_param};
 use crate::preflight::default_params;
@@ -22,17 +22,30 @@ const FAMILY_COUNTS: &[usize] = &[0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3];
 const CHANGED_PERCENT: &[u64] = &[15, 35, 60];
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;
+/// One trial in this many gets a fault that no verdict covers yet, unless that many had it in vain.
+const UNTESTED_EVERY: u64 = 4;
+const UNTESTED_TRIALS_MAX: usize = 3;
 /// A trial gets at most this many client nodes and threads, unless it has its workload's defaults.
 const CLIENT_NODES_MAX: usize = 8;
 const THREADS_MAX: usize = 128;
 const ATTEMPTS: usize = 200;
 /// The number of attempts with one workload before another is chosen.
 const ATTEMPTS_PER_WORKLOAD: usize = 10;
+/// The number of attempts with the same servers and faults. If every attempt drew them again, faults
+/// that conflict with some settings would be rare.
+const ATTEMPTS_PER_SCENARIO: usize = 5;
 
 /// A cell to run, with its seed set and its faults still to be drawn from it.
 pub(super) struct DrawnTrial {
     pub cell: Cell,
     pub features: BTreeSet<String>,
+}
+
+/// The source of a trial's servers and faults.
+struct Scenario {
+    dice: Dice,
+    /// A fault that the trial must have.
+    required: Option<&'static dyn Fault>,
 }
 
 /// Draws the trial with this number, which counts from 1.
@@ -53,10 +66,17 @@ pub(super) fn draw_trial(
         .dice("order")
         .shuffled(&Vec::from_iter(&space.workloads));
     let mut choice = order.get(number as usize - 1).copied();
+    let wants_untested = choice.is_none() && dice.below(UNTESTED_EVERY) == 0;
+    let untested = wants_untested.then(|| pick_untested_fault(&mut dice, space, search));
     let mut fallback = Err(String::new());
     for attempt in 1..=ATTEMPTS {
         let workload = *choice.get_or_insert_with(|| pick_workload(&mut dice, space));
-        match draw_cell(&mut dice, space, search, workload, number) {
+        let name = format!("scenario/{}", (attempt - 1) / ATTEMPTS_PER_SCENARIO);
+        let scenario = Scenario {
+            dice: stream.at(number as usize).dice(&name),
+            required: untested.flatten().filter(|_| attempt <= ATTEMPTS / 2),
+        };
+        match draw_cell(&mut dice, scenario, space, search, workload, number) {
             Ok(trial)
                 if !may_repeat && search.avoids(workload.workload.name(), &trial.features) =>
             {
@@ -68,6 +88,24 @@ pub(super) fn draw_trial(
         choice = choice.filter(|_| attempt % ATTEMPTS_PER_WORKLOAD != 0);
     }
     fallback
+}
+
+/// A fault that has affected no trial with a verdict. Some apply to few workloads, and would
+/// otherwise be left to one trial, or to none.
+fn pick_untested_fault(
+    dice: &mut Dice,
+    space: &Space,
+    search: &Search,
+) -> Option<&'static dyn Fault> {
+    let untested = search.untested_faults();
+    let is_due = |fault: &&dyn Fault| {
+        let feature = format!("{FAULT_FEATURE}{}", fault.name());
+        let trials = search.trials.iter();
+        let planned = trials.filter(|trial| trial.features.contains(&feature));
+        untested.contains(&fault.name()) && planned.count() < UNTESTED_TRIALS_MAX
+    };
+    let due = Vec::from_iter(space.faults.iter().copied().filter(is_due));
+    dice.pick(&due).copied()
 }
 
 /// The parameters of a workload that a trial may change.
@@ -98,18 +136,14 @@ fn pick_workload<'s>(dice: &mut Dice, space: &'s Space) -> &'s WorkloadChoice {
         let alike = alike.filter(|other| *other == main_functions(choice));
         60 * (1 + tunable_params(choice).len() as u64).pow(2) / (alike.count() as u64).div_ceil(2)
     };
-    let mut left = dice.below(space.workloads.iter().map(weight).sum());
-    for choice in &space.workloads {
-        match left.checked_sub(weight(choice)) {
-            Some(rest) => left = rest,
-            None => return choice,
-        }
-    }
-    &space.workloads[0]
+    let weights = Vec::from_iter(space.workloads.iter().map(weight));
+    &space.workloads[dice.weighted_index(&weights).unwrap_or(0)]
 }
 
+/// Draws the servers and faults from `scenario`, and everything else from `dice`.
 fn draw_cell(
     dice: &mut Dice,
+    mut scenario: Scenario,
     space: &Space,
     search: &Search,
     choice: &WorkloadChoice,
@@ -119,7 +153,8 @@ fn draw_cell(
     let seed = dice.below(1 << 32);
     table.insert("id".to_owned(), format!("trial-{number}").into());
     table.insert("seed".to_owned(), (seed as i64).into());
-    table.insert("nodes".to_owned(), (draw_nodes(dice, space) as i64).into());
+    let nodes = draw_nodes(&mut scenario.dice, space);
+    table.insert("nodes".to_owned(), (nodes as i64).into());
     let is_default_load = !draw_workload_params(dice, space, choice, &mut table);
     keep_derived_clients_if_more(space, choice, &mut table)?;
     let percent = dice.pick(CHANGED_PERCENT).copied().unwrap_or(0);
@@ -138,7 +173,17 @@ fn draw_cell(
     {
         return Err("too many clients".to_owned());
     }
-    let faults = draw_faults(dice, space, &cell);
+    let mut faults = draw_faults(&mut scenario.dice, space, &cell);
+    match scenario.required {
+        Some(fault) if !cell.can_draw(fault) => {
+            return Err(format!("{} does not apply", fault.name()));
+        }
+        Some(fault) if !faults.contains(&fault.name()) => {
+            faults.pop();
+            faults.push(fault.name());
+        }
+        _ => {}
+    }
     if !faults.is_empty() {
         let random = Table::from_iter([
             ("faults".to_owned(), faults.into()),
@@ -189,11 +234,11 @@ fn keep_derived_clients_if_more(
     Ok(())
 }
 
-/// Prefers the smallest cluster, which costs least, and the median one.
+/// Prefers the median cluster, and then the smallest, which costs least.
 fn draw_nodes(dice: &mut Dice, space: &Space) -> usize {
     let median = (space.nodes.len() - 1) / 2;
     let indices: Vec<usize> = (0..space.nodes.len())
-        .chain([0, 0, median, median, median])
+        .chain([0, median, median, median, median])
         .collect();
     space.nodes[dice.pick(&indices).copied().unwrap_or(0)]
 }
@@ -221,7 +266,7 @@ fn draw_workload_params(
     has_changed
 }
 
-/// Faults that act alike. A family with many members is drawn no more often than one with few.
+/// Faults that act alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Family {
     Pause,
@@ -235,6 +280,19 @@ enum Family {
     Other,
     /// Maintenance, which runs beside the faults of any family.
     Background,
+}
+
+impl Family {
+    /// How often the family is drawn. Faults that cause a recovery or a failover run the most code.
+    /// Among the others, more than two members add no weight.
+    fn weight(self, members: usize, cell: &Cell) -> u64 {
+        let can_fail_over = cell.nodes > 1 || cell.effective_timing().ttl_ns.is_some();
+        match self {
+            Family::Exit => 4,
+            Family::Pause | Family::Partition if can_fail_over => 4,
+            _ => members.min(2) as u64,
+        }
+    }
 }
 
 fn family_of(fault: &dyn Fault) -> Family {
@@ -262,9 +320,82 @@ fn draw_faults(dice: &mut Dice, space: &Space, cell: &Cell) -> Vec<&'static str>
     let mut names = families.remove(&Family::Background).unwrap_or_default();
     names.retain(|_| dice.below(4) == 0);
     let count = dice.pick(FAMILY_COUNTS).copied().unwrap_or(0);
-    let chosen = dice.shuffled(&Vec::from_iter(families.into_values()));
-    for family in chosen.iter().take(count) {
-        names.extend(dice.pick(family));
+    let mut families = Vec::from_iter(families);
+    for _ in 0..count {
+        let weights = families
+            .iter()
+            .map(|(one, all)| one.weight(all.len(), cell));
+        if let Some(index) = dice.weighted_index(&Vec::from_iter(weights)) {
+            names.extend(dice.pick(&families.remove(index).1));
+        }
     }
     names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The features of 400 trials of `register` on conclave.
+    fn draw_features(faults: &[&str], nodes: &[usize], search: &Search) -> Vec<BTreeSet<String>> {
+        let text = "name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nworkload = 'register'";
+        let base = crate::suite::parse("s.toml", text).unwrap().cells.remove(0);
+        let space = Space {
+            system: "conclave".to_owned(),
+            machines: Vec::new(),
+            functions: ["read", "write", "cas", STATUS].map(str::to_owned).into(),
+            version: String::new(),
+            workloads: vec![WorkloadChoice {
+                workload: base.workload,
+                fixed: "workload = 'register'".parse().unwrap(),
+            }],
+            faults: Vec::from_iter(faults.iter().map(|name| nemeses::find(name).unwrap())),
+            nodes: nodes.to_vec(),
+            has_disk_layer: false,
+            pinned: Vec::new(),
+            control: Params::default(),
+            base,
+        };
+        let draw = |number| draw_trial(&space, search, number).unwrap();
+        (1..=400).map(|number| draw(number).features).collect()
+    }
+
+    fn count(trials: &[BTreeSet<String>], feature: &str) -> usize {
+        trials.iter().filter(|one| one.contains(feature)).count()
+    }
+
+    #[test]
+    fn partitions_are_as_frequent_as_kills_although_some_routes_rule_them_out() {
+        let trials = draw_features(&["kill", "cut", "freeze", "slow"], &[3], &Search::default());
+        let [kills, cuts, slow] =
+            ["fault kill", "fault cut", "fault slow"].map(|fault| count(&trials, fault));
+        assert!(cuts.abs_diff(kills) < kills / 6, "{cuts} and {kills}");
+        assert!((1..cuts * 2 / 3).contains(&slow), "{slow}");
+    }
+
+    #[test]
+    fn a_fault_without_a_verdict_is_preferred_for_a_few_trials() {
+        let mut search = Search {
+            faults: vec!["slow".to_owned()],
+            ..Search::default()
+        };
+        let faults = ["kill", "cut", "freeze", "slow", "lossy", "duplicate"];
+        let slow = |search: &Search| count(&draw_features(&faults, &[3], search), "fault slow");
+        let preferred = slow(&search);
+        for _ in 0..UNTESTED_TRIALS_MAX {
+            crate::explore::findings::tests::add_trial(&mut search, &["fault slow"], &[]);
+        }
+        assert!(preferred > slow(&search) + 50, "{preferred}");
+    }
+
+    #[test]
+    fn a_single_server_without_leases_is_killed_more_often_than_paused() {
+        let trials = draw_features(
+            &["kill", "freeze", "clock", "reset"],
+            &[1],
+            &Search::default(),
+        );
+        let [kills, pauses] = ["fault kill", "fault freeze"].map(|fault| count(&trials, fault));
+        assert!((1..kills * 2 / 3).contains(&pauses), "{pauses} and {kills}");
+    }
 }

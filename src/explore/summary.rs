@@ -94,7 +94,7 @@ impl Search {
             .collect()
     }
 
-    fn untested_faults(&self) -> Vec<&str> {
+    pub(super) fn untested_faults(&self) -> Vec<&str> {
         let all = self.faults.iter().map(String::as_str);
         all.filter(|name| !self.decided().any(|trial| trial.faults.contains(*name)))
             .collect()
