@@ -249,7 +249,7 @@ damage data all go to the same server.
 `random-faults = { faults = "all" }`, or `version = 4` with a list, draws a *dense* plan, as `schism explore` does:
 
 - Faults follow each other within one timeout, and last from 50 ms to ten timeouts. A timeout is the longer of the lease and the
-  longest election timeout.
+  longest election timeout, 5 s if the cell has neither, and at most 1 s on a single server without leases.
 - Half of them have a second fault: inside the first, on the new leader, or during recovery. With `max-harmed` there is none.
 - Some start at a client operation or, if a listed fault needs /dev/fuse anyway, at a file call.
 - User-defined faults with `effect = "none"` repeat in the background.

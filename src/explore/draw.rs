@@ -46,6 +46,8 @@ struct Scenario {
     dice: Dice,
     /// A fault that the trial must have.
     required: Option<&'static dyn Fault>,
+    /// The fewest fault families. A workload's first trial may be its only one, so it has a fault.
+    families_min: usize,
 }
 
 /// Draws the trial with this number, which counts from 1.
@@ -75,6 +77,7 @@ pub(super) fn draw_trial(
         let scenario = Scenario {
             dice: stream.at(number as usize).dice(&name),
             required: untested.flatten().filter(|_| attempt <= ATTEMPTS / 2),
+            families_min: usize::from(number as usize <= order.len()),
         };
         match draw_cell(&mut dice, scenario, space, search, workload, number) {
             Ok(trial)
@@ -173,7 +176,7 @@ fn draw_cell(
     {
         return Err("too many clients".to_owned());
     }
-    let mut faults = draw_faults(&mut scenario.dice, space, &cell);
+    let mut faults = draw_faults(&mut scenario, space, &cell);
     match scenario.required {
         Some(fault) if !cell.can_draw(fault) => {
             return Err(format!("{} does not apply", fault.name()));
@@ -311,7 +314,8 @@ fn family_of(fault: &dyn Fault) -> Family {
 }
 
 /// The names of one fault from each of a few families, and of some maintenance commands.
-fn draw_faults(dice: &mut Dice, space: &Space, cell: &Cell) -> Vec<&'static str> {
+fn draw_faults(scenario: &mut Scenario, space: &Space, cell: &Cell) -> Vec<&'static str> {
+    let dice = &mut scenario.dice;
     let mut families: BTreeMap<Family, Vec<&'static str>> = BTreeMap::new();
     for &fault in space.faults.iter().filter(|&&fault| cell.can_draw(fault)) {
         let family = families.entry(family_of(fault)).or_default();
@@ -321,7 +325,7 @@ fn draw_faults(dice: &mut Dice, space: &Space, cell: &Cell) -> Vec<&'static str>
     names.retain(|_| dice.below(4) == 0);
     let count = dice.pick(FAMILY_COUNTS).copied().unwrap_or(0);
     let mut families = Vec::from_iter(families);
-    for _ in 0..count {
+    for _ in 0..count.max(scenario.families_min) {
         let weights = families
             .iter()
             .map(|(one, all)| one.weight(all.len(), cell));

@@ -173,8 +173,8 @@ fn wording(counterexample: &Counterexample) -> String {
     let text = log_pattern::normalize(&texts.join(" "));
     // A client with one process is named without that word.
     let words = text.split('-').filter(|word| *word != "process");
-    let words = words.filter(|word| !is_function_name(word));
     let words = words.map(|word| word.trim_end_matches('s'));
+    let words = words.filter(|word| !is_function_name(word));
     // Shorter words are mostly units and names.
     let words = BTreeSet::from_iter(words.filter(|word| word.len() > 2));
     digest_of(Vec::from_iter(words).join(" ").as_bytes())[..8].to_owned()
