@@ -275,8 +275,8 @@ impl PlanBuilder<'_> {
     }
 
     /// Four in ten faults end before the system's timeout, and the others outlast it up to
-    /// threefold. In three plans of ten, the first fault outlasts it up to tenfold, because no
-    /// shorter one can exceed the availability bound.
+    /// threefold. In three plans of ten, the first fault outlasts it up to tenfold, so that an
+    /// outage has time to exceed the availability bound.
     fn draw_duration(&mut self, fault: &PlannedFault) -> u64 {
         let timeout_ns = self.timeout_ns();
         let mut for_ns = match self.dice.below(10) {

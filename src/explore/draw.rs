@@ -22,8 +22,9 @@ const FAMILY_COUNTS: &[usize] = &[0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3];
 const CHANGED_PERCENT: &[u64] = &[15, 35, 60];
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;
-/// One trial in this many gets a fault that no verdict covers yet, unless that many had it in vain.
+/// One trial in this many gets a fault that no verdict covers yet.
 const UNTESTED_EVERY: u64 = 4;
+/// Such a fault is no longer preferred once this many trials have planned it.
 const UNTESTED_TRIALS_MAX: usize = 3;
 /// A trial gets at most this many client nodes and threads, unless it has its workload's defaults.
 const CLIENT_NODES_MAX: usize = 8;
