@@ -47,7 +47,7 @@ pub(crate) static WATCH: Property = Property {
      own last value. In a run, each event must also match a write (written) and the revisions of \
      writes must be unique and increase in real-time order; a read at an old revision must return \
      the key's value at that revision; a watch that stays open but falls silent for good is a violation after \
-     `silence_bound_ms` outside faults; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
+     `silence_bound_ms` outside faults, or `unknown` if extra watches share its connection; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
      tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
      etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529.",
     declaration: Declaration::reading(Functions::Named(&[
@@ -197,6 +197,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
     let mut result = match violations.first() {
         Some(first) => Checked::invalid(first.clone()),
         None if is_run => (describe_malformed_event(history, &all)
+            .or_else(|| silence::describe_ambiguous_silence(history))
             .or_else(|| end_marker::describe_undelivered_marker(history)))
         .map_or_else(Checked::valid, |why| {
             Checked::unknown(Reason::Coverage(why))

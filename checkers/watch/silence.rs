@@ -22,6 +22,7 @@ pub(super) const SILENCE_BOUND: Param = Param {
     about: "how long, outside faults, an open watch of a run may deliver nothing before it never delivers again",
 };
 const DEFAULT_BOUND_MS: u64 = 8_000;
+const SUMMARY_PREFIX: &str = "Silent watch: ";
 
 /// One watch, as of its latest poll.
 struct Watch<'h> {
@@ -32,10 +33,27 @@ struct Watch<'h> {
     active_ns: u64,
     /// The watch's latest poll, if that was empty.
     empty: Option<Op<'h>>,
+    /// Whether unrecorded watches compete for its connection. Its polls are empty while their backlog
+    /// is delivered, so the history cannot show that the connection was silent.
+    has_extra_watches: bool,
 }
 
-/// The first watch that was silent for longer than the bound, and never delivered again.
+/// The first watch with its own connection that was silent for longer than the bound, and never
+/// delivered again.
 pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
+    find_silence(history, |watch| !watch.has_extra_watches)
+}
+
+/// Describes the first watch that was either silent or waiting behind its extra watches.
+pub(super) fn describe_ambiguous_silence(history: &History) -> Option<String> {
+    let silence = find_silence(history, |watch| watch.has_extra_watches)?;
+    Some(format!(
+        "{}. It may have been waiting behind its extra watches: lower `extra-watches` or `rate`",
+        silence.summary.trim_start_matches(SUMMARY_PREFIX)
+    ))
+}
+
+fn find_silence(history: &History, selects: fn(&Watch<'_>) -> bool) -> Option<Counterexample> {
     // A watch may still deliver while the workload runs.
     host_problems::workload_stop_event(history)?;
     let bound_ms = history.header.param_u64(SILENCE_BOUND.name);
@@ -47,36 +65,39 @@ pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
         .filter_map(|op| Some((integer_at(op.output()?, "revision")?, op.completion?)))
         .collect();
     let (excused, damaged) = (excused_periods(history), DamagedNodes::of(history));
-    watches(history).into_iter().find_map(|watch| {
-        let (poll, (revision, commit)) = (watch.empty?, commits.range(watch.next..).next()?);
-        let from_ns = watch.active_ns.max(commit.time());
-        let silent_ns =
-            poll.start().checked_sub(from_ns)? - covered_ns(&excused, from_ns, poll.start());
-        let node = watch.open.node().unwrap_or("its server");
-        if silent_ns <= bound_ns
-            || damaged.damaged_since(node).is_some()
-            || was_partitioned(history, &watch)
-        {
-            return None;
-        }
-        let (mut story, who) = (Story::default(), words::who(poll.invoke));
-        story.add(watch.open.invoke, format!("{who} opens a watch on {node}"));
-        let kind = kind_of_write(commit.partner()?.op());
-        story.add(
-            *commit,
-            format!("the missed write: {kind}, acknowledged with revision {revision}"),
-        );
-        story.add(
-            poll.completion?,
-            format!("the watch of {who} is still open, and has not delivered it"),
-        );
-        story.add_faults_within(history);
-        Some(story.finish(format!(
-            "Silent watch: the watch of {who} on {node} stayed open but never delivered revision \
+    watches(history)
+        .into_iter()
+        .filter(selects)
+        .find_map(|watch| {
+            let (poll, (revision, commit)) = (watch.empty?, commits.range(watch.next..).next()?);
+            let from_ns = watch.active_ns.max(commit.time());
+            let silent_ns =
+                poll.start().checked_sub(from_ns)? - covered_ns(&excused, from_ns, poll.start());
+            let node = watch.open.node().unwrap_or("its server");
+            if silent_ns <= bound_ns
+                || damaged.damaged_since(node).is_some()
+                || was_partitioned(history, &watch)
+            {
+                return None;
+            }
+            let (mut story, who) = (Story::default(), words::who(poll.invoke));
+            story.add(watch.open.invoke, format!("{who} opens a watch on {node}"));
+            let kind = kind_of_write(commit.partner()?.op());
+            story.add(
+                *commit,
+                format!("the missed write: {kind}, acknowledged with revision {revision}"),
+            );
+            story.add(
+                poll.completion?,
+                format!("the watch of {who} is still open, and has not delivered it"),
+            );
+            story.add_faults_within(history);
+            Some(story.finish(format!(
+            "{SUMMARY_PREFIX}the watch of {who} on {node} stayed open but never delivered revision \
              {revision}, in {} without a fault",
             params::format_ns(silent_ns - silent_ns % 100_000_000)
         )))
-    })
+        })
 }
 
 fn watches(history: &History) -> Vec<Watch<'_>> {
@@ -92,6 +113,8 @@ fn watches(history: &History) -> Vec<Watch<'_>> {
                     next,
                     active_ns: op.end().unwrap_or(op.start()),
                     empty: None,
+                    has_extra_watches: history.header.rules() >= 3
+                        && integer_at(op.input(), "extra") > Some(0),
                 });
             }
         } else if let Some(&at) = open.get(&op.process_id()) {
@@ -141,12 +164,14 @@ fn was_partitioned(history: &History, watch: &Watch<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script;
+    use crate::shared::assertions::{assert_inconclusive, assert_invalid};
+    use crate::watch::WATCH;
+    use crate::{Budget, Checker, script};
 
     const SILENT: &str = r#"
         0-1 W watch - {"from":5} -> null @n1
         2-3 A write k 1 -> {"revision":5}
-        4-5 W poll - null -> [{"events":[{"revision":5}]}]
+        4-5 W poll - null -> [{"events":[{"revision":5,"key":"k","value":1}]}]
         1000-1001 A write k 2 -> {"revision":6}
         9500-9501 W poll - null -> fail empty
         9600 observer asked - {}"#;
@@ -164,6 +189,22 @@ mod tests {
         )));
         let late = r#"9700-9701 W poll - null -> [{"progress":6}]"#;
         assert!(!has_silent_watch(&format!("{SILENT}\n{late}")));
+    }
+
+    #[test]
+    fn silence_behind_extra_watches_is_inconclusive() {
+        let check = |extra: u32, rules: u64| {
+            let open = format!(r#"multi-watch - {{"from":5,"extra":{extra}}}"#);
+            let text = SILENT.replace(r#"watch - {"from":5}"#, &open);
+            let mut history = script::history("watch", &text);
+            history.header = history.header.clone().with_end();
+            history.header.extra.insert("rules".into(), rules.into());
+            WATCH.check(&history, &Budget::unlimited())
+        };
+        assert_inconclusive(&check(900, 3));
+        assert_invalid(&check(0, 3));
+        // A stored run keeps its verdict.
+        assert_invalid(&check(900, 2));
     }
 
     #[test]
