@@ -358,16 +358,19 @@ mod tests {
         op_timeout_ns: None,
     };
 
-    fn draw(seed: u64, options: &DenseOptions) -> Vec<PlannedFault> {
-        let names = ["freeze", "kill", "cut", "disk-slow"];
-        let choices = Choices {
-            faults: names.map(|name| (find(name).unwrap(), Vec::new())).into(),
+    fn choices(names: &[&str]) -> Choices {
+        Choices {
+            faults: Vec::from_iter(names.iter().map(|name| (find(name).unwrap(), Vec::new()))),
             holders: false,
             from_ns: SECOND,
             until_ns: 20 * SECOND,
             quiet_ns: None,
             max_harmed: None,
-        };
+        }
+    }
+
+    fn draw(seed: u64, options: &DenseOptions) -> Vec<PlannedFault> {
+        let choices = choices(&["freeze", "kill", "cut", "disk-slow"]);
         random_v4(seed, &choices, options, &Roster::with_size(3, 1), &TIMING).unwrap()
     }
 
@@ -432,6 +435,19 @@ mod tests {
         let durations = || all.iter().filter_map(|fault| fault.for_ns);
         assert!((50 * MS..60 * MS).contains(&durations().min().unwrap()));
         assert!((16 * SECOND..=20 * SECOND).contains(&durations().max().unwrap()));
+    }
+
+    #[test]
+    fn faults_on_a_single_server_are_short_unless_it_has_leases() {
+        let longest_ns = |ttl_ns| {
+            let (roster, timing) = (Roster::with_size(1, 1), Timing { ttl_ns, ..TIMING });
+            let choices = choices(&["kill"]);
+            let draw = |seed| random_v4(seed, &choices, &all_options(), &roster, &timing).unwrap();
+            let faults = (0..200).flat_map(draw);
+            faults.filter_map(|fault| fault.for_ns).max().unwrap()
+        };
+        assert!((8 * SECOND..=10 * SECOND).contains(&longest_ns(None)));
+        assert!(longest_ns(Some(2 * SECOND)) > 16 * SECOND);
     }
 
     #[test]

@@ -85,7 +85,9 @@ impl<'s> FollowUp<'s> {
                 false => Stage::Minimized,
             };
             self.evidence.features = self.space.features(&cell);
-            cell = self.choose_reproducer(cell).await;
+            let plans = Vec::from_iter(self.plans.drain(..).map(with_time_to_pass));
+            let measure = async |plan: &Cell| self.measure_rate(plan).await;
+            (cell, self.evidence.rate) = choose_reproducer(cell, &plans, measure).await;
             self.measure_control(&cell).await;
             stage
         } else if self.runner.is_cancelled() {
@@ -150,24 +152,6 @@ impl<'s> FollowUp<'s> {
             .map(|name| format!("{WORKLOAD_PARAMS}.{name}"));
         let pinned = Vec::from_iter(clients.chain(space.pinned.iter().cloned()));
         with_time_to_pass(minimize(cell, after_ns, &pinned, try_plan).await)
-    }
-
-    /// Measures the rate of the smallest plan. If it never shows the finding, minimizing has kept a
-    /// reduction for one lucky run, so an earlier plan that does show it takes its place.
-    async fn choose_reproducer(&mut self, smallest: Cell) -> Cell {
-        self.evidence.rate = self.measure_rate(&smallest).await;
-        for index in fallback_indices(self.plans.len()) {
-            if self.evidence.rate.hits > 0 {
-                break;
-            }
-            let earlier = with_time_to_pass(self.plans[index].clone());
-            let rate = self.measure_rate(&earlier).await;
-            if rate.hits > 0 {
-                self.evidence.rate = rate;
-                return earlier;
-            }
-        }
-        smallest
     }
 
     async fn measure_rate(&mut self, cell: &Cell) -> Rate {
@@ -256,6 +240,25 @@ fn with_time_to_pass(mut cell: Cell) -> Cell {
     cell
 }
 
+/// Measures the rate of the smallest plan. If it never shows the finding, minimizing has kept a
+/// reduction for one lucky run, so an earlier one of `plans` that does show it takes its place.
+async fn choose_reproducer<Plan: Clone>(
+    smallest: Plan,
+    plans: &[Plan],
+    mut measure: impl AsyncFnMut(&Plan) -> Rate,
+) -> (Plan, Rate) {
+    let smallest_rate = measure(&smallest).await;
+    if smallest_rate.hits == 0 {
+        for index in fallback_indices(plans.len()) {
+            let rate = measure(&plans[index]).await;
+            if rate.hits > 0 {
+                return (plans[index].clone(), rate);
+            }
+        }
+    }
+    (smallest, smallest_rate)
+}
+
 /// Which of this many plans to try if the last does not repeat: the middle one, then the first.
 fn fallback_indices(plans: usize) -> Vec<usize> {
     let last = plans.saturating_sub(1);
@@ -274,6 +277,24 @@ pub(super) fn describe_plan(space: &Space, cell: &Cell, evidence: &mut Evidence)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_earlier_plan_replaces_the_smallest_only_if_it_alone_repeats() {
+        let plans = [0, 1, 2, 3, 4];
+        for (hits_by_plan, expected) in [
+            ([5, 5, 5, 5, 1], (4, 1)),
+            ([5, 5, 3, 5, 0], (2, 3)),
+            ([2, 5, 0, 5, 0], (0, 2)),
+            ([0; 5], (4, 0)),
+        ] {
+            let measure = async |&plan: &usize| Rate {
+                hits: hits_by_plan[plan],
+                ..Rate::default()
+            };
+            let (plan, rate) = choose_reproducer(4, &plans, measure).await;
+            assert_eq!((plan, rate.hits), expected);
+        }
+    }
 
     #[test]
     fn fallback_plans_are_distinct_and_earlier_than_the_smallest() {
