@@ -11,7 +11,7 @@ mod stats;
 mod tests;
 mod units;
 
-use history::{Event, History, Kind, Operations, Process, ValueRef};
+use history::{Event, EventRef, History, Kind, Operations, Process, ValueRef};
 use serde_json::json;
 
 use self::stats::RequestStats;
@@ -46,9 +46,17 @@ impl Window {
 
     /// The last window that a run recorded, if any.
     pub fn of(history: &History) -> Option<Window> {
-        let mut events = history.events();
-        let event = events.rfind(|event| event.is_observer() && event.f() == PROGRESS)?;
-        let ns = |name| event.value().get(name).and_then(ValueRef::as_u64);
+        history.events().rev().find_map(Window::from_event)
+    }
+
+    /// The window that a run recorded at its time limit, before it waited for any stalled unit.
+    fn first(history: &History) -> Option<Window> {
+        history.events().find_map(Window::from_event)
+    }
+
+    fn from_event(event: EventRef<'_>) -> Option<Window> {
+        let value = (event.is_observer() && event.f() == PROGRESS).then(|| event.value())?;
+        let ns = |name| value.get(name).and_then(ValueRef::as_u64);
         Some(Window::new(ns("until_ns")?, ns("within_ns")?))
     }
 
@@ -102,6 +110,9 @@ fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
         host,
         state: &state,
         has_leaders: views(history).any(|view| view.leader.is_some()),
+        time_limit_ns: Window::first(history)
+            .filter(|_| history.header.rules() >= 3)
+            .map(|window| window.until_ns),
     };
     let stats_by_unit = units.sorted_by_scope().into_iter();
     stats_by_unit
@@ -116,6 +127,8 @@ struct StallDetector<'a> {
     state: &'a FinalState<'a>,
     /// Whether any server ever named a leader.
     has_leaders: bool,
+    /// When the planned part of the run ended, if the history's rules require a holder after it.
+    time_limit_ns: Option<u64>,
 }
 
 impl StallDetector<'_> {
@@ -139,7 +152,8 @@ impl StallDetector<'_> {
                 ..stall(description, true)
             });
         }
-        if let Some(since) = stats.overdue_since(unit, healed, now) {
+        let unheld_since = || stats.without_holder_since(unit, self.time_limit_ns?);
+        if let Some(since) = stats.overdue_since(unit, healed, now).or_else(unheld_since) {
             let description = format!("{unit} has not succeeded since {}", words::at(since));
             return Some(stall(description, false));
         }

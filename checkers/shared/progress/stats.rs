@@ -121,6 +121,14 @@ impl<'h> RequestStats<'h> {
         is_stalled.then_some(last)
     }
 
+    /// When a holder last wrote to the protected resource, if none has since `due`. A lock that is
+    /// never handed over causes no failed request, so only a later write shows that it is not stuck.
+    pub(super) fn without_holder_since(&self, unit: &Unit<'_>, due: u64) -> Option<u64> {
+        let (_, last, _) = self.successes?;
+        let needs_holder = unit.is_steady && !unit.targets_system && unit.scope == Scope::Anywhere;
+        (needs_holder && last < due).then_some(last)
+    }
+
     /// The numbers of failed and of all recent requests, if the failure rate is far higher than
     /// before the faults. This is how an unavailable shard appears if replies do not name it.
     pub(super) fn elevated_failure_rate(&self, now: u64) -> Option<(u64, u64)> {

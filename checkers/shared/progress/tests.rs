@@ -84,6 +84,50 @@ fn an_unproven_stall_is_not_a_violation() {
 }
 
 #[test]
+fn reads_of_a_departing_member_need_not_recur_but_later_reads_must_succeed() {
+    let descriptions = |reader: &str, later: &str| {
+        let mut text = format!("{HEADER}{PAUSE}\n1000-1005 {reader} read k0 null -> 1 @n1\n");
+        for i in 0..600 {
+            let request = if i > 100 && i % 2 == 1 {
+                later
+            } else {
+                "write k0 1 -> 1"
+            };
+            text += &format!("{}-{} {i} {request} @n1\n", i * 50, i * 50 + 5);
+        }
+        let mut history = script::history("", &text);
+        history.header = history.header.clone().with_end().with_rules();
+        let stalls = stalls(&history, Window::new(30_000_000_000, 10_000_000_000));
+        Vec::from_iter(stalls.into_iter().map(|stall| stall.description))
+    };
+    let (write, failed_read) = ("write k0 1 -> 1", "read k0 null -> fail unavailable");
+    assert_eq!(descriptions("reader-1", write), [""; 0]);
+    assert!(descriptions("client", write)[0].starts_with("read has not succeeded since"));
+    assert!(descriptions("reader-1", failed_read)[0].starts_with("read failed for the last"));
+}
+
+#[test]
+fn a_holder_must_write_after_the_time_limit() {
+    let descriptions = |writes_ms: &[u64]| {
+        let mut text = String::from(
+            r#"nodes n1
+            param operations {"keys":"key","functions":{"put":{"access":"resource","steady":true}}}
+            20000 observer progress - {"until_ns":20000000000,"within_ns":10000000000}"#,
+        );
+        for at in writes_ms {
+            text += &format!("\n{at}-{} A put L 1 -> 1", at + 5);
+        }
+        let mut history = script::history("", &text);
+        history.header = history.header.clone().with_end().with_rules();
+        let stalls = stalls(&history, Window::new(20_500_000_000, 10_000_000_000));
+        Vec::from_iter(stalls.into_iter().map(|stall| stall.description))
+    };
+    assert_eq!(descriptions(&[1000, 19_900, 20_400]), [""; 0]);
+    let stuck = descriptions(&[1000, 19_900]);
+    assert_eq!(stuck, ["put has not succeeded since 19.905 s"]);
+}
+
+#[test]
 fn redirects_from_a_deposed_leader_are_not_a_stall() {
     for error in ["not-leader", "read-only"] {
         let stalls = stalls_with_requests(PAUSE, |i, healed| {

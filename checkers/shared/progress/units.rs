@@ -181,10 +181,13 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         let is_refused_selectively = op.outcome() == Outcome::Fail
             && error_code(&op) != Some("unreachable")
             && self.serving_since.is_some_and(|since| since < op.start());
+        // The reads of a departing member do not show that the workload calls a function regularly.
+        let is_incidental = op.is_member_read() && op.invoke.history().header.rules() >= 3;
+        let is_progress = ending == RequestOutcome::Success && !is_incidental;
         for scope in scopes.chain(at_server) {
             let stats = self.stats_by_unit.entry(unit(scope)).or_default();
             match reply.filter(|_| !has_failed) {
-                Some(reply) => stats.record_response(reply, ending == RequestOutcome::Success),
+                Some(reply) => stats.record_response(reply, is_progress),
                 None if end > healed => stats.record_failure(op, end, is_refused_selectively),
                 None => {}
             }
