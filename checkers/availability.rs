@@ -10,6 +10,7 @@ mod blind_spots;
 mod demand;
 mod gaps;
 mod group_demand;
+mod outage;
 mod phases;
 mod writes;
 
@@ -85,6 +86,13 @@ pub(crate) static AVAILABILITY: Property = Property {
             takes: Takes::Ms,
             default: "counted, not checked",
             about: "bound on the leaderless gap",
+        },
+        Param {
+            name: outage::OUTAGE_BOUND,
+            takes: Takes::Ms,
+            default: "not checked",
+            about: "longest allowed time from a write's invocation until any write completes, \
+                    also without a majority",
         },
         Param {
             name: MAJORITY_CONNECTED,
@@ -204,6 +212,7 @@ fn find_violations(
     let exceeded = bound.filter(|&bound| leaderless.length > bound);
     let no_leader = exceeded.map(|bound| explain_leaderless(history, leaderless, bound));
     let stall = progress::recovery_violation(history, host);
+    let outage = outage.or_else(|| outage::violation(history, &analysis.writes, host));
     outage.into_iter().chain(no_leader).chain(stall).collect()
 }
 
@@ -218,6 +227,7 @@ fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Hos
         Some(violation) => Checked::invalid(violation),
         None if bound
             .or(history.header.param_ms(LEADERLESS_BOUND))
+            .or(history.header.param_ms(outage::OUTAGE_BOUND))
             .is_some() =>
         {
             Checked::valid()

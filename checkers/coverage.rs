@@ -21,6 +21,11 @@ use crate::{Budget, Checked, Count, Declaration, Evidence, Example, Functions, M
 /// A function that never succeeded in this many attempts counts as untested.
 const FAILED_ATTEMPTS_MIN: u64 = 20;
 
+/// The function of the observer event whose text says what a run could not check.
+pub const BLIND_SPOT: &str = "blind-spot";
+/// The function of the observer event that counts the operations which a condensed history omits.
+pub const CONDENSED: &str = "condensed";
+
 pub(crate) static COVERAGE: Property = Property {
     name: "coverage",
     aliases: &[],
@@ -121,6 +126,15 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     };
     let result = coverage.add_counts(result, handovers(history));
     let result = describe_restarts(history).fold(result, Checked::blind_spot);
+    let recorded = observations(history, BLIND_SPOT).filter_map(ValueRef::as_str);
+    let mut result = recorded.fold(result, Checked::blind_spot);
+    if coverage.condensed_ok > 0 {
+        result = result.note(format!(
+            "{} operations were found linearizable during the run and are only in the full \
+             history; charts and all counts but `ok` and `fail` cover the others",
+            coverage.condensed_ok + condensed(history, "fail")
+        ));
+    }
     let sends_nothing =
         Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
     if !sends_nothing || history.ops().next().is_some() {
@@ -151,6 +165,7 @@ struct CoverageCounts<'h> {
     by_function: Vec<(&'h str, PhaseCounts)>,
     /// The number of attempts of each function that never succeeded.
     failed_attempts: BTreeMap<&'h str, u64>,
+    condensed_ok: u64,
     fail: u64,
     info: u64,
     values_read: u64,
@@ -181,7 +196,8 @@ impl<'h> CoverageCounts<'h> {
         let mut coverage = CoverageCounts {
             by_function: Vec::new(),
             failed_attempts: BTreeMap::new(),
-            fail: 0,
+            condensed_ok: condensed(history, "ok"),
+            fail: condensed(history, "fail"),
             info: 0,
             values_read: 0,
             nil_reads: 0,
@@ -257,6 +273,11 @@ impl<'h> CoverageCounts<'h> {
             .sum()
     }
 
+    fn ok(&self) -> u64 {
+        self.condensed_ok
+            .saturating_add(self.sum_counts(PhaseCounts::total))
+    }
+
     fn success_count(&self, f: &str) -> u64 {
         let mut functions = self.by_function.iter();
         functions
@@ -268,12 +289,7 @@ impl<'h> CoverageCounts<'h> {
         let header = &history.header;
         let mut shortfalls = Vec::new();
         let limits = [
-            (
-                "min_ok",
-                1,
-                self.sum_counts(PhaseCounts::total),
-                "operations succeeded",
-            ),
+            ("min_ok", 1, self.ok(), "operations succeeded"),
             (
                 "min_ok_during_faults",
                 0,
@@ -330,7 +346,7 @@ impl<'h> CoverageCounts<'h> {
 
     fn add_counts(&self, result: Checked, handovers: u64) -> Checked {
         let mut result = result
-            .count("ok", self.sum_counts(PhaseCounts::total))
+            .count("ok", self.ok())
             .count("fail", self.fail)
             .count("info", self.info)
             .count("ok_before_faults", self.sum_counts(|phases| phases.before))
@@ -397,6 +413,19 @@ fn phase_count_mut<'a>(phases: &'a mut PhaseCounts, fault_spans: &Spans, time: u
         Some((_, end)) if time <= end => &mut phases.during,
         Some(_) => &mut phases.after,
     }
+}
+
+fn observations<'h>(history: &'h History, f: &'h str) -> impl Iterator<Item = ValueRef<'h>> {
+    let is_present = history.functions().any(|other| other == f);
+    let events = history.events().take_while(move |_| is_present);
+    let events = events.filter(move |event| event.f() == f && event.is_observer());
+    events.map(EventRef::value)
+}
+
+/// The number of operations with this outcome that were checked during the run and then left out.
+fn condensed(history: &History, outcome: &str) -> u64 {
+    let counts = observations(history, CONDENSED).filter_map(|it| it.get(outcome)?.as_u64());
+    counts.fold(0, u64::saturating_add)
 }
 
 /// Describes each server that had to be restarted because it did not recover from a fault.

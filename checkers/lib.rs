@@ -13,6 +13,7 @@ mod availability;
 mod bank;
 mod causal;
 mod causal_reverse;
+mod command;
 mod convergence;
 mod counter;
 mod coverage;
@@ -50,7 +51,8 @@ use testing::script;
 use verdict::{actors, gravity, ident, shrink, ties, words};
 
 pub use ::linearizable;
-pub use coverage::handovers;
+pub use command::EXECUTE;
+pub use coverage::{BLIND_SPOT, CONDENSED, handovers};
 pub use crash::client_crashes;
 pub use shared::anomalies::register_anomalies;
 pub use shared::autodetect::suited;

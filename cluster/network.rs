@@ -1,7 +1,8 @@
 //! The controller's handle to the network: applies a whole matrix of link policies and reads frame
 //! counters. It delegates to the backend's fabric.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use crate::backend::Fabric;
 use crate::error::Error;
@@ -13,11 +14,36 @@ use crate::traffic::Traffic;
 pub struct Network {
     fabric: Arc<dyn Fabric>,
     names: Arc<[String]>,
+    baseline: Arc<OnceLock<LinkMatrix>>,
 }
 
 impl Network {
     pub(crate) fn new(fabric: Arc<dyn Fabric>, names: Arc<[String]>) -> Self {
-        Self { fabric, names }
+        Self {
+            fabric,
+            names,
+            baseline: Arc::default(),
+        }
+    }
+
+    /// Applies the policies of the topology itself, to which every later matrix is added. Only the
+    /// first baseline counts.
+    ///
+    /// # Errors
+    /// As [`Network::apply`].
+    pub async fn set_baseline(&self, matrix: LinkMatrix) -> Result<Applied, Error> {
+        if *matrix.names() != *self.names {
+            return Err(Error::ForeignMatrix);
+        }
+        self.baseline.get_or_init(|| matrix);
+        self.apply(&self.clear_matrix()).await
+    }
+
+    /// The latency that the baseline gives a directed link.
+    #[must_use]
+    pub fn baseline_latency(&self, from: &str, to: &str) -> Duration {
+        let policy = self.baseline.get().and_then(|all| all.get(from, to).ok());
+        policy.map_or(Duration::ZERO, |policy| policy.delay)
     }
 
     /// A link matrix for this cluster with no impairments.
@@ -35,7 +61,18 @@ impl Network {
         if *matrix.names() != *self.names {
             return Err(Error::ForeignMatrix);
         }
-        self.fabric.apply(matrix).await
+        let Some(baseline) = self.baseline.get() else {
+            return self.fabric.apply(matrix).await;
+        };
+        let mut both = matrix.clone();
+        for (from, to, policy) in baseline.impaired_links()? {
+            both.add(
+                &self.names[usize::from(from)],
+                &self.names[usize::from(to)],
+                policy,
+            )?;
+        }
+        self.fabric.apply(&both).await
     }
 
     /// Reads the counters of all links.

@@ -16,8 +16,7 @@ use sha2::{Digest as _, Sha256};
 pub(crate) const DEFINITION_FILE: &str = "system.toml";
 
 /// The file name and source of the Python module that implements the protocol.
-pub(crate) const PYTHON_MODULE: (&str, &str) =
-    ("schism.py", include_str!("../systems/init/schism.py"));
+pub const PYTHON_MODULE: (&str, &str) = ("schism.py", include_str!("../systems/init/schism.py"));
 
 /// The size limit of a system's directory, which every run copies.
 const BYTES_MAX: u64 = 64 << 20;

@@ -66,6 +66,7 @@ pub struct System {
     deployment: OnceLock<instance::Deployment>,
     /// All secrets, including those that the `setup` hook generates; set once that hook has run.
     generated: OnceLock<Secrets>,
+    zones: OnceLock<BTreeMap<String, String>>,
     files: BTreeMap<String, Spanned<String>>,
     layout: layout::Layout,
     is_confined: bool,
@@ -93,6 +94,11 @@ impl System {
     /// Whether the system is embedded in schism, so that its name identifies it.
     pub fn is_built_in(&self) -> bool {
         self.is_built_in
+    }
+
+    /// The path of `system.toml` as it was given, and its text.
+    pub fn definition_text(&self) -> (&str, &str) {
+        (&self.path, &self.source)
     }
 
     /// The system's files.

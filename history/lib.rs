@@ -37,6 +37,7 @@ pub mod symbols;
 mod syntax;
 pub mod txn;
 pub mod values;
+mod workloads;
 pub mod writer;
 
 pub use builder::HistoryBuilder;
@@ -58,4 +59,5 @@ pub use member_reads::{MEMBER_READ, MemberRead};
 pub use operations::{Access, Keys, Operation, Operations};
 pub use txn::{Mop, MopKind, MopValue, Txn, Word};
 pub use values::{Packed, ValueRef};
+pub use workloads::{WorkloadPart, qualified_function, split_function};
 pub use writer::HistoryWriter;

@@ -46,6 +46,11 @@ pub trait ClusterAccess: Send + Sync {
     /// Replaces the whole link matrix at once.
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error>;
 
+    /// The latency that a directed link has without any fault.
+    fn baseline_latency(&self, _from: &str, _to: &str) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// The number of frames deliberately dropped so far, per link.
     async fn drops(&self) -> Result<DropCounts, Error>;
 

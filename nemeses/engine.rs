@@ -6,6 +6,7 @@
 
 mod held_call;
 mod holding;
+mod on_demand;
 mod periodic;
 mod targeting;
 
@@ -66,6 +67,21 @@ pub struct Nemesis {
     stop: watch::Sender<bool>,
 }
 
+impl ActiveFaults {
+    /// Records how a planned fault may overlap with others.
+    fn describe(&mut self, id: u64, planned: &PlannedFault) {
+        if planned.fault.stops_agent() {
+            self.stop_agents.insert(id);
+        } else if planned.fault.is_gradual() || !planned.effect().hits_programs() {
+            self.need_agents.insert(id);
+        }
+        self.background
+            .extend(planned.is_background().then_some(id));
+        self.triggered_kills
+            .extend(planned.kills_on_trigger().then_some(id));
+    }
+}
+
 impl Nemesis {
     /// Prepares a plan; the cluster is not changed before [`Nemesis::run`]. `timing` determines how
     /// much latency and packet loss a majority tolerates.
@@ -88,17 +104,7 @@ impl Nemesis {
         let mut active =
             ActiveFaults::new(&plan.roster, plan.max_harmed, LinkTolerance::new(timing));
         for (id, planned) in plan.faults_with_ids() {
-            if planned.fault.stops_agent() {
-                active.stop_agents.insert(id);
-            } else if planned.fault.is_gradual() || !planned.effect().hits_programs() {
-                active.need_agents.insert(id);
-            }
-            active
-                .background
-                .extend(planned.is_background().then_some(id));
-            active
-                .triggered_kills
-                .extend(planned.kills_on_trigger().then_some(id));
+            active.describe(id, planned);
         }
         let run = RunState::new(records, active, access, clock, stopped, on_event);
         Nemesis {

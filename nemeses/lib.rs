@@ -78,6 +78,6 @@ pub use random_plan::{Choices, FAULTS_BEFORE_V3, random, random_v2, random_v3};
 pub use run::{Clock, OnEvent};
 pub use scripted::ScriptedFault;
 pub use strike::Strike;
-pub use target::{Roster, TargetKind};
+pub use target::{Roster, TargetKind, Zones};
 pub use timing::Timing;
 pub use trigger::{Occurrence, Occurrences, OpTrigger, OpType, Trigger, TriggerEvent};

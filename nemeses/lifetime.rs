@@ -17,6 +17,9 @@ pub enum Until {
     /// This shell command has succeeded on every target node, or on the first server if the fault
     /// targets links.
     Command(String),
+    /// A step of the run's phases heals the fault with this name.
+    #[serde(skip_deserializing)]
+    Phase(String),
 }
 
 impl fmt::Display for Until {
@@ -25,6 +28,7 @@ impl fmt::Display for Until {
             Until::Log(pattern) => write!(f, "a log line that matches `{pattern}`"),
             Until::Writes(count) => write!(f, "{count} acknowledged writes"),
             Until::Command(command) => write!(f, "the success of `{command}`"),
+            Until::Phase(name) => write!(f, "the step that heals `{name}`"),
         }
     }
 }

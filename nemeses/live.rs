@@ -88,6 +88,10 @@ impl ClusterAccess for OnCluster {
         Ok(applied)
     }
 
+    fn baseline_latency(&self, from: &str, to: &str) -> std::time::Duration {
+        self.network.baseline_latency(from, to)
+    }
+
     async fn drops(&self) -> Result<DropCounts, Error> {
         let counters = self.network.counters().await?;
         Ok(DropCounts::new(self.nodes.len(), |from, to| {

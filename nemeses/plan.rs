@@ -20,7 +20,7 @@ use crate::faults::{FAULTS, declared, find};
 use crate::lifetime::{Every, Until};
 use crate::links;
 use crate::resolve::{ClusterState, ResolvedTarget, resolve_target, roles_to_look_up};
-use crate::target::{LinkTarget, NodeTarget, Roster, Shape, Target, TargetKind};
+use crate::target::{LinkTarget, NodeTarget, Roster, Shape, Target, TargetKind, WhichZone, Zones};
 use crate::timing::Timing;
 use crate::trigger::{Trigger, TriggerEvent};
 
@@ -95,12 +95,26 @@ impl PlannedFault {
         roster: &Roster,
         timing: &Timing,
     ) -> Result<PlannedFault, Error> {
+        PlannedFault::in_zones(fault, raw, roster, &Zones::new(), timing)
+    }
+
+    /// Like [`PlannedFault::of`], in a cluster that has zones.
+    ///
+    /// # Errors
+    /// As [`PlannedFault::resolve`].
+    pub fn in_zones(
+        fault: &'static dyn Fault,
+        raw: RawFault,
+        roster: &Roster,
+        zones: &Zones,
+        timing: &Timing,
+    ) -> Result<PlannedFault, Error> {
         let name = fault.name();
         let params = Params::resolve(&declared(fault), raw.params)?;
         let text = raw
             .target
             .unwrap_or_else(|| fault.default_target().to_owned());
-        let target = Target::parse(&text, fault.target_kind(), name, roster)?;
+        let target = Target::parse(&text, fault.target_kind(), name, roster, zones)?;
         if fault.target_kind() != TargetKind::Nodes {
             links::check_params_fit_target(name, &target, &params, roster)?;
         }
@@ -184,6 +198,14 @@ impl PlannedFault {
             Target::Nodes(NodeTarget::OfRole(_, role)) => {
                 roster.restricted_to_role(role).is_server(node)
             }
+            Target::Nodes(NodeTarget::Zone(which, zones)) => {
+                let has_node = |(name, nodes): (&String, &Vec<String>)| {
+                    !matches!(which, WhichZone::Named(other) if other != name)
+                        && nodes.iter().any(|other| other == node)
+                };
+                let mut role_nodes = roster.non_server_nodes_with_roles();
+                role_nodes.any(|it| it.0 == node) && zones.iter().any(has_node)
+            }
             _ => false,
         }
     }
@@ -207,9 +229,18 @@ impl PlannedFault {
     pub fn start(&self) -> String {
         let at = format_ns(self.at_ns);
         match (&self.trigger, self.every) {
+            (Some(_), _) if self.started_by_phase().is_some() => "in a phase".to_owned(),
             (Some(trigger), _) => format!("on {}", trigger.on),
             (None, Some(every)) => format!("every {} from {at}", format_ns(every.period_ns)),
             (None, None) => format!("at {at}"),
+        }
+    }
+
+    /// The fault's name, if a step of the run's phases starts it.
+    pub fn started_by_phase(&self) -> Option<&String> {
+        match &self.trigger.as_ref()?.on {
+            TriggerEvent::PhaseStart(name) => Some(name),
+            _ => None,
         }
     }
 

@@ -460,9 +460,10 @@ async fn measure_delay(
     wanted: Duration,
     timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
-    let mut longest = None;
+    let (mut longest, baseline) = (None, installed.access.baseline_latency(&link.0, &link.1));
     for _ in 0..DELAY_TRIES {
-        longest = longest.max(measure_delay_once(installed, port, link, timeout).await?);
+        let delay = measure_delay_once(installed, port, link, timeout + baseline).await?;
+        longest = longest.max(delay.map(|delay| delay.saturating_sub(baseline)));
         if longest.is_none_or(|longest| longest >= wanted) {
             break;
         }

@@ -10,7 +10,7 @@ use random::Dice;
 use crate::access::ConsensusGroup;
 use crate::links::{Side, central_node_param, is_direction_outbound, side_reachable_by_clients};
 use crate::shapes::{self, Partition};
-use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
+use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target, WhichZone, Zones};
 
 /// The leaders, lock holder and trigger nodes at injection time.
 #[derive(Debug, Clone, Default)]
@@ -64,9 +64,10 @@ pub(crate) fn roles_to_look_up(target: &Target, params: &Params, roster: &Roster
     let groups: Vec<String> = groups.collect();
     RequiredRoles {
         leader: !groups.is_empty()
-            || nodes
-                .iter()
-                .any(|n| matches!(n, NodeTarget::Leader | NodeTarget::Follower)),
+            || nodes.iter().any(|n| {
+                use NodeTarget::{Follower, Leader, Zone};
+                matches!(n, Leader | Follower | Zone(WhichZone::OfLeader, _))
+            }),
         holder: nodes.contains(&NodeTarget::Holder),
         trigger: nodes.contains(&NodeTarget::Trigger),
         groups,
@@ -95,9 +96,16 @@ pub(crate) fn resolve_target(
 ) -> Result<ResolvedTarget, ResolveError> {
     let mut resolver = TargetResolver { roster, now, dice };
     match target {
-        Target::Nodes(nodes) => resolver
-            .resolve_nodes(nodes, &[])
-            .map(ResolvedTarget::Nodes),
+        Target::Nodes(nodes) => {
+            let mut chosen = resolver.resolve_nodes(nodes, &[])?;
+            if matches!(nodes, NodeTarget::Zone(..)) {
+                chosen.retain(|node| is_system_node(roster, node));
+            }
+            match chosen.is_empty() {
+                true => Err(format!("{nodes} has no node of the system")),
+                false => Ok(ResolvedTarget::Nodes(chosen)),
+            }
+        }
         Target::Links { links, .. } => {
             let links = match links {
                 LinkTarget::Between(list) => resolver.links_between(list)?,
@@ -110,6 +118,11 @@ pub(crate) fn resolve_target(
             }
         }
     }
+}
+
+/// Whether a node is a server or has another role of the system.
+fn is_system_node(roster: &Roster, node: &str) -> bool {
+    roster.is_server(node) || roster.non_server_nodes_with_roles().any(|it| it.0 == node)
 }
 
 struct TargetResolver<'a> {
@@ -143,6 +156,34 @@ impl TargetResolver<'_> {
             .filter(|leader| self.roster.is_server(leader));
         let leader = leader.ok_or_else(|| format!("no leader of {name} is known"))?;
         Ok((leader, &group.replicas))
+    }
+
+    /// The present nodes of the selected zone; any zone is one without a node in `taken`.
+    fn nodes_of_zone(
+        &mut self,
+        which: &WhichZone,
+        zones: &Zones,
+        taken: &[String],
+    ) -> Result<Vec<String>, ResolveError> {
+        let nodes = match which {
+            WhichZone::Named(name) => zones.get(name),
+            WhichZone::OfLeader => {
+                let leader = self.leader()?;
+                zones.values().find(|nodes| nodes.contains(&leader))
+            }
+            WhichZone::Any => {
+                let free = zones.values().filter(|nodes| {
+                    nodes.iter().any(|node| is_system_node(self.roster, node))
+                        && nodes.iter().all(|node| !taken.contains(node))
+                });
+                self.dice.pick(&Vec::from_iter(free)).copied()
+            }
+        };
+        let nodes = nodes.ok_or("no zone matches")?.iter();
+        Ok(nodes
+            .filter(|it| self.roster.has_node(it))
+            .cloned()
+            .collect())
     }
 
     /// Resolves a node selector, excluding the nodes in `taken`.
@@ -191,6 +232,7 @@ impl TargetResolver<'_> {
                 .resolve_nodes(part, taken);
             }
             NodeTarget::Named(names) => return Ok(names.clone()),
+            NodeTarget::Zone(which, zones) => return self.nodes_of_zone(which, zones, taken),
         };
         let mut chosen = self.dice.shuffled(&from);
         chosen.retain(|name| !taken.contains(name));
@@ -217,6 +259,7 @@ impl TargetResolver<'_> {
             let (a, b) = match (from, to) {
                 (
                     NodeTarget::Named(_)
+                    | NodeTarget::Zone(WhichZone::Named(_) | WhichZone::OfLeader, _)
                     | NodeTarget::Leader
                     | NodeTarget::LeaderOf(_)
                     | NodeTarget::Holder
@@ -251,14 +294,21 @@ impl TargetResolver<'_> {
         nodes: &NodeTarget,
         params: &Params,
     ) -> Result<BTreeSet<(String, String)>, ResolveError> {
-        let group = self.resolve_nodes(nodes, &[])?;
+        let mut group = self.resolve_nodes(nodes, &[])?;
+        let mut links = BTreeSet::new();
+        if let NodeTarget::Zone(_, zones) = nodes {
+            // A client that is in a zone is partitioned with it.
+            let outside = zones.values().flatten();
+            let outside = outside.filter(|it| !group.contains(it) && self.roster.has_node(it));
+            insert_both_directions(&mut links, &group, &Vec::from_iter(outside.cloned()));
+            group.retain(|node| is_system_node(self.roster, node));
+        }
         let rest = self
             .roster
             .servers
             .iter()
             .filter(|&server| !group.contains(server));
         let rest: Vec<String> = rest.cloned().collect();
-        let mut links = BTreeSet::new();
         insert_both_directions(&mut links, &group, &rest);
         let others = self
             .roster
@@ -379,7 +429,14 @@ mod tests {
         let fault = find(fault).unwrap();
         let given: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
         let params = Params::resolve(&declared(fault), given).unwrap();
-        let target = Target::parse(target, fault.target_kind(), fault.name(), &roster).unwrap();
+        let target = Target::parse(
+            target,
+            fault.target_kind(),
+            fault.name(),
+            &roster,
+            &Zones::new(),
+        )
+        .unwrap();
         let RequiredRoles { leader, holder, .. } = roles_to_look_up(&target, &params, &roster);
         (leader, holder)
     }
@@ -409,7 +466,14 @@ mod tests {
         ] {
             let fault = find(fault).unwrap();
             let params = Params::resolve(&declared(fault), []).unwrap();
-            let target = Target::parse(text, fault.target_kind(), fault.name(), &roster).unwrap();
+            let target = Target::parse(
+                text,
+                fault.target_kind(),
+                fault.name(),
+                &roster,
+                &Zones::new(),
+            )
+            .unwrap();
             assert_eq!(target.to_string(), text);
             let mut dice = random::Seed::new(1).dice("test");
             let found = resolve_target(&target, &params, &roster, &now, &mut dice);

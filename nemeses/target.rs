@@ -4,17 +4,36 @@
 //! nodes   leader | follower | one | minority | majority | all | holder | clients | n1 | n1,n3
 //!         ROLE | one of ROLE | minority of ROLE | majority of ROLE
 //!         leader of GROUP | follower of GROUP
+//!         zone NAME | leader's zone | one zone
 //! links   a>b (one way) | a-b (both ways), a and b being nodes as above: n1>n2, leader-n1
 //!         halves | isolate | majority-ring | bridge | partial | one-way | leader-minority
+//!         between zones
 //!         nodes as above: they are cut from the rest
 //!         flapping, alone or before any of these: flapping halves
 //! ```
 //!
 //! Targets are resolved at injection time, in `resolve.rs`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::error::Error;
+
+/// The nodes of each zone, by its name.
+pub type Zones = BTreeMap<String, Vec<String>>;
+
+const ZONE: &str = "zone ";
+const LEADERS_ZONE: &str = "leader's zone";
+const ONE_ZONE: &str = "one zone";
+const BETWEEN_ZONES: &str = "between zones";
+
+/// A selector of one zone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum WhichZone {
+    Named(String),
+    OfLeader,
+    Any,
+}
 
 /// A selector of nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +55,8 @@ pub(crate) enum NodeTarget {
     LeaderOf(String),
     /// A follower in the named consensus group.
     FollowerOf(String),
+    /// The nodes of one of these zones.
+    Zone(WhichZone, Zones),
 }
 
 /// A selector of links.
@@ -185,7 +206,7 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
 ];
 
 /// Each node selector with its description, for the documentation.
-pub(crate) static ROLE_DOCS: [(&str, &str); 13] = [
+pub(crate) static ROLE_DOCS: [(&str, &str); 14] = [
     (
         "leader",
         "the leader according to most servers at injection time",
@@ -216,6 +237,10 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 13] = [
         "`db`, `one of db`, `minority of db`, `majority of db`",
         "all or some nodes of the system's role `db`",
     ),
+    (
+        "`zone a`, `leader's zone`, `one zone`",
+        "the nodes of a [zone](zones.md); the link target `between zones` selects all links from one to another",
+    ),
     ("`n1`, `n1,n3`", "nodes by name"),
 ];
 
@@ -229,13 +254,28 @@ impl Target {
         kind: TargetKind,
         fault: &'static str,
         roster: &Roster,
+        zones: &Zones,
     ) -> Result<Target, Error> {
         let no_target = |why: &str| Error::Target {
             fault,
             target: text.to_owned(),
             why: why.to_owned(),
         };
-        let target = TargetParser { text, roster }.parse_target()?;
+        let parser = TargetParser {
+            text,
+            roster,
+            zones,
+        };
+        let target = parser.parse_target().map_err(|error| {
+            let names = Vec::from_iter(zones.keys().map(|name| format!("`{ZONE}{name}`")));
+            match (text.contains("zone"), names.join(", ")) {
+                (false, _) => error,
+                (true, none) if none.is_empty() => no_target("the cell has no `zones`"),
+                (true, names) => no_target(&format!(
+                    "expected {names}, `{LEADERS_ZONE}`, `{ONE_ZONE}` or `{BETWEEN_ZONES}`"
+                )),
+            }
+        })?;
         let target = match (target, kind) {
             (Target::Links { .. }, TargetKind::Nodes) => {
                 return Err(no_target("expected nodes, found links"));
@@ -292,6 +332,7 @@ impl Target {
                 between.to.check_enough_nodes(roster)?;
                 match between.from {
                     NodeTarget::One | NodeTarget::Follower | NodeTarget::FollowerOf(_) => Ok(()),
+                    NodeTarget::Zone(WhichZone::Any, _) => Ok(()),
                     NodeTarget::OfRole(..) if between.from.selects_one_node() => Ok(()),
                     _ if between.from != between.to => Ok(()),
                     _ => Err("both ends are the same".to_owned()),
@@ -304,9 +345,13 @@ impl Target {
 impl NodeTarget {
     /// Parses a node selector: a role or node names.
     pub(crate) fn parse(text: &str, roster: &Roster) -> Result<NodeTarget, Error> {
-        TargetParser { text, roster }
-            .parse_nodes(text)
-            .ok_or_else(|| TargetParser { text, roster }.unknown_target_error(text))
+        let zones = &Zones::new();
+        let parser = TargetParser {
+            text,
+            roster,
+            zones,
+        };
+        (parser.parse_nodes(text)).ok_or_else(|| parser.unknown_target_error(text))
     }
 
     /// Whether the selector always resolves to a single node.
@@ -321,9 +366,11 @@ impl NodeTarget {
             | NodeTarget::Trigger => true,
             NodeTarget::Named(names) => names.len() == 1,
             NodeTarget::OfRole(part, _) => part.selects_one_node(),
-            NodeTarget::Minority | NodeTarget::Majority | NodeTarget::All | NodeTarget::Clients => {
-                false
-            }
+            NodeTarget::Minority
+            | NodeTarget::Majority
+            | NodeTarget::All
+            | NodeTarget::Clients
+            | NodeTarget::Zone(..) => false,
         }
     }
 
@@ -358,6 +405,7 @@ impl NodeTarget {
             NodeTarget::Holder
             | NodeTarget::Clients
             | NodeTarget::Trigger
+            | NodeTarget::Zone(..)
             | NodeTarget::Named(_) => Ok(()),
         }
     }
@@ -408,6 +456,7 @@ fn require_servers(roster: &Roster, least: usize) -> Result<(), String> {
 struct TargetParser<'a> {
     text: &'a str,
     roster: &'a Roster,
+    zones: &'a Zones,
 }
 
 impl TargetParser<'_> {
@@ -450,6 +499,34 @@ impl TargetParser<'_> {
             .then_some(NodeTarget::Named(names))
             .or_else(|| self.parse_role_target(text))
             .or_else(|| self.parse_group_target(text))
+            .or_else(|| self.parse_zone_target(text))
+    }
+
+    fn parse_zone_target(&self, text: &str) -> Option<NodeTarget> {
+        let which = match text {
+            LEADERS_ZONE => WhichZone::OfLeader,
+            ONE_ZONE => WhichZone::Any,
+            _ => {
+                let name = text.strip_prefix(ZONE)?;
+                WhichZone::Named(self.zones.get_key_value(name)?.0.clone())
+            }
+        };
+        (!self.zones.is_empty()).then(|| NodeTarget::Zone(which, self.zones.clone()))
+    }
+
+    /// The links between every two zones.
+    fn links_between_zones(&self) -> Option<LinkTarget> {
+        let zone =
+            |name: &String| NodeTarget::Zone(WhichZone::Named(name.clone()), self.zones.clone());
+        let pairs = self.zones.keys().flat_map(|from| {
+            let later = self.zones.keys().filter(move |to| from < *to);
+            later.map(|to| Between {
+                from: zone(from),
+                to: zone(to),
+                both_ways: true,
+            })
+        });
+        (!self.zones.is_empty()).then(|| LinkTarget::Between(pairs.collect()))
     }
 
     /// Parses `leader of GROUP` or `follower of GROUP`. Groups are unknown before the run, so any
@@ -482,6 +559,9 @@ impl TargetParser<'_> {
     }
 
     fn parse_links(&self, text: &str) -> Option<LinkTarget> {
+        if text == BETWEEN_ZONES {
+            return self.links_between_zones();
+        }
         if let Some((_, shape, _)) = SHAPES.iter().find(|(name, ..)| *name == text) {
             return Some(LinkTarget::Shape(*shape));
         }
@@ -550,6 +630,9 @@ impl fmt::Display for NodeTarget {
             NodeTarget::OfRole(part, role) => write!(f, "{part} of {role}"),
             NodeTarget::LeaderOf(group) => write!(f, "leader of {group}"),
             NodeTarget::FollowerOf(group) => write!(f, "follower of {group}"),
+            NodeTarget::Zone(WhichZone::Named(name), _) => write!(f, "{ZONE}{name}"),
+            NodeTarget::Zone(WhichZone::OfLeader, _) => f.write_str(LEADERS_ZONE),
+            NodeTarget::Zone(WhichZone::Any, _) => f.write_str(ONE_ZONE),
             _ => {
                 let word = ROLES.iter().find(|(_, role)| role == self);
                 f.write_str(word.map_or("", |(word, _)| word))
@@ -611,7 +694,7 @@ mod tests {
     }
 
     fn parse(text: &str, kind: TargetKind) -> Result<Target, Error> {
-        Target::parse(text, kind, "test", &sample_roster())
+        Target::parse(text, kind, "test", &sample_roster(), &Zones::new())
     }
 
     #[test]
@@ -689,7 +772,14 @@ mod tests {
         for text in [
             "follower", "minority", "holder", "clients", "halves", "bridge", "n1", "all",
         ] {
-            let error = Target::parse(text, TargetKind::Links, "cut", &single_server).unwrap_err();
+            let error = Target::parse(
+                text,
+                TargetKind::Links,
+                "cut",
+                &single_server,
+                &Zones::new(),
+            )
+            .unwrap_err();
             assert!(
                 matches!(error, Error::MatchesNothing { .. }),
                 "{text}: {error}"

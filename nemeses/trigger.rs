@@ -22,6 +22,12 @@ pub enum TriggerEvent {
     Start(String),
     /// The fault with this name was healed.
     End(String),
+    /// A step of the run's phases starts the fault with this name.
+    #[serde(skip_deserializing)]
+    PhaseStart(String),
+    /// A step of the run's phases heals the fault with this name.
+    #[serde(skip_deserializing)]
+    PhaseHeal(String),
     /// A server is about to make a call on its data directory.
     #[serde(untagged)]
     File(FileTrigger),
@@ -91,6 +97,8 @@ impl fmt::Display for TriggerEvent {
             TriggerEvent::Log(pattern) => write!(f, "a log line that matches `{pattern}`"),
             TriggerEvent::Start(name) => write!(f, "the start of `{name}`"),
             TriggerEvent::End(name) => write!(f, "the end of `{name}`"),
+            TriggerEvent::PhaseStart(name) => write!(f, "the step that starts `{name}`"),
+            TriggerEvent::PhaseHeal(name) => write!(f, "the step that heals `{name}`"),
             TriggerEvent::File(FileTrigger {
                 file, call, nth, ..
             }) => {
@@ -170,6 +178,12 @@ impl Occurrences {
         });
     }
 
+    /// When an event last occurred.
+    pub fn last_time_of(&self, event: &TriggerEvent) -> Option<u64> {
+        let log = self.log.borrow();
+        Some(log.iter().rfind(|one| one.event == *event)?.at_ns)
+    }
+
     /// Counts an event of a client operation. `node` is the server that it addressed, if known.
     pub fn record_operation(&self, function: &str, kind: OpType, at_ns: u64, node: Option<&str>) {
         self.count(at_ns, node, |counted| {
@@ -211,13 +225,13 @@ impl Occurrences {
     }
 
     /// Waits until this many more writes have been acknowledged.
-    pub(crate) async fn wait_for_writes(&self, count: u64) {
+    pub async fn wait_for_writes(&self, count: u64) {
         self.wait_for_count(Counted::Writes, count).await;
     }
 
     /// Waits for the trigger's `nth` event from now on. With `needs_node`, only events whose server
     /// is known count.
-    pub(crate) async fn wait_for_operation(&self, op: &OpTrigger, needs_node: bool) -> Occurrence {
+    pub async fn wait_for_operation(&self, op: &OpTrigger, needs_node: bool) -> Occurrence {
         let trigger = op.clone();
         let counted = Counted::Operations {
             trigger,
@@ -232,7 +246,7 @@ impl Occurrences {
     }
 
     /// Waits for the first occurrence of an event at or after a time.
-    pub(crate) async fn wait_for_event(&self, event: &TriggerEvent, from_ns: u64) -> Occurrence {
+    pub async fn wait_for_event(&self, event: &TriggerEvent, from_ns: u64) -> Occurrence {
         let (mut log, mut read) = (self.log.subscribe(), 0);
         loop {
             {

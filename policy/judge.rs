@@ -140,7 +140,9 @@ fn waive_inapplicable_assertions(
 }
 
 fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
-    let mut unmet_obligations = faults::describe_missed_faults(evidence);
+    // A step that was not completed explains why later faults were missed.
+    let mut unmet_obligations = Vec::from_iter(crate::phases::unmet_obligation(evidence.history));
+    unmet_obligations.extend(faults::describe_missed_faults(evidence));
     // A violation proves that the run exercised the system enough.
     if !properties.iter().any(Property::is_red) {
         unmet_obligations.extend(faults::describe_ineffective_faults(evidence));

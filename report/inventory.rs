@@ -14,7 +14,7 @@ const INVENTORY: &str = "files.json";
 const SUITE_RUN_FILES: &str =
     "night.json summary.json summary.md index.html junit.xml metrics.prom .lock";
 const RUN_FILES: &str = "result.json plan.toml smallest.toml history.jsonl history.jsonl.zst faults.jsonl \
-    report.html report.md system.path files.json";
+    full-history.jsonl full-history.jsonl.zst report.html report.md system.path files.json";
 /// The tolerance for modification times, which differ slightly after a run is copied.
 const COPY_SLACK: Duration = Duration::from_secs(2);
 
@@ -112,7 +112,7 @@ fn is_listed_in(file: &Path, names: &str) -> bool {
 }
 
 /// Lists all non-directories below a directory, as sorted relative paths. Links are not followed.
-fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut files, mut pending) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(parent) = pending.pop() {
         for entry in fs::read_dir(dir.join(&parent))? {

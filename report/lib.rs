@@ -63,7 +63,7 @@ mod fixtures;
 pub use fingerprint::{fingerprint, precise_fingerprint};
 pub use label::Label;
 pub use sentence::sentence;
-pub use text::{plural, printable};
+pub use text::{format_thousands, plural, printable};
 pub use transactions::most_basic_first;
 
 use crate::result::RunResult;

@@ -440,13 +440,22 @@ impl Night {
     /// The exit code of the suite run. Interrupted cells, missing results and unreadable files
     /// count as harness failures, because they may hide a violation.
     pub fn exit(&self) -> Exit {
-        let outcomes = self.runs.iter().map(|run| match run.result.counts_as() {
-            Outcome::Interrupted => Outcome::HarnessFailed,
-            outcome => outcome,
+        let exits = self.runs.iter().map(|run| {
+            let mut failed = (run.result.harness.iter()).filter(|stage| stage.error.is_some());
+            match run.result.counts_as() {
+                _ if failed
+                    .next()
+                    .is_some_and(|it| it.name == crate::result::BASELINE) =>
+                {
+                    Exit::Usage
+                }
+                Outcome::Interrupted => Exit::Harness,
+                outcome => Exit::of([outcome]),
+            }
         });
-        let absent = self.absent().into_iter().map(|_| Outcome::HarnessFailed);
-        let damaged = self.skipped.iter().map(|_| Outcome::HarnessFailed);
-        Exit::of(outcomes.chain(absent).chain(damaged))
+        let absent = self.absent().into_iter().map(|_| Exit::Harness);
+        let damaged = self.skipped.iter().map(|_| Exit::Harness);
+        Exit::worst(exits.chain(absent).chain(damaged))
     }
 
     /// The number of cells by outcome, including absent cells and zero counts.

@@ -19,6 +19,15 @@ pub const RESULT_SCHEMA: u32 = 2;
 /// The key in [`RunResult::environment`] that describes stalls and CPU starvation during the run.
 pub const HOST: &str = "host";
 
+/// The stage in which a cell's command runs without faults. Its failure is a usage error.
+pub const BASELINE: &str = "baseline";
+
+/// The directory of a run with the output and the files of its command.
+pub const ARTIFACTS: &str = "artifacts";
+
+/// The file with every event of a run whose `history.jsonl` is condensed.
+pub const FULL_HISTORY: &str = "full-history.jsonl";
+
 /// The complete result of one run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RunResult {

@@ -152,6 +152,12 @@ fn describe_harness_failure(harness: &[Stage]) -> String {
         .iter()
         .find_map(|stage| Some((stage, stage.error.as_ref()?)));
     match failed {
+        Some((stage, error)) if stage.name == crate::result::BASELINE => {
+            let error = text::truncate_long(error);
+            with_full_stop(&format!(
+                "The command did not succeed without faults: {error}"
+            ))
+        }
         Some((stage, error)) => with_full_stop(&format!(
             "The harness failed in stage {}: {}",
             stage.name,

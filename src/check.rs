@@ -4,7 +4,9 @@
 //! from.
 
 pub mod custom;
-mod process;
+mod model;
+pub mod parts;
+pub mod process;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +18,10 @@ use history::{Header, History};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
-#[derive(Debug, Clone, Copy)]
+/// The header field with the limits of a cell that sets them.
+const LIMITS: &str = "limits";
+
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Limits {
     pub time: Duration,
     pub bytes: u64,
@@ -30,6 +35,25 @@ impl Default for Limits {
         Limits {
             time: Duration::from_secs(60),
             bytes: Budget::DEFAULT_BYTES,
+        }
+    }
+}
+
+impl Limits {
+    /// The limits that a history's run had.
+    pub fn of(header: &Header) -> Limits {
+        let (field, default) = (header.extra.get(LIMITS), Limits::default());
+        let number = |name: &str| field?.get(name)?.as_u64();
+        Limits {
+            time: number("time_ms").map_or(default.time, Duration::from_millis),
+            bytes: number("bytes").unwrap_or(default.bytes),
+        }
+    }
+
+    pub fn add_to_header(self, header: &mut Header) {
+        if self != Limits::default() {
+            let field = serde_json::json!({"time_ms": self.time.as_millis(), "bytes": self.bytes});
+            header.extra.insert(LIMITS.to_owned(), field);
         }
     }
 }
@@ -136,7 +160,8 @@ pub async fn run_checkers(
         let (own, requested) = (budget.clone(), selected.to_vec());
         let task = tokio::task::spawn_blocking(move || {
             let begin = clock.now();
-            let checked = run_checker(checker, &requested, &history, &own);
+            let check = |part: &History| run_checker(checker, &requested, part, &own);
+            let checked = parts::check_each_workload(checker.name(), &history, check);
             (checked, clock.now() - begin)
         });
         let watchdog = tokio::spawn(async move {

@@ -11,7 +11,7 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use report::night::Shard;
 
-pub use self::cluster::{BackendArgs, CellArgs, ExecArgs, UpArgs};
+pub use self::cluster::{BackendArgs, CellArgs, ControlArgs, ExecArgs, UpArgs};
 pub use self::explore::ExploreArgs;
 use crate::check::custom::Permission;
 use crate::completion;
@@ -49,6 +49,30 @@ pub enum Command {
     Up(UpArgs),
     /// Run a command on a node of the cluster that `schism up` started.
     Exec(ExecArgs),
+    /// Inject a fault into the cluster that `schism up` started, and wait until it is verified.
+    Fault {
+        /// The fault, such as `freeze:leader`; without `for=DURATION` it lasts until it is healed.
+        #[arg(value_name = "NAME:TARGET[:KEY=VALUE]", add = ArgValueCandidates::new(completion::faults))]
+        fault: String,
+        #[command(flatten)]
+        control: ControlArgs,
+    },
+    /// Heal the faults of `schism fault`, and wait until that is verified.
+    Heal {
+        /// The faults to heal; by default all.
+        #[arg(value_name = "ID")]
+        ids: Vec<u64>,
+        #[command(flatten)]
+        control: ControlArgs,
+    },
+    /// Show the nodes, the leader and the faults of the cluster that `schism up` started.
+    Status(ControlArgs),
+    /// Connect the standard streams to an address; `schism up --publish` uses it.
+    #[command(name = crate::up::publish::RELAY, hide = true)]
+    Relay {
+        /// The IP address and port.
+        to: std::net::SocketAddr,
+    },
     /// Validate a suite and list its cells (test cases).
     Plan(PlanArgs),
     /// Merge results from shards and retries.
@@ -177,6 +201,9 @@ pub struct RunArgs {
     /// Keep the nodes' data directories as well as their logs.
     #[arg(long)]
     pub keep_data: bool,
+    /// Store the histories compressed, as `compress-history` does in a cell.
+    #[arg(long)]
+    pub compress_history: bool,
     #[command(flatten)]
     pub adhoc: CellArgs,
 }
@@ -400,6 +427,9 @@ pub struct CheckArgs {
     /// docs custom-checkers`.
     #[arg(long, value_name = "COMMAND")]
     pub command: Option<String>,
+    /// Check linearizability against this model program. See `schism docs own-workloads`.
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["command", "model"])]
+    pub model_command: Option<String>,
     #[command(flatten)]
     pub custom: CustomCheckerArgs,
     /// The data model for `linearizable`; short for `--param model=NAME`.
@@ -415,12 +445,13 @@ pub struct CheckArgs {
     /// Print JSON instead of a table.
     #[arg(long)]
     pub json: bool,
-    /// The time limit for each checker; by default 60s, or a custom checker's `timeout`.
+    /// The time limit for each checker; by default 60s, a run's `check-time-limit` or a custom checker's `timeout`.
     #[arg(long, value_name = "DURATION")]
     pub time_limit: Option<String>,
-    /// The memory limit in MiB for reading the history, and for each built-in checker.
-    #[arg(long, default_value_t = 1024, value_name = "MIB")]
-    pub memory: u64,
+    /// The memory limit in MiB for reading the history, and for each built-in checker; by default
+    /// 1024, and for the checkers of a run its `check-memory`.
+    #[arg(long, value_name = "MIB")]
+    pub memory: Option<u64>,
 }
 
 /// Arguments of `schism doctor`.

@@ -39,6 +39,7 @@ use clap::{CommandFactory, Parser};
 use cli::{Cli, Command, ConclaveCommand};
 use commands::exit_code_of;
 use report::result::Exit;
+use up::control::Request;
 
 fn main() -> ExitCode {
     // This process may be a sandbox or an agent, which must be dispatched before any thread exists.
@@ -71,6 +72,10 @@ fn main() -> ExitCode {
                 .unwrap_or(commands::exec::FAILED)
                 .into();
         }
+        Command::Fault { fault, control } => control_cluster(Request::Fault(fault), &control),
+        Command::Heal { ids, control } => control_cluster(Request::Heal(ids), &control),
+        Command::Status(control) => control_cluster(Request::Status, &control),
+        Command::Relay { to } => exit_code_of(up::publish::relay(to)),
         Command::Plan(args) => with_runtime_fallible(commands::plan::plan(&args)),
         Command::Merge(args) => commands::merge::merge(&args),
         Command::Render(args) => commands::render::render(&args).unwrap_or_else(identity),
@@ -102,6 +107,10 @@ fn main() -> ExitCode {
         Command::Completions { shell } => completion::print_registration_script(shell),
     };
     ExitCode::from(exit as u8)
+}
+
+fn control_cluster(request: Request, args: &cli::ControlArgs) -> Exit {
+    with_runtime_fallible(commands::control::control(request, args))
 }
 
 fn with_runtime(command: impl Future<Output = Exit>) -> Exit {

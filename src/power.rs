@@ -143,7 +143,7 @@ fn mutation_score_from_runs(cell: &Cell, outcome: &SuiteOutcome) -> Option<Mutat
 
 /// The time in ms of the last event of a run's earliest counterexample.
 pub fn violation_time_ms(dir: &Path, run: &RunResult) -> Option<u64> {
-    let history = history::read_path(&dir.join("history.jsonl")).ok()?.history;
+    let history = history::read_path(dir).ok()?.history;
     let asserted = run.properties.iter().filter(|property| property.asserted);
     let shown = asserted.filter_map(|property| property.checked.counterexample.as_ref());
     let last = shown.filter_map(|shown| {

@@ -73,7 +73,7 @@ fn includes(all: &[String], part: &[String]) -> bool {
 
 /// Describes the size of a plan: `2 faults, 9s, 3 servers, 3 clients`.
 pub fn describe_size(cell: &Cell) -> String {
-    let placement = cell.workload.placement(&cell.workload_params);
+    let placement = cell.placement();
     format!(
         "{}, {}, {}, {}",
         report::plural(cell.faults.len() as u64, "fault"),

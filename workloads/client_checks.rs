@@ -15,6 +15,9 @@ pub struct ClientChecks {
     /// Builds a write request that is distinct for each number. It must not succeed against an
     /// unresponsive server, and must succeed after the server has recovered.
     pub update: fn(u64) -> Request,
+    /// A write request that replaces [`update`](Self::update), for a workload that is defined at run
+    /// time.
+    pub fixed_update: Option<Request>,
     /// Whether the client precedes an update with a request that has no effect, such as opening a
     /// session. The update may then report `fail` although the server received data.
     pub update_prepares: bool,
@@ -31,6 +34,7 @@ impl ClientChecks {
         ClientChecks {
             steps,
             update,
+            fixed_update: None,
             update_prepares: false,
             read_back: None,
             resembles: None,
@@ -64,6 +68,8 @@ pub struct Request {
     pub key: String,
     /// The function's argument.
     pub value: Value,
+    /// A key that is sent as it is, instead of `key`.
+    pub exact_key: Option<Value>,
 }
 
 /// Creates a request on thread 1, with the default key `x`.
@@ -73,6 +79,7 @@ pub fn call(f: &'static str, value: impl Into<Value>) -> Request {
         f,
         key: "x".to_owned(),
         value: value.into(),
+        exact_key: None,
     }
 }
 

@@ -32,6 +32,11 @@ pub struct Declaration {
     /// The value with which a correct system passes, for each parameter of the promise whose
     /// default is another.
     pub safe: Vec<(&'static str, Value)>,
+    /// The parameters that a phase may change during a run, besides `rate`. The generator receives
+    /// their values in a [`RECONFIGURE`](crate::generator::RECONFIGURE) update.
+    pub adjustable: Vec<&'static str>,
+    /// The functions that clients know by another name, each with that name.
+    pub sent_as: Vec<(&'static str, &'static str)>,
     /// Builds a generator that reads from a server that is about to be removed, given the
     /// workload's parameters and the history so far. It runs on one thread, concurrently with the
     /// workload, until the server returns every acknowledged write or rejects the reads.

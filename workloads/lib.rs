@@ -10,10 +10,13 @@ pub mod docs;
 pub mod driver;
 pub mod generator;
 pub mod simulate;
+pub mod user;
 
 mod append;
 mod bank;
 mod clients;
+mod combine;
+mod command;
 mod counter;
 mod declaration;
 mod error;
@@ -24,6 +27,7 @@ mod job;
 mod leader;
 mod lock;
 mod message_log;
+mod names;
 mod observed;
 mod queue;
 mod readers;
@@ -37,13 +41,15 @@ mod watch;
 mod workload;
 mod wr;
 
+pub use combine::{Combined, PHASE, combine, combined_placement};
 pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use error::Error;
 pub use generator::Generator;
 pub use holder::{CLIENT_EXITED, TARGETED, is_grant, is_loss};
+pub use names::intern;
 pub use random;
-pub use workload::{HOLDER_KEY, OBSERVED, Placement, STATUS, Setup, Vault, Workload};
+pub use workload::{COMMAND, HOLDER_KEY, OBSERVED, Placement, STATUS, Setup, Vault, Workload};
 
 /// All workloads, in the order in which they are listed.
 pub static WORKLOADS: &[&dyn Workload] = &[
@@ -64,6 +70,7 @@ pub static WORKLOADS: &[&dyn Workload] = &[
     &message_log::WORKLOAD,
     &observed::WORKLOAD,
     &status::WORKLOAD,
+    &command::WORKLOAD,
 ];
 
 /// The workloads that send requests through a client.
@@ -71,7 +78,7 @@ pub fn driven() -> impl Iterator<Item = &'static dyn Workload> {
     WORKLOADS
         .iter()
         .copied()
-        .filter(|workload| ![OBSERVED, STATUS].contains(&workload.name()))
+        .filter(|workload| ![OBSERVED, STATUS, COMMAND].contains(&workload.name()))
 }
 
 /// The workload with this name.

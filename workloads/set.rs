@@ -9,7 +9,8 @@ use serde_json::{Map, Value, json};
 use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
-use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op};
+use crate::error::Error;
+use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op, reserve};
 use crate::random::Seed;
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 use crate::spec::{WorkloadSpec, int_param_kind};
@@ -17,6 +18,7 @@ use crate::workload::Setup;
 
 const ADD: &str = "add";
 const FINAL_READ: &str = "final-read";
+const READ: &str = "read";
 
 const PARAMS: &[Param] = &[
     CLIENTS,
@@ -27,6 +29,11 @@ const PARAMS: &[Param] = &[
         kind: int_param_kind(50, 0..=100_000),
         about: "elements added per second across all clients, at random intervals; 0 is unlimited",
     },
+    Param {
+        name: "read-rate",
+        kind: int_param_kind(0, 0..=50),
+        about: "reads of the whole set per second during the run, by one dedicated thread per server",
+    },
 ];
 
 const DETAILS: &str = "\
@@ -34,8 +41,10 @@ const DETAILS: &str = "\
 |---|---|---|
 | `add` | a unique v | v |
 | `final-read`, with its node | null | [v, ...], everything that this node stores |
+| `read` | null | the same during the run, with `read-rate`; the client receives it as `final-read` |
 
-After healing, every server is read, with up to twenty attempts.
+After healing, every server is read, with up to twenty attempts. With `read-rate`, `set-full` also checks that no element that
+was read disappears.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
@@ -44,24 +53,31 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         acknowledged writes and divergent replicas.",
     details: DETAILS,
     params: PARAMS,
-    validate: clients::validate_params,
+    validate: validate_params,
     functions: |_| vec![(ADD, Meaning::Add), (FINAL_READ, Meaning::Read)],
-    declaration: |_| {
-        Declaration::default()
+    declaration: |params| {
+        let mut declaration = Declaration::default();
+        if reads_during_run(params) {
+            declaration = declaration.steady(Access::Read, &[READ]).reading(1.0);
+            declaration.sent_as.push((READ, FINAL_READ));
+        }
+        declaration
             .steady(Access::Write, &[ADD])
             .occasional(Access::Read, &[FINAL_READ])
             .reading_members(CatchUpReads::from_history)
-            .tunable(&["clients", "processes", "route", "rate"])
+            .tunable(&["clients", "processes", "route", "rate", "read-rate"])
     },
     client_checks: Some(client_checks),
-    checkers: |_| {
-        vec![
+    checkers: |params| {
+        let mut checkers = vec![
             "lost-writes",
             "convergence",
             "availability",
             "split-brain",
             "coverage",
-        ]
+        ];
+        checkers.extend(reads_during_run(params).then_some("set-full"));
+        checkers
     },
     header_params: |_| Map::from_iter([("required".to_owned(), json!([ADD, FINAL_READ]))]),
     placement: clients::placement,
@@ -73,6 +89,19 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     }),
     recovery_probe: None,
 };
+
+fn reads_during_run(params: &Params) -> bool {
+    params.int("read-rate") > 0
+}
+
+fn validate_params(params: &Params) -> Result<(), Error> {
+    if reads_during_run(params) && clients::placement(params).threads() < 2 {
+        let reason = "reads need a thread of their own: raise `processes`".to_owned();
+        let name = "read-rate";
+        return Err(Error::Param { name, reason });
+    }
+    clients::validate_params(params)
+}
 
 fn client_checks() -> ClientChecks {
     let steps = vec![
@@ -89,9 +118,15 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         next += 1;
         Some(op(ADD).value(next))
     });
-    adds.rate(params.int("rate"), Seed::new(setup.seed).named("set"))
-        .map(Route::new(params, setup).invocation_router())
-        .boxed()
+    let (seed, route) = (Seed::new(setup.seed), Route::new(params, setup));
+    let adds = adds.rate(params.int("rate"), seed.named("set"));
+    let Some(interval_ns) = 1_000_000_000_u64.checked_div(params.int("read-rate")) else {
+        return adds.map(route.invocation_router()).boxed();
+    };
+    let reads = op(READ).repeat().stagger(interval_ns, seed.named(READ));
+    let readers = setup.servers.len().min(setup.threads / 2);
+    let both = reserve([(readers, reads.boxed())], adds);
+    both.map(route.invocation_router()).boxed()
 }
 
 /// Reads from a member that is about to be removed, until it returns every element acknowledged
@@ -168,6 +203,20 @@ mod tests {
             trace
                 .invocations()
                 .all(|event| event.server == Some(event.thread % 3))
+        );
+    }
+
+    #[test]
+    fn dedicated_threads_read_every_server_during_the_run() {
+        let params = Params::resolve(PARAMS, [("read-rate".to_owned(), json!(10))]).unwrap();
+        let generator = WORKLOAD.generator(&params, &Setup::with_servers(3, 9, 7));
+        let trace = simulate(generator, 9, 60 * S, perfect(1_000_000));
+        assert!((trace.invocations()).all(|call| (call.f == READ) == (call.thread < 3)));
+        let reads = Vec::from_iter(trace.invocations().filter(|call| call.f == READ));
+        assert!(reads.len().abs_diff(600) < 60, "{}", reads.len());
+        assert_eq!(
+            BTreeSet::from_iter(reads.iter().map(|it| it.server)).len(),
+            3
         );
     }
 

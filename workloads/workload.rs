@@ -15,6 +15,9 @@ pub const OBSERVED: &str = "observed";
 /// The name of the default workload, which only records the leaders that servers report.
 pub const STATUS: &str = "status";
 
+/// The name of the workload that repeats a user's command.
+pub const COMMAND: &str = "command";
+
 /// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
 pub const HOLDER_KEY: &str = "holder_key";
 
@@ -76,6 +79,11 @@ pub trait Workload: Sync {
 
     /// The generator that runs after healing, typically final reads on every node.
     fn final_generator(&self, _params: &Params, _setup: &Setup) -> Option<Box<dyn Generator>> {
+        None
+    }
+
+    /// Like [`Workload::final_generator`], for the keys that a generator program chose.
+    fn final_reads_of(&self, _keys: &[Value], _setup: &Setup) -> Option<Box<dyn Generator>> {
         None
     }
 

@@ -6,6 +6,7 @@
 //! - [`is_linearizable`] skips the explanation, for callers that check many histories.
 //! - [`models`] has registers, maps, locks, queues, sets, counters and logs. For any other object,
 //!   implement [`Model`]: a state, and the effect of each operation on it.
+//! - [`check_specification`] takes a model that is given at run time.
 //! - [`Linearizable`] is the checker for runs; the history header selects its model.
 //!
 //! ```
@@ -55,18 +56,21 @@ mod queues;
 mod ranks;
 mod revisions;
 mod search;
+mod specification;
 mod stale;
 mod strings;
 mod threads;
 mod tokens;
 mod versioned;
 mod violations;
+mod witness;
 mod zones;
 
 pub use check::{check, is_linearizable};
 pub use model::{
     Answer, Core, CounterexampleOp, Effect, ExplainFn, Model, NEVER, RecordedOp, Shortcut, Timed,
 };
+pub use specification::{Specification, Transition, check_specification};
 
 /// The former name of [`RecordedOp`].
 #[deprecated(note = "use `RecordedOp`")]

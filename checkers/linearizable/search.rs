@@ -52,20 +52,20 @@ pub(crate) fn max_concurrency<O>(ops: &[Timed<O>]) -> usize {
 }
 
 /// Assigns ids to values in order of first use.
-struct Interner<T> {
-    all: Vec<T>,
+pub(crate) struct Interner<T> {
+    pub(crate) all: Vec<T>,
     numbers: FxHashMap<T, u32>,
 }
 
 impl<T: Clone + Eq + Hash> Interner<T> {
-    fn new() -> Interner<T> {
+    pub(crate) fn new() -> Interner<T> {
         Interner {
             all: Vec::new(),
             numbers: FxHashMap::default(),
         }
     }
 
-    fn intern(&mut self, value: &T) -> u32 {
+    pub(crate) fn intern(&mut self, value: &T) -> u32 {
         if let Some(&number) = self.numbers.get(value) {
             return number;
         }

@@ -49,6 +49,11 @@ impl Window {
         history.events().rev().find_map(Window::from_event)
     }
 
+    /// Whether an event records a window.
+    pub fn is_recorded_by(event: &Event) -> bool {
+        event.f == PROGRESS && event.process == Process::observer()
+    }
+
     /// The window that a run recorded at its time limit, before it waited for any stalled unit.
     fn first(history: &History) -> Option<Window> {
         history.events().find_map(Window::from_event)

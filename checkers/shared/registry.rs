@@ -1,9 +1,9 @@
 //! The list of all checkers, and lookups by name.
 
 use crate::{
-    Checker, Declaration, Situation, availability, bank, causal, causal_reverse, convergence,
-    counter, coverage, crash, election_churn, job_once, job_skipped, lease_early, lease_stuck,
-    log_pattern, long_fork, loss_notice, lost_writes, message_log, monotonic_counters,
+    Checker, Declaration, Situation, availability, bank, causal, causal_reverse, command,
+    convergence, counter, coverage, crash, election_churn, job_once, job_skipped, lease_early,
+    lease_stuck, log_pattern, long_fork, loss_notice, lost_writes, message_log, monotonic_counters,
     monotonic_reads, monotonic_writes, mutual_exclusion, queue, read_your_writes, replicas,
     sequential, set_full, split_brain, stale_writes, stats, total_queue, unique_ids, wake_ups,
     watch, writes_follow_reads,
@@ -43,6 +43,7 @@ pub static CHECKERS: &[&dyn Checker] = &[
     &job_once::JOB_ONCE,
     &job_skipped::JOB_SKIPPED,
     &wake_ups::WAKE_UPS,
+    &command::COMMAND,
     &availability::AVAILABILITY,
     &election_churn::ELECTION_CHURN,
     &crash::CRASH,

@@ -27,6 +27,7 @@ impl System {
         Arc::new(System {
             deployment: OnceLock::new(),
             generated: OnceLock::new(),
+            zones: OnceLock::new(),
             ..self.clone()
         })
     }
@@ -35,6 +36,12 @@ impl System {
     /// call has an effect.
     pub fn locate(&self, folder: PathBuf, nodes: Vec<Server>) {
         self.deployment.get_or_init(|| Deployment { folder, nodes });
+    }
+
+    /// Sets the zone of each node that has one, for the template variable `zone`. Only the first
+    /// call has an effect.
+    pub fn set_zones(&self, zone_by_node: BTreeMap<String, String>) {
+        self.zones.get_or_init(|| zone_by_node);
     }
 
     /// A placeholder deployment for validating templates, with IP addresses reserved for
@@ -51,7 +58,7 @@ impl System {
         }
     }
 
-    /// The template variables `folder`, `role`, `roles`, and the first node of each role.
+    /// The template variables `folder`, `role`, `zone`, `roles`, and the first node of each role.
     pub(super) fn deployment_variables(&self, node: Option<&Server>) -> BTreeMap<String, Value> {
         let deployment = self
             .deployment
@@ -81,6 +88,12 @@ impl System {
         );
         if let Some(node) = node {
             names.insert("role".to_owned(), self.role_name(&node.name).into());
+            // A parameter or a role may have this name too.
+            if self.defaults.iter().all(|(name, _)| name != "zone") {
+                let zone = self.zones.get().and_then(|zones| zones.get(&node.name));
+                let zone = zone.cloned().unwrap_or_default();
+                names.entry("zone".to_owned()).or_insert(zone.into());
+            }
         }
         names
     }

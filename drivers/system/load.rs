@@ -112,6 +112,7 @@ impl System {
             events: raw.events,
             deployment: OnceLock::new(),
             generated: OnceLock::new(),
+            zones: OnceLock::new(),
             files: raw.files,
             layout,
             is_confined: raw.confined.unwrap_or(true),

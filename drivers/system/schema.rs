@@ -58,6 +58,11 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) faults: BTreeMap<Spanned<String>, CustomFault>,
     pub(super) membership: Option<Membership>,
+    /// The controller reads these two tables from [`super::System::definition_text`].
+    #[serde(default, rename = "workloads")]
+    _workloads: de::IgnoredAny,
+    #[serde(default, rename = "zones")]
+    _zones: de::IgnoredAny,
 }
 
 /// Names of nodes or roles: one, or a list.

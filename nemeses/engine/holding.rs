@@ -65,6 +65,10 @@ impl Nemesis {
                 let event = TriggerEvent::Log(pattern.clone());
                 self.occurrences.wait_for_event(&event, begin_ns).await;
             }
+            Until::Phase(name) => {
+                let event = TriggerEvent::PhaseHeal(name.clone());
+                self.occurrences.wait_for_event(&event, begin_ns).await;
+            }
             Until::Writes(count) => self.occurrences.wait_for_writes(*count).await,
             Until::Command(command) => {
                 let mut nodes = Vec::from_iter(strike.nodes().into_iter().map(str::to_owned));
@@ -124,7 +128,11 @@ impl Nemesis {
         }
     }
 
-    async fn wait_for_faults(&self, ids: &[u64], is_ready: impl Fn(&FaultRecord) -> bool) {
+    pub(super) async fn wait_for_faults(
+        &self,
+        ids: &[u64],
+        is_ready: impl Fn(&FaultRecord) -> bool,
+    ) {
         loop {
             let changed = self.run.ended.notified();
             if ids

@@ -7,6 +7,7 @@ use crate::evidence::Evidence;
 use crate::ledger::{FaultOutcome, Step};
 use crate::lifetime::Every;
 use crate::plan::PlannedFault;
+use crate::trigger::TriggerEvent;
 
 /// The occurrences of a periodic fault so far.
 #[derive(Default)]
@@ -20,11 +21,16 @@ struct Series {
 impl Nemesis {
     pub(super) async fn run_periodically(&self, id: u64, planned: &PlannedFault, every: Every) {
         let run = &self.run;
-        let (mut series, mut due_ns) = (Series::default(), planned.at_ns);
+        let first_ns = match planned.trigger {
+            Some(_) if self.wait_until_fault_is_due(id, planned).await.is_none() => return,
+            Some(_) => run.now(),
+            None => planned.at_ns,
+        };
+        let (mut series, mut due_ns) = (Series::default(), first_ns);
         while every.count != Some(series.injected.len() as u64)
-            && !run.wait_until(Some(due_ns)).await
+            && self.wait_for_occurrence(planned, first_ns, due_ns).await
         {
-            if due_ns == planned.at_ns {
+            if due_ns == first_ns {
                 run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
             }
             let has_time = series.injected.is_empty() || (self.has_time_for)(planned);
@@ -42,6 +48,31 @@ impl Nemesis {
             run.write_ledger(Some(id), Step::NotLanded, &Err(Evidence::says(says)));
         }
         run.update_outcome(id, |outcome| series.summarize(planned, every, outcome));
+    }
+
+    /// Waits until an occurrence is due. Returns false if the run stops, or a phase heals the
+    /// series, before that.
+    async fn wait_for_occurrence(
+        &self,
+        planned: &PlannedFault,
+        first_ns: u64,
+        due_ns: u64,
+    ) -> bool {
+        let healed = async {
+            let Some(name) = planned.started_by_phase() else {
+                return std::future::pending().await;
+            };
+            let heal = TriggerEvent::PhaseHeal(name.clone());
+            self.occurrences.wait_for_event(&heal, first_ns).await;
+            let end = TriggerEvent::End(name.clone());
+            // The step waits for an end, which the last occurrence may have had before it began.
+            self.occurrences.record(end, self.run.now(), Vec::new());
+        };
+        tokio::select! {
+            biased;
+            () = healed => false,
+            stopped = self.run.wait_until(Some(due_ns)) => !stopped,
+        }
     }
 
     /// Injects and heals one occurrence, or skips it. Returns whether another may follow.

@@ -108,7 +108,8 @@ impl Nemesis {
                 let changed = self.run.ended.notified();
                 {
                     let record = &self.run.records().faults[previous];
-                    if record.open || record.over {
+                    // Each occurrence of a periodic fault opens its record.
+                    if record.open && planned.every.is_none() || record.over {
                         break record.outcome.begin_ns.unwrap_or_else(|| self.run.now()) + 1;
                     }
                 }

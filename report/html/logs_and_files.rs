@@ -4,6 +4,7 @@ use maud::{Markup, html};
 
 use super::{Focus, Page};
 use crate::logs::{Line, Log};
+use crate::result::ARTIFACTS;
 use crate::{link, text};
 
 /// At most this many log files are linked.
@@ -11,9 +12,13 @@ const FILES_MAX: usize = 60;
 /// A link locates a log line by at most this many of its characters.
 const FRAGMENT_CHARS_MAX: usize = 80;
 
-/// The files that every run writes, with their descriptions.
-const FILES: [(&str, &str); 4] = [
+const FULL: &str = "with the operations that were checked during the run";
+/// The files that a run may write, with their descriptions.
+const FILES: [(&str, &str); 7] = [
     ("history.jsonl", "every operation, fault and observation"),
+    ("history.jsonl.zst", "the history, compressed"),
+    ("full-history.jsonl", FULL),
+    ("full-history.jsonl.zst", FULL),
     ("faults.jsonl", "the fault ledger, with evidence"),
     ("plan.toml", "the plan to repeat this run"),
     ("result.json", "the machine-readable result"),
@@ -92,12 +97,19 @@ impl Page<'_> {
         // The result is written after this page.
         let is_there = |name: &str| name == crate::night::RESULT || dir.join(name).is_file();
         let logs = self.logs.logs.iter().filter(|log| log.bytes > 0);
+        let artifacts = crate::inventory::files_below(&dir.join(ARTIFACTS)).unwrap_or_default();
+        let artifacts = artifacts
+            .iter()
+            .map(|file| format!("{ARTIFACTS}/{}", file.display()));
         html! {
             h2 id="files" { "Files" small { "in the run directory" } }
             div.two {
                 section { table { tbody {
                     @for (name, about) in FILES.iter().filter(|(name, _)| is_there(name)) {
                         tr { th scope="row" { a href=(link::to_path(name)) { (name) } } td { (about) } }
+                    }
+                    @for path in artifacts.take(FILES_MAX) {
+                        tr { th scope="row" { a href=(link::to_path(&path)) { (path) } } td { "written by the command" } }
                     }
                 } } }
                 section { div.scroll { table { tbody {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use checkers::{Checked, Counterexample, Reason, Row, Verdict};
@@ -15,12 +16,11 @@ use history::{Header, History, HistoryWriter};
 use policy::Property;
 use serde::{Deserialize, Serialize};
 
-use super::process;
+use super::process::{self, QUOTED_CHARS};
+use super::{Limits, model};
 
 /// The header field with the definitions.
 const HEADER_FIELD: &str = "custom_checkers";
-/// How much of a checker's output an error message quotes.
-const QUOTED_CHARS: usize = 200;
 
 pub type CustomCheckers = BTreeMap<String, CustomChecker>;
 
@@ -32,6 +32,9 @@ pub struct CustomChecker {
     pub timeout: String,
     /// The files of the working directory, by relative path.
     pub sources: BTreeMap<String, String>,
+    /// Whether the command is a model, whose steps schism searches for a linearization.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub model: bool,
     /// An existing working directory, used instead of a temporary one with `sources`.
     #[serde(skip)]
     pub dir: Option<PathBuf>,
@@ -96,7 +99,7 @@ pub fn checkers_from_header(header: &Header) -> CustomCheckers {
 
 /// Runs the checkers one after another, and returns a result for each.
 pub async fn run_checkers(
-    history: &History,
+    history: &Arc<History>,
     custom: &CustomCheckers,
     asserts: &[String],
     permission: Permission,
@@ -105,7 +108,7 @@ pub async fn run_checkers(
     for (name, checker) in custom {
         let clock = Clock::start();
         let checked = match permission {
-            Permission::Run => checker.check(history).await,
+            Permission::Run => checker.check(name, history).await,
             Permission::Skip => Checked::unknown(Reason::Coverage(format!(
                 "not run: pass --run-custom-checkers to execute `{}`",
                 checker.command
@@ -123,10 +126,9 @@ pub async fn run_checkers(
 }
 
 impl CustomChecker {
-    async fn check(&self, history: &History) -> Checked {
-        let checked = match self.run_in_temp_dir(history).await {
-            Ok(output) => interpret_output(&output, history)
-                .unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))),
+    async fn check(&self, name: &str, history: &Arc<History>) -> Checked {
+        let checked = match self.run_in_temp_dir(name, history).await {
+            Ok(checked) => checked,
             Err(error) if error.kind() == io::ErrorKind::TimedOut => Checked::unknown(
                 Reason::Budget(format!("the command timed out after {}", self.timeout)),
             ),
@@ -138,11 +140,17 @@ impl CustomChecker {
             )),
             _ => checked,
         };
-        checked.note(format!("custom checker: {}", self.command))
+        let kind = if self.model {
+            "model"
+        } else {
+            "custom checker"
+        };
+        checked.note(format!("{kind}: {}", self.command))
     }
 
-    async fn run_in_temp_dir(&self, history: &History) -> io::Result<process::Output> {
+    async fn run_in_temp_dir(&self, name: &str, history: &Arc<History>) -> io::Result<Checked> {
         let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
+        let time = Duration::from_nanos(timeout);
         let dir = tempfile::tempdir()?;
         for (name, text) in &self.sources {
             if !stays_inside_base_dir(name) {
@@ -155,21 +163,32 @@ impl CustomChecker {
             std::fs::write(&path, text)?;
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700))?;
         }
+        let working_dir = self.dir.as_deref().unwrap_or(dir.path());
+        if self.model {
+            let (module, text) = systems::PYTHON_MODULE;
+            if !self.sources.contains_key(module) {
+                std::fs::write(dir.path().join(module), text)?;
+            }
+            let bytes = Limits::of(&history.header).bytes;
+            // The module must be importable from any directory.
+            let module_dir = systems::quote(&dir.path().to_string_lossy());
+            let command = format!(
+                "export PYTHONPATH={module_dir}${{PYTHONPATH:+:$PYTHONPATH}}\n{}",
+                self.command
+            );
+            return model::check(name, &command, working_dir, history, Limits { time, bytes })
+                .await;
+        }
         let mut writer = HistoryWriter::new(tempfile::tempfile()?, &history.header)?;
         for event in history.events() {
             writer.append(&event.to_event())?;
         }
         let mut input = writer.into_inner()?;
         input.rewind()?;
-        tokio::time::timeout(
-            Duration::from_nanos(timeout),
-            process::run_script(
-                &self.command,
-                self.dir.as_deref().unwrap_or(dir.path()),
-                input,
-            ),
-        )
-        .await?
+        let output = process::run_script(&self.command, working_dir, input);
+        let output = tokio::time::timeout(time, output).await??;
+        let checked = interpret_output(&output, history);
+        Ok(checked.unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))))
     }
 }
 

@@ -31,7 +31,7 @@ pub struct CellArgs {
     /// The name of a built-in system, or the directory of a system definition.
     #[arg(long, add = ArgValueCandidates::new(completion::systems))]
     pub system: Option<String>,
-    /// The workload; not needed for a system with `[events]`.
+    /// The workload, or several separated by commas; not needed with `[events]` or a command.
     #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(completion::workloads))]
     pub workload: Option<String>,
     /// A fault, such as `freeze:holder` or `cut:isolate:for=6s`; may be repeated.
@@ -58,6 +58,12 @@ pub struct CellArgs {
     /// The expected verdict, such as `invalid:stale-writes`.
     #[arg(long, value_name = "VERDICT")]
     pub expect: Option<String>,
+    /// Keep the files of the command that match this pattern; may be repeated.
+    #[arg(long, value_name = "PATTERN", requires = "command")]
+    pub artifact: Vec<String>,
+    /// A command to repeat as the workload, such as `pytest tests/`. See `schism docs own-tests`.
+    #[arg(last = true, conflicts_with = "workload")]
+    pub command: Vec<String>,
 }
 
 /// Arguments of `schism up`.
@@ -80,6 +86,23 @@ pub struct UpArgs {
     /// Keep the nodes' data directories as well as their logs.
     #[arg(long)]
     pub keep_data: bool,
+    /// Forward the servers' ports to 127.0.0.1: to free ports, or to consecutive ones from PORT.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "0", require_equals = true)]
+    pub publish: Option<u16>,
+    /// Prepare the nodes for a fault that needs it, such as `power-loss`; may be repeated.
+    #[arg(long, value_name = "FAULT", add = ArgValueCandidates::new(completion::faults))]
+    pub allow: Vec<String>,
+}
+
+/// The arguments that `schism fault`, `heal` and `status` share.
+#[derive(Debug, Args)]
+pub struct ControlArgs {
+    /// The --dir of `schism up`.
+    #[arg(long, default_value = STATE_DIR)]
+    pub dir: PathBuf,
+    /// Print JSON instead of a table.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `schism exec`.

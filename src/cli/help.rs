@@ -20,8 +20,12 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "Control a cluster",
+        &["up", "exec", "fault", "heal", "status"],
+    ),
+    (
         "Define a system",
-        &["init", "client-test", "up", "exec", "client", "conclave"],
+        &["init", "client-test", "client", "conclave"],
     ),
     (
         "Set up the host",

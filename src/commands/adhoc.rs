@@ -28,11 +28,15 @@ struct SuiteBuilder {
 pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new(&cell_id(system, args));
     draft.add_cluster_settings("--system", system, args.nodes, &args.system_param)?;
-    for (key, value) in [
-        ("workload", &args.workload),
-        ("time-limit", &args.time_limit),
-        ("expect", &args.expect),
-    ] {
+    if let Some(names) = &args.workload {
+        draft.add_flag_as_setting("workload", names, Vec::from_iter(names.split(',')))?;
+    }
+    if !args.command.is_empty() {
+        let run = shell_words::join(&args.command);
+        let line = format!("command = {}", command_table(&run, &args.artifact));
+        draft.add_flag("--", &run, Ok(line))?;
+    }
+    for (key, value) in [("time-limit", &args.time_limit), ("expect", &args.expect)] {
         if let Some(value) = value {
             draft.add_flag_as_setting(key, value, value.as_str())?;
         }
@@ -50,12 +54,20 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
     draft.toml += "]\n";
     let suite = draft.build()?;
     if args.workload.is_none() && lacks_workload(&suite) {
-        let names = workloads::WORKLOADS.iter().map(|workload| workload.name());
+        let names = suite::workloads_of(&suite.cells[0].system).map(|workload| workload.name());
         let span = 0..draft.flags.len() - 1;
         let error = SpecError::at(ORIGIN, &draft.flags, span, "this system needs `--workload`");
         return Err(error.help(format!("workloads: {}", Vec::from_iter(names).join(", "))));
     }
     Ok(suite)
+}
+
+fn command_table(run: &str, artifacts: &[String]) -> Value {
+    let entries = [
+        ("run", run.into()),
+        ("artifacts", artifacts.to_vec().into()),
+    ];
+    Table::from_iter(entries.map(|(key, value)| (key.to_owned(), value))).into()
 }
 
 /// Builds the suite of a command that takes only a cluster, such as `up`. Its workload never runs,
@@ -66,15 +78,40 @@ pub(super) fn suite_for_cluster(
     nodes: Option<u32>,
     params: &[String],
 ) -> Result<Suite, SpecError> {
+    suite_with_faults(command, system, nodes, params, ("", &[]))
+}
+
+/// Like [`suite_for_cluster`], with the faults of a flag. They last until they are healed, unless
+/// they set `for`.
+pub(super) fn suite_with_faults(
+    command: &str,
+    system: &str,
+    nodes: Option<u32>,
+    params: &[String],
+    (flag, faults): (&str, &[String]),
+) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new(command);
     draft.add_cluster_settings(command, system, nodes, params)?;
-    match draft.build() {
-        Ok(suite) if lacks_workload(&suite) => {
-            draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
-            draft.build()
-        }
-        resolved => resolved,
+    if lacks_workload(&draft.build()?) {
+        draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
     }
+    draft.toml += "faults = [\n";
+    for text in faults {
+        let line = parse_fault(text).and_then(|mut fault| {
+            let table = fault.as_table_mut().ok_or("expected a fault")?;
+            if let Some(key) = ["at", "on", "repeat"]
+                .iter()
+                .find(|it| table.contains_key(**it))
+            {
+                return Err(format!("the fault is injected at once: remove `{key}`"));
+            }
+            table.entry("for").or_insert("end".into());
+            Ok(format!("{fault},"))
+        });
+        draft.add_flag(flag, text, line)?;
+    }
+    draft.toml += "]\n";
+    draft.build()
 }
 
 fn lacks_workload(suite: &Suite) -> bool {
@@ -137,8 +174,17 @@ impl SuiteBuilder {
 
     fn add_params(&mut self, owner: &str, params: &[String]) -> Result<(), SpecError> {
         params.iter().try_for_each(|text| {
-            let line = parse_setting(text)
-                .map(|(name, value)| format!("{owner}-params.{} = {value}", Value::from(name)));
+            let line = parse_setting(text).map(|(name, value)| {
+                // `set.rate` is the parameter `rate` of the further workload `set`.
+                let levels = if owner == "workload" { 2 } else { 1 };
+                let path = name
+                    .splitn(levels, '.')
+                    .map(|key| Value::from(key).to_string());
+                format!(
+                    "{owner}-params.{} = {value}",
+                    Vec::from_iter(path).join(".")
+                )
+            });
             self.add_flag(&format!("--{owner}-param"), text, line)
         })
     }
@@ -209,6 +255,7 @@ fn cell_id(system: &str, args: &CellArgs) -> String {
     let system = Path::new(system).file_name().and_then(|name| name.to_str());
     let parts = system
         .into_iter()
+        .chain((!args.command.is_empty()).then_some(workloads::COMMAND))
         .chain(args.workload.iter().chain(&args.fault).map(String::as_str));
     let words: Vec<_> = parts
         .flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()))

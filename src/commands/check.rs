@@ -148,7 +148,7 @@ async fn check_history(args: &CheckArgs) -> Exit {
         Err(refused) => return usage_error(refused),
     };
     let (format, history, asserts) = (job.format, job.history, job.asserts);
-    let has_none = job.selected.is_empty() && job.stored.is_empty() && args.command.is_none();
+    let has_none = job.selected.is_empty() && job.stored.is_empty() && own_command(args).is_none();
     if has_none && history.ops().next().is_some() {
         return report_no_checker(args, format, &history);
     }
@@ -162,9 +162,7 @@ async fn check_history(args: &CheckArgs) -> Exit {
     let mut properties = check::run_checkers(&history, &job.selected, job.limits, &asserts).await;
     let permission = args.custom.permission();
     properties.extend(custom::run_checkers(&history, &job.stored, &asserts, permission).await);
-    if let Some(command) = &args.command {
-        properties.extend(run_command_as_checker(command, &history, job.limits).await);
-    }
+    properties.extend(run_command_as_checker(args, &history, job.limits).await);
     let judged = match &job.run {
         Some(run) => check::rejudge(&history, properties.clone(), run),
         // The obligations of a run do not apply to explicitly selected checkers.
@@ -205,17 +203,29 @@ async fn check_history(args: &CheckArgs) -> Exit {
     report_judgement(&judged, job.run.and_then(|run| run.expect))
 }
 
-/// Whether neither `--checker` nor `--command` was given, so the history determines the checkers.
-fn uses_default_checkers(args: &CheckArgs) -> bool {
-    args.checker.is_empty() && args.command.is_none()
+fn own_command(args: &CheckArgs) -> Option<&String> {
+    args.command.as_ref().or(args.model_command.as_ref())
 }
 
-/// Runs `--command` as the checker `custom`.
-async fn run_command_as_checker(command: &str, history: &History, limits: Limits) -> Vec<Property> {
+/// Whether neither `--checker` nor a command was given, so the history determines the checkers.
+fn uses_default_checkers(args: &CheckArgs) -> bool {
+    args.checker.is_empty() && own_command(args).is_none()
+}
+
+/// Runs `--command` or `--model-command`, if one was given, as the checker `custom`.
+async fn run_command_as_checker(
+    args: &CheckArgs,
+    history: &Arc<History>,
+    limits: Limits,
+) -> Vec<Property> {
+    let Some(command) = own_command(args) else {
+        return Vec::new();
+    };
     let checker = CustomChecker {
         command: command.to_owned(),
         timeout: params::exact_ns(limits.time.as_nanos() as u64),
         sources: Default::default(),
+        model: args.model_command.is_some(),
         dir: Some(".".into()),
     };
     let names = ["custom".to_owned()];
@@ -284,7 +294,7 @@ fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
     let options = Options {
         format: args.format.clone(),
         independent: args.independent,
-        bytes_max: Some(args.memory << 20),
+        bytes_max: Some(args.memory.map_or(Limits::default().bytes, |mib| mib << 20)),
     };
     let read = history::read_path_mapped(&args.path, &options, &parse_mapping(&args.map)?);
     let mut read = read.map_err(|error| CheckError::History {
@@ -328,6 +338,7 @@ fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
         }
     };
     let of_header = read.history.header.asserts.clone();
+    let recorded = Limits::of(&read.history.header);
     let all = || selected.iter().map(|checker| checker.name().to_owned());
     Ok(CheckJob {
         format: read.format,
@@ -339,8 +350,8 @@ fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
         history: Arc::new(read.history),
         selected,
         limits: Limits {
-            time: time.map_or(Limits::default().time, Duration::from_nanos),
-            bytes: args.memory << 20,
+            time: time.map_or(recorded.time, Duration::from_nanos),
+            bytes: args.memory.map_or(recorded.bytes, |mib| mib << 20),
         },
     })
 }
@@ -407,7 +418,10 @@ fn non_checker_params(history: &History) -> Option<Vec<String>> {
     ];
     let mut names = own.map(str::to_owned).to_vec();
     names.push(history::Operations::default().to_param().0);
-    if !name.is_empty() {
+    if history.header.is_of_run() && workloads::find(name).is_none() {
+        // A system's own workload may have any parameters.
+        return Some(history.header.params.keys().cloned().collect());
+    } else if !name.is_empty() {
         let workload = workloads::find(name)?;
         let defaults = params::Params::resolve(workload.params(), []).ok()?;
         let params = workload.header_params(&defaults);

@@ -7,6 +7,7 @@ mod command;
 mod mock_server;
 mod replica_state;
 mod session;
+mod user_workload;
 
 use std::error::Error;
 use std::time::Duration;
@@ -43,7 +44,7 @@ const RESOURCE: &str = "resource";
 
 /// Tests the client of a system and prints a table of the checks.
 pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
-    let requested = find_workloads(&args.workload)?;
+    let requested = find_workloads(&args)?;
     let command = ClientCommand::from_args(&args, &requested).map_err(usage_error)?;
     if command.is_some() {
         command::REAL_SYSTEM.clone_into(&mut args.system);
@@ -254,17 +255,22 @@ impl TestCluster<'_> {
         requested: &[&'static dyn Workload],
     ) -> Result<Vec<CheckResult>, StageError> {
         let mut checks = Vec::new();
-        let all: Vec<_> = workloads::driven().collect();
+        let all = suite::driven_workloads_of(&self.cell.system);
         for &workload in if requested.is_empty() {
             &all[..]
         } else {
             requested
         } {
-            let Some(declared) = workload.client_checks() else {
-                continue;
-            };
             let client = self.connect(workload.name()).await?;
-            if !missing_required_functions(&client.hello().can, workload).is_empty() {
+            let missing = missing_required_functions(&client.hello().can, workload);
+            let declared = workload.client_checks();
+            if !missing.is_empty() {
+                // A system's own workload is meant for its client.
+                checks.extend(declared.is_none().then(|| CheckResult {
+                    workload: workload.name(),
+                    what: "the handshake".to_owned(),
+                    failure: Some(format!("the client lacks {}", missing.join(", "))),
+                }));
                 continue;
             }
             let mut session = CheckSession {
@@ -276,6 +282,15 @@ impl TestCluster<'_> {
             };
             let slack = self.cell.system.lease_slack(&self.cell.system_params);
             session.check_unknown_function().await;
+            let dir = self.dir.path().join(self.cell.system_dir());
+            let declared = match declared {
+                None => session.check_user_workload(self.cell, workload, &dir).await,
+                built_in => built_in,
+            };
+            let Some(declared) = declared else {
+                self.check_clean_exit(session).await;
+                continue;
+            };
             session.run_steps(&declared.steps, slack).await;
             if let Some(other) = declared.resembles.and_then(workloads::find)
                 && requested.is_empty()
@@ -289,7 +304,7 @@ impl TestCluster<'_> {
                 checks.retain(|check| check.workload != name);
                 continue;
             }
-            if !session.has_failed() {
+            if !session.has_failed() && declared.fixed_update.is_none() {
                 let first_server = &self.layout.servers[0];
                 session.check_replica_state(&declared, first_server).await;
             }
@@ -501,7 +516,8 @@ fn build_hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) 
     Hello {
         workload: if is_resource { "lock" } else { workload }.to_owned(),
         seed: 1,
-        params: workloads::find(workload)
+        params: suite::workloads_of(&cell.system)
+            .find(|one| one.name() == workload)
             .map(default_hello_params)
             .unwrap_or_default(),
         vault: None,
@@ -515,9 +531,15 @@ fn default_hello_params(workload: &dyn Workload) -> serde_json::Map<String, serd
     workload.header_params(&defaults)
 }
 
-fn find_workloads(names: &[String]) -> Result<Vec<&'static dyn Workload>, Exit> {
-    let find = |name: &String| match workloads::find(name) {
-        Some(workload) if workload.client_checks().is_some() => Ok(workload),
+fn find_workloads(args: &ClientTestArgs) -> Result<Vec<&'static dyn Workload>, Exit> {
+    let is_own = super::is_system_dir(&args.system) && !args.workload.is_empty();
+    let driven = match is_own {
+        true => suite::driven_workloads_of(&build_cell(args)?.system),
+        false => workloads::driven().collect(),
+    };
+    let find_driven = |name: &String| driven.iter().copied().find(|it| it.name() == name);
+    let find = |name: &String| match find_driven(name).or(workloads::find(name)) {
+        Some(workload) if find_driven(name).is_some() => Ok(workload),
         Some(_) => {
             output::error(format_args!(
                 "the workload `{name}` has no client operations to test"
@@ -525,9 +547,9 @@ fn find_workloads(names: &[String]) -> Result<Vec<&'static dyn Workload>, Exit> 
             Err(Exit::Nothing)
         }
         None => {
-            let known = workloads::driven().map(|workload| workload.name());
+            let known = driven.iter().map(|workload| workload.name());
             Err(usage_error(params::Error::unknown("workload", name, known)))
         }
     };
-    names.iter().map(find).collect()
+    args.workload.iter().map(find).collect()
 }

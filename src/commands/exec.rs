@@ -27,21 +27,8 @@ pub async fn exec(args: ExecArgs) -> u8 {
 }
 
 async fn relay_command(args: &ExecArgs) -> io::Result<u8> {
-    let stream = up::connect(&args.dir).await.map_err(|error| {
-        let why = match error.kind() {
-            ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
-                "no cluster is running; start one with `schism up SYSTEM`, or pass its --dir"
-                    .to_owned()
-            }
-            _ => error.to_string(),
-        };
-        io::Error::other(format!("{}: {why}", args.dir.display()))
-    })?;
-    let closed = |_| {
-        io::Error::other(
-            "`schism up` closed the connection: it stopped, or belongs to another user",
-        )
-    };
+    let stream = up::connect(&args.dir).await?;
+    let closed = |_| io::Error::other(up::CLOSED);
     let (mut reader, mut writer) = stream.into_split();
     up::send(
         &mut writer,

@@ -6,6 +6,7 @@ pub mod check;
 pub mod clean;
 pub mod client;
 pub mod client_test;
+pub mod control;
 pub mod docs;
 pub mod doctor;
 pub mod exec;

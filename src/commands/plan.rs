@@ -17,7 +17,7 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
         // Dropping the review kills the client and deletes its directory.
         _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
-    for warning in &review.warnings {
+    for warning in suite.warnings.iter().chain(&review.warnings) {
         output::eprintln(format_args!("warning: {warning}"));
     }
     if !review.errors.is_empty() {
@@ -32,7 +32,11 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
         let expect = cell.expect.as_ref().map(ToString::to_string);
         vec![
             cell.id.clone(),
-            format!("{} on {}", cell.workload.name(), cell.system.name()),
+            format!(
+                "{} on {}",
+                cell.workload_names().join(" + "),
+                cell.system.name()
+            ),
             params::format_ns(cell.time_limit),
             match (cell.faults.len(), cell.random_faults.is_empty()) {
                 (count, true) => count.to_string(),
@@ -50,6 +54,7 @@ fn cell_to_json(cell: &Cell) -> serde_json::Value {
     json!({
         "id": cell.id,
         "workload": cell.workload.name(),
+        "workloads": cell.workload_names(),
         "system": cell.system.name(),
         "backend": backend::name_of(&cell.backend),
         "nodes": cell.nodes,

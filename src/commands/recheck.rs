@@ -80,7 +80,7 @@ pub(super) async fn recheck(
         .map_err(unreadable_run_error)?;
     let asserts = history.header.asserts.clone().unwrap_or_default();
     let mut properties =
-        check::run_checkers(&history, &selected, Limits::default(), &asserts).await;
+        check::run_checkers(&history, &selected, Limits::of(&history.header), &asserts).await;
     let mut unconfirmed = Vec::new();
     let custom_checkers = custom::checkers_from_header(&history.header);
     for mut property in custom::run_checkers(&history, &custom_checkers, &asserts, permission).await

@@ -32,6 +32,9 @@ pub async fn run(args: RunArgs) -> CommandResult {
         return Ok(crate::attach::print_dry_run(&suite, args.seed));
     }
     suite.identity.run_id = args.run_id;
+    for cell in &mut suite.cells {
+        cell.compresses_history |= args.compress_history;
+    }
     let options = Options {
         results: args.results,
         jobs: args.jobs,

@@ -62,6 +62,14 @@ pub(super) async fn shrink_with_time_limit(
             "`{property}` is a custom checker: pass --run-custom-checkers to execute it"
         ));
     }
+    let mut workloads = cell.workload_names().into_iter();
+    if let Some(command) = workloads.find_map(|name| cell.generator_program(name))
+        && !args.custom.run_custom_checkers
+    {
+        return usage_error(format_args!(
+            "the generator `{command}` runs on this host: pass --run-custom-checkers to execute it"
+        ));
+    }
     // Only this violation may stop a run early or fail it.
     let cell = Cell {
         suite: suite.name.clone(),

@@ -17,8 +17,17 @@ use crate::{interrupt, output, preflight};
 /// Runs a cluster until a signal stops it.
 pub async fn up(args: &UpArgs) -> CommandResult {
     let mut interrupt = interrupt::listen();
-    let suite = adhoc::suite_for_cluster("up", &args.system, args.nodes, &args.system_param)
-        .map_err(super::spec_error)?;
+    let (system, nodes, params) = (args.system.clone(), args.nodes, args.system_param.clone());
+    let with_faults = move |flag: &str, faults: &[String]| {
+        adhoc::suite_with_faults("up", &system, nodes, &params, (flag, faults))
+    };
+    let mut suite = with_faults("--allow", &args.allow).map_err(super::spec_error)?;
+    // They are about the plan of a run.
+    suite.warnings.retain(|_| args.allow.is_empty());
+    let resolve_fault = Box::new(move |text: &str| {
+        let mut suite = with_faults("fault", &[text.to_owned()])?;
+        Ok(suite.cells.remove(0).faults.remove(0))
+    });
     let listener = Listener::bind(&args.dir).map_err(|error| {
         usage_error(format_args!(
             "{}: {error}; choose another directory with --dir",
@@ -50,7 +59,7 @@ pub async fn up(args: &UpArgs) -> CommandResult {
         mutation_score: None,
         cancel,
     };
-    let errors = run::keep_up(spec, listener).await;
+    let errors = run::keep_up(spec, listener, resolve_fault, args.publish).await;
     errors.iter().for_each(output::error);
     Ok(if errors.is_empty() {
         Exit::Passed

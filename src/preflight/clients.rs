@@ -14,7 +14,7 @@ use workloads::Workload;
 
 use crate::run::observe::STATUS;
 use crate::run::own_executable;
-use crate::suite::{Cell, Setting, Suite};
+use crate::suite::{Cell, CellWorkload, Setting, Suite, driven_workloads_of};
 
 /// The findings of `schism plan` about the clients of a suite.
 #[derive(Default)]
@@ -128,7 +128,9 @@ pub(super) fn check_system_functions(
     cell: &Cell,
     client_functions: &[String],
 ) -> Vec<SpecError> {
-    let mut errors = Vec::from_iter(check_workload_functions(suite, cell, client_functions));
+    let check = |one| check_workload_functions(suite, cell, one, client_functions);
+    let workloads = cell.workloads();
+    let mut errors = Vec::from_iter(workloads.iter().filter_map(check));
     let roster = cell.roster();
     let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
     if !client_functions.iter().any(|f| f == STATUS)
@@ -148,9 +150,10 @@ pub(super) fn check_system_functions(
 fn check_workload_functions(
     suite: &Suite,
     cell: &Cell,
+    one: &CellWorkload,
     client_functions: &[String],
 ) -> Option<SpecError> {
-    let (workload, params, name) = (cell.workload, &cell.workload_params, cell.system.name());
+    let (workload, params, name) = (one.workload, &one.params, cell.system.name());
     let missing = missing_workload_functions(client_functions, workload, params);
     if missing.is_empty() {
         return None;
@@ -161,7 +164,7 @@ fn check_workload_functions(
         workload.name(),
         client_functions.join(", "),
     );
-    let supported = match supported_workloads(client_functions).join(", ") {
+    let supported = match supported_workloads(&cell.system, client_functions).join(", ") {
         none if none.is_empty() => "none with operations; see `schism docs systems`".to_owned(),
         list => list,
     };
@@ -211,7 +214,7 @@ pub fn missing_required_functions(
 }
 
 /// The workloads that run with their defaults, or with one parameter changed.
-fn supported_workloads(client_functions: &[String]) -> Vec<String> {
+fn supported_workloads(system: &System, client_functions: &[String]) -> Vec<String> {
     let describe = |workload: &dyn Workload| {
         let defaults = Params::resolve(workload.params(), []).ok()?;
         if missing_workload_functions(client_functions, workload, &defaults).is_empty() {
@@ -221,7 +224,10 @@ fn supported_workloads(client_functions: &[String]) -> Vec<String> {
             find_param_avoiding_missing_functions(client_functions, workload, &defaults)?;
         Some(format!("{} (with `{param} = {value}`)", workload.name()))
     };
-    workloads::driven().filter_map(describe).collect()
+    driven_workloads_of(system)
+        .into_iter()
+        .filter_map(describe)
+        .collect()
 }
 
 /// Finds a parameter value with which the workload needs only `client_functions`.
@@ -305,7 +311,7 @@ mod tests {
     fn a_workload_is_supported_if_a_parameter_avoids_the_missing_function() {
         let client_functions = ["read", "write"].map(str::to_owned);
         assert_eq!(
-            supported_workloads(&client_functions),
+            supported_workloads(&systems::VAULT, &client_functions),
             ["register (with `cas-ratio = 0.0`)"]
         );
     }

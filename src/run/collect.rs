@@ -35,6 +35,7 @@ pub(super) async fn collect(
         shared,
         host_monitor,
         mut driver,
+        generators: _,
     } = recording;
     if let Some(application) = &mut application {
         let stopped = driver

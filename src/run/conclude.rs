@@ -18,7 +18,7 @@ use super::context::RunContext;
 use super::host::HostHealth;
 use super::identify::SystemFacts;
 use super::journal::Journal;
-use crate::check::{self, Limits, custom};
+use crate::check::{self, custom};
 
 use crate::{backend, environment};
 
@@ -96,6 +96,16 @@ pub(super) async fn conclude(
         notes: journal.notes,
     };
     result.sentence = report::sentence(&result);
+    if run.cell.compresses_history {
+        for path in [
+            run.history_path(),
+            run.dir.join(report::result::FULL_HISTORY),
+        ] {
+            let failure = super::recorder::compress_history(&path).err();
+            let failure = failure.map(|error| format!("cannot compress the history: {error}"));
+            result.notes.extend(failure);
+        }
+    }
     write_reports(&run.dir, &mut result, history.as_deref());
     result
 }
@@ -190,7 +200,7 @@ async fn check_history(
         }
     };
     let mut properties =
-        check::run_checkers(history, &selected, Limits::default(), &run.cell.asserts).await;
+        check::run_checkers(history, &selected, run.cell.limits, &run.cell.asserts).await;
     let (own, asserts) = (&run.cell.custom_checkers, &run.cell.asserts);
     properties.extend(custom::run_checkers(history, own, asserts, custom::Permission::Run).await);
     journal.record_success("check");

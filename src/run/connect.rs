@@ -12,6 +12,7 @@ use super::deploy;
 use super::error::StageError;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::system::RunningSystem;
+use crate::suite::CellWorkload;
 
 /// Starts the clients and completes their handshakes.
 pub(super) async fn connect_clients(
@@ -33,20 +34,29 @@ async fn start_clients(
     system: &RunningSystem,
 ) -> Result<Clients, StageError> {
     let (to_driver, incoming) = mpsc::channel(256);
-    let functions = run.cell.workload.functions(&run.cell.workload_params);
-    let functions: Vec<&str> = functions.into_iter().map(|(name, _)| name).collect();
-    let spec = client_spec(run, cluster, &system.client_script)?;
+    let (workloads, by_client) = (run.cell.workloads(), run.cell.workload_by_client());
     let (mut links, mut launchers) = (Vec::new(), BTreeMap::new());
     for (index, name) in run.layout.clients.iter().enumerate() {
         let node = deploy::find_node(cluster, name)?;
-        let hello = Hello {
+        let CellWorkload { workload, params } = &workloads[by_client[index]];
+        let mut hello = Hello {
             seed: run.stream_seed(name),
             ..system.hello.clone()
         };
+        let is_first = by_client[index] == 0;
+        if !is_first {
+            // Keep what the deployment added, such as the key prefix of an attached cluster.
+            let first = run.cell.workload.header_params(&run.cell.workload_params);
+            hello.params.retain(|name, _| !first.contains_key(name));
+            hello.params.extend(workload.header_params(params));
+            (hello.workload, hello.vault) = (workload.name().to_owned(), None);
+        }
+        let has_holder = run.layout.vault && is_first;
+        let functions = workload.functions(params).into_iter();
         let mut launcher = clients::ClientLauncher::new(
-            spec.clone(),
+            client_spec(run, cluster, &system.client_script, has_holder)?,
             hello,
-            functions.clone(),
+            functions.map(|(name, _)| name).collect(),
             index,
             to_driver.clone(),
         );
@@ -73,10 +83,11 @@ fn client_spec(
     run: &RunContext,
     cluster: &Cluster,
     client: &str,
+    has_holder: bool,
 ) -> Result<ServiceSpec, StageError> {
     let secrets = run.cell.system.secrets();
     let mut spec = deploy::shell_service(clients::CLIENT_SERVICE, client, secrets);
-    if !run.layout.vault {
+    if !has_holder {
         return Ok(spec);
     }
     let (resource, params) = (&run.cell.resource, &run.cell.resource_params);

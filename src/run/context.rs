@@ -76,12 +76,13 @@ impl RunContext {
         Seed::new(self.seed).part(name).number()
     }
 
-    pub fn generator_setup(&self) -> workloads::Setup {
-        let placement = self.cell.workload.placement(&self.cell.workload_params);
-        workloads::Setup {
-            servers: self.layout.servers.clone(),
-            threads: placement.threads(),
-            seed: self.stream_seed("workload"),
+    /// Takes the faults and the time limit of a plan that was derived again, unless the nodes were
+    /// not prepared for it.
+    pub fn adopt_fault_times(&mut self, fitted: Cell) {
+        if self.cell.has_file_trigger() || !fitted.has_file_trigger() {
+            self.cell.faults = fitted.faults;
+            self.cell.time_limit = fitted.time_limit;
+            self.cell.schedule = fitted.schedule;
         }
     }
 

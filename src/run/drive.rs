@@ -9,6 +9,7 @@
 //! time out frees its thread but stays open in the history, so that a late reply completes it.
 
 mod barrier;
+mod function_names;
 mod interceptor;
 mod pause;
 mod replies;
@@ -16,14 +17,14 @@ mod replies;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use history::clock::Clock;
 use history::{Event, Kind, Process};
 use serde_json::Value;
 use systems::protocol::{Invoke, ServedBy};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use workloads::generator::{Generator, Invocation, Outcome, Update};
 use workloads::{Driver as GeneratorDriver, Step};
 
@@ -31,6 +32,7 @@ use super::clients::{ClientLink, FromClient};
 use super::recorder::Recorder;
 use barrier::Release;
 pub use barrier::{Barrier, BarrierSteps};
+pub use function_names::FunctionNames;
 pub use interceptor::{Delivery, Interceptor};
 use pause::{Pause, PauseEvent};
 
@@ -77,6 +79,10 @@ pub struct Driver {
     paused_by: Vec<Option<u64>>,
     interceptor: Option<Box<dyn Interceptor>>,
     ok: Arc<AtomicU64>,
+    /// How the history names the functions of each client.
+    names: Vec<FunctionNames>,
+    /// Notified when the generator has a new operation, although no event has occurred.
+    wake: Arc<Notify>,
     event: Event,
     stats: DriveStats,
 }
@@ -144,9 +150,16 @@ impl Driver {
             paused_by: vec![None; clients],
             interceptor: setup.interceptor,
             ok: setup.ok,
+            names: vec![FunctionNames::default(); clients],
+            wake: Arc::default(),
             event: Event::new(0, Process::Number(0), Kind::Info, "", Value::Null),
             stats: DriveStats::default(),
         }
+    }
+
+    /// Sets [`Driver::names`] and [`Driver::wake`].
+    pub fn connect_workloads(&mut self, names: Vec<FunctionNames>, wake: Arc<Notify>) {
+        (self.names, self.wake) = (names, wake);
     }
 
     /// Runs a generator until it finishes or the run is cancelled, and waits for the open
@@ -166,6 +179,7 @@ impl Driver {
         stop: impl Future<Output = ()>,
     ) {
         tokio::pin!(stop);
+        let woken = self.wake.clone();
         let mut generator_driver = GeneratorDriver::new(generator, self.threads.len());
         while !self.is_cancelled(cancel) {
             self.expire_operations(Some(&mut generator_driver));
@@ -183,7 +197,8 @@ impl Driver {
                 Some((client, message)) = self.incoming.recv() => {
                     self.handle_client_message(client, message, Some(&mut generator_driver));
                 }
-                Some(event) = self.external.recv() => self.record_external_event(event),
+                Some(event) = self.external.recv() => self.relay_event(event, &mut generator_driver),
+                () = woken.notified() => {},
                 Ok(()) = cancel.changed() => {},
                 () = sleep => {},
             }
@@ -191,13 +206,14 @@ impl Driver {
                 self.handle_client_message(client, message, Some(&mut generator_driver));
             }
             while let Ok(event) = self.external.try_recv() {
-                self.record_external_event(event);
+                self.relay_event(event, &mut generator_driver);
             }
         }
         for index in 0..self.threads.len() {
             self.release_barrier(index, Release::Abandoned);
         }
         self.stats.generated_until_ns = self.clock.now();
+        self.recorder.stop_condensing();
     }
 
     /// Waits until every open operation has a reply or has timed out. Faults must be healed.
@@ -352,7 +368,7 @@ impl Driver {
             process: open.process,
             thread: index as u64,
             node: node.map(Cow::from),
-            f: Cow::Borrowed(f),
+            f: Cow::Borrowed(self.names[client].for_client(f)),
             key: Cow::Borrowed(&open.op.key),
             value: Cow::Borrowed(&open.op.value),
             timeout_ms: self.op_timeout / 1_000_000,
@@ -428,6 +444,14 @@ impl Driver {
         }
     }
 
+    /// Records an external event, and tells the generator if it begins a phase.
+    fn relay_event(&mut self, event: Event, generator_driver: &mut GeneratorDriver) {
+        if event.f == workloads::PHASE && event.process == Process::observer() {
+            generator_driver.report(&Update::unasked(self.clock.now(), &event.f, &event.value));
+        }
+        self.record_external_event(event);
+    }
+
     /// Records an event of the nemesis or an observer.
     pub fn record_external_event(&mut self, mut event: Event) {
         match PauseEvent::parse(&event.value) {
@@ -440,6 +464,14 @@ impl Driver {
             None => {}
         }
         self.recorder.record(&mut event);
+        if event.kind == Kind::Ok && matches!(event.process, Process::Number(_)) {
+            self.count_success();
+        }
+    }
+
+    fn count_success(&mut self) {
+        self.stats.ok += 1;
+        self.ok.store(self.stats.ok, Ordering::Relaxed);
     }
 
     /// Suspends the timeouts of the paused clients, and releases their operations from barriers. If

@@ -47,6 +47,9 @@ pub enum StageError {
     NotReady { within: String, why: String },
     #[error("{0}")]
     Events(String),
+    /// A generator program crashed, hung or printed nonsense.
+    #[error("{0}")]
+    Generator(String),
     /// A log could not be read in time.
     #[error("{node}: reading {file} timed out after {within:?}")]
     LogTimeout {

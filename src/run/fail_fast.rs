@@ -126,7 +126,9 @@ fn first_violation(
         Err(_) => return Ok(None),
     };
     let is_violated = |checker: &&&dyn Checker| {
-        checkers::run(**checker, &history, budget).verdict == Verdict::Invalid
+        let check = |part: &history::History| vec![checkers::run(**checker, part, budget)];
+        let results = check::parts::check_each_workload(checker.name(), &history, check);
+        results.iter().any(|it| it.verdict == Verdict::Invalid)
     };
     Ok(checkers
         .iter()

@@ -2,7 +2,7 @@
 
 use checkers::Situation;
 use checkers::log_pattern::{MUST_NOT, RESOURCE_MUST_NOT};
-use history::{FUNCTIONS, Header, Meaning};
+use history::{FUNCTIONS, Header, Meaning, WorkloadPart, qualified_function};
 use nemeses::PlannedFault;
 use params::Params;
 use policy::{ASSERTS_ALL, Obligations};
@@ -11,7 +11,7 @@ use systems::protocol::Renews;
 use workloads::{Placement, Workload};
 
 use super::context::RunContext;
-use crate::suite::{Cell, Expect};
+use crate::suite::{Cell, CellWorkload, Expect};
 
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
@@ -58,7 +58,8 @@ pub(super) fn history_header(
     if !run.suite_cell.random_faults.is_empty() {
         set(Obligations::RANDOM_FAULTS, json!(random_fault_ids(run)));
     }
-    let functions = function_semantics_overrides(cell.workload, params);
+    let mut functions = function_semantics_overrides(cell.workload, params);
+    functions.extend(further_function_semantics(cell));
     if !functions.is_empty() {
         set(FUNCTIONS, Value::Object(functions));
     }
@@ -67,10 +68,7 @@ pub(super) fn history_header(
         map.insert("fencing".to_owned(), json!(true));
     }
     map.insert("min_ok".to_owned(), json!(cell.min_ok));
-    map.insert(
-        "required".to_owned(),
-        json!(merge_required_coverage(&map, &cell.required_coverage())),
-    );
+    map.insert("required".to_owned(), json!(merge_required_coverage(cell)));
     let threads = placement.client_nodes * placement.processes_per_node;
     map.insert("threads".to_owned(), json!(threads));
     let clients: Map<String, Value> = (0..threads)
@@ -87,7 +85,48 @@ pub(super) fn history_header(
     }
     header.params = map;
     crate::check::custom::add_to_header(&mut header, &cell.custom_checkers);
+    cell.limits.add_to_header(&mut header);
+    if !cell.further_workloads.is_empty() {
+        WorkloadPart::record(&workload_parts(cell), &mut header);
+    }
     header
+}
+
+/// Each workload's checkers, and the parameters that they would have if it ran alone.
+fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
+    let of_first = cell.workload.header_params(&cell.workload_params);
+    let part = |one: &CellWorkload| {
+        let (mut part, name) = (WorkloadPart::default(), one.name());
+        let model = cell.custom_checkers.contains_key(name).then_some(name);
+        let checkers = one.workload.checkers(&one.params).into_iter().chain(model);
+        (part.name, part.checkers) = (name.to_owned(), checkers.map(str::to_owned).collect());
+        if name != cell.workload.name() {
+            part.params = of_first
+                .keys()
+                .map(|it| (it.clone(), Value::Null))
+                .collect();
+            part.params.extend(one.workload.header_params(&one.params));
+            let functions = function_semantics_overrides(one.workload, &one.params);
+            part.params.insert(FUNCTIONS.to_owned(), functions.into());
+            part.params
+                .extend([one.declaration().operations.to_param()]);
+            part.params
+                .retain(|name, _| !cell.checker_params.contains_key(name));
+        }
+        part
+    };
+    cell.workloads().iter().map(part).collect()
+}
+
+/// The semantics of the qualified functions. Only the first workload has lock holders.
+fn further_function_semantics(cell: &Cell) -> impl Iterator<Item = (String, Value)> {
+    use Meaning::{Add, CompareAndSet, Read, Write};
+    cell.further_workloads.iter().flat_map(|one| {
+        let functions = one.workload.functions(&one.params).into_iter();
+        functions
+            .filter(|(_, meaning)| matches!(meaning, Read | Write | CompareAndSet | Add))
+            .map(|(f, meaning)| (qualified_function(one.name(), f), json!(meaning)))
+    })
 }
 
 /// Removes the checkers that need `replica-state`, for a client without it. One that the cell names
@@ -123,16 +162,19 @@ fn function_semantics_overrides(workload: &dyn Workload, params: &Params) -> Map
         .collect()
 }
 
-/// The functions and faults that must occur: those that the workload requires, and those of the
+/// The functions and faults that must occur: those that the workloads require, and those of the
 /// cell.
-fn merge_required_coverage(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
-    let own = workload
-        .get("required")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten();
-    let own = own.filter_map(Value::as_str).map(str::to_owned);
-    let mut all: Vec<String> = own.chain(cell.iter().cloned()).collect();
+fn merge_required_coverage(cell: &Cell) -> Vec<String> {
+    let mut all = cell.required_coverage();
+    for (index, one) in cell.workloads().iter().enumerate() {
+        let params = one.workload.header_params(&one.params);
+        let own = params.get("required").and_then(Value::as_array);
+        let own = own.into_iter().flatten().filter_map(Value::as_str);
+        all.extend(own.map(|f| match index {
+            0 => f.to_owned(),
+            _ => qualified_function(one.name(), f),
+        }));
+    }
     all.sort();
     all.dedup();
     all

@@ -1,28 +1,53 @@
-//! The run behind `schism up`: the usual startup and teardown, with `schism exec` in place of a
-//! workload.
+//! The run behind `schism up`: the usual startup and teardown, with commands and faults on request
+//! in place of a workload.
 
-use cluster::NodeEventKind;
+mod faults;
+
+use std::collections::BTreeMap;
+
+use cluster::{Cluster, NodeEventKind};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use report::terminal;
+use history::clock::Clock;
+use tokio::net::UnixStream;
+use tokio::sync::mpsc;
 
+use self::faults::{FaultControl, FaultResolver};
 use super::context::{RunContext, RunSpec};
 use super::exits::describe_exit;
-use super::identify::SystemFacts;
 use super::journal::{Abort, Journal, abort_in_stage};
+use super::recording::SharedState;
+use super::state::RunState;
 use super::testbed::Testbed;
-use super::{secrets, system};
+use super::{deploy, secrets, system};
 use crate::output;
-use crate::up::{Listener, session};
+use crate::up::control::{NodeStatus, Status};
+use crate::up::publish::Publisher;
+use crate::up::{self, Kind, Listener, session};
 
 /// Keeps the cluster of a cell running until it is cancelled, and returns the errors of its stages.
-pub async fn keep_up(spec: RunSpec, listener: Listener) -> Vec<String> {
+/// The nodes are only prepared for the cell's faults. `publish` is the first loopback port, or 0.
+pub async fn keep_up(
+    spec: RunSpec,
+    listener: Listener,
+    resolve_fault: FaultResolver,
+    publish: Option<u16>,
+) -> Vec<String> {
     let mut run = RunContext::new(spec);
     let mut journal = Journal::new(&run);
     match Testbed::create(&run, &mut journal).await {
         Ok(mut testbed) => {
-            let served = serve_commands(&mut run, &mut testbed, &listener, &mut journal).await;
-            testbed.destroy(&run, &mut journal, served.err()).await;
+            let (run, journal) = (&mut run, &mut journal);
+            let served = serve(
+                run,
+                &mut testbed,
+                &listener,
+                resolve_fault,
+                publish,
+                journal,
+            )
+            .await;
+            testbed.destroy(run, journal, served.err()).await;
         }
         Err(abort) => journal.record_abort(abort),
     }
@@ -34,53 +59,120 @@ pub async fn keep_up(spec: RunSpec, listener: Listener) -> Vec<String> {
         .collect()
 }
 
-/// Starts the system, and serves `schism exec` until the run is cancelled.
-async fn serve_commands(
+/// Starts the system, serves requests until the run is cancelled, and heals the faults.
+async fn serve(
     run: &mut RunContext,
     testbed: &mut Testbed,
     listener: &Listener,
+    resolve_fault: FaultResolver,
+    publish: Option<u16>,
     journal: &mut Journal,
 ) -> Result<(), Abort> {
-    // Keeps the observers running.
-    let _system = system::start(run, testbed, journal).await?;
-    let cluster = &testbed.cluster;
-    let mut events = cluster.events();
-    let mut sessions = FuturesUnordered::new();
-    print_nodes(run, &testbed.facts);
+    let system = system::start(run, testbed, journal).await?;
+    let prepared = run.cell.clone();
+    run.cell.faults.clear();
+    let (run, cluster) = (&*run, &testbed.cluster);
+    let (status, _publisher) = describe_and_publish(run, testbed, publish)
+        .await
+        .map_err(abort_in_stage("cluster"))?;
+    let (clock, state) = (Clock::start(), RunState::default());
+    let (sink, mut observed) = mpsc::unbounded_channel();
+    let sources = (&system.observers, BTreeMap::new());
+    let shared = SharedState::new(run, testbed, sources, (clock, state.clone(), sink)).await?;
+    let observer = tokio::spawn(async move {
+        while let Some(mut event) = observed.recv().await {
+            event.time = clock.now();
+            state.observe(&event);
+        }
+    });
+    let control = FaultControl::new(run, prepared, &shared, resolve_fault, status.clone());
+    let control = control.map_err(abort_in_stage("drive"))?;
+    up::print_nodes(&status);
+    output::line(format_args!(
+        "{} is ready (version {}). Use `schism exec n1 -- COMMAND` and `schism fault`; Ctrl-C stops the cluster.",
+        status.system, status.version
+    ));
+    let served = serve_requests(run, cluster, listener, &control).await;
+    if let Err(why) = control.finish().await {
+        journal.record_failure("heal", why);
+    }
+    shared.system.stop_observers();
+    observer.abort();
+    served
+}
+
+async fn serve_requests(
+    run: &RunContext,
+    cluster: &Cluster,
+    listener: &Listener,
+    control: &FaultControl<'_>,
+) -> Result<(), Abort> {
+    let answer = async |mut stream: UnixStream| {
+        let (kind, payload) = up::receive(&mut stream).await.ok()?;
+        if kind != Kind::Control {
+            session::serve(stream, &payload, cluster, run.cell.system.secrets()).await;
+            return Some(());
+        }
+        let reply = control.answer(serde_json::from_slice(&payload).ok()?).await;
+        let reply = (run.cell.system.secrets()).hide(serde_json::to_string(&reply).ok()?);
+        up::send(&mut stream, kind, reply.as_bytes()).await.ok()
+    };
+    let (mut events, mut sessions) = (cluster.events(), FuturesUnordered::new());
     loop {
         tokio::select! {
             biased;
             () = run.until_cancelled() => return Ok(()),
             Some(event) = events.next() => report_node_event(&event.node, event.kind)?,
             stream = listener.accept() => {
-                let stream = stream.map_err(abort_in_stage("cluster"))?;
-                sessions.push(session::serve(stream, cluster, run.cell.system.secrets()));
+                sessions.push(answer(stream.map_err(abort_in_stage("cluster"))?));
             }
-            Some(()) = sessions.next() => {}
+            Some(_) = sessions.next() => {}
         }
     }
 }
 
-fn print_nodes(run: &RunContext, facts: &SystemFacts) {
-    let rows = facts.nodes.iter().map(|node| {
-        let address = match run.cell.system.port_of(&node.name) {
-            port @ 1.. if run.layout.servers.contains(&node.name) => {
-                format!("{}:{port}", node.addr)
+async fn describe_and_publish(
+    run: &RunContext,
+    testbed: &Testbed,
+    first_port: Option<u16>,
+) -> Result<(Status, Option<Publisher>), Box<dyn std::error::Error>> {
+    let (cluster, system, layout) = (&testbed.cluster, &run.cell.system, &run.layout);
+    let relay = deploy::find_node(
+        cluster,
+        layout.clients.first().unwrap_or(&layout.servers[0]),
+    )?;
+    let executable = deploy::own_executable_on_nodes(cluster)?;
+    let mut publisher = first_port.map(|port| Publisher::new(relay.clone(), executable, port));
+    let mut nodes = Vec::new();
+    for (node, facts) in cluster.nodes().iter().zip(&testbed.facts.nodes) {
+        let is_server = layout.servers.contains(&facts.name);
+        let client_port = Some(system.port_of(&facts.name)).filter(|&port| is_server && port > 0);
+        let mut published = BTreeMap::new();
+        for port in system.ports_of(&facts.name).filter(|_| is_server) {
+            if let Some(publisher) = &mut publisher {
+                let at = publisher.publish((node.addr(), port).into()).await?;
+                published.insert(port, at.to_string());
             }
-            _ => node.addr.clone(),
-        };
-        vec![node.name.clone(), node.role.clone(), address]
-    });
-    output::print(terminal::table(
-        &["node", "role", "address"],
-        rows,
-        terminal::width(),
-    ));
-    output::line(format_args!(
-        "{} is ready (version {}). Use `schism exec n1 -- COMMAND`; Ctrl-C stops the cluster.",
-        run.cell.system.name(),
-        facts.version
-    ));
+        }
+        nodes.push(NodeStatus {
+            name: facts.name.clone(),
+            role: facts.role.clone(),
+            address: client_port.map_or(facts.addr.clone(), |it| format!("{}:{it}", facts.addr)),
+            endpoint: client_port.and_then(|port| published.get(&port).cloned()),
+            published,
+        });
+    }
+    if first_port.is_some() && nodes.iter().all(|node| node.published.is_empty()) {
+        return Err("there is no port to publish: set `port` in system.toml".into());
+    }
+    let status = Status {
+        system: system.name().to_owned(),
+        version: testbed.facts.version.clone(),
+        nodes,
+        ledger: std::path::absolute(run.dir.join("faults.jsonl"))?,
+        ..Status::default()
+    };
+    Ok((status, publisher))
 }
 
 fn report_node_event(node: &str, event: NodeEventKind) -> Result<(), Abort> {

@@ -4,7 +4,7 @@
 mod member_reads;
 mod membership;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -41,8 +41,6 @@ type SharedObserver = Arc<tokio::sync::Mutex<Observer>>;
 pub struct LiveSystem {
     /// The log ranges in which fatal errors are expected because of a fault.
     pub expected_errors: ExpectedErrors,
-    /// The faults of the run, set once their timing is adjusted to the granted lease.
-    pub plan: OnceLock<Vec<PlannedFault>>,
     /// The history, for reading members before their removal.
     pub recording: OnceLock<LiveHistory>,
     cell: Cell,
@@ -57,6 +55,8 @@ pub struct LiveSystem {
 
 #[derive(Default)]
 struct State {
+    /// The faults of the run, added once their timing is adjusted to the granted lease.
+    plan: Vec<PlannedFault>,
     members: Vec<Server>,
     /// The parameters of each server and spare.
     params: BTreeMap<String, Params>,
@@ -83,7 +83,6 @@ impl LiveSystem {
             .map(|node| (node.clone(), cell.system_params.clone()));
         let system = LiveSystem {
             expected_errors: ExpectedErrors::default(),
-            plan: OnceLock::new(),
             recording: OnceLock::new(),
             cell: cell.clone(),
             nodes: cluster
@@ -159,7 +158,8 @@ impl LiveSystem {
     }
 
     fn follow_logs(&self) -> Result<(), StageError> {
-        let mut patterns: Vec<regex::bytes::Regex> = Vec::new();
+        let steps = self.cell.phases.iter();
+        let mut texts = BTreeSet::from_iter(steps.filter_map(|step| step.log_pattern()));
         for fault in &self.cell.faults {
             let start = match fault.trigger.as_ref().map(|trigger| &trigger.on) {
                 Some(TriggerEvent::Log(pattern)) => Some(pattern),
@@ -169,12 +169,10 @@ impl LiveSystem {
                 Some(Until::Log(pattern)) => Some(pattern),
                 _ => None,
             };
-            for pattern in start.into_iter().chain(end) {
-                if patterns.iter().all(|known| known.as_str() != pattern) {
-                    patterns.push(pattern.parse()?);
-                }
-            }
+            texts.extend(start.into_iter().chain(end));
         }
+        let patterns = texts.into_iter().map(|text| text.parse());
+        let patterns: Vec<regex::bytes::Regex> = patterns.collect::<Result<_, _>>()?;
         for node in Layout::new(&self.cell)
             .system_nodes()
             .filter(|_| !patterns.is_empty())
@@ -190,8 +188,13 @@ impl LiveSystem {
         Ok(())
     }
 
-    fn planned_fault(&self, id: u64) -> Result<&PlannedFault, String> {
-        let fault = self.plan.get().and_then(|plan| plan.get(id as usize - 1));
+    /// Makes known the fault with the next id.
+    pub fn add_to_plan(&self, fault: PlannedFault) {
+        self.state().plan.push(fault);
+    }
+
+    fn planned_fault(&self, id: u64) -> Result<PlannedFault, String> {
+        let fault = self.state().plan.get(id as usize - 1).cloned();
         fault.ok_or_else(|| format!("the plan has no fault {id}"))
     }
 

@@ -11,6 +11,7 @@ mod attached;
 pub mod client_session;
 pub mod clients;
 mod collect;
+mod command;
 mod conclude;
 mod connect;
 mod context;
@@ -20,6 +21,8 @@ pub mod error;
 pub mod exits;
 mod fail_fast;
 mod fault_events;
+pub mod generator_program;
+mod generators;
 mod header;
 mod holders;
 mod host;
@@ -50,13 +53,15 @@ use history::clock::Clock;
 use report::result::RunResult;
 
 use collect::Collected;
+use command::CommandRunner;
 use context::RunContext;
 pub use context::RunSpec;
 pub use deploy::own_executable;
 use error::StageError;
+use generators::Generators;
 pub use header::ELECTION_TIMEOUT_MS;
 use identify::SystemFacts;
-use journal::{Abort, Journal};
+use journal::{Abort, Journal, abort_in_stage};
 pub use keep_up::keep_up;
 use recording::Recording;
 use testbed::Testbed;
@@ -108,13 +113,29 @@ async fn test_system(
     journal: &mut Journal,
 ) -> Result<(Collected, Result<(), Abort>), Abort> {
     let system = system::start(run, testbed, journal).await?;
+    let command = CommandRunner::run_baseline(run, &testbed.cluster, journal).await?;
+    let generators = Generators::start(run).await;
+    let generators = generators.map_err(abort_in_stage("clients"))?;
     let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;
-    let mut recording = Recording::start(run, testbed, &system.observers, clients, journal).await?;
+    let mut recording = Recording::start(
+        run,
+        testbed,
+        &system.observers,
+        clients,
+        generators,
+        journal,
+    )
+    .await?;
+    let repetition = command.map(|command| command.repeat(recording.shared.sink.clone()));
     let (nemesis, driven) = workload::drive(run, &mut recording, system.lost_node, journal).await;
     let healed = workload::heal(run, &mut recording, nemesis, journal).await;
+    let repetition = repetition.filter(|_| journal.stopped_by.is_none());
     // A cluster that has lost a node cannot recover.
     if !journal.interrupted && driven.is_ok() {
-        settle::settle_and_read(run, &mut recording, &system.observers, &healed, journal).await;
+        let observers = &system.observers;
+        settle::settle_and_read(run, &mut recording, observers, &healed, repetition, journal).await;
+    } else {
+        drop(repetition);
     }
     Ok(collect::collect(run, recording, healed, journal).await)
 }

@@ -52,83 +52,114 @@ pub struct NemesisReport {
     pub heal_error: Option<String>,
 }
 
+/// A nemesis that is connected to a run, and has not started.
+pub(super) struct BuiltNemesis {
+    pub nemesis: Arc<Nemesis>,
+    time_limit: Arc<AtomicU64>,
+    fault_events: Arc<Mutex<FaultEvents>>,
+}
+
+/// Builds the plan and its nemesis.
+pub(super) fn build_nemesis(
+    run: &RunContext,
+    shared: &SharedState<'_>,
+) -> Result<BuiltNemesis, StageError> {
+    let (cell, system, state) = (&run.cell, &shared.system, &shared.state);
+    let (run_clock, ledger) = (shared.clock, run.dir.join("faults.jsonl"));
+    let faults = cell.faults.clone();
+    let plan = Plan::new(
+        cell.roster(),
+        run.stream_seed("plan"),
+        faults,
+        cell.max_harmed,
+    )?;
+    let file = File::create(&ledger).map_err(StageError::for_file(&ledger))?;
+    let clock: nemeses::Clock = Arc::new(move || run_clock.now());
+    for fault in plan.faults() {
+        system.add_to_plan(fault.clone());
+    }
+    let history = LiveHistory::new(run.history_path(), state.clone());
+    system.recording.get_or_init(|| history);
+    let access = OnCluster::new(shared.cluster, system.clone(), &clock);
+    let mut processes = shared.programs.clone();
+    processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
+    let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
+    let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
+    let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
+    let targets = LiveTargets {
+        processes,
+        fault_events: fault_events.clone(),
+        leaders: state.leaders.clone(),
+        holder: state.holders.clone(),
+        application: shared.application.clone(),
+    };
+    let supervisor = system.supervisor().clone();
+    let (sink, events) = (shared.sink.clone(), run.events.clone());
+    supervisor.mark_workload_start();
+    let nemesis = Nemesis::new(
+        plan,
+        cell.effective_timing(),
+        Arc::new(access),
+        Arc::new(targets),
+        clock,
+        Ledger::new(file),
+        Box::new(move |event: &NemesisEvent| {
+            tracing::info!(cell = planned.id, phase = ?event.phase, "fault {} {}", event.fault, event.target);
+            let begins = event.phase == Phase::Begin;
+            if let Some(since_ns) = event.since_ns {
+                supervisor.mark_fault_start(run_clock.instant(since_ns).into());
+            }
+            events.emit(CellEvent::Fault {
+                id: event.id,
+                what: begins.then(|| format!("{} {}", event.fault, event.target)),
+            });
+            if let Some(fault) = planned.faults.get(event.id as usize - 1)
+                && planned.schedule.derives_time_limit
+                && event.verified
+                && !fault.repeats_endlessly()
+            {
+                let until_ns = run_clock.now()
+                    + match event.phase {
+                        Phase::Begin => planned.duration_and_recovery_ns(fault),
+                        Phase::End => planned.post_heal_ns(),
+                    };
+                limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
+            }
+            let mut translator = lock_fault_events(&translator);
+            if let Some(event) = translator.convert_for_history(event) {
+                // Ignore failure: the recorder is gone only during teardown.
+                let _ = sink.send(event);
+            }
+        }),
+    );
+    system.supervisor().set_restart_veto(nemesis.keeps_down());
+    let (limit, planned) = (time_limit.clone(), cell.clone());
+    let nemesis = nemesis.with_time_check(move |fault| {
+        let limit_ns = limit.load(Ordering::Relaxed);
+        planned.has_time_for(fault, limit_ns.saturating_sub(run_clock.now()))
+    });
+    let nemesis = Arc::new(nemesis.with_system(system.clone(), state.occurrences.clone()));
+    Ok(BuiltNemesis {
+        nemesis,
+        time_limit,
+        fault_events,
+    })
+}
+
 impl NemesisTask {
     /// Builds the plan and starts the nemesis.
     pub fn start(run: &RunContext, shared: &SharedState<'_>) -> Result<NemesisTask, StageError> {
-        let (cell, system, state) = (&run.cell, &shared.system, &shared.state);
-        let (run_clock, ledger) = (shared.clock, run.dir.join("faults.jsonl"));
-        let faults = cell.faults.clone();
-        let plan = Plan::new(
-            cell.roster(),
-            run.stream_seed("plan"),
-            faults,
-            cell.max_harmed,
-        )?;
-        let file = File::create(&ledger).map_err(StageError::for_file(&ledger))?;
-        let clock: nemeses::Clock = Arc::new(move || run_clock.now());
-        system.plan.get_or_init(|| plan.faults().to_vec());
-        let history = LiveHistory::new(run.history_path(), state.clone());
-        system.recording.get_or_init(|| history);
-        let access = OnCluster::new(shared.cluster, system.clone(), &clock);
-        let mut processes = shared.programs.clone();
-        processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
-        let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
-        let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
-        let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
-        let targets = LiveTargets {
-            processes,
-            fault_events: fault_events.clone(),
-            leaders: state.leaders.clone(),
-            holder: state.holders.clone(),
-            application: shared.application.clone(),
-        };
-        let (refusals, supervisor) = (shared.sink.clone(), system.supervisor().clone());
-        let (sink, events) = (shared.sink.clone(), run.events.clone());
-        supervisor.mark_workload_start();
-        let nemesis = Nemesis::new(
-            plan,
-            cell.effective_timing(),
-            Arc::new(access),
-            Arc::new(targets),
-            clock,
-            Ledger::new(file),
-            Box::new(move |event: &NemesisEvent| {
-                tracing::info!(cell = planned.id, phase = ?event.phase, "fault {} {}", event.fault, event.target);
-                let begins = event.phase == Phase::Begin;
-                if let Some(since_ns) = event.since_ns {
-                    supervisor.mark_fault_start(run_clock.instant(since_ns).into());
-                }
-                events.emit(CellEvent::Fault {
-                    id: event.id,
-                    what: begins.then(|| format!("{} {}", event.fault, event.target)),
-                });
-                let fault = &planned.faults[event.id as usize - 1];
-                if planned.schedule.derives_time_limit
-                    && event.verified
-                    && !fault.repeats_endlessly()
-                {
-                    let until_ns = run_clock.now()
-                        + match event.phase {
-                            Phase::Begin => planned.duration_and_recovery_ns(fault),
-                            Phase::End => planned.post_heal_ns(),
-                        };
-                    limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
-                }
-                let mut translator = lock_fault_events(&translator);
-                if let Some(event) = translator.convert_for_history(event) {
-                    // Ignore failure: the recorder is gone only during teardown.
-                    let _ = sink.send(event);
-                }
-            }),
-        );
-        system.supervisor().set_restart_veto(nemesis.keeps_down());
-        let (limit, planned) = (time_limit.clone(), cell.clone());
-        let nemesis = nemesis.with_time_check(move |fault| {
-            let limit_ns = limit.load(Ordering::Relaxed);
-            planned.has_time_for(fault, limit_ns.saturating_sub(run_clock.now()))
-        });
-        let nemesis = Arc::new(nemesis.with_system(system.clone(), state.occurrences.clone()));
-        let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
+        let BuiltNemesis {
+            nemesis,
+            time_limit,
+            fault_events,
+        } = build_nemesis(run, shared)?;
+        let refusals = shared.sink.clone();
+        let elastic = run
+            .cell
+            .schedule
+            .derives_time_limit
+            .then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
             let outcome = nemesis
@@ -166,6 +197,11 @@ impl NemesisTask {
             );
         }
         self.time_limit.load(Ordering::Relaxed)
+    }
+
+    /// Makes the workload go on at least until this time.
+    pub fn extend_time_limit(&self, until_ns: u64) {
+        (self.time_limit).fetch_max(until_ns.next_multiple_of(SECOND), Ordering::Relaxed);
     }
 
     /// Stops the nemesis and waits until all faults are healed.
@@ -216,7 +252,7 @@ fn build_nemesis_report(
     }
 }
 
-fn to_report_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
+pub(super) fn to_report_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
     FaultOutcome {
         id: outcome.id,
         fault: outcome.fault,

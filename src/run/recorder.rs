@@ -4,6 +4,9 @@
 //! Write errors, such as a full disk, are reported at the end. Events that do not fit are buffered
 //! in memory until there is space; none is dropped silently.
 
+mod condense;
+mod files;
+
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -11,13 +14,21 @@ use std::path::Path;
 use history::clock::Clock;
 use history::{Event, Header, HistoryWriter};
 
+use self::condense::Condenser;
+use self::files::HistoryFile;
+pub use self::files::compress_history;
 use super::state::RunState;
 
 /// How long an event may stay buffered before it is written, in nanoseconds.
 const FLUSH_EVERY: u64 = 20_000_000;
+/// The same for a full history, which compresses better in larger blocks.
+const FLUSH_FULL_EVERY: u64 = 1_000_000_000;
 
 pub struct Recorder {
     writer: HistoryWriter<File>,
+    /// The file with every event, if the other one is condensed, and when it was last flushed.
+    full: Option<(HistoryWriter<HistoryFile>, u64)>,
+    condenser: Option<Condenser>,
     /// The live state, which is updated from every event.
     pub state: RunState,
     clock: Clock,
@@ -33,6 +44,8 @@ impl Recorder {
         let writer = HistoryWriter::new(file, &header.clone().with_end())?;
         Ok(Recorder {
             writer,
+            full: None,
+            condenser: None,
             state: RunState::default(),
             clock,
             flushed_at: 0,
@@ -41,14 +54,59 @@ impl Recorder {
         })
     }
 
+    /// Writes every event to the file at `full`, and condenses the history until the time limit.
+    pub fn condense(
+        &mut self,
+        full: &Path,
+        is_compressed: bool,
+        header: &Header,
+        period_ns: u64,
+    ) -> io::Result<()> {
+        let file = HistoryFile::create(full, is_compressed)?;
+        self.full = Some((HistoryWriter::new(file, &header.clone().with_end())?, 0));
+        self.condenser = Some(Condenser::new(header.clone(), period_ns));
+        Ok(())
+    }
+
     /// Sets an event's time to now, appends it, and returns that time.
     pub fn record(&mut self, event: &mut Event) -> u64 {
         event.time = self.clock.now();
         self.last = event.time;
         self.state.observe(event);
-        let result = self.writer.append(event);
-        self.store_write_error(result.map(|_| ()));
+        if let Some((full, _)) = &mut self.full {
+            let result = full.append(event);
+            self.store_write_error(result.map(drop));
+        }
+        // From the time limit on, the run reads its history to decide what to do.
+        if self.condenser.is_some() && checkers::progress::Window::is_recorded_by(event) {
+            self.stop_condensing();
+        }
+        match self
+            .condenser
+            .as_mut()
+            .map(|condenser| condenser.push(event))
+        {
+            Some(true) => self.write_condensed_batch(),
+            Some(false) => {}
+            None => self.append(event),
+        }
         event.time
+    }
+
+    fn append(&mut self, event: &Event) {
+        let result = self.writer.append(event);
+        self.store_write_error(result.map(drop));
+    }
+
+    fn write_condensed_batch(&mut self) {
+        let batch = self.condenser.as_mut().map(Condenser::take_batch);
+        batch.iter().flatten().for_each(|event| self.append(event));
+    }
+
+    /// Records all further events in both files.
+    pub fn stop_condensing(&mut self) {
+        self.write_condensed_batch();
+        self.condenser = None;
     }
 
     /// Flushes the buffered events if the flush interval has passed.
@@ -61,7 +119,13 @@ impl Recorder {
     /// Writes all buffered events, so that readers of the file see them.
     pub fn flush(&mut self) {
         self.flushed_at = self.clock.now();
-        let result = self.writer.flush();
+        let mut result = self.writer.flush();
+        if let Some((full, flushed_at)) = &mut self.full
+            && self.flushed_at - *flushed_at >= FLUSH_FULL_EVERY
+        {
+            *flushed_at = self.flushed_at;
+            result = result.and(full.flush());
+        }
         self.store_write_error(result);
     }
 
@@ -72,9 +136,15 @@ impl Recorder {
 
     /// Appends the end marker, at the time of the last event, and syncs the file.
     pub fn finish(mut self) -> io::Result<()> {
+        self.stop_condensing();
         // Ignore failure: the event stays buffered, and the sync retries it.
         let _ = self.writer.append(&Event::end(self.last));
-        self.writer.sync()
+        self.writer.sync()?;
+        let Some((mut full, _)) = self.full else {
+            return Ok(());
+        };
+        let _ = full.append(&Event::end(self.last));
+        full.into_inner()?.finish()
     }
 
     fn store_write_error(&mut self, result: io::Result<()>) {

@@ -10,11 +10,12 @@ use report::results;
 use systems::protocol::REPLICA_STATE;
 use tokio::sync::mpsc;
 
-use super::clients::Clients;
+use super::clients::{Clients, Launchers};
 use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::{self, Driver};
 use super::exits::Exits;
+use super::generators::Generators;
 use super::header::{history_header, omit_replica_checkers};
 use super::host::HostMonitor;
 use super::journal::{Abort, Journal, abort_in_stage};
@@ -28,6 +29,7 @@ use super::testbed::Testbed;
 /// An open history, with the sources of its events.
 pub(super) struct Recording<'a> {
     pub driver: Driver,
+    pub generators: Generators,
     pub host_monitor: HostMonitor,
     pub shared: SharedState<'a>,
     pub header: Header,
@@ -48,6 +50,38 @@ pub(super) struct SharedState<'a> {
     pub ok: Arc<AtomicU64>,
 }
 
+impl<'a> SharedState<'a> {
+    /// Takes over a system that is ready. Its observers send their events to `sink`.
+    pub async fn new(
+        run: &RunContext,
+        testbed: &'a Testbed,
+        (observers, clients): (&Observers, Launchers),
+        (clock, state, sink): (Clock, RunState, mpsc::UnboundedSender<Event>),
+    ) -> Result<SharedState<'a>, Abort> {
+        let (cell, cluster, exits) = (&run.cell, &testbed.cluster, &testbed.exits);
+        let system = LiveSystem::new(
+            cell,
+            cluster,
+            observers,
+            exits,
+            clients,
+            clock,
+            sink.clone(),
+        );
+        Ok(SharedState {
+            cluster,
+            exits,
+            programs: deploy::programs_by_node(cell, &run.layout),
+            application: None,
+            clock,
+            state,
+            system: Arc::new(system.await.map_err(abort_in_stage("drive"))?),
+            sink,
+            ok: Arc::default(),
+        })
+    }
+}
+
 impl<'a> Recording<'a> {
     /// Starts the `[events]` sources, the history's clock, the observers and the host monitor.
     pub async fn start(
@@ -55,6 +89,7 @@ impl<'a> Recording<'a> {
         testbed: &'a Testbed,
         observers: &Observers,
         clients: Clients,
+        generators: Generators,
         journal: &mut Journal,
     ) -> Result<Recording<'a>, Abort> {
         let (cluster, exits) = (&testbed.cluster, &testbed.exits);
@@ -64,8 +99,8 @@ impl<'a> Recording<'a> {
         };
         let clock = Clock::start();
         journal.clock_zero = Some(results::wall_clock());
-        let placement = run.cell.workload.placement(&run.cell.workload_params);
-        let renews = clients.links.last().and_then(|link| link.hello.renews);
+        let placement = run.cell.placement();
+        let renews = clients.links.first().and_then(|link| link.hello.renews);
         let mut header = history_header(run, placement, &testbed.facts.version, renews);
         if let Some(observer) = observers.first()
             && !observer.lock().await.supports(REPLICA_STATE)
@@ -75,33 +110,21 @@ impl<'a> Recording<'a> {
         let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;
+        if let Some(period_ns) = run.cell.sampling_period_ns() {
+            // Secrets are masked in the finished files, which must be text for that.
+            let compresses = run.cell.compresses_history && run.cell.system.secrets().is_empty();
+            let full = run.dir.join(report::result::FULL_HISTORY);
+            let started = recorder.condense(&full, compresses, &header, period_ns);
+            started
+                .map_err(|error| Abort::Failed("drive", format!("{}: {error}", full.display())))?;
+        }
         recorder.state.operations = run.cell.workload_declaration().operations.into();
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }
-        let system = LiveSystem::new(
-            &run.cell,
-            cluster,
-            observers,
-            exits,
-            clients.launchers,
-            clock,
-            sink.clone(),
-        )
-        .await;
-        let shared = SharedState {
-            cluster,
-            exits,
-            programs: deploy::programs_by_node(&run.cell, &run.layout),
-            application: application
-                .as_ref()
-                .map(|application| application.log.clone()),
-            clock,
-            state: recorder.state.clone(),
-            system: Arc::new(system.map_err(abort_in_stage("drive"))?),
-            sink,
-            ok: Arc::default(),
-        };
+        let (sources, state) = ((observers, clients.launchers), recorder.state.clone());
+        let mut shared = SharedState::new(run, testbed, sources, (clock, state, sink)).await?;
+        shared.application = application.as_ref().map(|it| it.log.clone());
         if let Some(log) = &shared.application {
             log.begin_history(clock, shared.state.clone(), shared.ok.clone());
         }
@@ -113,7 +136,7 @@ impl<'a> Recording<'a> {
             clock,
             shared.sink.clone(),
         );
-        let driver = Driver::new(drive::Setup {
+        let mut driver = Driver::new(drive::Setup {
             clock,
             recorder,
             clients: clients.links,
@@ -128,8 +151,15 @@ impl<'a> Recording<'a> {
                 .then(|| LockInterceptor::boxed(&header, shared.state.holders.clone())),
             ok: shared.ok.clone(),
         });
+        let (workloads, by_client) = (run.cell.workloads(), run.cell.workload_by_client());
+        let names = by_client.into_iter().map(|index| drive::FunctionNames {
+            qualifier: (index > 0).then(|| workloads[index].name()),
+            sent_as: workloads[index].declaration().sent_as,
+        });
+        driver.connect_workloads(names.collect(), generators.wake.clone());
         Ok(Recording {
             driver,
+            generators,
             host_monitor,
             shared,
             header,

@@ -9,9 +9,11 @@ use history::clock::Clock;
 use policy::{Observation, Recovery};
 use workloads::generator::Generator;
 
+use super::command::Repetition;
 use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::Driver;
+use super::generators::Generators;
 use super::journal::Journal;
 use super::observe::LeaderTracker;
 use super::observed::ObservedApplication;
@@ -35,6 +37,7 @@ pub(super) async fn settle_and_read(
     recording: &mut Recording<'_>,
     observers: &Observers,
     healed: &Healed,
+    command: Option<Repetition>,
     journal: &mut Journal,
 ) {
     let Recording {
@@ -42,19 +45,36 @@ pub(super) async fn settle_and_read(
         shared,
         application,
         header,
+        generators,
         ..
     } = recording;
     journal.announce_stage("settle");
     if run.cell.schedule.derives_op_timeout {
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
-    let recovery = await_recovery(run, shared, observers, application.as_ref(), healed);
+    let recovery = async {
+        let recovery = await_recovery(run, shared, observers, application.as_ref(), healed).await;
+        let last_execution = async {
+            let mut command = command?.finish().await?;
+            if recovery == Recovery::Ready {
+                command
+                    .execute_as_operation(&shared.sink, Some("final"))
+                    .await;
+            }
+            Some(())
+        };
+        tokio::select! {
+            _ = last_execution => {}
+            () = run.until_cancelled() => {}
+        }
+        recovery
+    };
     let recovery = driver.record_events_until(recovery).await;
     journal.interrupted |= run.is_cancelled();
     driver.record_external_event(recovery.to_event());
     let is_ready = recovery == Recovery::Ready;
     if is_ready {
-        probe_until_serving(run, driver).await;
+        probe_until_serving(run, driver, generators).await;
     }
     journal.record_success("settle");
     let round_ns = if is_ready {
@@ -62,7 +82,7 @@ pub(super) async fn settle_and_read(
     } else {
         run.cell.settle
     };
-    run_final_reads(run, driver, round_ns, journal).await;
+    run_final_reads(run, driver, generators, round_ns, journal).await;
     journal.interrupted |= driver.stats().cancelled;
     let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
     if is_ready && !journal.interrupted && header.checkers.iter().any(needs_states) {
@@ -144,9 +164,9 @@ async fn await_recovery(
 }
 
 /// Sends the workload's recovery probe until the history shows the system serving requests.
-async fn probe_until_serving(run: &RunContext, driver: &mut Driver) {
+async fn probe_until_serving(run: &RunContext, driver: &mut Driver, generators: &Generators) {
     let clock = Clock::start();
-    while let Some(probe) = run.cell.workload.recovery_probe(&run.cell.workload_params) {
+    while let Some(probe) = generators.recovery_probe(run) {
         driver.flush_history();
         let path = run.history_path();
         let is_needed = tokio::task::spawn_blocking(move || {
@@ -170,14 +190,11 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver) {
 async fn run_final_reads(
     run: &RunContext,
     driver: &mut Driver,
+    generators: &Generators,
     round_ns: u64,
     journal: &mut Journal,
 ) {
-    let Some(reads) = run
-        .cell
-        .workload
-        .final_generator(&run.cell.workload_params, &run.generator_setup())
-    else {
+    let Some(reads) = generators.final_reads(run) else {
         return;
     };
     journal.announce_stage("final-reads");
@@ -227,9 +244,10 @@ async fn checkers_find_missing_data(path: &Path, checkers: &[String]) -> bool {
         let budget = Budget::new(u64::MAX, Budget::DEFAULT_BYTES);
         // Call the checkers directly: `checkers::run` would discount a history without its end
         // marker.
-        let mut found = selected
-            .iter()
-            .map(|checker| checker.check(&read.history, &budget));
+        let mut found = selected.iter().flat_map(|checker| {
+            let check = |part: &history::History| vec![checker.check(part, &budget)];
+            check::parts::check_each_workload(checker.name(), &read.history, check)
+        });
         // A node that a host problem delayed needs more time too.
         found.any(|checked| {
             matches!(

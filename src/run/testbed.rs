@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cluster::{Backend, Cluster, ClusterSpec};
+use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy};
 use systems::System;
 
 use super::context::RunContext;
@@ -67,6 +67,9 @@ impl Testbed {
         let cluster = created
             .map_err(timed_out)?
             .map_err(abort_in_stage("cluster"))?;
+        apply_zone_latency(&run.cell, &cluster)
+            .await
+            .map_err(abort_in_stage("cluster"))?;
         journal.record_success("cluster");
         let facts = SystemFacts::of_cluster(run, &cluster);
         deploy::bind_systems_to_cluster(&run.cell, &run.dir, &cluster);
@@ -120,6 +123,22 @@ impl Testbed {
         }
         self.facts
     }
+}
+
+async fn apply_zone_latency(cell: &Cell, cluster: &Cluster) -> Result<(), cluster::Error> {
+    let (network, mut links) = (cluster.network(), cell.zones.delayed_links().peekable());
+    if links.peek().is_none() {
+        return Ok(());
+    }
+    let mut baseline = network.clear_matrix();
+    for (from, to, delay) in links {
+        let policy = LinkPolicy {
+            delay,
+            ..LinkPolicy::CLEAR
+        };
+        baseline.set(from, to, policy)?;
+    }
+    network.set_baseline(baseline).await.map(drop)
 }
 
 /// The system and the resource, if there is one, each with the directory of its copy.

@@ -1,5 +1,7 @@
 //! The stages that run the workload under faults, and heal the faults.
 
+mod blind_spots;
+mod phases;
 mod recovery_phase;
 
 use std::sync::Arc;
@@ -12,13 +14,16 @@ use policy::{MissedFault, Observation};
 use report::result::FaultOutcome;
 use serde_json::json;
 use tokio::sync::oneshot;
+use workloads::generator::Update;
 
+use self::phases::Phases;
 use self::recovery_phase::RecoveryPhase;
 use super::context::RunContext;
 use super::drive::Driver;
 use super::error::StageError;
 use super::fail_fast::FailFast;
 use super::fault_events::FaultEvents;
+use super::generators::Generators;
 use super::journal::Journal;
 use super::nemesis::NemesisTask;
 use super::recording::{Recording, SharedState};
@@ -40,10 +45,15 @@ pub(super) async fn drive(
     lost_node: oneshot::Receiver<String>,
     journal: &mut Journal,
 ) -> (RecoveryPhase, Result<(), StageError>) {
-    let Recording { driver, shared, .. } = recording;
+    let Recording {
+        driver,
+        shared,
+        generators,
+        ..
+    } = recording;
     journal.announce_stage("drive");
     let progress = show_progress(run.events.clone(), shared.clock, shared.ok.clone());
-    let (nemesis, result) = run_workload(run, driver, shared, lost_node, journal).await;
+    let (nemesis, result) = run_workload(run, driver, generators, shared, lost_node, journal).await;
     progress.abort();
     // Wait for the task, so that no progress event follows those of the next stage.
     let _ = progress.await;
@@ -56,14 +66,15 @@ pub(super) async fn drive(
 async fn run_workload(
     run: &mut RunContext,
     driver: &mut Driver,
+    generators: &Generators,
     shared: &SharedState<'_>,
     lost: oneshot::Receiver<String>,
     journal: &mut Journal,
 ) -> (RecoveryPhase, Result<(), StageError>) {
-    let generator = run
-        .cell
-        .workload
-        .generator(&run.cell.workload_params, &run.generator_setup());
+    let (mut generator, phases) = (generators.main(run), Phases::of(&run.cell));
+    for change in phases.iter().flat_map(Phases::initial_changes) {
+        generator.update(&Update::unasked(0, workloads::PHASE, &change));
+    }
     let fail_fast = FailFast::new(&run.cell, &run.history_path());
     let (mut nemesis, mut result, mut cancel) =
         (RecoveryPhase::default(), Ok(()), run.cancel.clone());
@@ -71,7 +82,8 @@ async fn run_workload(
         super::attached::wait_for_unplanned_disruption(run.cell.attach.clone(), shared.cluster);
     let stop = async {
         tokio::select! {
-            injected = inject_faults(run, shared, &mut nemesis, journal) => result = injected,
+            injected = inject_faults(run, shared, phases.as_ref(), &mut nemesis, journal) => result = injected,
+            why = generators.wait_for_failure() => result = Err(StageError::Generator(why)),
             error = interference => result = Err(error),
             property = fail_fast.wait_for_violation() => journal.stopped_by = Some(property),
             Some(()) = async { shared.application.as_ref()?.wait_for_failure().await; Some(()) } => {}
@@ -86,6 +98,13 @@ async fn run_workload(
     if let Some(optional) = run.cell.optional_faults() {
         driver.record_external_event(optional.to_event());
     }
+    if let Some(phases) = &phases {
+        driver.record_external_event(phases.progress().to_event());
+    }
+    for what in blind_spots::describe(run, generators) {
+        let (process, f) = (Process::observer(), checkers::BLIND_SPOT);
+        driver.record_external_event(Event::new(0, process, Kind::Info, f, what.into()));
+    }
     if let Some(window) = nemesis.window {
         driver.record_external_event(window.to_event());
     }
@@ -96,11 +115,24 @@ async fn run_workload(
 async fn inject_faults(
     run: &mut RunContext,
     shared: &SharedState<'_>,
+    phases: Option<&Phases>,
     nemesis: &mut RecoveryPhase,
     journal: &mut Journal,
 ) -> Result<(), StageError> {
     retime_faults_for_granted_lease(run, shared, journal).await;
     let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
+    if let Some(phases) = phases {
+        let (clock, is_derived) = (shared.clock, run.cell.schedule.derives_time_limit);
+        let time_limit = tokio::time::sleep_until(clock.instant(run.cell.time_limit).into());
+        tokio::select! {
+            () = phases.run(shared) => {}
+            () = time_limit, if !is_derived => {}
+        }
+        phases.restore_workloads(shared);
+        if is_derived {
+            running.extend_time_limit(clock.now() + run.cell.post_heal_ns());
+        }
+    }
     while shared.clock.now() < running.time_limit(shared.clock.now()) {
         run.cell.time_limit = running.time_limit(shared.clock.now());
         run.events.emit(CellEvent::TimeLimit(run.cell.time_limit));
@@ -164,13 +196,7 @@ async fn retime_faults_for_granted_lease(
         .with_granted_ttl(ttl_ns)
         .with_drawn_plan(run.seed)
     {
-        // The nodes were prepared for the first plan.
-        Ok(fitted) if fitted.has_file_trigger() && !run.cell.has_file_trigger() => {}
-        Ok(fitted) => {
-            run.cell.faults = fitted.faults;
-            run.cell.time_limit = fitted.time_limit;
-            run.cell.schedule = fitted.schedule;
-        }
+        Ok(fitted) => run.adopt_fault_times(fitted),
         Err(error) => journal.notes.push(format!(
             "the random faults are too short for the granted lease: {error}"
         )),

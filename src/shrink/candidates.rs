@@ -86,7 +86,7 @@ pub(super) fn without_triggering_faults(cell: &Cell) -> Vec<Candidate> {
             target: Some(if inherits_target { first } else { fault }.target()),
             ..fault.to_raw()
         };
-        let mut timed = PlannedFault::of(fault.fault, raw, &cell.roster(), &cell.timing()).ok()?;
+        let mut timed = cell.plan_fault(fault.fault, raw).ok()?;
         timed.optional = fault.optional;
         let is_valid = timed.at_ns < cell.time_limit && !timed.needs_trigger(&cell.roster());
         let mut faults = cell.faults.clone();
@@ -210,17 +210,17 @@ fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
 
 /// Whether the workload, the system and every fault accept the cell's parameters and nodes.
 fn is_valid(cell: &Cell) -> bool {
-    let (roster, timing) = (cell.roster(), cell.timing());
-    let functions = cell.workload.functions(&cell.workload_params);
+    let functions = cell.function_names();
     let still_applies = |fault: &PlannedFault| {
         let can_fire = match fault.trigger.as_ref().map(|trigger| &trigger.on) {
-            Some(TriggerEvent::Op(on)) => functions.iter().any(|(name, _)| *name == on.op),
+            Some(TriggerEvent::Op(on)) => functions.contains(&on.op),
             _ => true,
         };
-        can_fire && PlannedFault::of(fault.fault, fault.to_raw(), &roster, &timing).is_ok()
+        can_fire && cell.plan_fault(fault.fault, fault.to_raw()).is_ok()
     };
     let system = cell.system.validate(cell.nodes, &cell.system_params);
     system.is_ok()
+        && cell.check_zones().is_ok()
         && cell.workload.validate(&cell.workload_params).is_ok()
         && cell.faults.iter().all(still_applies)
 }

@@ -22,7 +22,12 @@ impl Cell {
     /// The checkers that run: the workload's, those of every run, and those that the cell asserts
     /// or configures.
     pub fn checkers(&self) -> Vec<&'static str> {
-        let mut names = self.workload.checkers(&self.workload_params);
+        let mut names = Vec::new();
+        for one in self.workloads() {
+            let mut own = one.workload.checkers(&one.params);
+            own.retain(|name| !names.contains(name));
+            names.extend(own);
+        }
         if !self.workload_declaration().operations.functions.is_empty() {
             let missing: Vec<_> = checkers_in_scope(Scope::Clients)
                 .filter(|name| !names.contains(name))
@@ -48,6 +53,16 @@ impl Cell {
                     checkers_in_scope(Scope::Configured).chain(checkers_in_scope(Scope::Clients));
                 names.extend(general.find(|name| self.checker_reads_param(name, param)));
             }
+        }
+        names
+    }
+
+    /// The checkers that run although no workload lists them. They see the first workload.
+    pub fn checkers_of_no_workload(&self) -> Vec<&'static str> {
+        let mut names = self.checkers();
+        for one in self.workloads() {
+            let listed = one.workload.checkers(&one.params);
+            names.retain(|name| !listed.contains(name));
         }
         names
     }
@@ -90,13 +105,13 @@ impl Cell {
     }
 
     fn checker_reads_param(&self, checker: &str, param: &str) -> bool {
-        let mut header = Header::new(self.workload.name(), &[]);
-        header.params.clone_from(&self.checker_params);
-        let params = checkers::find(checker).map(|checker| checker.params_of(&header));
-        params
-            .into_iter()
-            .flatten()
-            .any(|declared| declared.name == param)
+        self.workloads().iter().any(|one| {
+            let mut header = Header::new(one.name(), &[]);
+            header.params = one.workload.header_params(&one.params);
+            header.params.extend(self.checker_params.clone());
+            let params = checkers::find(checker).map(|checker| checker.params_of(&header));
+            params.into_iter().flatten().any(|it| it.name == param)
+        })
     }
 }
 

@@ -42,6 +42,7 @@ pub static SUITES: &[(&str, &str)] = embed![
     "transactions",
     "messaging",
     "recipes",
+    "phases",
     "vm",
     "redis",
     "redis-cluster",

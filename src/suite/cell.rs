@@ -11,7 +11,11 @@ use systems::System;
 use workloads::Workload;
 
 use super::Expect;
+use super::command::UserCommand;
+use super::phases::Step;
 use super::schedule::Schedule;
+use super::workloads::CellWorkload;
+use super::zones::Zones;
 use crate::attach::target::AttachedCluster;
 
 /// One test case, with every setting resolved.
@@ -20,8 +24,18 @@ pub struct Cell {
     pub suite: String,
     /// An id that is stable across runs.
     pub id: String,
+    /// The first workload, which the cell's defaults follow.
     pub workload: &'static dyn Workload,
     pub workload_params: Params,
+    /// The workloads that run beside the first.
+    pub further_workloads: Vec<CellWorkload>,
+    /// The command of the workload `command`.
+    pub command: Option<UserCommand>,
+    pub phases: Vec<Step>,
+    pub zones: Zones,
+    /// The budgets of each checker.
+    pub limits: crate::check::Limits,
+    pub compresses_history: bool,
     pub system: Arc<System>,
     pub system_params: Params,
     /// The resource that the workload's locks protect; unused without locks.
@@ -84,7 +98,7 @@ impl std::fmt::Debug for Cell {
 impl Cell {
     /// The nodes of the cell, by role.
     pub fn roster(&self) -> Roster {
-        let clients = self.workload.placement(&self.workload_params).client_nodes;
+        let clients = self.placement().client_nodes;
         Roster {
             servers: (1..=self.nodes)
                 .map(|number| format!("n{number}"))
@@ -97,6 +111,21 @@ impl Cell {
                 .chain(self.has_resource().then(|| VAULT.to_owned()))
                 .collect(),
         }
+    }
+
+    /// Validates a fault as written against the cell's nodes, zones and timeouts.
+    pub fn plan_fault(
+        &self,
+        fault: &'static dyn nemeses::Fault,
+        raw: nemeses::RawFault,
+    ) -> Result<PlannedFault, nemeses::Error> {
+        PlannedFault::in_zones(
+            fault,
+            raw,
+            &self.roster(),
+            &self.zones.nodes,
+            &self.timing(),
+        )
     }
 
     /// The roster with the spare nodes as further servers.

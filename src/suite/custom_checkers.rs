@@ -5,9 +5,13 @@ use std::path::Path;
 
 use params::SpecError;
 use serde::Deserialize;
+use systems::System;
 
+use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::RawParams;
+use super::user_workloads::find_user_workload;
+use crate::check::Limits;
 use crate::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
@@ -24,19 +28,63 @@ struct RawChecker {
     #[serde(default)]
     files: Vec<String>,
     sources: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    model: bool,
+}
+
+/// Whether a name of a checker, workload, function or zone has only letters, digits, `-` and `_`.
+pub(super) fn is_valid_name(name: &str) -> bool {
+    !name.is_empty() && (name.chars()).all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+}
+
+/// The checker that runs the model program of a system's workload, if it has one.
+pub fn model_checker(
+    system: &System,
+    workload: &str,
+    limits: Limits,
+) -> Result<Option<CustomChecker>, SpecError> {
+    let own = find_user_workload(system, workload);
+    let Some((command, files)) = own.and_then(|own| own.model.as_ref()) else {
+        return Ok(None);
+    };
+    let raw = RawChecker {
+        command: command.get_ref().clone(),
+        files: files.clone(),
+        model: true,
+        ..RawChecker::default()
+    };
+    let (path, source) = system.definition_text();
+    let dir = Path::new(path).parent().unwrap_or(Path::new(""));
+    let resolved = raw.resolve(dir, limits).map(Some);
+    resolved.map_err(|why| SpecError::at(path, source, command.span(), why))
+}
+
+impl Cell {
+    /// Adds the model of each workload as a checker of the same name, unless the cell has one, as a
+    /// stored plan does.
+    pub(super) fn add_model_checkers(&mut self) -> Result<(), SpecError> {
+        for name in self.workload_names() {
+            if !self.custom_checkers.contains_key(name) {
+                let model = model_checker(&self.system, name, self.limits)?;
+                self.custom_checkers
+                    .extend(model.map(|it| (name.to_owned(), it)));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl SuiteResolver<'_> {
-    pub(super) fn custom_checkers(&self, raw: &RawParams) -> Result<CustomCheckers, SpecError> {
+    pub(super) fn custom_checkers(
+        &self,
+        raw: &RawParams,
+        limits: Limits,
+    ) -> Result<CustomCheckers, SpecError> {
         let dir = Path::new(self.path).parent().unwrap_or(Path::new(""));
         let mut custom = CustomCheckers::new();
         for (key, value) in raw {
             let name = key.get_ref();
-            if name.is_empty()
-                || !name
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-            {
+            if !is_valid_name(name) {
                 return Err(self.error_at(
                     key.span(),
                     "a checker name may contain only letters, digits, - and _",
@@ -59,7 +107,7 @@ impl SuiteResolver<'_> {
             };
             custom.insert(
                 name.clone(),
-                raw.resolve(dir)
+                raw.resolve(dir, limits)
                     .map_err(|why| self.error_at(value.span(), why))?,
             );
         }
@@ -68,11 +116,13 @@ impl SuiteResolver<'_> {
 }
 
 impl RawChecker {
-    fn resolve(mut self, dir: &Path) -> Result<CustomChecker, String> {
+    fn resolve(mut self, dir: &Path, limits: Limits) -> Result<CustomChecker, String> {
         if self.command.trim().is_empty() {
             return Err("the command is empty".to_owned());
         }
-        let timeout = self.timeout.unwrap_or_else(|| "60s".to_owned());
+        let timeout = self
+            .timeout
+            .unwrap_or_else(|| format!("{}s", limits.time.as_secs()));
         if params::parse_duration(&timeout).map_err(|error| format!("`timeout`: {error}"))? == 0 {
             return Err("`timeout` must be above zero".to_owned());
         }
@@ -92,7 +142,7 @@ impl RawChecker {
             .find(|name| !stays_inside_base_dir(name))
         {
             return Err(format!(
-                "`{name}` is outside the suite's directory: move it there, or use its absolute path in the command"
+                "`{name}` is outside this file's directory: move it there, or use its absolute path in the command"
             ));
         }
         for name in self.files {
@@ -104,6 +154,7 @@ impl RawChecker {
             command: self.command,
             timeout,
             sources,
+            model: self.model,
             dir: None,
         })
     }

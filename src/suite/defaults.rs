@@ -5,7 +5,6 @@ use checkers::Situation;
 use nemeses::Effect;
 use params::{Params, exact_ns};
 use serde_json::Value;
-use workloads::Declaration;
 
 use super::raw::RawCell;
 use super::{Cell, Expect, VAULT};
@@ -122,12 +121,6 @@ impl Cell {
             && subject
                 .iter()
                 .any(|name| checkers::needs(name, Situation::Contention))
-    }
-
-    /// The workload's declaration for the cell's parameters.
-    pub fn workload_declaration(&self) -> Declaration {
-        let declaration = self.workload.declaration(&self.workload_params);
-        declaration.unwrap_or_default()
     }
 
     fn add_competing_clients(&mut self) {

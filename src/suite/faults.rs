@@ -40,11 +40,12 @@ impl SuiteResolver<'_> {
             planned.system_params = self.resolve_restart_params(entry, &planned, cell)?;
             self.check_fault_support(entry, &planned, cell)?;
             self.check_target_process(entry, &planned, cell)?;
+            let starts = self.bind_fault_to_phases(entry, index, &mut planned, cell)?;
             let repeat = raw.repeat.as_ref().filter(|_| raw.on.is_some());
-            for _ in 0..self.parse_count(repeat, &fields::REPEAT)? {
+            for _ in 0..starts.unwrap_or(self.parse_count(repeat, &fields::REPEAT)?) {
                 cell.faults.push(planned.clone());
                 cell.schedule.faults.push(DerivedTimes {
-                    start: raw.at.is_none() && raw.on.is_none(),
+                    start: raw.at.is_none() && planned.trigger.is_none(),
                     duration: raw.r#for.is_none(),
                 });
                 origins.push(entry);
@@ -146,6 +147,8 @@ impl SuiteResolver<'_> {
         let on_resource = planned.may_target(VAULT, &cell.roster());
         if (needs(Requirement::Servers) && (on_clients || on_resource))
             || (needs(Requirement::DataDir) && on_clients)
+            // A command is not a service, so the fault would miss it.
+            || (cell.command.is_some() && on_clients)
         {
             let error = self.error_at(
                 entry.span(),
@@ -246,7 +249,7 @@ impl SuiteResolver<'_> {
         cell: &Cell,
         usage: &mut SettingUsage,
     ) -> Result<PlannedFault, SpecError> {
-        let (raw, roster) = (entry.get_ref(), &cell.roster());
+        let raw = entry.get_ref();
         let fault = self.find_fault(&raw.fault, cell)?;
         self.resolve_params(&nemeses::declared(fault), &raw.params)?;
         let at_ns = self.parse_duration(raw.at.as_ref(), &fields::AT)?;
@@ -276,7 +279,8 @@ impl SuiteResolver<'_> {
             return Err(self.error_at(hit.span(), message));
         }
         let span = raw.target.as_ref().map_or(entry.span(), Spanned::span);
-        let planned = PlannedFault::of(fault, plain, roster, &cell.timing())
+        let planned = cell
+            .plan_fault(fault, plain)
             .map_err(|error| self.nemesis_error(&error, span))?;
         for param in fault
             .params()

@@ -121,3 +121,15 @@ pub const RATE: Param = int_param(
     [10, 1, 300],
     "faults per minute; faults are shortened to fit, and slow ones, such as membership changes, lower the rate",
 );
+
+pub const CHECK_TIME_LIMIT: Param = duration_param(
+    "check-time-limit",
+    ["1m", "1s", "24h"],
+    "how long each checker and model may take",
+);
+
+pub const CHECK_MEMORY: Param = int_param(
+    "check-memory",
+    [1024, 1, 1 << 20],
+    "how many MiB each checker may use, besides the history; see [long runs](long-runs.md)",
+);

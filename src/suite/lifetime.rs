@@ -83,7 +83,7 @@ pub(super) fn derived_duration_ns(fault: &PlannedFault, default_ns: u64) -> u64 
 }
 
 impl Cell {
-    fn has_writes(&self) -> bool {
+    pub(super) fn has_writes(&self) -> bool {
         let functions = self.workload_declaration().operations.functions;
         let mut accesses = functions.values().map(|operation| operation.access);
         accesses.any(|access| matches!(access, Access::Write | Access::Transaction))
@@ -102,7 +102,8 @@ impl Cell {
 
     /// The shortest derived time limit that a fault needs, not counting the wait for its trigger.
     pub(super) fn time_needed_ns(&self, fault: &PlannedFault) -> u64 {
-        if fault.optional && fault.trigger.is_some() {
+        // The run goes on until its phases are complete.
+        if fault.optional && fault.trigger.is_some() || fault.started_by_phase().is_some() {
             return fault.at_ns + 1;
         }
         let repeats_ns = fault.every.map_or(0, |every| {
@@ -117,7 +118,8 @@ impl Cell {
     /// has fired, if `left_ns` remain until the time limit.
     pub fn has_time_for(&self, fault: &PlannedFault, left_ns: u64) -> bool {
         let is_derived = self.schedule.derives_time_limit;
-        if fault.is_background() || (is_derived && !fault.repeats_endlessly()) {
+        let is_bounded = !fault.repeats_endlessly() || fault.started_by_phase().is_some();
+        if fault.is_background() || (is_derived && is_bounded) {
             return true;
         }
         let duration_ns = self.expected_duration_ns(fault);

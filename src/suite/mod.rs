@@ -4,11 +4,13 @@
 //! cell round-trips through [`Cell::to_toml`].
 
 mod assertions;
+mod budgets;
 pub mod built_in;
 mod cell;
 mod cell_text;
 #[cfg(test)]
 mod checker_tests;
+mod command;
 mod context;
 mod custom_checkers;
 mod defaults;
@@ -25,12 +27,16 @@ mod lifetime;
 mod names;
 mod obligations;
 mod origin;
+mod phases;
 mod plan_file;
 mod raw;
 mod resolve;
 mod schedule;
 mod triggers;
 mod usage;
+mod user_workloads;
+mod workloads;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -40,19 +46,24 @@ use std::sync::Arc;
 use params::SpecError;
 use report::night::identity::Identity;
 
+pub use self::workloads::CellWorkload;
 pub use cell::{Cell, VAULT};
+pub use command::UserCommand;
 use context::SuiteResolver;
+pub use custom_checkers::model_checker;
 pub use dense::uses_disk_layer;
 pub use error::{print_error, render};
 pub use fault_catalog::needs_own_host;
 pub use known_file::load_known;
 use origin::Origin;
 pub use origin::Setting;
+pub use phases::{Action, Step};
 pub use plan_file::suite_of_one_cell;
 pub use policy::Expect;
 use raw::RawSuite;
-pub use schedule::fresh_seed;
+pub use schedule::{WARM_UP_NS, fresh_seed};
 use usage::SettingUsage;
+pub use user_workloads::{driven_workloads_of, workloads_of};
 
 #[derive(Debug, Default)]
 pub struct Suite {

@@ -85,7 +85,10 @@ impl Cell {
         if fault.silences_holder() && self.needs_lock_contention() && outlasts(timing.ttl_ns) {
             return Some(Scenario::Takeover);
         }
-        let needs_reads = |name: &String| checkers::needs(name, Situation::IsolatedRead);
+        let needs_reads = |name: &String| {
+            checkers::needs(name, Situation::IsolatedRead)
+                || self.custom_checkers.get(name).is_some_and(|it| it.model)
+        };
         let checks_reads =
             self.workload_declaration().reads_servers && self.asserts.iter().any(needs_reads);
         (fault.isolates_server() && checks_reads && outlasts(timing.election_timeout_ns))

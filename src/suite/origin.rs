@@ -37,11 +37,12 @@ impl Suite {
         };
         let raw = &origin.raw;
         let of = |value: &Option<Spanned<String>>| value.as_ref().map(Spanned::span);
+        let workload = raw.workload.as_ref().map(Spanned::span);
         let span = match setting {
-            Setting::Workload => of(&raw.workload),
+            Setting::Workload => workload,
             Setting::WorkloadParam(name) => {
                 let given = raw.workload_params.get(name).map(Spanned::span);
-                given.or(of(&raw.workload))
+                given.or(workload)
             }
             Setting::Resource => of(&raw.resource),
             Setting::System => of(&raw.system),

@@ -1,7 +1,7 @@
 //! Writes a resolved cell as a spec of one cell, `plan.toml`, that runs it again.
 
 use cluster::Backend;
-use nemeses::PlannedFault;
+use nemeses::{PlannedFault, Until};
 use params::{Params, exact_ns};
 use report::result::Known;
 use serde_json::Value;
@@ -9,8 +9,9 @@ use sha2::{Digest, Sha256};
 use systems::System;
 use toml::Table;
 
-use super::Cell;
+use super::{Cell, UserCommand};
 use crate::backend;
+use crate::check::Limits;
 
 impl Cell {
     /// A digest of the plan that ignores its names, seed and known violations.
@@ -39,8 +40,36 @@ impl Cell {
             cell.insert(name.to_owned(), value);
         };
         put("id", self.id.clone().into());
-        put("workload", self.workload.name().into());
-        put("workload-params", params_table(&self.workload_params));
+        let mut workload_params = json_entries_to_toml(self.workload_params.iter());
+        for further in &self.further_workloads {
+            workload_params.insert(further.name().to_owned(), params_table(&further.params));
+        }
+        match self.further_workloads.is_empty() {
+            true => put("workload", self.workload.name().into()),
+            false => put("workload", self.workload_names().into()),
+        }
+        put("workload-params", workload_params.into());
+        if let Some(Ok(command)) = self.command.as_ref().map(toml::Value::try_from) {
+            put("command", command);
+        }
+        let steps = Vec::from_iter(self.remaining_steps().into_iter().map(|step| step.written));
+        // Steps take as long as they need, also in a replay.
+        if steps.is_empty() || !self.schedule.derives_time_limit {
+            put("time-limit", exact_ns(self.time_limit).into());
+        }
+        if !steps.is_empty() {
+            put("phases", steps.into());
+        }
+        if !self.zones.nodes.is_empty() || self.system.definition_text().1.contains("[zones]") {
+            put("zones", self.zones.written.clone().into());
+        }
+        if self.limits != Limits::default() {
+            put(
+                "check-time-limit",
+                exact_ns(self.limits.time.as_nanos() as u64).into(),
+            );
+            put("check-memory", toml_int(self.limits.bytes >> 20));
+        }
         put(
             "system",
             system_name_or_path(&self.system, &self.system_dir()),
@@ -65,7 +94,6 @@ impl Cell {
             put("image", engine.image.clone().into());
         }
         put("start-within", exact_ns(self.start_within).into());
-        put("time-limit", exact_ns(self.time_limit).into());
         put("op-timeout", exact_ns(self.op_timeout).into());
         put("settle", exact_ns(self.settle).into());
         put("seed", toml_int(seed));
@@ -122,9 +150,13 @@ pub fn suite_of_one_cell(name: &str, cell: Table) -> String {
 /// A digest that all shards of a suite share, however its file is formatted.
 pub(super) fn suite_digest(cells: &[Cell]) -> String {
     let cells = cells.iter().map(|cell| {
-        // The default image of a backend may be a path on this host.
+        // The default image of a backend may be a path on this host, as is a command's `dir`.
         let plan = Cell {
             backend: Backend::Local,
+            command: cell.command.clone().map(|command| UserCommand {
+                dir: Default::default(),
+                ..command
+            }),
             ..cell.clone()
         }
         .to_toml(cell.seed.unwrap_or(0), &[]);
@@ -173,7 +205,9 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     let mut put = |name: &str, value: Option<toml::Value>| {
         table.extend(value.map(|value| (name.to_owned(), value)));
     };
-    put("at", Some(raw.at.into()));
+    // The steps of the phases say when such a fault starts, and when it is healed.
+    let is_phased = fault.started_by_phase().is_some();
+    put("at", (!is_phased).then(|| raw.at.into()));
     put("fault", Some(raw.fault.into()));
     put("target", raw.target.map(Into::into));
     put("hit", hit.map(Into::into));
@@ -183,7 +217,7 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     if fault.system_params.iter().next().is_some() {
         put("system-params", Some(params_table(&fault.system_params)));
     }
-    if let Some(trigger) = &fault.trigger {
+    if let Some(trigger) = fault.trigger.as_ref().filter(|_| !is_phased) {
         put("on", toml::Value::try_from(&trigger.on).ok());
         put("delay", Some(exact_ns(trigger.delay_ns).into()));
         put("repeat", Some(toml_int(series.len() as u64)));
@@ -192,7 +226,7 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
         put("every", Some(exact_ns(every.period_ns).into()));
         put("repeat", every.count.map(toml_int));
     }
-    let until = fault.until.as_ref();
+    let until = (fault.until.as_ref()).filter(|until| !matches!(until, Until::Phase(_)));
     put(
         "until",
         until.and_then(|until| toml::Value::try_from(until).ok()),

@@ -130,7 +130,13 @@ impl RawSuite {
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawCell {
     pub id: Option<Spanned<String>>,
-    pub workload: Option<Spanned<String>>,
+    pub workload: Option<Spanned<Names>>,
+    pub command: Option<Spanned<toml::Value>>,
+    pub phases: Option<Vec<Spanned<toml::Table>>>,
+    pub zones: Option<Spanned<toml::Table>>,
+    pub check_time_limit: Option<Spanned<String>>,
+    pub check_memory: Option<Spanned<u64>>,
+    pub compress_history: Option<bool>,
     #[serde(default)]
     pub workload_params: RawParams,
     pub system: Option<Spanned<String>>,
@@ -162,6 +168,32 @@ pub struct RawCell {
     pub checker_params: RawParams,
     #[serde(default)]
     pub checkers: RawParams,
+}
+
+/// One name, or a list of them.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Names(pub Vec<String>);
+
+impl<'de> Deserialize<'de> for Names {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Names, D::Error> {
+        struct OneOrMore;
+        impl<'de> Visitor<'de> for OneOrMore {
+            type Value = Names;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a string, or a list of them")
+            }
+
+            fn visit_str<E: serde::de::Error>(self, name: &str) -> Result<Names, E> {
+                Ok(Names(vec![name.to_owned()]))
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Names, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(list)).map(Names)
+            }
+        }
+        deserializer.deserialize_any(OneOrMore)
+    }
 }
 
 #[derive(Debug, Clone, Deserialize, PartialEq)]
@@ -308,8 +340,17 @@ impl RawCell {
                 }
             )* };
         }
+        // A command and a workload replace each other.
+        let has_workload = self.workload.is_some() || self.command.is_some();
+        if !has_workload {
+            inherit!(workload, command);
+        }
         inherit!(
-            workload,
+            phases,
+            zones,
+            check_time_limit,
+            check_memory,
+            compress_history,
             system,
             resource,
             nodes,

@@ -5,59 +5,23 @@ use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::Backend;
 use params::{Params, SpecError};
 use systems::System;
 use toml::Spanned;
-use workloads::Workload;
 
 use super::context::SuiteResolver;
 use super::raw::RawCell;
 use super::schedule::Schedule;
 use super::usage::SettingUsage;
+use super::workloads::split_params;
 use super::{Cell, Suite, VAULT, fields};
 use crate::backend;
+use crate::check::Limits;
 
 impl SuiteResolver<'_> {
-    fn resolve_workload(
-        &self,
-        raw: &RawCell,
-        system: &System,
-    ) -> Result<&'static dyn Workload, SpecError> {
-        let has_events = system.events().is_some();
-        let implied = match has_events {
-            true => workloads::OBSERVED,
-            false => workloads::STATUS,
-        };
-        let implied = Spanned::new(0..0, implied.to_owned());
-        let name = raw.workload.as_ref().unwrap_or(&implied);
-        match (has_events, name.get_ref() == workloads::OBSERVED) {
-            (true, false) => {
-                let message = format!(
-                    "{} has `[events]`, which only the workload `observed` records",
-                    system.name()
-                );
-                return Err(self
-                    .error_at(name.span(), message)
-                    .help("remove `workload`, and generate load with a service"));
-            }
-            (false, true) => {
-                let message = format!("{} has no `[events]` to observe", system.name());
-                return Err(self
-                    .error_at(name.span(), message)
-                    .help("see `schism docs applications`"));
-            }
-            _ => {}
-        }
-        self.ok_or_unknown_name_error(
-            "workload",
-            name,
-            workloads::find(name.get_ref()),
-            workloads::WORKLOADS.iter().map(|workload| workload.name()),
-        )
-    }
-
     /// Looks up a system by its name, or by its directory relative to the spec.
     fn resolve_system(&self, name: &Spanned<String>) -> Result<Arc<System>, SpecError> {
         let text = name.get_ref();
@@ -146,9 +110,21 @@ impl SuiteResolver<'_> {
             .map_err(|why| self.error_at(id.span(), why.to_string()))?;
         let system =
             self.resolve_system(self.require_key("system", raw.system.as_ref(), &span)?)?;
-        let workload = self.resolve_workload(raw, &system)?;
+        let mut further = self.resolve_workloads(raw, &system)?;
+        let workload = further.remove(0);
+        let names = Vec::from_iter(further.iter().map(|workload| workload.name()));
+        let (own_params, mut further_params) = split_params(&raw.workload_params, &names);
+        let with_params = |workload_params| RawCell {
+            workload_params,
+            ..raw.clone()
+        };
+        let raw = &with_params(own_params);
+        let zones = self.resolve_zones(raw, &system)?;
         let workload_params = self.resolve_params(workload.params(), &raw.workload_params)?;
-        let nodes = match (&raw.nodes, system.default_nodes()) {
+        let nodes = match (
+            &raw.nodes,
+            zones.zones.server_count().or(system.default_nodes()),
+        ) {
             (None, Some(declared)) => declared,
             (given, _) => self.parse_count(given.as_ref(), &fields::NODES)?,
         };
@@ -172,6 +148,7 @@ impl SuiteResolver<'_> {
         let declared_min_ok = workload
             .declaration(&workload_params)
             .and_then(|declared| declared.min_ok);
+        let limits = self.resolve_limits(raw)?;
         let mut cell = Cell {
             suite: suite.name.clone(),
             id: id.get_ref().clone(),
@@ -180,6 +157,12 @@ impl SuiteResolver<'_> {
             attach: None,
             workload,
             workload_params,
+            further_workloads: Vec::new(),
+            command: None,
+            phases: Vec::new(),
+            zones: zones.zones.clone(),
+            limits,
+            compresses_history: raw.compress_history.unwrap_or(false),
             system,
             system_params,
             resource,
@@ -207,23 +190,47 @@ impl SuiteResolver<'_> {
                     .collect()
             }),
             checker_params: serde_json::Map::new(),
-            custom_checkers: self.custom_checkers(&raw.checkers)?,
+            custom_checkers: self.custom_checkers(&raw.checkers, limits)?,
             schedule: Schedule::default(),
         };
+        for workload in further {
+            let raw = with_params(further_params.remove(workload.name()).unwrap_or_default());
+            let resolved = self.resolve_further_workload(&cell, workload, &raw)?;
+            cell.further_workloads.push(resolved);
+        }
+        cell.command = self.resolve_command(raw, &cell)?;
+        cell.add_model_checkers()?;
         self.resolve_assertions(raw, &mut cell, usage)?;
         cell.derive_defaults(raw);
-        workload
-            .validate(&cell.workload_params)
-            .map_err(|error| self.error_at(span.clone(), error.to_string()))?;
+        for one in cell.workloads() {
+            let valid = one.workload.validate(&one.params);
+            valid.map_err(|error| self.error_at(span.clone(), error.to_string()))?;
+        }
+        zones.check(&cell)?;
+        cell.phases = self.resolve_phases(raw, &cell)?;
         self.resolve_faults(raw, &mut cell, usage)?;
         cell.reject_unsuitable_role_faults()
             .map_err(|(message, remedy)| self.error_at(span, message).help(remedy))?;
         warnings.extend(cell.warnings());
+        warnings.extend(
+            cell.zone_latency_warning()
+                .into_iter()
+                .chain(cell.budget_warning()),
+        );
         let warnings = warnings
             .iter()
             .map(|warning| format!("{}: {warning}", cell.id))
             .collect();
         Ok((cell, warnings))
+    }
+
+    fn resolve_limits(&self, raw: &RawCell) -> Result<Limits, SpecError> {
+        let ns = self.parse_duration(raw.check_time_limit.as_ref(), &fields::CHECK_TIME_LIMIT)?;
+        let mib = self.parse_count(raw.check_memory.as_ref(), &fields::CHECK_MEMORY)?;
+        Ok(Limits {
+            time: Duration::from_nanos(ns),
+            bytes: (mib as u64) << 20,
+        })
     }
 
     /// Resolves the backend. An `image` without a `backend` selects one that can run it.

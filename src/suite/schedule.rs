@@ -14,7 +14,7 @@ use super::lifetime::derived_duration_ns;
 
 const SECOND: u64 = 1_000_000_000;
 /// How long the workload runs before a fault that has no `at`.
-const WARM_UP_NS: u64 = 2 * SECOND;
+pub const WARM_UP_NS: u64 = 2 * SECOND;
 /// How long a standby of an observed application may take to notice a free lock and start working.
 const APPLICATION_TAKEOVER_NS: u64 = 5 * SECOND;
 
@@ -49,6 +49,8 @@ pub struct Schedule {
     /// The cell's `fault-jitter`. Cleared when it is applied.
     pub(super) jitter_ns: u64,
     granted_ttl_ns: Option<u64>,
+    /// How long the cell's command takes without faults, once that is known.
+    command_ns: u64,
 }
 
 /// Which times of a fault are derived.
@@ -65,6 +67,17 @@ impl Cell {
         if Some(ttl_ns) > self.timing().ttl_ns {
             // A client may report what is left of the lease; rounding keeps plans reproducible.
             cell.schedule.granted_ttl_ns = Some(ttl_ns.min(3600 * SECOND).next_multiple_of(SECOND));
+            cell.derive_fault_times_and_limit();
+        }
+        cell
+    }
+
+    /// The cell with its derived times fitted to how long its command takes without faults.
+    pub fn with_command_duration(&self, ns: u64) -> Cell {
+        let mut cell = self.clone();
+        // A fixed time limit may have no room for longer faults.
+        if cell.schedule.derives_time_limit {
+            cell.schedule.command_ns = ns.next_multiple_of(SECOND);
             cell.derive_fault_times_and_limit();
         }
         cell
@@ -156,7 +169,7 @@ impl Cell {
             let waits = self
                 .faults
                 .iter()
-                .filter(|fault| !fault.optional)
+                .filter(|fault| !fault.optional && fault.started_by_phase().is_none())
                 .filter_map(|fault| Some(fault.trigger.as_ref()?.delay_ns + duration_ns));
             self.time_limit = (ends.max().unwrap_or(0) + waits.sum::<u64>())
                 .max(self.time_limit)
@@ -191,7 +204,7 @@ impl Cell {
     }
 
     /// The default duration of a fault: long enough for an election, and for a lease to expire and
-    /// another client to acquire the lock.
+    /// another client to acquire the lock, or for a whole execution of the command after that.
     pub(super) fn default_fault_duration_ns(&self) -> u64 {
         let takeover_ns =
             self.lease_ns()
@@ -207,6 +220,7 @@ impl Cell {
                     expiry_ns + lease_ns.max(2 * ns("backoff") + ns("check-to-write-pause"))
                 });
         (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))
+            + 2 * self.schedule.command_ns
     }
 
     /// How long a released lock may take to reach another client.

@@ -112,13 +112,24 @@ fn describe_cell_fields(cell: &Cell) -> String {
         schedule: _,
         checker_params,
         custom_checkers,
+        further_workloads,
+        command,
+        phases,
+        zones,
+        limits,
+        compresses_history,
     } = cell;
+    let further: Vec<&str> = further_workloads
+        .iter()
+        .map(|further| further.workload.name())
+        .collect();
     let required = cell.required_coverage();
     let faults: Vec<RawFault> = faults.iter().map(PlannedFault::to_raw).collect();
     format!(
         "{suite} {id} {} {workload_params:?} {} {system_params:?} {} {resource_params:?} {nodes} \
          {backend:?} {start_within} {time_limit} {op_timeout} {settle} {faults:?} {random_faults:?} {max_harmed:?} \
-         {expect:?} {known:?} {asserts:?} {asserts_all} {min_ok} {required:?} {checker_params:?} {custom_checkers:?}",
+         {expect:?} {known:?} {asserts:?} {asserts_all} {min_ok} {required:?} {checker_params:?} {custom_checkers:?} \
+         {further:?} {command:?} {phases:?} {zones:?} {limits:?} {compresses_history}",
         workload.name(),
         system.name(),
         resource.name(),

@@ -29,6 +29,21 @@ impl SuiteResolver<'_> {
             }
             return Ok(None);
         };
+        let on = self.resolve_event(written, cell)?;
+        let delay_ns = self.parse_duration(raw.delay.as_ref(), &fields::DELAY)?;
+        Ok(Some(Trigger {
+            on,
+            delay_ns,
+            series: index,
+        }))
+    }
+
+    /// Parses an event, and refuses one that cannot occur in the cell.
+    pub(super) fn resolve_event(
+        &self,
+        written: &Spanned<toml::Value>,
+        cell: &Cell,
+    ) -> Result<TriggerEvent, SpecError> {
         let error = |message: String| self.error_at(written.span(), message);
         let on = parse_event(written.get_ref()).map_err(|why| error(why).help(EVENTS))?;
         match &on {
@@ -59,8 +74,8 @@ impl SuiteResolver<'_> {
                 .help("use `{ log = \"REGEX\" }` or `\"grant\"`"));
             }
             TriggerEvent::Op(OpTrigger { op, .. }) => {
-                let functions = cell.workload.functions(&cell.workload_params);
-                let names: Vec<&str> = functions.iter().map(|(name, _)| *name).collect();
+                let functions = cell.function_names();
+                let names: Vec<&str> = functions.iter().map(String::as_str).collect();
                 if !names.contains(&op.as_str()) {
                     let help = did_you_mean(op, names.iter().copied())
                         .unwrap_or_else(|| format!("its functions are: {}", names.join(", ")));
@@ -73,12 +88,7 @@ impl SuiteResolver<'_> {
             }
             _ => {}
         }
-        let delay_ns = self.parse_duration(raw.delay.as_ref(), &fields::DELAY)?;
-        Ok(Some(Trigger {
-            on,
-            delay_ns,
-            series: index,
-        }))
+        Ok(on)
     }
 
     /// Validates the triggers by which faults refer to each other. `faults` is parallel to

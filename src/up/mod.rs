@@ -1,7 +1,9 @@
-//! The connection between `schism up` and `schism exec`: a Unix socket in a state directory.
+//! The connection between `schism up` and the commands that control it: a Unix socket in a state directory.
 //!
-//! A connection runs one command. Each frame is a [`Kind`], a 32-bit length and a payload.
+//! A connection runs one command or one control request. Each frame is a [`Kind`], a 32-bit length and a payload.
 
+pub mod control;
+pub mod publish;
 pub mod session;
 
 use std::fs::{self, File, TryLockError};
@@ -10,8 +12,15 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
 use std::path::{Path, PathBuf};
 
+use report::terminal;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
+
+use crate::output;
+
+/// The message for a connection that ended early.
+pub const CLOSED: &str =
+    "`schism up` closed the connection: it stopped, or belongs to another user";
 
 const FRAME_BYTES_MAX: u32 = 16 << 20;
 
@@ -27,6 +36,8 @@ pub enum Kind {
     Exit,
     /// Why the command could not run.
     Error,
+    /// A request or a reply of [`control`], as JSON.
+    Control,
 }
 
 pub async fn send(
@@ -41,8 +52,8 @@ pub async fn send(
 
 pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, Vec<u8>)> {
     let (tag, length) = (from.read_u8().await?, from.read_u32().await?);
-    use Kind::{Error, Exit, Start, Stderr, Stdin, Stdout};
-    let kind = [Start, Stdin, Stdout, Stderr, Exit, Error]
+    use Kind::{Control, Error, Exit, Start, Stderr, Stdin, Stdout};
+    let kind = [Start, Stdin, Stdout, Stderr, Exit, Error, Control]
         .into_iter()
         .find(|&kind| kind as u8 == tag && length <= FRAME_BYTES_MAX)
         .ok_or(io::ErrorKind::InvalidData)?;
@@ -59,8 +70,40 @@ fn socket_path_in(dir: &File) -> PathBuf {
 
 /// Connects to the cluster of a state directory.
 pub async fn connect(dir: &Path) -> io::Result<UnixStream> {
-    let dir = File::open(dir)?;
-    UnixStream::connect(socket_path_in(&dir)).await
+    let connected = async {
+        let dir = File::open(dir)?;
+        UnixStream::connect(socket_path_in(&dir)).await
+    };
+    connected.await.map_err(|error| {
+        let why = match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
+                "no cluster is running; start one with `schism up SYSTEM`, or pass its --dir"
+                    .to_owned()
+            }
+            _ => error.to_string(),
+        };
+        io::Error::other(format!("{}: {why}", dir.display()))
+    })
+}
+
+/// Prints the table of a cluster's nodes.
+pub fn print_nodes(status: &control::Status) {
+    let is_published = status.nodes.iter().any(|node| !node.published.is_empty());
+    let head = ["node", "role", "address", "published"];
+    let columns = head.len() - usize::from(!is_published);
+    let rows = status.nodes.iter().map(|node| {
+        let role = match status.leader.as_ref() == Some(&node.name) {
+            true => format!("{} (leader)", node.role),
+            false => node.role.clone(),
+        };
+        let published = node
+            .published
+            .iter()
+            .map(|(port, at)| format!("{port} at {at}"));
+        let published = Vec::from_iter(published).join(", ");
+        [node.name.clone(), role, node.address.clone(), published][..columns].to_vec()
+    });
+    output::print(terminal::table(&head[..columns], rows, terminal::width()));
 }
 
 /// The socket of a state directory, which stays locked until this is dropped.

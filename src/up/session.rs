@@ -17,9 +17,10 @@ pub const SERVICE_PREFIX: &str = "schism-exec-";
 /// The agent writes standard error to a file, which is read at this interval.
 const POLL: Duration = Duration::from_millis(50);
 
-pub async fn serve(mut stream: UnixStream, cluster: &Cluster, secrets: &Secrets) {
+/// Runs the command that `start`, the connection's first payload, asks for.
+pub async fn serve(mut stream: UnixStream, start: &[u8], cluster: &Cluster, secrets: &Secrets) {
     // Ignore failure: the client may have disconnected.
-    let _ = match execute_requested_command(&mut stream, cluster, secrets).await {
+    let _ = match execute_requested_command(&mut stream, start, cluster, secrets).await {
         Ok(code) => send(&mut stream, Kind::Exit, &[code]).await,
         Err(error) => send(&mut stream, Kind::Error, error.to_string().as_bytes()).await,
     };
@@ -27,10 +28,11 @@ pub async fn serve(mut stream: UnixStream, cluster: &Cluster, secrets: &Secrets)
 
 async fn execute_requested_command(
     stream: &mut UnixStream,
+    start: &[u8],
     cluster: &Cluster,
     secrets: &Secrets,
 ) -> io::Result<u8> {
-    let (name, argv): (String, Vec<String>) = serde_json::from_slice(&receive(stream).await?.1)?;
+    let (name, argv): (String, Vec<String>) = serde_json::from_slice(start)?;
     let node = cluster.node(&name).ok_or_else(|| {
         let names: Vec<_> = cluster.nodes().iter().map(Node::name).collect();
         io::Error::other(format!(

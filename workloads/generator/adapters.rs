@@ -167,6 +167,12 @@ impl<G: Generator + Clone + 'static> Generator for Paced<G> {
     }
 
     fn update(&mut self, update: &Update<'_>) {
+        if let Spacing::Exponential(mean) = &mut self.spacing
+            && update.f == super::RECONFIGURE
+            && let Some(rate) = update.value["rate"].as_u64()
+        {
+            *mean = 1_000_000_000_u64.checked_div(rate).unwrap_or(0);
+        }
         self.inner.update(update);
     }
 }

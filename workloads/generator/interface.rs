@@ -95,6 +95,24 @@ pub struct Update<'a> {
     pub outcome: Outcome,
 }
 
+/// The function of the unsolicited update whose value has new values of a workload's parameters.
+pub const RECONFIGURE: &str = "reconfigure";
+
+impl<'a> Update<'a> {
+    /// An unsolicited event of the harness, which belongs to no operation.
+    pub fn unasked(time: u64, f: &'a str, value: &'a Value) -> Update<'a> {
+        Update {
+            time,
+            thread: 0,
+            f,
+            key: &Value::Null,
+            value,
+            error: None,
+            outcome: Outcome::Unasked,
+        }
+    }
+}
+
 /// The time and thread state with which a generator is polled.
 #[derive(Debug, Clone)]
 pub struct Context {
@@ -202,7 +220,8 @@ pub trait Generator: BoxedClone + Debug + Send {
     }
 
     /// Schedules operations as a Poisson process with `per_second` operations per second across all
-    /// threads, like many independent users. 0 is unlimited.
+    /// threads, like many independent users. 0 is unlimited. A [`RECONFIGURE`] update with a `rate`
+    /// changes it.
     fn rate(self, per_second: u64, seed: Seed) -> Paced<Self>
     where
         Self: Sized,

@@ -204,12 +204,12 @@ impl CheckSession<'_> {
         number: u64,
         timeout: Duration,
     ) -> Result<Response, CallError> {
-        let update = (checks.update)(number);
+        let update = (checks.fixed_update.clone()).unwrap_or_else(|| (checks.update)(number));
         let request = Request {
             thread: update.thread,
             node: self.server.as_deref(),
             f: update.f,
-            key: self.results.key(&update.key).into(),
+            key: (update.exact_key).unwrap_or_else(|| self.results.key(&update.key).into()),
             value: update.value,
             timeout,
         };

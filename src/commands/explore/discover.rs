@@ -140,7 +140,8 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
     let mut supported: Vec<WorkloadChoice> = match space.base.is_observed() {
         true => Vec::from_iter(with_safe_settings(space, space.base.workload)),
         false => {
-            Vec::from_iter(workloads::driven().filter_map(|one| with_safe_settings(space, one)))
+            let all = crate::suite::driven_workloads_of(&space.base.system).into_iter();
+            Vec::from_iter(all.filter_map(|one| with_safe_settings(space, one)))
         }
     };
     if supported.is_empty() && space.functions.iter().any(|name| name == STATUS) {
@@ -154,10 +155,15 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
             "the client of {system} supports no workload: `schism client-test` lists what each needs"
         )));
     }
+    let all = crate::suite::workloads_of(&space.base.system).map(|workload| workload.name());
+    let is_unknown = |name: &String| all.clone().all(|known| known != name);
     for name in args.workload.iter().chain(&args.skip_workload) {
-        let all = workloads::WORKLOADS.iter().map(|workload| workload.name());
-        if workloads::find(name).is_none() {
-            return Err(usage_error(params::Error::unknown("workload", name, all)));
+        if is_unknown(name) {
+            return Err(usage_error(params::Error::unknown(
+                "workload",
+                name,
+                all.clone(),
+            )));
         } else if args.workload.contains(name) && !names.contains(&name.as_str()) {
             return Err(usage_error(format_args!(
                 "the client of {system} does not support the workload {name}: choose from {}",
@@ -166,7 +172,7 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
         }
     }
     let skipped = space.base.system.skipped_workloads();
-    if let Some(name) = skipped.iter().find(|name| workloads::find(name).is_none()) {
+    if let Some(name) = skipped.iter().find(|name| is_unknown(name)) {
         let error = params::Error::unknown("workload", name, names);
         return Err(usage_error(format_args!(
             "system.toml of {system}, `skip-workloads`: {error}"

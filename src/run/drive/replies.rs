@@ -1,8 +1,6 @@
 //! Records what client processes send: replies, unsolicited events and protocol errors. Handles
 //! their exits and restarts.
 
-use std::sync::atomic::Ordering;
-
 use history::{Event, Kind, Process};
 use serde_json::Value;
 use systems::client::Failure;
@@ -243,8 +241,7 @@ impl Driver {
             self.recorder.record(&mut event.with_key(group.as_str()));
         }
         if kind == Kind::Ok {
-            self.stats.ok += 1;
-            self.ok.store(self.stats.ok, Ordering::Relaxed);
+            self.count_success();
         }
     }
 
@@ -276,7 +273,7 @@ impl Driver {
             0,
             Process::Number(thread.process),
             Kind::Info,
-            f,
+            &self.names[client].for_history(f),
             value.clone(),
         );
         event.key.clone_from(&key);

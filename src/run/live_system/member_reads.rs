@@ -174,7 +174,7 @@ impl MemberReader<'_> {
             invoked.await;
         }
         let timeout = Duration::from_nanos(cell.op_timeout);
-        let placement = cell.workload.placement(&cell.workload_params);
+        let placement = cell.placement();
         let request = Request {
             // A client may derive an identity from its thread.
             thread: placement.threads() as u64,

@@ -1,0 +1,72 @@
+//! The bound on an outage for which the lack of a majority is no excuse.
+
+use history::History;
+
+use super::gaps::Gap;
+use super::writes::Writes;
+use crate::Counterexample;
+use crate::shared::host::Host;
+use crate::words;
+
+pub(super) const OUTAGE_BOUND: &str = "outage_bound_ms";
+
+/// The longest time from a write's invocation until any write completed, if it exceeds the bound.
+pub(super) fn violation(
+    history: &History,
+    writes: &Writes<'_>,
+    host: &Host,
+) -> Option<Counterexample> {
+    let bound = history.header.param_ms(OUTAGE_BOUND)?;
+    let served = || writes.served.iter().map(|event| event.time());
+    let starts = std::iter::once(0).chain(served());
+    let gaps = starts.zip(served().chain([writes.last]));
+    let gaps = gaps.filter(|&(after, to)| to.saturating_sub(after) > bound);
+    let gaps = gaps.filter_map(|(after, to)| {
+        let next = writes.invoked.partition_point(|event| event.time() < after);
+        let from = writes.invoked.get(next)?.time().min(to);
+        Some((host.running_time(from, to), from, to))
+    });
+    let (length, from, to) = gaps.max().filter(|gap| gap.0 > bound)?;
+    let gap = Gap {
+        from,
+        to,
+        length,
+        ..Gap::default()
+    };
+    let (mut story, range) = super::start_gap_counterexample(history, &writes.served, gap);
+    let first = writes.invoked.iter().find(|event| event.time() >= from)?;
+    story.add(*first, "the first write of the outage is invoked");
+    story.add_faults(history, range);
+    Some(story.finish(format!(
+        "Outage: no write completed for {} (bound {})",
+        words::span(length),
+        words::span(bound)
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::AVAILABILITY;
+    use crate::{Budget, Checker, Verdict, script};
+
+    #[test]
+    fn a_lost_majority_excuses_no_outage_but_idle_clients_do() {
+        let verdict = |bound: &str, first_ms: u64| {
+            let text = format!(
+                r#"param bound_ms 500
+                {bound}
+                0-10 A write x 1 -> 1
+                20 nemesis kill - {{"id":1,"phase":"begin","target":"n1,n2","majority":false}}
+                {first_ms}-3001 A write x 2 -> fail unavailable
+                3002 nemesis kill - {{"id":1,"phase":"end","target":"n1,n2"}}
+                3010-3020 A write x 3 -> 3"#
+            );
+            let history = script::history("register", &text);
+            AVAILABILITY.check(&history, &Budget::unlimited()).verdict
+        };
+        let bound = "param outage_bound_ms 2000";
+        assert_eq!(verdict("", 30), Verdict::Valid);
+        assert_eq!(verdict(bound, 30), Verdict::Invalid);
+        assert_eq!(verdict(bound, 2000), Verdict::Valid);
+    }
+}

@@ -1,0 +1,117 @@
+//! `command`: a user's command succeeds every time that it runs.
+
+use history::{History, Op, Outcome};
+
+use crate::shared::faults::faults;
+use crate::shared::property::Property;
+use crate::shared::unknown::not_applicable;
+use crate::words::{self, Story};
+use crate::{
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
+
+/// The function of an execution of the command.
+pub const EXECUTE: &str = "execute";
+
+pub(crate) static COMMAND: Property = Property {
+    name: "command",
+    aliases: &[],
+    promise: "The cell's command, which succeeded without faults, succeeds every time.",
+    method: "Each execution is an `execute` operation. One that failed is a violation; its error is \
+     the exit status, or the first failed test in its JUnit file. One that did not finish, or \
+     that skipped all its tests, makes the verdict `unknown`. A fault that no execution lay \
+     wholly within is a blind spot. O(n) per fault.",
+    declaration: Declaration::reading(Functions::Named(&[EXECUTE])),
+    params: &[],
+    counts: &[
+        Metric::number("executions", "executions of the command"),
+        Metric::number("failed", "executions that failed"),
+    ],
+    evidence: &[Evidence::of(&["executions"], 1)],
+    example: Example {
+        history: "0-1 A execute - 1 -> 1
+            2-3 A execute - 2 -> 2",
+        change: ("-> 2", "-> fail test_read"),
+    },
+    laws: &[Law::Lasting],
+    check,
+    violations: Some(|history, _| failures(history).map(explain).collect()),
+};
+
+fn failures(history: &History) -> impl Iterator<Item = Op<'_>> {
+    let all = history.ops_of(&[EXECUTE]);
+    all.filter(|op| op.outcome() == Outcome::Fail)
+}
+
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let executions = Vec::from_iter(history.ops_of(&[EXECUTE]));
+    if executions.is_empty() {
+        return not_applicable("no command was executed");
+    }
+    let undecided = executions.iter().find(|op| op.outcome() == Outcome::Info);
+    let mut result = match (failures(history).next(), undecided) {
+        (Some(failed), _) => Checked::invalid(explain(failed)),
+        (None, Some(op)) => Checked::unknown(Reason::Coverage(format!(
+            "execution {} has no result: {}",
+            words::value(op.input()),
+            op.error().unwrap_or("it did not finish")
+        ))),
+        (None, None) => Checked::valid(),
+    };
+    let uncovered = faults(history).into_iter().find(|fault| {
+        let is_within = |op: &Op<'_>| {
+            fault.begin_time() <= op.start() && op.end().is_some_and(|end| end <= fault.end_time())
+        };
+        fault.verified && !executions.iter().any(is_within)
+    });
+    if let Some(fault) = uncovered {
+        result = result.blind_spot(format_args!(
+            "no execution lay wholly within the {} at {}, so some of its tests did not meet it",
+            fault.begin.f(),
+            words::at(fault.begin_time())
+        ));
+    }
+    result
+        .count("executions", executions.len() as u64)
+        .count("failed", failures(history).count() as u64)
+}
+
+fn explain(failed: Op<'_>) -> Counterexample {
+    let (mut story, end) = (Story::default(), failed.completion.unwrap_or(failed.invoke));
+    let error = failed.error().unwrap_or("no reason was recorded");
+    // The first line identifies the failure, and the others vary between runs.
+    let (what, details) = error.split_once('\n').unwrap_or((error, "it fails"));
+    story.add(failed.invoke, "the command starts");
+    story.add(end, details);
+    story.add_faults(end.history(), failed.invoke.index()..end.index());
+    story.finish(format!("The command failed: {what}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::oracle;
+    use crate::{Checker, Verdict, script};
+
+    #[test]
+    fn agrees_with_a_brute_force_oracle() {
+        oracle::assert_agrees(&COMMAND, |history| {
+            let mut events = history.events();
+            events.any(|event| event.kind() == history::Kind::Fail)
+        });
+    }
+
+    #[test]
+    fn an_unfinished_execution_is_no_pass_and_a_short_fault_is_a_blind_spot() {
+        let check = |text: &str| COMMAND.check(&script::history("", text), &Budget::unlimited());
+        let unfinished = check("0-1 A execute - 1 -> 1\n2-3 A execute - 2 -> info timeout");
+        assert!(matches!(unfinished.verdict, Verdict::Unknown(_)));
+        let blind_spots = |execution: &str| {
+            let fault = r#"10 nemesis cut - {"id":1,"phase":"begin","target":"n1"}
+                20 nemesis cut - {"id":1,"phase":"end","target":"n1"}"#;
+            let found = check(&format!("{fault}\n{execution} A execute - 1 -> 1"));
+            found.blind_spots().count()
+        };
+        assert_eq!([blind_spots("11-19"), blind_spots("9-19")], [0, 1]);
+    }
+}

@@ -1,0 +1,31 @@
+"""A test that controls the faults itself. Run it with `pytest test_partition.py`."""
+
+import contextlib
+import time
+
+import etcd
+import pytest
+
+
+def eventually(action):
+    deadline = time.monotonic() + 30
+    while time.monotonic() < deadline:
+        with contextlib.suppress(OSError):
+            if result := action():
+                return result
+        time.sleep(0.1)
+    pytest.fail("no success within 30 s")
+
+
+def test_an_isolated_leader_serves_only_stale_reads(cluster):
+    endpoints, leader = cluster.endpoints(), eventually(cluster.leader)
+    isolated = endpoints.pop(leader)
+
+    cluster.fault(f"cut:{leader}")
+    revision = eventually(lambda: etcd.write(next(iter(endpoints.values()))))
+    assert eventually(lambda: etcd.read(isolated, serializable=True) < revision)
+    with pytest.raises(OSError):
+        etcd.read(isolated)
+
+    cluster.heal()
+    assert eventually(lambda: etcd.read(isolated)) >= revision

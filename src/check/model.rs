@@ -1,0 +1,149 @@
+//! Model programs: commands that answer the steps of a sequential model, while schism searches for
+//! a linearization (`docs/own-workloads.md`).
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use checkers::linearizable::{Specification, Transition, check_specification};
+use checkers::{Budget, Checked, Reason, Verdict};
+use history::{Header, History};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+
+use super::process::{LINE_BYTES_MAX, Program, quote};
+use super::{Limits, parts};
+
+/// Why a conversation with a program ended, if the program did not say anything wrong.
+const CLOSED: &str = "the model exited";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Greeting {
+    initial: Value,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Outcome {
+    state: Value,
+    #[serde(default, deserialize_with = "deserialize_present")]
+    result: Option<Value>,
+}
+
+/// Distinguishes a null field from an absent one.
+fn deserialize_present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(from).map(Some)
+}
+
+/// The blocking conversation with a model program.
+struct ModelProgram {
+    input: File,
+    output: BufReader<File>,
+    hello: Value,
+    /// The request that awaits its reply, if any.
+    request: Arc<Mutex<String>>,
+    initial: Option<Value>,
+}
+
+impl ModelProgram {
+    fn ask<T: for<'de> Deserialize<'de>>(&mut self, request: String) -> Result<T, String> {
+        let set = |text: &str| {
+            text.clone_into(&mut self.request.lock().unwrap_or_else(PoisonError::into_inner));
+        };
+        set(&request);
+        let mut reply = Vec::new();
+        let sent = self.input.write_all(request.as_bytes());
+        let mut output = (&mut self.output).take(LINE_BYTES_MAX as u64);
+        if !matches!(
+            sent.and_then(|()| output.read_until(b'\n', &mut reply)),
+            Ok(1..)
+        ) {
+            return Err(format!("{CLOSED} at {}", quote(&request)));
+        }
+        set("");
+        serde_json::from_slice(&reply).map_err(|why| {
+            let (request, reply) = (quote(&request), quote(&String::from_utf8_lossy(&reply)));
+            format!("the model answered {request} with {reply}: {why}")
+        })
+    }
+}
+
+impl Specification for ModelProgram {
+    fn initial(&mut self) -> Result<Value, String> {
+        if self.initial.is_none() {
+            let greeting: Greeting = self.ask(format!("{}\n", self.hello))?;
+            self.initial = Some(greeting.initial);
+        }
+        Ok(self.initial.clone().unwrap_or_default())
+    }
+
+    fn step(&mut self, state: &str, f: &str, argument: &str) -> Result<Vec<Transition>, String> {
+        let request = format!(
+            "{{\"state\":{state},\"f\":{},\"value\":{argument}}}\n",
+            json!(f)
+        );
+        let outcomes: Vec<Outcome> = self.ask(request)?;
+        let outcomes = outcomes.into_iter();
+        Ok(outcomes
+            .map(|it| Transition::new(it.state, it.result))
+            .collect())
+    }
+}
+
+/// The first line that a model receives.
+fn hello(name: &str, header: &Header) -> Value {
+    let parts = history::WorkloadPart::all_of(header);
+    let mut params = header.params.clone();
+    let mut workload = header.workload.as_str();
+    if let Some(part) = parts.iter().find(|part| part.name == name) {
+        params.extend(part.params.clone());
+        workload = name;
+    }
+    params.retain(|_, value| !value.is_null());
+    json!({"x": "hello", "protocol": 1, "workload": workload, "params": params})
+}
+
+/// Checks a history against the model that `command` serves, as the checker `name`.
+pub(super) async fn check(
+    name: &str,
+    command: &str,
+    dir: &Path,
+    history: &Arc<History>,
+    limits: Limits,
+) -> io::Result<Checked> {
+    let (program, input, output) = Program::start(command, dir)?;
+    let request = Arc::new(Mutex::new(String::new()));
+    let mut model = ModelProgram {
+        input: input.into_owned_fd()?.into(),
+        output: BufReader::new(output.into_owned_fd()?.into()),
+        hello: hello(name, &history.header),
+        request: request.clone(),
+        initial: None,
+    };
+    let budget = Arc::new(Budget::new(u64::MAX, limits.bytes).on_threads(1));
+    let (name, history, own) = (name.to_owned(), history.clone(), budget.clone());
+    let search = tokio::task::spawn_blocking(move || {
+        let check = |part: &History| vec![check_specification(&mut model, part, &own)];
+        parts::check_each_workload(&name, &history, check).remove(0)
+    });
+    let Ok(checked) = tokio::time::timeout(limits.time, search).await else {
+        // Dropping the program kills it, which ends a blocked read.
+        budget.cancel();
+        let request = request.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = match request.is_empty() {
+            true => "no violation found so far".to_owned(),
+            false => format!("the model had not answered {}", quote(&request)),
+        };
+        let why = format!("time limit of {:?} reached; {state}", limits.time);
+        return Ok(Checked::unknown(Reason::Budget(why)));
+    };
+    let mut checked = checked?;
+    if let Verdict::Unknown(Reason::Bug(why)) = &mut checked.verdict
+        && why.starts_with(CLOSED)
+    {
+        *why += &format!(": {}", program.describe_exit().await);
+    }
+    Ok(checked)
+}

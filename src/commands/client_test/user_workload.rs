@@ -1,0 +1,211 @@
+//! Tests a client with a workload of its system's definition: runs the workload's own generator,
+//! one operation at a time, and applies its model and checkers to the results.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use history::clock::Clock;
+use history::{Event, Header, HistoryBuilder, Kind, Process};
+use params::Params;
+use serde_json::Value;
+use workloads::client_checks::{ClientChecks, call};
+use workloads::generator::{Invocation, Outcome, Update};
+use workloads::{Driver, Setup, Step, Workload};
+
+use super::session::{CheckSession, describe_response};
+use super::{SLACK, TIMEOUT};
+use crate::check::{self, Limits, custom};
+use crate::run::client_session::{CallError, Request, Response};
+use crate::run::generator_program::GeneratorProgram;
+use crate::suite::{Cell, CellWorkload, model_checker};
+
+/// The number of operations, and the time in nanoseconds, after which the workload stops.
+const OPERATIONS: usize = 200;
+const WITHIN_NS: u64 = 10_000_000_000;
+
+/// The operations so far.
+struct Sample {
+    history: HistoryBuilder,
+    /// For each function, its latest successful call, or else the response to its latest one.
+    latest: BTreeMap<&'static str, Result<Invocation, String>>,
+}
+
+impl CheckSession<'_> {
+    /// Checks a user-defined workload. Returns the checks that can follow under faults, if it has a
+    /// write that can be repeated. `dir` is the copy of the system's directory.
+    pub(super) async fn check_user_workload(
+        &mut self,
+        cell: &Cell,
+        workload: &'static dyn Workload,
+        dir: &Path,
+    ) -> Option<ClientChecks> {
+        let params = Params::resolve(workload.params(), []).ok()?;
+        let one = CellWorkload { workload, params };
+        let operations = one.declaration().operations;
+        let mut header = Header::new(one.name(), &[]).with_rules();
+        header.params = workload.header_params(&one.params);
+        header.params.extend([operations.to_param()]);
+        let mut sample = Sample {
+            history: HistoryBuilder::new(header),
+            latest: BTreeMap::new(),
+        };
+        let failure = self.run_generator(cell, &one, dir, &mut sample).await.err();
+        self.record_check("the generator", failure);
+        for (f, latest) in &sample.latest {
+            self.record_check(
+                *f,
+                latest
+                    .as_ref()
+                    .err()
+                    .map(|it| format!("{it}; expected `ok`")),
+            );
+        }
+        if !self.has_failed() {
+            self.check_results(cell, &one, sample.history).await;
+        }
+        let writes = sample.latest.into_values().flatten();
+        for op in writes.filter(|op| operations.functions[op.f].access != history::Access::Read) {
+            let is_ok = |response| matches!(response, Ok(Response::Ok(_)));
+            if is_ok(self.send(&op).await) && is_ok(self.send(&op).await) {
+                let mut update = call(op.f, op.value);
+                update.exact_key = Some(op.key);
+                let mut checks = ClientChecks::new(Vec::new(), |_| call("", Value::Null));
+                checks.fixed_update = Some(update);
+                return Some(checks);
+            }
+        }
+        None
+    }
+
+    async fn send(&mut self, op: &Invocation) -> Result<Response, CallError> {
+        let request = Request {
+            thread: op.thread as u64,
+            node: self.server.as_deref(),
+            f: op.f,
+            key: op.key.clone(),
+            value: op.value.clone(),
+            timeout: TIMEOUT,
+        };
+        self.client.call(&request, TIMEOUT + SLACK).await
+    }
+
+    async fn run_generator(
+        &mut self,
+        cell: &Cell,
+        one: &CellWorkload,
+        dir: &Path,
+        sample: &mut Sample,
+    ) -> Result<(), String> {
+        let setup = Setup {
+            servers: cell.roster().servers,
+            threads: one.placement().threads(),
+            seed: 1,
+        };
+        let Some(command) = cell.generator_program(one.name()) else {
+            let main = one.workload.generator(&one.params, &setup);
+            self.drive(Driver::new(main, setup.threads), sample, &Clock::start())
+                .await;
+            return Ok(());
+        };
+        let program = GeneratorProgram::start(command, dir, one, &setup, Arc::default()).await?;
+        let (driver, clock) = (
+            Driver::new(program.generator(), setup.threads),
+            Clock::start(),
+        );
+        tokio::select! {
+            why = program.wait_for_failure() => Err(why),
+            () = self.drive(driver, sample, &clock) => Ok(()),
+        }?;
+        match sample.latest.is_empty() {
+            true => Err("it chose no operation".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    async fn drive(&mut self, mut driver: Driver, sample: &mut Sample, clock: &Clock) {
+        let mut count = 0;
+        while count < OPERATIONS && clock.now() < WITHIN_NS {
+            let op = match driver.step(clock.now()) {
+                Step::Invoke(op) => op,
+                Step::Wait(_) => {
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    continue;
+                }
+                Step::Done => return,
+            };
+            count += 1;
+            let process = Process::Number(op.thread as u64);
+            let mut event = Event::new(clock.now(), process, Kind::Invoke, op.f, op.value.clone());
+            event.key = Some(op.key.clone()).filter(|key| !key.is_null());
+            // Ignore failure: operations do not overlap, so their events are consistent.
+            let _ = sample.history.push(&event);
+            let response = self.send(&op).await;
+            let described = describe_response(&response);
+            let outcome;
+            (outcome, event.kind, event.error) = match response {
+                Ok(Response::Ok(value)) => {
+                    event.value = value;
+                    (Outcome::Ok, Kind::Ok, None)
+                }
+                Ok(Response::Fail(error)) => (Outcome::Fail, Kind::Fail, Some(error)),
+                Ok(Response::Info(error)) => (Outcome::Info, Kind::Info, Some(error)),
+                Err(error) => (Outcome::Info, Kind::Info, Some(error.to_string())),
+            };
+            event.time = clock.now();
+            let _ = sample.history.push(&event);
+            driver.report(&Update {
+                time: event.time,
+                thread: op.thread,
+                f: op.f,
+                key: &op.key,
+                value: &event.value,
+                error: event.error.as_deref(),
+                outcome,
+            });
+            let latest = sample.latest.entry(op.f).or_insert(Err(described));
+            if outcome == Outcome::Ok {
+                *latest = Ok(op);
+            }
+        }
+    }
+
+    /// Applies the workload's model and checkers. Those that need final reads may stay undecided.
+    async fn check_results(&mut self, cell: &Cell, one: &CellWorkload, history: HistoryBuilder) {
+        let mut names = Vec::from_iter(
+            one.workload
+                .checkers(&one.params)
+                .into_iter()
+                .map(str::to_owned),
+        );
+        names.retain(|name| !check::parts::sees_all_workloads(name));
+        let (history, limits) = (Arc::new(history.finish()), Limits::default());
+        let selected = check::find_checkers(&names).unwrap_or_default();
+        let mut properties = check::run_checkers(&history, &selected, limits, &[]).await;
+        let model = model_checker(&cell.system, one.name(), limits)
+            .ok()
+            .flatten();
+        let models = model.map(|model| (one.name().to_owned(), model));
+        let models = custom::CustomCheckers::from_iter(models);
+        properties
+            .extend(custom::run_checkers(&history, &models, &[], custom::Permission::Run).await);
+        for property in properties {
+            let must_decide =
+                property.name == "linearizable" || models.contains_key(&property.name);
+            let failure = match (&property.checked.counterexample, &property.checked.verdict) {
+                (Some(found), _) => {
+                    let last = found.rows.last().map(|row| {
+                        let result = history.event(row.event).value().to_json();
+                        format!(": it returned {result}, but {}", row.note)
+                    });
+                    Some(found.summary.clone() + &last.filter(|_| must_decide).unwrap_or_default())
+                }
+                (None, checkers::Verdict::Unknown(why)) if must_decide => Some(why.to_string()),
+                (None, checkers::Verdict::Unknown(_)) => continue,
+                (None, _) => None,
+            };
+            self.record_check(format!("the results satisfy `{}`", property.name), failure);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! `schism fault`, `heal` and `status`: control the cluster that `schism up` keeps running.
+
+use std::io;
+
+use report::result::{Exit, FaultOutcome};
+use serde_json::json;
+
+use super::{CommandResult, harness_error, print_table, usage_error};
+use crate::cli::ControlArgs;
+use crate::output;
+use crate::up::control::{Reply, Request};
+use crate::up::{self, Kind};
+
+/// Sends a request, and prints the reply once the cluster has carried it out.
+pub async fn control(request: Request, args: &ControlArgs) -> CommandResult {
+    let mut stream = up::connect(&args.dir).await.map_err(usage_error)?;
+    let exchange = async {
+        up::send(&mut stream, Kind::Control, &serde_json::to_vec(&request)?).await?;
+        io::Result::Ok(serde_json::from_slice(&up::receive(&mut stream).await?.1)?)
+    };
+    let reply = exchange.await.map_err(|_| harness_error(up::CLOSED))?;
+    let faults = match reply {
+        Reply::Refused(why) => {
+            output::eprintln(why.trim_end());
+            return Err(Exit::Usage);
+        }
+        Reply::Status(status) if args.json => {
+            output::line(json!(status));
+            return Ok(Exit::Passed);
+        }
+        Reply::Status(status) => {
+            up::print_nodes(&status);
+            print_faults(&status.faults);
+            return Ok(Exit::Passed);
+        }
+        Reply::Faults(faults) => faults,
+    };
+    let is_injection = matches!(request, Request::Fault(_));
+    match (args.json, &faults[..]) {
+        (true, [fault]) if is_injection => output::line(json!(fault)),
+        (true, _) => output::line(json!(faults)),
+        (false, _) => print_faults(&faults),
+    }
+    Ok(match is_injection {
+        true if faults.iter().all(|fault| fault.landed) => Exit::Passed,
+        _ if faults.iter().any(|fault| !fault.healed) => Exit::Harness,
+        true => Exit::Inconclusive,
+        false => Exit::Passed,
+    })
+}
+
+fn print_faults(faults: &[FaultOutcome]) {
+    if faults.is_empty() {
+        return output::line("no fault is active");
+    }
+    let rows = faults.iter().map(|fault| {
+        let state = match (fault.landed, fault.healed, fault.end_ms) {
+            (_, false, Some(_)) => "not healed",
+            (false, ..) => "not verified",
+            (true, true, _) => "healed",
+            (true, false, None) => "active",
+        };
+        let target = match fault.resolved.is_empty() {
+            true => &fault.target,
+            false => &fault.resolved,
+        };
+        let cells = [
+            &fault.id.to_string(),
+            &fault.fault,
+            target,
+            state,
+            &fault.evidence,
+        ];
+        cells.map(str::to_owned).to_vec()
+    });
+    print_table(&["id", "fault", "target", "state", "evidence"], rows);
+}

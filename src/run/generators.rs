@@ -1,0 +1,104 @@
+//! The generators of a run's workloads, built-in or driven by programs.
+
+use std::sync::Arc;
+
+use futures_util::future::select_all;
+use tokio::sync::Notify;
+use workloads::Setup;
+use workloads::generator::Generator;
+
+use super::context::RunContext;
+use super::generator_program::GeneratorProgram;
+use crate::suite::CellWorkload;
+
+pub(super) struct Generators {
+    /// The program of each workload that has one.
+    programs: Vec<Option<GeneratorProgram>>,
+    /// Notified when a program has a new operation.
+    pub wake: Arc<Notify>,
+}
+
+fn setup_of(run: &RunContext, workload: &CellWorkload) -> Setup {
+    Setup {
+        servers: run.layout.servers.clone(),
+        threads: workload.placement().threads(),
+        seed: run.stream_seed("workload"),
+    }
+}
+
+impl Generators {
+    /// Starts the generator programs, in the run's copy of the system's directory.
+    pub async fn start(run: &RunContext) -> Result<Generators, String> {
+        let (mut programs, wake) = (Vec::new(), Arc::new(Notify::new()));
+        let dir = run.dir.join(run.cell.system_dir());
+        for one in run.cell.workloads() {
+            let setup = setup_of(run, &one);
+            programs.push(match run.cell.generator_program(one.name()) {
+                Some(command) => {
+                    Some(GeneratorProgram::start(command, &dir, &one, &setup, wake.clone()).await?)
+                }
+                None => None,
+            });
+        }
+        Ok(Generators { programs, wake })
+    }
+
+    /// The generator that runs until the time limit.
+    pub fn main(&self, run: &RunContext) -> Box<dyn Generator> {
+        let generator = self.combine(run, |one, setup, program| {
+            Some(match program {
+                Some(program) => program.generator(),
+                None => one.workload.generator(&one.params, setup),
+            })
+        });
+        generator.expect("every workload has a generator")
+    }
+
+    /// The generator that runs after healing, if any workload has one.
+    pub fn final_reads(&self, run: &RunContext) -> Option<Box<dyn Generator>> {
+        self.combine(run, |one, setup, program| match program {
+            Some(program) => one.workload.final_reads_of(&program.latest_keys().0, setup),
+            None => one.workload.final_generator(&one.params, setup),
+        })
+    }
+
+    /// The request that shows whether the system has recovered, if the first workload has one.
+    pub fn recovery_probe(&self, run: &RunContext) -> Option<Box<dyn Generator>> {
+        self.combine(run, |one, _, _| one.workload.recovery_probe(&one.params))
+    }
+
+    /// The workloads whose programs used more keys than the final reads cover.
+    pub fn partly_read_workloads(&self, run: &RunContext) -> Vec<&'static str> {
+        let all = run.cell.workloads().into_iter().zip(&self.programs);
+        all.filter(|(_, program)| program.as_ref().is_some_and(|it| it.latest_keys().1))
+            .map(|(one, _)| one.name())
+            .collect()
+    }
+
+    /// Waits until a program fails, and describes the failure.
+    pub async fn wait_for_failure(&self) -> String {
+        let programs = self.programs.iter().flatten();
+        let failures = Vec::from_iter(programs.map(|it| Box::pin(it.wait_for_failure())));
+        match failures.is_empty() {
+            true => std::future::pending().await,
+            false => select_all(failures).await.0,
+        }
+    }
+
+    fn combine(
+        &self,
+        run: &RunContext,
+        build: impl Fn(&CellWorkload, &Setup, Option<&GeneratorProgram>) -> Option<Box<dyn Generator>>,
+    ) -> Option<Box<dyn Generator>> {
+        let all = run.cell.workloads().into_iter().zip(&self.programs);
+        let mut all = Vec::from_iter(all.map(|(one, program)| {
+            let generator = build(&one, &setup_of(run, &one), program.as_ref());
+            (one.name(), one.placement(), generator)
+        }));
+        if all.len() == 1 && run.cell.phases.is_empty() {
+            return all.pop()?.2;
+        }
+        let has_any = all.iter().any(|one| one.2.is_some());
+        has_any.then(|| workloads::combine(all).boxed())
+    }
+}

@@ -1,0 +1,120 @@
+//! Serves `schism fault`, `heal` and `status` on a cluster that `schism up` keeps running.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use nemeses::{Nemesis, PlannedFault, Requirement};
+use tokio::task::JoinSet;
+
+use crate::run::context::RunContext;
+use crate::run::error::StageError;
+use crate::run::nemesis::{build_nemesis, to_report_outcome};
+use crate::run::recording::SharedState;
+use crate::suite::{self, Cell, uses_disk_layer};
+use crate::up::control::{Reply, Request, Status};
+
+/// Resolves the text of a fault for the cluster.
+pub type FaultResolver = Box<dyn Fn(&str) -> Result<PlannedFault, params::SpecError>>;
+
+pub(super) struct FaultControl<'a> {
+    shared: &'a SharedState<'a>,
+    nemesis: Arc<Nemesis>,
+    resolve: FaultResolver,
+    /// The cell with the faults that its nodes were prepared for.
+    prepared: Cell,
+    status: Status,
+    tasks: Mutex<JoinSet<()>>,
+}
+
+impl<'a> FaultControl<'a> {
+    /// `run` has no faults; `prepared` has those of `--allow`.
+    pub fn new(
+        run: &RunContext,
+        prepared: Cell,
+        shared: &'a SharedState<'a>,
+        resolve: FaultResolver,
+        status: Status,
+    ) -> Result<FaultControl<'a>, StageError> {
+        Ok(FaultControl {
+            shared,
+            nemesis: build_nemesis(run, shared)?.nemesis,
+            resolve,
+            prepared,
+            status,
+            tasks: Mutex::default(),
+        })
+    }
+
+    pub async fn answer(&self, request: Request) -> Reply {
+        let outcomes = match request {
+            Request::Fault(text) => self.inject(&text).await,
+            Request::Heal(ids) => self.heal(ids).await,
+            Request::Status => {
+                let faults = self.nemesis.outcomes().into_iter().map(to_report_outcome);
+                return Reply::Status(Box::new(Status {
+                    leader: self.shared.state.leaders.leader(),
+                    faults: faults.collect(),
+                    ..self.status.clone()
+                }));
+            }
+        };
+        let outcomes = outcomes.map(|all| all.into_iter().map(to_report_outcome).collect());
+        outcomes.map_or_else(Reply::Refused, Reply::Faults)
+    }
+
+    async fn inject(&self, text: &str) -> Result<Vec<nemeses::FaultOutcome>, String> {
+        let planned = (self.resolve)(text).map_err(|error| suite::render(&error, false))?;
+        self.check_prepared(&planned)?;
+        let (nemesis, id) = (self.nemesis.clone(), self.nemesis.add(&planned));
+        self.shared.system.add_to_plan(planned.clone());
+        let lifecycle = async move { nemesis.run_added(id, &planned).await };
+        (self.tasks.lock().unwrap_or_else(PoisonError::into_inner)).spawn(lifecycle);
+        let outcome = self.nemesis.wait_until_injected(id).await;
+        // A test must not go on beside a fault that it believes to have failed.
+        Ok(vec![match outcome.landed {
+            true => outcome,
+            false => self.nemesis.end(id).await,
+        }])
+    }
+
+    /// Refuses a fault that needs something that only a starting cluster can get.
+    fn check_prepared(&self, planned: &PlannedFault) -> Result<(), String> {
+        let (fault, prepared) = (planned.fault, &self.prepared);
+        let is_allowed = (prepared.faults.iter()).any(|other| other.fault.name() == fault.name());
+        let in_containers = matches!(prepared.backend, cluster::Backend::Containers(_));
+        let needs_preparation = uses_disk_layer(fault)
+            || fault.damages_data()
+            || fault.requirements().contains(&Requirement::Spare)
+            || in_containers && fault.action(&planned.params).is_some()
+            || in_containers && matches!(planned.effect(), nemeses::Effect::ClockMoved { .. });
+        match is_allowed || !needs_preparation {
+            true => Ok(()),
+            false => Err(format!(
+                "error: the nodes were not prepared for `{0}`: start the cluster with `--allow {0}`",
+                fault.name()
+            )),
+        }
+    }
+
+    async fn heal(&self, mut ids: Vec<u64>) -> Result<Vec<nemeses::FaultOutcome>, String> {
+        let all = self.nemesis.outcomes();
+        if let Some(id) = ids.iter().find(|&&id| all.iter().all(|it| it.id != id)) {
+            return Err(format!(
+                "error: there is no fault {id}: `schism status` lists them"
+            ));
+        }
+        if ids.is_empty() {
+            ids.extend(all.iter().filter(|it| !it.healed).map(|it| it.id));
+        }
+        let ends = ids.into_iter().map(|id| self.nemesis.end(id));
+        Ok(futures_util::future::join_all(ends).await)
+    }
+
+    /// Heals everything, and describes what remains.
+    pub async fn finish(&self) -> Result<(), String> {
+        let ids = self.nemesis.outcomes().into_iter().map(|it| it.id);
+        futures_util::future::join_all(ids.map(|id| self.nemesis.end(id))).await;
+        let unhealed = self.nemesis.heal_all().await.into_iter();
+        let unhealed = Vec::from_iter(unhealed.map(|it| format!("{}: {}", it.what, it.reason)));
+        unhealed.is_empty().then_some(()).ok_or(unhealed.join("; "))
+    }
+}

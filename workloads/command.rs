@@ -1,0 +1,24 @@
+//! `command`: sends no requests itself. The controller repeats the cell's `command` on a client
+//! node, and records each execution as an operation.
+
+use crate::declaration::Declaration;
+use crate::observed;
+use crate::spec::WorkloadSpec;
+use crate::workload::{COMMAND, Placement};
+
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: COMMAND,
+    about: "Repeats a command of yours, such as a test suite, under faults; a failure is a violation.",
+    details: "The workload of every cell that has `command`. The client program needs only \
+        `status`. See [own tests](own-tests.md).\n",
+    declaration: |_| Declaration {
+        min_ok: Some(1),
+        ..Declaration::default()
+    },
+    checkers: |_| vec!["command", "split-brain", "coverage"],
+    placement: |_| Placement {
+        client_nodes: 1,
+        processes_per_node: 1,
+    },
+    ..observed::WORKLOAD
+};
