@@ -52,7 +52,17 @@ pub static PAGES: &[Page] = &[
         "commands",
         "run without a suite, keep a cluster up, copy a system"
     ),
+    written!("own-workloads", "define operations, generators and models"),
+    written!(
+        "own-tests",
+        "run your tests under faults, inject faults from them, or script a cell"
+    ),
     written!("custom-checkers", "check a property of your own"),
+    written!("zones", "groups of nodes, and the latency between them"),
+    written!(
+        "long-runs",
+        "budgets, compression and checking during a run"
+    ),
     written!("nights", "nightly runs, shards and trends"),
     written!("publishing", "reports that others can verify"),
     generated_page(

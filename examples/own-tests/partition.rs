@@ -1,6 +1,9 @@
 //! A Rust test that starts a cluster with `schism up`, partitions its leader, and asserts on its own
 //! client. Copy it into the `tests` of a crate that depends on `serde_json` and `tempfile`, and set [`SCHISM`].
-#![expect(clippy::disallowed_methods, reason = "this test controls schism from outside")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this test controls schism from outside"
+)]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -33,7 +36,10 @@ impl Cluster<'_> {
     /// Runs `fault`, `heal` or `status`, each of which returns once its effect is verified.
     fn run(&self, arguments: &[&str]) -> Value {
         let mut command = Command::new(SCHISM);
-        command.args(arguments).args(["--json", "--dir"]).arg(self.dir);
+        command
+            .args(arguments)
+            .args(["--json", "--dir"])
+            .arg(self.dir);
         let output = command.output().unwrap();
         assert!(output.status.success(), "{output:?}");
         serde_json::from_slice(&output.stdout).unwrap()
@@ -51,7 +57,9 @@ impl Drop for Cluster<'_> {
 fn write_succeeds(endpoint: &str) -> bool {
     let body = r#"{"key":"aw==","value":"dg=="}"#;
     let mut stream = TcpStream::connect(endpoint).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(1)))
+        .unwrap();
     let head = format!("POST /v3/kv/put HTTP/1.0\r\nContent-Length: {}", body.len());
     let mut response = String::new();
     write!(stream, "{head}\r\n\r\n{body}").is_ok()
@@ -75,7 +83,8 @@ fn eventually<T>(attempt: impl Fn() -> Option<T>) -> T {
 fn only_the_majority_accepts_writes_during_a_partition() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start("etcd", dir.path());
-    let status = eventually(|| Some(cluster.run(&["status"])).filter(|it| it["leader"].is_string()));
+    let status =
+        eventually(|| Some(cluster.run(&["status"])).filter(|it| it["leader"].is_string()));
     let endpoint = |is_leader: bool| {
         let mut nodes = status["nodes"].as_array().unwrap().iter();
         let node = nodes.find(|node| (node["name"] == status["leader"]) == is_leader);

@@ -256,8 +256,9 @@ status=0
 IFS=
 for pattern in {patterns}; do
     for path in ./$pattern; do
-        [ ! -e "$path" ] || find "$path" -type f -newer "$started" -exec sh -c \
-            'mkdir -p "$2/${{1%/*}}" && cp "$1" "$2/$1"' sh {{}} "$out/files" \; || true
+        [ ! -e "$path" ] || find "$path" -type f -exec sh -c \
+            '[ "$1" -ot "$3" ] || {{ mkdir -p "$2/${{1%/*}}" && cp "$1" "$2/$1"; }}' \
+            sh {{}} "$out/files" "$started" \; || true
     done
 done
 exit $status"#

@@ -171,6 +171,11 @@ impl GeneratorProgram {
         why.ok().flatten().unwrap_or_default()
     }
 
+    /// Whether the program owes no answer and has not failed.
+    pub fn is_idle(&self) -> bool {
+        self.ops.state().asked.is_empty() && self.failure.borrow().is_none()
+    }
+
     /// The keys of the latest operations, and whether there were others before.
     pub fn latest_keys(&self) -> (Vec<Value>, bool) {
         let state = self.ops.state();

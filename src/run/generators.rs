@@ -85,6 +85,19 @@ impl Generators {
         }
     }
 
+    /// Waits for the programs' last answers, so that a hang shortly before the end is noticed.
+    pub async fn wait_for_last_answers(&self) -> Result<(), String> {
+        let answered = async {
+            while !self.programs.iter().flatten().all(|it| it.is_idle()) {
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+        };
+        tokio::select! {
+            why = self.wait_for_failure() => Err(why),
+            () = answered => Ok(()),
+        }
+    }
+
     fn combine(
         &self,
         run: &RunContext,

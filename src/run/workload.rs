@@ -91,6 +91,12 @@ async fn run_workload(
         }
     };
     driver.run_until(generator, &mut cancel, stop).await;
+    if result.is_ok() && journal.stopped_by.is_none() {
+        tokio::select! {
+            answered = generators.wait_for_last_answers() => result = answered.map_err(StageError::Generator),
+            () = run.until_cancelled() => {}
+        }
+    }
     let asked = json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.time_limit) });
     let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
     driver.record_external_event(asked);

@@ -9,10 +9,11 @@ use super::load;
 use super::settings_tests::parse_cell;
 
 #[test]
-fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only() {
-    let cells = SUITES
-        .iter()
-        .flat_map(|(name, _)| load(Path::new(name)).unwrap().cells);
+fn every_checker_is_asserted_in_a_shipped_suite_or_documented_as_offline_only() {
+    let names = SUITES.iter().map(|(name, _)| *name);
+    let cells = names
+        .chain(["examples/own-tests/suite.toml"])
+        .flat_map(|name| load(Path::new(name)).unwrap().cells);
     let asserted: BTreeSet<String> = cells.flat_map(|cell| cell.asserts).collect();
     let limits = include_str!("../../docs/limits.md");
     for name in checkers::CHECKERS.iter().map(|checker| checker.name()) {

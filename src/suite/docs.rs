@@ -93,7 +93,13 @@ const CELL: &[DocumentedKey] = &[
         "workload",
         "\"lock\"",
         "`status`, or `observed` with `[events]`",
-        "what clients do: `schism list workloads`. `status` sends no operations",
+        "what clients do: one of `schism list workloads` or of [the system's own](own-workloads.md), or a list of them. `status` sends no operations",
+    ),
+    Plain(
+        "command",
+        "\"pytest tests/\"",
+        "none",
+        "[your own tests](own-tests.md), in place of a workload",
     ),
     Plain(
         "workload-params",
@@ -128,6 +134,12 @@ const CELL: &[DocumentedKey] = &[
     Bounded(&fields::NODES),
     Within(&fields::SPARES, "as many as the faults need"),
     Plain(
+        "zones",
+        r#"{ a = ["n1"], b = ["n2", "n3"] }"#,
+        "the system's",
+        "[groups of nodes](zones.md), and the latency between them",
+    ),
+    Plain(
         "backend",
         "\"docker\"",
         "`\"local\"`",
@@ -150,6 +162,12 @@ const CELL: &[DocumentedKey] = &[
         "{ faults = [\"cut\", \"kill\"] }",
         "none",
         "additional faults; the seed selects type, target, time and duration",
+    ),
+    Plain(
+        "phases",
+        r#"[{ start = "lag" }, { wait = "5s" }]"#,
+        "none",
+        "[steps](own-tests.md#phases) that start and heal faults, change the workload and wait",
     ),
     Bounded(&fields::FAULT_JITTER),
     Within(&fields::MAX_HARMED, "all"),
@@ -216,6 +234,14 @@ const CELL: &[DocumentedKey] = &[
         r#"{ no-gaps = "python3 no_gaps.py" }"#,
         "none",
         "[custom checkers](custom-checkers.md) by name",
+    ),
+    Bounded(&fields::CHECK_TIME_LIMIT),
+    Bounded(&fields::CHECK_MEMORY),
+    Plain(
+        "compress-history",
+        "true",
+        "`false`",
+        "store the history compressed",
     ),
 ];
 

@@ -52,7 +52,7 @@ fn errors_point_at_the_flag() {
 pub struct BackgroundProcess(pub Child);
 
 impl BackgroundProcess {
-    fn spawn_until_ready(dir: &Path, args: &[&str]) -> BackgroundProcess {
+    pub fn spawn_until_ready(dir: &Path, args: &[&str]) -> BackgroundProcess {
         let mut command = command(dir, args);
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut process = BackgroundProcess(command.spawn().unwrap());

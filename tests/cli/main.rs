@@ -19,11 +19,17 @@ mod info_commands;
 mod init_from;
 mod lifecycle;
 mod logs;
+mod long_runs;
 #[cfg(feature = "ssh")]
 mod machines;
 mod mapping;
 mod merging;
 mod own_reports;
+mod own_tests;
+mod own_workloads;
+#[path = "../../examples/own-tests/partition.rs"]
+mod partition_example;
+mod phases;
 mod pipes;
 mod plan;
 mod published;
@@ -35,3 +41,4 @@ mod suite_runs;
 mod support;
 mod systems;
 mod vm;
+mod zones;

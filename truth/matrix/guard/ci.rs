@@ -64,7 +64,9 @@ impl Coverage {
     }
 
     fn add_cell(&mut self, cell: &Value, dir: &Path) {
-        let name = cell["workload"].as_str().unwrap_or_else(|| {
+        let listed = cell["workload"].as_str().or(cell["workload"][0].as_str());
+        let command = cell.get("command").map(|_| workloads::COMMAND);
+        let name = listed.or(command).unwrap_or_else(|| {
             let system = cell["system"].as_str().unwrap();
             let system = systems::find(system).or_else(|| System::load(&dir.join(system)).ok());
             match system.unwrap().events() {
@@ -72,9 +74,14 @@ impl Coverage {
                 None => workloads::STATUS,
             }
         });
-        let workload = workloads::find(name).unwrap();
+        // A system's own workloads are in no registry.
+        let Some(workload) = workloads::find(name) else {
+            return;
+        };
+        // Tables hold the parameters of further workloads.
         let given = cell["workload-params"].as_object().cloned();
-        let params = Params::resolve(workload.params(), given.unwrap_or_default()).unwrap();
+        let given = given.into_iter().flatten().filter(|it| !it.1.is_object());
+        let params = Params::resolve(workload.params(), given).unwrap();
         self.workloads.insert(workload.name());
         self.systems
             .extend(cell["system"].as_str().map(str::to_owned));
