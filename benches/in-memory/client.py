@@ -32,26 +32,27 @@ def reply(op: dict[str, Any], answers: BinaryIO) -> str:
 
 
 def main() -> None:
-    harness = socket.socket(fileno=int(os.environ["SCHISM_CLIENT_FD"]))
+    socket_fd = os.environ.get("SCHISM_CLIENT_FD")
+    requests, replies = int(socket_fd or 0), os.fdopen(int(socket_fd or 1), "wb", buffering=0)
     address, redis, answers, rest = ("", 0), None, None, b""
-    while chunk := harness.recv(1 << 16):
+    while chunk := os.read(requests, 1 << 16):
         *lines, rest = (rest + chunk).split(b"\n")
         messages = json.loads(b"[" + b",".join(lines) + b"]")
         if messages and messages[0]["x"] == "hello":
             host, port = messages[0]["nodes"][0]["addr"].split(":")
             address = (host, int(port))
-            harness.sendall(b'{"x":"hello","client":"pipeline","can":["read","write","cas","status"],"max_in_flight":1000}\n')
+            replies.write(b'{"x":"hello","client":"pipeline","can":["read","write","cas","status"],"max_in_flight":1000}\n')
         ops = [message for message in messages if message["x"] == "invoke"]
         if redis is None or answers is None:
             try:
                 redis = socket.create_connection(address)
             except OSError:
-                harness.sendall("".join(f'{{"x":"fail","id":{op["id"]},"error":"unreachable"}}\n' for op in ops).encode())
+                replies.write("".join(f'{{"x":"fail","id":{op["id"]},"error":"unreachable"}}\n' for op in ops).encode())
                 continue
             redis.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             answers = redis.makefile("rb")
         redis.sendall("".join(map(command, ops)).encode())
-        harness.sendall("".join(reply(op, answers) for op in ops).encode())
+        replies.write("".join(reply(op, answers) for op in ops).encode())
 
 
 main()

@@ -81,13 +81,8 @@ impl Recorder {
         if self.condenser.is_some() && checkers::progress::Window::is_recorded_by(event) {
             self.stop_condensing();
         }
-        match self
-            .condenser
-            .as_mut()
-            .map(|condenser| condenser.push(event))
-        {
-            Some(true) => self.write_condensed_batch(),
-            Some(false) => {}
+        match self.condenser.as_mut().map(|it| it.push(event)) {
+            Some(ready) => ready.iter().for_each(|event| self.append(event)),
             None => self.append(event),
         }
         event.time
@@ -98,15 +93,10 @@ impl Recorder {
         self.store_write_error(result.map(drop));
     }
 
-    fn write_condensed_batch(&mut self) {
-        let batch = self.condenser.as_mut().map(Condenser::take_batch);
-        batch.iter().flatten().for_each(|event| self.append(event));
-    }
-
     /// Records all further events in both files.
     pub fn stop_condensing(&mut self) {
-        self.write_condensed_batch();
-        self.condenser = None;
+        let rest = self.condenser.take().map(|mut it| it.take_all());
+        rest.iter().flatten().for_each(|event| self.append(event));
     }
 
     /// Flushes the buffered events if the flush interval has passed.

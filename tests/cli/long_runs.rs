@@ -13,10 +13,10 @@ const CONDENSED: &str = "workload = 'register'\nworkload-params = { rate = 600 }
 fn plan_warns_about_a_cell_that_will_exceed_its_memory() {
     for (keys, warns) in [
         ("workload = 'set'", true),
-        ("workload = 'set'\ncheck-memory = 32768", false),
+        ("workload = 'set'\ncheck-memory = 16384", false),
         ("workload = 'register'", false),
     ] {
-        let long = "time-limit = '24h'\nworkload-params = { rate = 1700 }";
+        let long = "time-limit = '12h'\nworkload-params = { rate = 1700 }";
         let dir = dir_with_suite(format!("{CELL}{long}\n{keys}"));
         let stderr = assert_exits(0, &dir, &["plan", "s.toml"]).stderr;
         assert_eq!(stderr.contains("`check-memory` is 1024"), warns, "{stderr}");
@@ -39,7 +39,7 @@ fn a_condensed_history_and_the_full_one_both_pass() {
 #[test]
 fn a_condensed_and_compressed_history_keeps_a_stale_read() {
     let bug =
-        "system-params = { stale-reads = true }\nfaults = [{ fault = 'cut', target = 'leader' }]";
+        "system-params = { stale-reads = true, no-check-quorum = true }\nfaults = [{ fault = 'cut', target = 'leader' }]";
     let dir = dir_with_suite(format!("{CELL}{CONDENSED}{bug}\ncompress-history = true"));
     assert_exit_and_output(&dir, "run s.toml", 1, "linearizable");
     let run = suite_run_dir(&dir, "s").join("c");

@@ -2,21 +2,26 @@
 //! linearizable out of the history that is checked at the end.
 //!
 //! A successful `write` that overlaps no other operation on its key fixes the key's state. The
-//! operations from one such write to the next form a segment. Removing a segment that is
-//! linearizable and has no indeterminate operation does not change whether the history is
-//! linearizable. Segments are also kept as samples, so that every kind of result at every server
-//! appears once in each period, and every longer gap or latency is exact.
+//! operations from one such write to the next form a segment. A linearizable segment without an
+//! indeterminate operation can be removed, or reduced to its first write and any other operations
+//! that are linearizable with it: neither changes whether the history is linearizable. Segments are
+//! reduced to samples, so that every kind of result at every server appears about once in each
+//! period, and every much longer gap or latency is exact.
+
+mod segments;
 
 use std::collections::HashMap;
 
 use checkers::Budget;
 use checkers::linearizable::{self, models::Register};
 use history::{Event, Header, HistoryBuilder, Kind, Process};
-use serde_json::{Value, json};
+use serde_json::json;
 
-/// The number of events after which a batch is condensed.
+use self::segments::{OpenKeys, Operation, Segmented};
+
+/// The number of new events after which a batch is condensed.
 const BATCH_EVENTS: usize = 100_000;
-/// The longest time that an event waits for its batch, in nanoseconds.
+/// The longest time that a batch collects new events, in nanoseconds.
 const BATCH_NS: u64 = 10_000_000_000;
 /// The last events of a batch are kept. A fault ends a batch, and a stale read shows what was
 /// written just before it.
@@ -28,31 +33,11 @@ pub(super) struct Condenser {
     header: Header,
     period_ns: u64,
     batch: Vec<Event>,
-    /// The key of each process's open operation.
-    open: HashMap<Process, Option<Value>>,
-}
-
-#[derive(Default)]
-struct Segment {
-    /// Whether it begins and ends in this batch.
-    is_closed: bool,
-    is_kept: bool,
-}
-
-#[derive(Default)]
-struct KeyState {
-    open: usize,
-    /// The current segment, if it began in this batch.
-    segment: Option<usize>,
-    /// The invocation of the write that has had the key to itself so far.
-    lone_write: Option<usize>,
-}
-
-/// The operations of a batch that began and ended in it, and their segments.
-struct Segmented {
-    /// The indices of each operation's events, and its segment.
-    ops: Vec<([usize; 2], Option<usize>)>,
-    segments: Vec<Segment>,
+    /// How many events at the start of the batch remain from the previous one. They get a second
+    /// pass, because the segments at its end were not finished.
+    carried: usize,
+    /// The operations that are open at the start of the batch.
+    open: OpenKeys,
 }
 
 impl Condenser {
@@ -61,145 +46,127 @@ impl Condenser {
             header,
             period_ns,
             batch: Vec::new(),
-            open: HashMap::new(),
+            carried: 0,
+            open: OpenKeys::default(),
         }
     }
 
-    /// Adds an event. Returns whether the batch should be taken now.
-    pub fn push(&mut self, event: &Event) -> bool {
+    /// Adds an event, and returns the events that are ready for the history.
+    pub fn push(&mut self, event: &Event) -> Vec<Event> {
         self.batch.push(event.clone());
-        self.batch.len() >= BATCH_EVENTS
-            || event.time - self.batch[0].time >= BATCH_NS
-            || event.process == Process::nemesis()
-            || event.f == history::MEMBER_READ
+        let new = &self.batch[self.carried..];
+        if event.process == Process::nemesis() || event.f == history::MEMBER_READ {
+            self.take_all()
+        } else if new.len() >= BATCH_EVENTS || event.time - new[0].time >= BATCH_NS {
+            self.take_first(self.carried)
+        } else {
+            Vec::new()
+        }
     }
 
-    /// The events of the batch that the history keeps, with a count of the others.
-    pub fn take_batch(&mut self) -> Vec<Event> {
-        let mut events = std::mem::take(&mut self.batch);
-        let mut segmented = self.split_into_segments(&events);
-        let is_sample = self.keep_samples(&events, &mut segmented);
-        let mut is_dropped = vec![false; events.len()];
-        let (mut ok, mut fail) = (0_u64, 0_u64);
-        for (&(both, segment), is_sample) in segmented.ops.iter().zip(is_sample) {
-            let segment = segment.map(|at| &segmented.segments[at]);
-            if !is_sample && segment.is_some_and(|it| it.is_closed && !it.is_kept) {
-                both.into_iter().for_each(|at| is_dropped[at] = true);
-                *[&mut fail, &mut ok][usize::from(events[both[1]].kind == Kind::Ok)] += 1;
-            }
-        }
-        let dropped = events.iter().zip(&is_dropped).filter(|it| *it.1);
-        if ok == 0 || !self.is_linearizable(dropped.map(|it| it.0), events.len()) {
-            return events;
-        }
-        let (time, counts) = (events[0].time, json!({ "ok": ok, "fail": fail }));
-        let summary = Event::new(
-            time,
-            Process::observer(),
-            Kind::Info,
-            checkers::CONDENSED,
-            counts,
-        );
-        let mut is_dropped = is_dropped.into_iter();
-        events.retain(|_| is_dropped.next() != Some(true));
-        events.insert(0, summary);
-        events
+    /// All remaining events that the history keeps.
+    pub fn take_all(&mut self) -> Vec<Event> {
+        self.take_first(self.batch.len())
     }
 
-    fn split_into_segments(&mut self, events: &[Event]) -> Segmented {
-        let mut keys: HashMap<Option<Value>, KeyState> = HashMap::new();
-        for key in self.open.values() {
-            keys.entry(key.clone()).or_default().open += 1;
+    /// Condenses the batch, and returns what remains of its first `count` events.
+    fn take_first(&mut self, count: usize) -> Vec<Event> {
+        let events = std::mem::take(&mut self.batch);
+        let (mut ready, mut is_dropped) = (Vec::new(), vec![false; events.len()]);
+        let dropped = self.find_redundant_operations(&events);
+        // What cannot be verified by itself must not hold up the next batch.
+        let count = dropped.as_ref().map_or(events.len(), |_| count);
+        if let Some(dropped) = dropped.filter(|dropped| !dropped.is_empty()) {
+            let is_ok = |op: &&Operation| events[op.completed].kind == Kind::Ok;
+            let ok = dropped.iter().filter(is_ok).count();
+            let counts = json!({ "ok": ok, "fail": dropped.len() - ok });
+            let (process, f) = (Process::observer(), checkers::CONDENSED);
+            ready.push(Event::new(events[0].time, process, Kind::Info, f, counts));
+            for op in dropped {
+                (is_dropped[op.invoked], is_dropped[op.completed]) = (true, true);
+            }
         }
-        let mut invocations: HashMap<&Process, usize> = HashMap::new();
-        let (mut ops, mut segments) = (Vec::new(), Vec::<Segment>::new());
-        for (at, event) in events.iter().enumerate() {
-            if event.kind == Kind::Invoke {
-                self.open.insert(event.process.clone(), event.key.clone());
-                invocations.insert(&event.process, at);
-                let key = keys.entry(event.key.clone()).or_default();
-                key.lone_write = (key.open == 0 && event.f == "write").then_some(at);
-                key.open += 1;
-                continue;
+        for (at, event) in events.into_iter().enumerate() {
+            match (is_dropped[at], at < count) {
+                (true, _) => {}
+                (false, true) => ready.push(event),
+                (false, false) => self.batch.push(event),
             }
-            let invoked = invocations.get(&event.process).copied();
-            // An unsolicited event of a client does not complete its operation.
-            if invoked.is_some_and(|invoked| events[invoked].f != event.f) {
-                continue;
-            }
-            let Some(key) = self.open.remove(&event.process) else {
-                continue;
-            };
-            invocations.remove(&event.process);
-            let key = keys.entry(key).or_default();
-            key.open -= 1;
-            if event.kind == Kind::Ok && invoked.is_some() && key.lone_write == invoked {
-                if let Some(previous) = key.segment.replace(segments.len()) {
-                    segments[previous].is_closed = true;
-                }
-                segments.push(Segment::default());
-            }
-            ops.extend(invoked.map(|invoked| ([invoked, at], key.segment)));
         }
-        Segmented { ops, segments }
+        ready.iter().for_each(|event| _ = self.open.advance(event));
+        self.carried = self.batch.len();
+        ready
     }
 
-    /// Keeps the segments that have a needed operation. Returns whether each operation is needed; one
-    /// that failed had no effect, and is kept without its segment.
-    fn keep_samples(&self, events: &[Event], segmented: &mut Segmented) -> Vec<bool> {
-        let Segmented { ops, segments } = segmented;
-        let mut is_needed = vec![false; ops.len()];
-        let mut need = |op: usize, segments: &mut [Segment]| {
-            is_needed[op] = true;
-            if let ([_, end], Some(segment)) = ops[op] {
-                segments[segment].is_kept |= events[end].kind != Kind::Fail;
+    /// The operations that the history does not need; `None` if a segment may not be linearizable.
+    fn find_redundant_operations(&self, events: &[Event]) -> Option<Vec<Operation>> {
+        let Segmented { ops, mut segments } = Segmented::of(events, self.open.clone());
+        segments.retain(|segment| {
+            segment.iter().all(|&op| {
+                let at = ops[op].completed;
+                events[at].kind != Kind::Info && at + LAST_EVENTS_KEPT < events.len()
+            })
+        });
+        let is_linearizable =
+            |selected: &[usize]| self.is_linearizable(events, selected.iter().map(|&op| ops[op]));
+        if !segments.is_empty() && !is_linearizable(&segments.concat()) {
+            return None;
+        }
+        let (is_sample, mut dropped) = (self.choose_samples(events, &ops), Vec::new());
+        for segment in &segments {
+            let samples = segment.iter().copied().filter(|&op| is_sample[op]);
+            let kept = segments::with_sources(samples.collect(), segment, &ops, events);
+            if kept.is_empty() || is_linearizable(&kept) {
+                let others = segment.iter().filter(|op| !kept.contains(op));
+                dropped.extend(others.map(|&op| ops[op]));
             }
-        };
-        // For each kind of result: when one was last kept, and its latest operation.
+        }
+        Some(dropped)
+    }
+
+    /// Whether each operation is needed to measure progress, gaps and latencies.
+    fn choose_samples(&self, events: &[Event], ops: &[Operation]) -> Vec<bool> {
+        let mut is_sample = vec![false; ops.len()];
+        // For each kind of result: when one was last sampled, and its latest operation.
         let mut kinds = HashMap::new();
-        for (op, &([invoked, completed], segment)) in ops.iter().enumerate() {
-            let (begin, end) = (&events[invoked], &events[completed]);
+        for (at, op) in ops.iter().enumerate() {
+            let (begin, end) = (&events[op.invoked], &events[op.completed]);
             let code = end.error.as_deref().and_then(|it| it.split(':').next());
             let kind = (&end.f, &end.node, end.kind, code);
-            let (kept_ns, previous) = kinds.entry(kind).or_insert((None::<u64>, op));
-            if end.time - events[ops[*previous].0[1]].time >= self.period_ns {
-                need(*previous, segments);
-            }
-            let is_due = kept_ns.is_none_or(|ns| end.time - ns >= self.period_ns);
-            let is_unusual = end.kind == Kind::Info
+            let (sampled_ns, previous) = kinds.entry(kind).or_insert((None::<u64>, at));
+            is_sample[*previous] |=
+                end.time - events[ops[*previous].completed].time >= self.period_ns;
+            is_sample[at] = sampled_ns.is_none_or(|ns| end.time - ns >= self.period_ns)
                 || end.time - begin.time >= self.period_ns
-                || !matches!(end.process, Process::Number(_))
-                || completed + LAST_EVENTS_KEPT >= events.len();
-            if is_due || is_unusual {
-                need(op, segments);
+                || !matches!(end.process, Process::Number(_));
+            if is_sample[at] {
+                *sampled_ns = Some(end.time);
             }
-            if is_due || is_unusual || segment.is_none_or(|at| segments[at].is_kept) {
-                *kept_ns = Some(end.time);
-            }
-            *previous = op;
+            *previous = at;
         }
         for (_, last) in kinds.into_values() {
-            need(last, segments);
+            is_sample[last] = true;
         }
-        is_needed
+        is_sample
     }
 
-    fn is_linearizable<'a>(&self, events: impl Iterator<Item = &'a Event>, count: usize) -> bool {
+    fn is_linearizable(&self, events: &[Event], ops: impl Iterator<Item = Operation>) -> bool {
+        let mut selected = Vec::from_iter(ops.flat_map(|op| [op.invoked, op.completed]));
+        selected.sort_unstable();
         let mut builder = HistoryBuilder::new(self.header.clone());
-        for event in events {
-            if builder.push(event).is_err() {
-                return false;
-            }
+        if !selected.iter().all(|&at| builder.push(&events[at]).is_ok()) {
+            return false;
         }
-        let budget = Budget::new(STEPS_PER_EVENT * count as u64, Budget::DEFAULT_BYTES);
-        let history = builder.finish();
-        linearizable::is_linearizable::<Register>(&history, &budget.on_threads(1)) == Some(true)
+        let steps = STEPS_PER_EVENT * selected.len() as u64;
+        let budget = Budget::new(steps, Budget::DEFAULT_BYTES).on_threads(1);
+        linearizable::is_linearizable::<Register>(&builder.finish(), &budget) == Some(true)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use history::History;
+    use serde_json::Value;
     use workloads::random::Seed;
 
     use super::*;
@@ -216,11 +183,14 @@ mod tests {
             let time = step + if step > 15_000 { 5 * PERIOD_NS } else { 0 };
             let (process, open) = &mut threads[random.below(3) as usize];
             let Some(mut event) = open.take() else {
-                let (f, value) = [("read", json!(null)), ("write", json!(step))]
-                    [random.below(2) as usize]
-                    .clone();
+                let key = random.below(2);
+                let (f, value) = match (random.below(3), values[key as usize].last()) {
+                    (0, Some(old)) if !old.is_null() => ("cas", json!([old, step])),
+                    (1, _) => ("write", json!(step)),
+                    _ => ("read", Value::Null),
+                };
                 let event = Event::new(time, Process::Number(*process), Kind::Invoke, f, value);
-                *open = Some(event.with_key(random.below(2)));
+                *open = Some(event.with_key(key));
                 events.extend(open.clone());
                 continue;
             };
@@ -229,6 +199,10 @@ mod tests {
             if event.f == "read" {
                 let age = stale_at.take_if(|at| *at <= step).map_or(1, |_| 30);
                 event.value = written[written.len() - age].clone();
+            } else if event.f == "cas" && written.last() == Some(&event.value[0]) {
+                written.push(event.value[1].clone());
+            } else if event.f == "cas" {
+                (event.kind, event.error) = (Kind::Fail, Some("mismatch".to_owned()));
             } else if random.chance(0.002) {
                 (event.kind, *process) = (Kind::Info, *process + 3);
                 written.extend(random.chance(0.5).then(|| event.value.clone()));
@@ -243,12 +217,13 @@ mod tests {
     fn condensed(events: &[Event]) -> History {
         let header = Header::new("register", &[]);
         let mut condenser = Condenser::new(header.clone(), PERIOD_NS);
-        let mut builder = HistoryBuilder::new(header);
+        let (mut builder, mut kept) = (HistoryBuilder::new(header), Vec::new());
         for batch in events.chunks(9_001) {
-            batch.iter().for_each(|event| _ = condenser.push(event));
-            for kept in condenser.take_batch() {
-                builder.push(&kept).unwrap();
-            }
+            kept.extend(batch.iter().flat_map(|event| condenser.push(event)));
+            kept.extend(condenser.take_first(condenser.carried));
+        }
+        for event in kept.iter().chain(&condenser.take_all()) {
+            builder.push(event).unwrap();
         }
         builder.finish()
     }
@@ -269,7 +244,7 @@ mod tests {
 
             let long_gaps = |times: Vec<u64>| {
                 let gaps = times.windows(2).map(|pair| (pair[0], pair[1]));
-                Vec::from_iter(gaps.filter(|(from, to)| to - from > 2 * PERIOD_NS))
+                Vec::from_iter(gaps.filter(|(from, to)| to - from > 4 * PERIOD_NS))
             };
             let kept = history.events().filter(|event| event.kind() == Kind::Ok);
             let expected = long_gaps(ok().map(|event| event.time).collect());
