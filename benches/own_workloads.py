@@ -93,7 +93,7 @@ def generator(schism: str, scratch: Path) -> str:
 
 def long_run(schism: str, scratch: Path) -> str:
     params = [f"--workload-param={param}" for param in ("rate=0", "clients=1", "processes=100", "keys=1000")]
-    directory, peak_mb, ops = run(schism, scratch, "--workload=register", *params, "--time-limit=5m", "--compress-history")
+    directory, peak_mb, ops = run(schism, scratch, "--workload=register", *params, "--time-limit=7m", "--compress-history")
     size = sum(path.stat().st_size for path in directory.rglob("*"))
     return f"passed with {ops:,} operations; controller {peak_mb:.0f} MB; {size / ops:.1f} bytes per operation on disk"
 

@@ -18,7 +18,7 @@ pub(crate) static COMMAND: Property = Property {
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",
     method: "Each execution is an `execute` operation. One that failed is a violation; its error is \
-     the exit status, or the first failed test in its JUnit file. One that did not finish, or \
+     the exit status, or the failed tests in its JUnit file. One that did not finish, or \
      that skipped all its tests, makes the verdict `unknown`. A fault that no execution lay \
      wholly within is a blind spot. O(n) per fault.",
     declaration: Declaration::reading(Functions::Named(&[EXECUTE])),
@@ -84,7 +84,7 @@ fn explain(failed: Op<'_>) -> Counterexample {
     story.add(failed.invoke, "the command starts");
     story.add(end, details);
     story.add_faults(end.history(), failed.invoke.index()..end.index());
-    story.finish(format!("The command failed: {what}"))
+    story.finish(format!("The command failed: `{what}`"))
 }
 
 #[cfg(test)]

@@ -47,8 +47,11 @@ struct Member {
     qualified: Option<Vec<(&'static str, &'static str)>>,
 }
 
+/// A workload's name, placement and generator, if it has one for this stage of a run.
+type NamedGenerator = (&'static str, Placement, Option<Box<dyn Generator>>);
+
 /// Combines workloads, each given by its name, its placement and its generator, if it has one.
-pub fn combine(workloads: Vec<(&'static str, Placement, Option<Box<dyn Generator>>)>) -> Combined {
+pub fn combine(workloads: Vec<NamedGenerator>) -> Combined {
     let all_nodes = combined_placement(workloads.iter().map(|workload| workload.1)).client_nodes;
     let (mut members, mut first_node) = (Vec::new(), 0);
     for (name, placement, generator) in workloads {

@@ -27,12 +27,7 @@ pub(super) fn violation(
         Some((host.running_time(from, to), from, to))
     });
     let (length, from, to) = gaps.max().filter(|gap| gap.0 > bound)?;
-    let gap = Gap {
-        from,
-        to,
-        length,
-        ..Gap::default()
-    };
+    let gap = Gap { from, to, length };
     let (mut story, range) = super::start_gap_counterexample(history, &writes.served, gap);
     let first = writes.invoked.iter().find(|event| event.time() >= from)?;
     story.add(*first, "the first write of the outage is invoked");

@@ -161,9 +161,9 @@ impl CommandRunner {
         let mut files = self.fetch_files().await;
         let reports = files.iter().filter(|(path, _)| path.ends_with(".xml"));
         let tests = TestCounts::of(reports.map(|(_, content)| content.as_slice()));
-        let failed_test = tests.as_ref().and_then(|tests| tests.first_failure.clone());
+        let failed_test = tests.as_ref().and_then(TestCounts::describe_failures);
         let (kind, mut error) = match (output, failed_test) {
-            (_, Some((name, message))) => (Kind::Fail, Some(format!("{name}\n{message}"))),
+            (_, Some(failures)) => (Kind::Fail, Some(failures)),
             (Err(_), _) if has_timed_out => {
                 let limit = params::format_ns(self.shell.timeout.as_nanos() as u64);
                 (

@@ -1,36 +1,15 @@
 //! Resolves the `command` of a cell (`docs/own-tests.md`).
 
-use std::path::{Path, PathBuf};
+mod table;
+
+use std::path::Path;
 
 use params::{SpecError, parse_duration};
-use serde::{Deserialize, Serialize};
 
+pub use self::table::UserCommand;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::RawCell;
-
-/// A user's command that runs as the workload.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a command, or a table with `run`")]
-pub struct UserCommand {
-    /// The shell command.
-    pub run: String,
-    /// The working directory; absolute once resolved.
-    #[serde(default)]
-    pub dir: PathBuf,
-    /// Shell patterns of the files to keep, relative to `dir`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub artifacts: Vec<String>,
-    /// The time limit of one execution.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub timeout: Option<String>,
-}
-
-impl UserCommand {
-    pub fn timeout_ns(&self) -> Option<u64> {
-        parse_duration(self.timeout.as_ref()?).ok()
-    }
-}
 
 impl SuiteResolver<'_> {
     pub(super) fn resolve_command(

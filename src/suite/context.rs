@@ -230,3 +230,8 @@ pub(super) fn toml_to_json(value: &toml::Value) -> Value {
         ),
     }
 }
+
+/// Whether a name of a checker, workload, function or zone has only letters, digits, `-` and `_`.
+pub(super) fn is_valid_name(name: &str) -> bool {
+    !name.is_empty() && (name.chars()).all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+}

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use systems::System;
 
 use super::Cell;
-use super::context::SuiteResolver;
+use super::context::{SuiteResolver, is_valid_name};
 use super::raw::RawParams;
 use super::user_workloads::find_user_workload;
 use crate::check::Limits;
@@ -30,11 +30,6 @@ struct RawChecker {
     sources: Option<BTreeMap<String, String>>,
     #[serde(default)]
     model: bool,
-}
-
-/// Whether a name of a checker, workload, function or zone has only letters, digits, `-` and `_`.
-pub(super) fn is_valid_name(name: &str) -> bool {
-    !name.is_empty() && (name.chars()).all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
 }
 
 /// The checker that runs the model program of a system's workload, if it has one.

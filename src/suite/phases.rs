@@ -3,6 +3,7 @@
 //! fault with a trigger, so it has every obligation.
 
 mod faults;
+mod step;
 
 use nemeses::{TriggerEvent, Until};
 use params::{Params, SpecError, parse_duration};
@@ -10,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use toml::{Spanned, Table};
 
+pub use self::step::{Action, Step};
 use super::Cell;
 use super::context::{SuiteResolver, toml_to_json};
 use super::raw::{Names, RawCell, RawParams};
@@ -21,35 +23,6 @@ const WITHIN_NS: u64 = 60_000_000_000;
 const STEPS: &str = "a step has one of `start`, `heal`, `wait`, `workload` and `workload-params`";
 const CONDITIONS: &str = r#"write a duration, "leader-change", { log = "REGEX" }, { writes = 5000 }, { op = "FUNCTION" }, { end = "FAULT" } or { command = "COMMAND" }"#;
 
-/// One entry of `phases`.
-#[derive(Debug, Clone)]
-pub struct Step {
-    pub action: Action,
-    /// How long the step may take, in nanoseconds.
-    pub within_ns: u64,
-    pub(super) written: Table,
-}
-
-#[derive(Debug, Clone)]
-pub enum Action {
-    /// Starts the faults with these names.
-    Start(Vec<String>),
-    Heal(Vec<String>),
-    /// Waits for this many nanoseconds.
-    Sleep(u64),
-    WaitFor(TriggerEvent),
-    WaitForWrites(u64),
-    /// Repeats a shell command on a node until it succeeds.
-    WaitForCommand {
-        command: String,
-        node: String,
-    },
-    /// Pauses all workloads but these.
-    RunOnly(Vec<String>),
-    /// Changes parameters, by the name of their workload.
-    Reconfigure(Map<String, Value>),
-}
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct RawStep {
@@ -60,21 +33,6 @@ struct RawStep {
     workload_params: Option<Table>,
     within: Option<String>,
     on: Option<String>,
-}
-
-impl Step {
-    /// The step as it was written, on one line.
-    pub fn describe(&self) -> String {
-        toml::Value::Table(self.written.clone()).to_string()
-    }
-
-    /// The pattern of the log line that the step waits for.
-    pub fn log_pattern(&self) -> Option<&String> {
-        match &self.action {
-            Action::WaitFor(TriggerEvent::Log(pattern)) => Some(pattern),
-            _ => None,
-        }
-    }
 }
 
 impl SuiteResolver<'_> {

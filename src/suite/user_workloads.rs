@@ -14,8 +14,7 @@ use toml::Spanned;
 use workloads::user::{Definition, Function, ValueRule, param_with_default};
 use workloads::{Workload, intern};
 
-use super::context::{SuiteResolver, toml_to_json};
-use super::custom_checkers::is_valid_name;
+use super::context::{SuiteResolver, is_valid_name, toml_to_json};
 use super::raw::RawParams;
 
 /// The names that schism itself gives to parameters of a workload or a history.

@@ -1,6 +1,8 @@
 //! Resolves the workloads of a cell: the first, which the cell's defaults follow, and any that run
 //! beside it.
 
+mod cell_workload;
+
 use std::collections::BTreeMap;
 
 use history::{Access, Keys, qualified_function};
@@ -9,31 +11,11 @@ use systems::System;
 use toml::Spanned;
 use workloads::{Declaration, Placement, Workload};
 
+pub use self::cell_workload::CellWorkload;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::{RawCell, RawParams};
 use super::user_workloads::{find_user_workload, user_workloads, workloads_of};
-
-/// A workload with its parameters.
-#[derive(Clone)]
-pub struct CellWorkload {
-    pub workload: &'static dyn Workload,
-    pub params: Params,
-}
-
-impl CellWorkload {
-    pub fn name(&self) -> &'static str {
-        self.workload.name()
-    }
-
-    pub fn declaration(&self) -> Declaration {
-        self.workload.declaration(&self.params).unwrap_or_default()
-    }
-
-    pub fn placement(&self) -> Placement {
-        self.workload.placement(&self.params)
-    }
-}
 
 impl Cell {
     /// The cell's workloads, in order.

@@ -38,8 +38,7 @@ fn a_condensed_history_and_the_full_one_both_pass() {
 
 #[test]
 fn a_condensed_and_compressed_history_keeps_a_stale_read() {
-    let bug =
-        "system-params = { stale-reads = true, no-check-quorum = true }\nfaults = [{ fault = 'cut', target = 'leader' }]";
+    let bug = "system-params = { stale-reads = true, no-check-quorum = true }\nfaults = [{ fault = 'cut', target = 'leader' }]";
     let dir = dir_with_suite(format!("{CELL}{CONDENSED}{bug}\ncompress-history = true"));
     assert_exit_and_output(&dir, "run s.toml", 1, "linearizable");
     let run = suite_run_dir(&dir, "s").join("c");

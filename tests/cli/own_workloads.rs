@@ -46,7 +46,8 @@ fn an_error_in_a_definition_has_its_place() {
         ("functions.f = {}\nparams.rate = 1", "uses the name `rate`"),
         ("functions.f = { weight = 2 }\ngenerator = './g'", "chooses"),
     ] {
-        let error = assert_exits(2, &dir_with_workload(table), &split_args(RUN)).stderr;
+        let dir = dir_with_workload(table);
+        let error = assert_exits(2, &dir, &split_args(RUN)).stderr;
         assert_contains(&error, &[message, "system.toml:"]);
     }
 }

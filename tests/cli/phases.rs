@@ -22,7 +22,8 @@ fn an_error_in_a_step_has_its_place() {
         ("{ workload = 'set' }", "no workload `set`"),
         ("{ workload-params = { keys = 2 } }", "cannot change"),
     ] {
-        let error = assert_exits(2, &dir_with_suite(suite(phases)), &["plan", "s.toml"]).stderr;
+        let dir = dir_with_suite(suite(phases));
+        let error = assert_exits(2, &dir, &["plan", "s.toml"]).stderr;
         assert_contains(&error, &[message, "s.toml:7"]);
     }
 }
@@ -48,5 +49,6 @@ fn steps_run_in_order_and_the_plan_keeps_them() {
 #[test]
 fn a_step_that_never_ends_makes_the_run_inconclusive() {
     let steps = "{ start = 'f' }, { wait = { command = 'false' }, within = '2s' }, { heal = 'f' }";
-    assert_exit_and_output(&dir_with_suite(suite(steps)), "run s.toml", 3, "step 2");
+    let dir = dir_with_suite(suite(steps));
+    assert_exit_and_output(&dir, "run s.toml", 3, "step 2");
 }

@@ -1,17 +1,22 @@
 //! Counts the tests in JUnit files. Tools differ in their attributes, so only a few are read.
 
+use std::collections::BTreeMap;
+
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 use serde::Serialize;
+
+/// The most failed tests that a violation names.
+const NAMES_MAX: usize = 5;
 
 /// The tests of one execution.
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub(super) struct TestCounts {
     pub tests: u64,
     pub skipped: u64,
-    /// The name of the first test that failed, and the first line of its message.
+    /// The first line of each failed test's message, by its name.
     #[serde(skip)]
-    pub first_failure: Option<(String, String)>,
+    failures: BTreeMap<String, String>,
 }
 
 impl TestCounts {
@@ -32,14 +37,25 @@ impl TestCounts {
                     }
                     b"skipped" => counts.skipped += 1,
                     b"failure" | b"error" if counts.tests > 0 => {
-                        let failure = (name.clone(), first_line_of(&element, "message"));
-                        counts.first_failure.get_or_insert(failure);
+                        let message = first_line_of(&element, "message");
+                        counts.failures.entry(name.clone()).or_insert(message);
                     }
                     _ => {}
                 }
             }
         }
         has_suite.then_some(counts)
+    }
+
+    /// A line that identifies the failed tests, and one with the message of the first.
+    pub fn describe_failures(&self) -> Option<String> {
+        let message = self.failures.values().next()?;
+        let names = self.failures.keys().take(NAMES_MAX).map(String::as_str);
+        let names = Vec::from_iter(names).join(", ");
+        Some(match self.failures.len().saturating_sub(NAMES_MAX) {
+            0 => format!("{names}\n{message}"),
+            more => format!("{names} and {more} more\n{message}"),
+        })
     }
 }
 
@@ -65,8 +81,9 @@ mod tests {
         let expected = TestCounts {
             tests: 3,
             skipped: 1,
-            first_failure: Some(("c".to_owned(), "1 < 2".to_owned())),
+            failures: [("c".to_owned(), "1 < 2".to_owned())].into(),
         };
+        assert_eq!(expected.describe_failures().unwrap(), "c\n1 < 2");
         assert_eq!(TestCounts::of(files.into_iter()), Some(expected));
         assert_eq!(TestCounts::of(files[..1].iter().copied()), None);
     }
