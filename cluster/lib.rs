@@ -27,6 +27,7 @@ mod error;
 mod evidence;
 mod frame;
 pub mod journal;
+pub mod kubectl;
 mod links;
 mod lock;
 mod network;
@@ -47,6 +48,7 @@ pub use backends::containers::{ContainerLauncher, Image, Privileges, images, swe
 pub use backends::files::own_program;
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
+pub use backends::machines::pods::{AgentPods, create_in_pods, executable_path_in_image};
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
 pub use backends::trial::try_out;
 pub use backends::vm::image::GuestImage;

@@ -6,6 +6,7 @@
 mod file;
 pub mod health;
 pub mod inspect;
+pub mod kubernetes;
 mod safety;
 mod service;
 pub mod target;
@@ -17,6 +18,7 @@ use cluster::{Backend, Machine, Role};
 use report::result::Exit;
 
 use self::file::AttachFile;
+use self::kubernetes::AttachedPods;
 
 pub use self::service::{Service, quote};
 use crate::suite::{self, Cell, Suite, print_error};
@@ -30,12 +32,46 @@ impl Cell {
             .is_some_and(|attach| attach.services.contains_key(node))
     }
 
-    /// The nodes whose services were already running before the cell began.
-    pub fn attached_nodes(&self) -> Vec<String> {
-        self.attach
-            .iter()
-            .flat_map(|attach| attach.services.keys().cloned())
-            .collect()
+    /// The Kubernetes pods that the cell tests, if any.
+    pub fn attached_pods(&self) -> Option<&AttachedPods> {
+        self.attach.as_ref()?.pods.as_ref()
+    }
+}
+
+/// Where the services run.
+enum Servers {
+    /// All hosts of a run, and how many of them are servers.
+    Hosts(Vec<Machine>, usize),
+    Pods(Box<AttachedPods>),
+}
+
+impl Servers {
+    async fn find(file: &AttachFile, machines: Option<&Path>) -> Result<Servers, Exit> {
+        let refuse = |why: &str| {
+            output::error(why);
+            Exit::Usage
+        };
+        match (file.pod_selection().map_err(print_error)?, machines) {
+            (Some((kubectl, selection)), None) => {
+                let pods = AttachedPods::find(kubectl, selection).await;
+                Ok(Servers::Pods(pods.map_err(|why| refuse(&why))?.into()))
+            }
+            (None, Some(machines)) => {
+                let listed = machines::load(machines).map_err(print_error)?;
+                let servers = file.server_hosts(&listed).map_err(print_error)?;
+                let count = servers.len();
+                Ok(Servers::Hosts(
+                    servers_and_client_hosts(servers, &listed),
+                    count,
+                ))
+            }
+            (Some(_), Some(_)) => Err(refuse(
+                "the attach file is for Kubernetes: remove `--machines`",
+            )),
+            (None, None) => Err(refuse(
+                "the attach file has `hosts`: list them with `--machines FILE`",
+            )),
+        }
     }
 }
 
@@ -44,14 +80,22 @@ impl Cell {
 ///
 /// # Errors
 /// The exit code, after the reasons have been printed.
-pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
+pub async fn retarget_suite(
+    suite: &mut Suite,
+    path: &Path,
+    machines: Option<&Path>,
+) -> Result<(), Exit> {
     let file = AttachFile::load(path).map_err(print_error)?;
-    let listed = machines::load(machines).map_err(print_error)?;
-    let hosts = servers_and_client_hosts(file.server_hosts(&listed).map_err(print_error)?, &listed);
+    let servers = Servers::find(&file, machines).await?;
     let mut is_refused = false;
     for cell in &mut suite.cells {
-        let mut refusals = safety::rejection_reasons(cell, &file).map_err(print_error)?;
-        match machines::assign_to_nodes(&hosts, &cell.roster_with_spares()) {
+        let roster = cell.roster_with_spares();
+        let (assigned, count) = match &servers {
+            Servers::Hosts(hosts, count) => (machines::assign_to_nodes(hosts, &roster), *count),
+            Servers::Pods(pods) => (Ok(pods.hosts_for(&roster)), pods.names().len()),
+        };
+        let mut refusals = safety::rejection_reasons(cell, &file, count).map_err(print_error)?;
+        match assigned {
             Ok(assigned) => cell.backend = Backend::Machines(assigned),
             Err(why) if refusals.is_empty() => refusals.push(why),
             Err(_) => {}
@@ -68,7 +112,11 @@ pub async fn retarget_suite(suite: &mut Suite, path: &Path, machines: &Path) -> 
     let Some(first) = suite.cells.first() else {
         return Ok(());
     };
-    let attach = Arc::new(file.to_attached_cluster(first).map_err(print_error)?);
+    let pods = match servers {
+        Servers::Pods(pods) => Some(*pods),
+        Servers::Hosts(..) => None,
+    };
+    let attach = Arc::new(file.to_attached_cluster(first, pods).map_err(print_error)?);
     for cell in &mut suite.cells {
         cell.attach = Some(Arc::clone(&attach));
     }
@@ -99,7 +147,13 @@ fn servers_and_client_hosts(mut servers: Vec<Machine>, listed: &[Machine]) -> Ve
 pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
     let seed = seed.unwrap_or_else(suite::fresh_seed);
     if let Some(attach) = suite.cells.first().and_then(|cell| cell.attach.as_ref()) {
-        for (node, services) in &attach.services {
+        if let Some(pods) = &attach.pods {
+            output::line(format_args!(
+                "required objects:\n{}",
+                pods.required_manifest()
+            ));
+        }
+        for (node, services) in attach.services.iter().filter(|_| attach.pods.is_none()) {
             for control in services.iter().map(Service::control) {
                 output::line(format_args!(
                     "{node}, {}:\n  stop:  {}\n  start: {}",

@@ -77,6 +77,9 @@ pub fn default_vm_image(system: &System) -> GuestImage {
     }
 }
 
+/// The name in results of the pods that `--attach` tests.
+pub const KUBERNETES: &str = "kubernetes";
+
 /// The name of a backend, as in `--backend`.
 pub fn name_of(backend: &Backend) -> &str {
     match backend {

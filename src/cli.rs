@@ -169,12 +169,7 @@ pub struct RunArgs {
     #[command(flatten)]
     pub backend: BackendArgs,
     /// Test the running services that this file describes, instead of starting the system.
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "machines",
-        conflicts_with = "follow_up"
-    )]
+    #[arg(long, value_name = "FILE", conflicts_with = "follow_up")]
     pub attach: Option<PathBuf>,
     /// Check the attached cluster and print the plan, without operations or faults.
     #[arg(long, requires = "attach")]
@@ -564,7 +559,7 @@ pub enum ImageWhat {
         /// The directory of a system definition, or the name of a built-in system.
         #[arg(add = ArgValueCandidates::new(completion::systems))]
         system: String,
-        /// The backend to build for: docker, podman or vm.
+        /// The backend to build for: docker, podman or vm, or kubernetes for the image of the agents.
         #[arg(long, default_value = "docker", value_name = "NAME")]
         backend: String,
         /// The Debian release, such as trixie; it becomes the image's tag. By default this host's,

@@ -48,6 +48,7 @@ pub static PAGES: &[Page] = &[
     written!("containers", "test the image that you deploy"),
     written!("ssh", "run on existing hosts"),
     written!("attach", "test a cluster that is already running"),
+    written!("kubernetes", "test the pods of a Kubernetes workload"),
     written!(
         "commands",
         "run without a suite, keep a cluster up, copy a system"

@@ -74,7 +74,11 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
         })
     };
     let mut machines: Vec<Machine> = Vec::new();
-    for cell in suite.cells.iter().filter(|cell| needs_more(cell)) {
+    let over_ssh = suite
+        .cells
+        .iter()
+        .filter(|cell| cell.attached_pods().is_none());
+    for cell in over_ssh.filter(|cell| needs_more(cell)) {
         machines.extend_from_slice(machines::hosts_of(cell));
     }
     if machines.is_empty() {

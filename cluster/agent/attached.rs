@@ -6,6 +6,7 @@
 mod control;
 mod inspect;
 pub(crate) mod restore;
+mod resume;
 mod shell;
 mod tracker;
 

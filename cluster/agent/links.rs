@@ -2,6 +2,8 @@
 //! packets and netem delays outbound ones. schism owns one table and one queueing discipline per
 //! device, in the network namespace of the node.
 
+mod owned_table;
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -10,6 +12,7 @@ use std::sync::Mutex;
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 
+use self::owned_table::OwnedTable;
 use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
 use crate::links::LinkPolicy;
@@ -17,6 +20,8 @@ use crate::lock::lock;
 use crate::ports::Ports;
 use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 
+/// The environment variable that makes the table end with the agent.
+pub(crate) const OWNED_TABLE: &str = "SCHISM_OWNED_TABLE";
 /// The handle of schism's queueing discipline.
 const HANDLE: &str = "5c15:";
 /// The packet limit of a delayed link; netem's default of 1000 is too low.
@@ -27,6 +32,7 @@ const QUEUE_LIMIT: u32 = 100_000;
 pub(crate) struct Links {
     /// The applied `tc` commands by device. Rerunning them would drop queued packets.
     delays: Mutex<BTreeMap<String, String>>,
+    owned_table: Mutex<Option<OwnedTable>>,
 }
 
 impl Links {
@@ -37,7 +43,7 @@ impl Links {
         node_links: &NodeLinks,
     ) -> Result<LinkUpdate, Refusal> {
         require_supported_policies(node_links)?;
-        run_with_input("nft", &["-f", "-"], &nft_script(node_links))?;
+        self.run_nft(&nft_script(node_links))?;
         let own_device = device_with_address(own)?;
         let mut by_device: BTreeMap<&String, NodeLinks> = BTreeMap::new();
         for link in &node_links.links {
@@ -54,6 +60,16 @@ impl Links {
         Ok(LinkUpdate {
             at_ns: monotonic_ns(),
         })
+    }
+
+    fn run_nft(&self, script: &str) -> Result<(), Refusal> {
+        match &mut *lock(&self.owned_table) {
+            Some(table) => table.apply(script),
+            none if std::env::var_os(OWNED_TABLE).is_some() => {
+                none.insert(OwnedTable::start()?).apply(script)
+            }
+            None => run_with_input("nft", &["-f", "-"], script).map(drop),
+        }
     }
 
     /// Replaces the queueing disciplines of a device, if they differ.

@@ -224,14 +224,24 @@ impl ServiceTable {
         let service = self.find(name)?;
         let name = name.to_owned();
         service.set_paused(true);
-        run_blocking(move || freeze::freeze(&name, &|| service.live_processes())).await
+        run_blocking(move || {
+            let resume_on_exit = || service.attached.iter().for_each(|it| it.resume_on_exit());
+            resume_on_exit();
+            // Some processes may be new.
+            freeze::freeze(&name, &|| service.live_processes()).inspect(|_| resume_on_exit())
+        })
+        .await
     }
 
     pub(super) async fn thaw(&self, name: &str) -> Result<ThawEvidence, Refusal> {
         let service = self.find(name)?;
         let name = name.to_owned();
         service.set_paused(false);
-        run_blocking(move || freeze::thaw(&name, &|| service.live_processes())).await
+        run_blocking(move || {
+            let thawed = freeze::thaw(&name, &|| service.live_processes());
+            thawed.inspect(|_| service.attached.iter().for_each(|it| it.forget_resumers()))
+        })
+        .await
     }
 
     pub(super) async fn kill(&self, name: &str, signal: i32) -> Result<KillEvidence, Refusal> {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use cluster::kubectl::Kubectl;
 use cluster::{Machine, Role};
 use params::{Params, SpecError};
 use serde::Deserialize;
@@ -13,6 +14,7 @@ use systems::System;
 use toml::Spanned;
 
 use super::health::HealthCheck;
+use super::kubernetes::{AttachedPods, PodSelection};
 use super::service::{RawService, Service};
 use super::target::AttachedCluster;
 use crate::machines::{hosts_of, read_toml_with_source};
@@ -24,7 +26,9 @@ type RawServices = BTreeMap<Spanned<String>, RawService>;
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct AttachSettings {
     pub system: String,
-    pub hosts: Vec<Spanned<String>>,
+    #[serde(default)]
+    hosts: Vec<Spanned<String>>,
+    kubernetes: Option<Spanned<PodSelection>>,
     health: Spanned<String>,
     health_every: Option<Spanned<String>>,
     health_timeout: Option<Spanned<String>>,
@@ -64,6 +68,31 @@ impl AttachFile {
             span,
             message.to_string(),
         )
+    }
+
+    pub(super) fn is_for_kubernetes(&self) -> bool {
+        self.settings.kubernetes.is_some()
+    }
+
+    /// The pods that the file selects, and the `kubectl` for them; `None` for SSH hosts.
+    pub(super) fn pod_selection(&self) -> Result<Option<(Kubectl, PodSelection)>, SpecError> {
+        let settings = &self.settings;
+        let Some(table) = &settings.kubernetes else {
+            let error = self.error_at(0..0, "missing field `hosts`, or a table `[kubernetes]`");
+            return settings.hosts.first().map(|_| None).ok_or(error);
+        };
+        let mut for_hosts = (settings.hosts.iter())
+            .chain(settings.services.keys())
+            .chain(settings.overrides.keys());
+        if let Some(key) = for_hosts.next() {
+            return Err(self.error_at(
+                key.span(),
+                "this is for SSH hosts: remove it, or `[kubernetes]`",
+            ));
+        }
+        let kubectl = table.get_ref().validate();
+        let kubectl = kubectl.map_err(|why| self.error_at(table.span(), why))?;
+        Ok(Some((kubectl, table.get_ref().clone())))
     }
 
     /// The entries of the machines file that the attach file's `hosts` names as servers.
@@ -106,14 +135,21 @@ impl AttachFile {
     }
 
     /// Builds the [`AttachedCluster`] for the system and the servers of this cell.
-    pub(super) fn to_attached_cluster(&self, cell: &Cell) -> Result<AttachedCluster, SpecError> {
+    pub(super) fn to_attached_cluster(
+        &self,
+        cell: &Cell,
+        pods: Option<AttachedPods>,
+    ) -> Result<AttachedCluster, SpecError> {
         let settings = &self.settings;
         let mut services = BTreeMap::new();
-        for (node, host) in cell.roster().servers.into_iter().zip(hosts_of(cell)) {
-            services.insert(
-                node.clone(),
-                self.resolve_services(cell, &node, host.name())?,
-            );
+        let servers = cell.roster().servers.into_iter().zip(hosts_of(cell));
+        for (index, (node, host)) in servers.enumerate() {
+            let names = cell.system.services_on(&node).map(|(name, _)| name);
+            let own = match &pods {
+                Some(pods) => names.map(|name| pods.service(index, name)).collect(),
+                None => self.resolve_services(cell, &node, host.name())?,
+            };
+            services.insert(node.clone(), own);
         }
         if settings.health.get_ref().trim().is_empty() {
             return Err(self.error_at(
@@ -123,6 +159,7 @@ impl AttachFile {
         }
         Ok(AttachedCluster {
             services,
+            pods,
             key_prefix: settings
                 .key_prefix
                 .clone()

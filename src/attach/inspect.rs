@@ -51,7 +51,8 @@ pub(super) async fn check_cluster_is_attachable(
             backend: cell.backend.clone(),
             shared: vec![system_dir.clone()],
         };
-        let cluster = cluster::create_attached(&spec, &[], &cell.attached_nodes())
+        let cluster = attach
+            .create_cluster(&spec, &[])
             .await
             .map_err(harness_error)?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
@@ -147,6 +148,7 @@ async fn check_services_are_targetable(
     }
     if effects.iter().any(|effect| !effect.hits_programs()) {
         check_network_faults_reach_services(&inspected).map_err(|why| (Exit::Usage, why))?;
+        check_no_service_address_is_used(attach, &inspected).map_err(|why| (Exit::Usage, why))?;
     }
     Ok(())
 }
@@ -274,6 +276,21 @@ fn check_network_faults_reach_services(
                     "{location} is connected to {name} at {peer}, but network faults apply only to {addr}: set `address` in the machines file, or remove those faults"
                 ));
             }
+        }
+    }
+    Ok(())
+}
+
+/// Kubernetes translates the addresses of traffic through a Service, so it would pass a partition.
+fn check_no_service_address_is_used(
+    attach: &AttachedCluster,
+    inspected: &[(String, &Node, Inspection)],
+) -> Result<(), String> {
+    for (address, service) in attach.pods.iter().flat_map(|pods| &pods.services) {
+        if let Some((location, ..)) = inspected.iter().find(|it| it.2.peers.contains(address)) {
+            return Err(format!(
+                "{location} is connected through the Service {service} ({address}), but network faults apply only between pod addresses: use a headless Service, or remove those faults"
+            ));
         }
     }
     Ok(())

@@ -24,6 +24,9 @@ const SAFE: &[&str] = &[
 /// Clock faults, which expire data in a system that measures TTLs in wall-clock time.
 const CLOCKS: &[&str] = &["clock", "clock-drift"];
 
+/// The faults that work on pods.
+const ON_PODS: &[&str] = &["clock", "cut", "freeze", "lossy"];
+
 enum Permission {
     Always,
     /// Allowed if `allow-faults` accepts this risk.
@@ -47,8 +50,12 @@ fn fault_permission(cell: &Cell, fault: &str) -> Permission {
 }
 
 /// The reasons why a cell cannot run against the cluster.
-pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, SpecError> {
-    let (system, hosts) = (&file.settings.system, file.settings.hosts.len());
+pub(super) fn rejection_reasons(
+    cell: &Cell,
+    file: &AttachFile,
+    servers: usize,
+) -> Result<Vec<String>, SpecError> {
+    let system = &file.settings.system;
     if cell.system.name() != system {
         return Ok(vec![format!(
             "it tests {}, but the attached cluster is {system}",
@@ -59,9 +66,16 @@ pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<St
     if !is_restartable_without_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
-    if cell.nodes != hosts {
+    if file.is_for_kubernetes() {
+        refusals.extend(pod_rejections(cell));
+    }
+    if cell.nodes != servers {
+        let source = match file.is_for_kubernetes() {
+            true => "`[kubernetes]` selects",
+            false => "`hosts` lists",
+        };
         refusals.push(format!(
-            "it has {} nodes, but `hosts` lists {hosts}: set `nodes` to the size of the cluster",
+            "it has {} nodes, but {source} {servers}: set `nodes` to the size of the cluster",
             cell.nodes
         ));
     }
@@ -83,6 +97,25 @@ pub(super) fn rejection_reasons(cell: &Cell, file: &AttachFile) -> Result<Vec<St
             .push("`log_must` needs whole logs, but only new lines are read: remove it".to_owned());
     }
     Ok(refusals)
+}
+
+fn pod_rejections(cell: &Cell) -> BTreeSet<String> {
+    let faults = cell.possible_faults().map(|(fault, _)| fault.name());
+    let unsupported = faults.filter(|name| !ON_PODS.contains(name));
+    let mut refusals = BTreeSet::from_iter(unsupported.map(|name| {
+        format!(
+            "`{name}` is not supported on Kubernetes; these are: {}",
+            ON_PODS.join(", ")
+        )
+    }));
+    if cell.system.services_on("n1").count() > 1 {
+        refusals.insert("on Kubernetes, a system must have one service".to_owned());
+    }
+    if cell.zones.delayed_links().next().is_some() {
+        refusals
+            .insert("latency is not supported on Kubernetes: remove it from `zones`".to_owned());
+    }
+    refusals
 }
 
 /// Whether the attach file's commands suffice to restart the system: it has no roles, event

@@ -1,4 +1,4 @@
-//! The three ways to name a running service, each translated into shell scripts.
+//! The ways to name a running service, each translated into shell scripts.
 
 use cluster::attachment::ServiceControl;
 use serde::Deserialize;
@@ -126,6 +126,30 @@ impl Service {
     /// The scripts with which the agent controls the service.
     pub fn control(&self) -> ServiceControl {
         self.control.clone()
+    }
+
+    /// A container of a pod, which only the kubelet starts and stops. `logs` is its directory among
+    /// the kubelet's, which has a file for each restart.
+    pub(super) fn for_pod(name: &str, pid: String, logs: &str, restarts: u64) -> Service {
+        let path = |number: u64| quote(&format!("/proc/1/root/var/log/pods/{logs}/{number}.log"));
+        let (log, next) = (path(restarts), path(restarts + 1));
+        Service {
+            control: ServiceControl {
+                name: name.to_owned(),
+                pid,
+                start: "true".to_owned(),
+                stop: "false".to_owned(),
+            },
+            // Each line begins with its time, its stream and a flag.
+            follow_log: format!(
+                "[ ! -e {next} ] || {{ echo 'the container was restarted between cells'; exit 1; }}
+                tail -n 0 -s 0.2 -F {log} 2>/dev/null | sed -u 's/^[^ ]* [^ ]* [^ ]* //'"
+            ),
+            check_log: format!("head -c 1 {log} >/dev/null"),
+            check_stop: None,
+            published_ports: None,
+            is_container: true,
+        }
     }
 
     fn for_unit(name: String, unit: &str) -> Service {

@@ -1,6 +1,8 @@
 //! `schism image build`: builds a system's container or VM image from Debian packages, without a
 //! registry.
 
+mod archive;
+
 use std::fs;
 use std::io::Seek;
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use systems::System;
 use tokio::process::Command;
 
 use super::{CommandResult, harness_error, usage_error};
-use crate::backend::{VM, default_image_name, default_vm_image};
+use crate::backend::{KUBERNETES, VM, default_image_name, default_vm_image};
 use crate::cli::{ImageArgs, ImageWhat};
 use crate::output;
 use crate::suite;
@@ -66,6 +68,7 @@ pub async fn image(args: ImageArgs) -> CommandResult {
     });
     let name = match &guests {
         Some(image) => image.folder.display().to_string(),
+        None if backend == KUBERNETES => format!("schism-agent-{}.tar", system.name()),
         None => default_image_name(&system) + &suffix(':'),
     };
     let release = release
@@ -80,6 +83,9 @@ pub async fn image(args: ImageArgs) -> CommandResult {
     ));
     let built = match &guests {
         Some(image) => build_vm_image(image, &release, system.packages()).await,
+        None if backend == KUBERNETES => {
+            build_agent_image(&name, &release, system.packages()).await
+        }
         None => build_container_image(&name, &release, system.packages(), &backend).await,
     };
     built.map_err(harness_error)?;
@@ -165,6 +171,35 @@ async fn build_container_image(
 ) -> Result<(), ImageError> {
     let mut version = kill_on_drop_command(engine);
     run_to_success(version.arg("version").stdout(Stdio::null()), "").await?;
+    let archive = build_root_archive(release, packages).await?;
+    let mut import = kill_on_drop_command(engine);
+    import.args(["import", "-", image]).stdin(archive);
+    run_to_success(import.stdout(Stdio::null()), "").await
+}
+
+/// Builds the image of the agents' pods as an archive at `path`, which must not exist.
+async fn build_agent_image(
+    path: &str,
+    release: &str,
+    packages: &[String],
+) -> Result<(), ImageError> {
+    let failed = |error| ImageError::Write(path.to_owned(), error);
+    if Path::new(path).exists() {
+        return Err(failed(std::io::Error::other("it exists; remove it first")));
+    }
+    let executable = cluster::executable_path_in_image().await;
+    let executable = executable.map_err(|error| failed(std::io::Error::other(error)))?;
+    let root = build_root_archive(release, &[packages, &["nftables".to_owned()]].concat()).await?;
+    let image = format!(
+        "localhost/{}:latest",
+        path.trim_end_matches(".tar").to_lowercase()
+    );
+    output::eprintln(format_args!("the image is named {image}"));
+    archive::write(Path::new(path), &image, root, &executable).map_err(failed)
+}
+
+/// A Debian root file system with these packages, as a tar file.
+async fn build_root_archive(release: &str, packages: &[String]) -> Result<fs::File, ImageError> {
     let failed = |error| ImageError::Write(std::env::temp_dir().display().to_string(), error);
     let dir = tempfile::tempdir().map_err(failed)?;
     // With a pipe, a failed build would replace the image with an empty one.
@@ -176,12 +211,7 @@ async fn build_container_image(
         .stdout(archive.try_clone().map_err(failed)?);
     run_to_success(&mut make, MMDEBSTRAP_HINT).await?;
     archive.rewind().map_err(failed)?;
-    let mut import = kill_on_drop_command(engine);
-    import
-        .args(["import", "-", image])
-        .stdin(archive)
-        .stdout(Stdio::null());
-    run_to_success(&mut import, "").await
+    Ok(archive)
 }
 
 #[expect(

@@ -69,8 +69,13 @@ pub(super) async fn assign_and_check_backends(
     selection: &SuiteSelection<'_>,
 ) -> Result<(), Exit> {
     assign_backends(suite, selection)?;
-    if let Some((file, machines)) = selection.attach.zip(selection.machines) {
-        crate::attach::retarget_suite(suite, file, machines).await?;
+    if let Some(file) = selection.attach {
+        if selection.machines.is_none() && selection.backend.or(selection.image).is_some() {
+            return Err(usage_error(
+                "`--attach` tests running services: remove `--backend` and `--image`",
+            ));
+        }
+        crate::attach::retarget_suite(suite, file, selection.machines).await?;
     }
     backend::check_images_exist(&suite.cells)
         .await

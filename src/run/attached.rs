@@ -68,7 +68,13 @@ pub(super) async fn attach(
         return Ok(hello);
     };
     let prefix = attach.fresh_key_prefix();
-    journal.notes.push(format!("attached to running services with the key prefix {prefix}; a replay needs `--machines` and `--attach`"));
+    let options = match &attach.pods {
+        Some(_) => "`--attach`",
+        None => "`--machines` and `--attach`",
+    };
+    journal.notes.push(format!(
+        "attached to running services with the key prefix {prefix}; a replay needs {options}"
+    ));
     hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
     let secrets = cell.system.secrets();
     for (node, services) in attached_servers(&attach, cluster) {
@@ -168,13 +174,11 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
     journal.announce_stage("detach");
     let was_halted = attach.halted.get().is_some();
     let checks = attached_service_errors(&attach, cluster).await;
-    if let Some(lost) = checks.iter().find(|error| error.refusal().is_none()) {
-        exclude_history_from_checking(run, lost, journal);
+    if let Some(lost) = checks.iter().find(|it| it.error.refusal().is_none()) {
+        exclude_history_from_checking(run, &lost.error, journal);
     }
-    let interference = checks
-        .first()
-        .filter(|_| !was_halted)
-        .map(ToString::to_string);
+    let interference = checks.first().filter(|_| !was_halted);
+    let interference = interference.map(|it| it.message.clone());
     let restored = async {
         let mut kills = Vec::new();
         for node in cluster.nodes() {
@@ -220,8 +224,8 @@ pub(super) async fn wait_for_unplanned_disruption(
     let interference = async {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if let Some(error) = attached_service_errors(&attach, cluster).await.first() {
-                return error.to_string();
+            if let Some(first) = attached_service_errors(&attach, cluster).await.first() {
+                return first.message.clone();
             }
         }
     };
@@ -232,14 +236,17 @@ pub(super) async fn wait_for_unplanned_disruption(
     StageError::Attached(attach.halted.get_or_init(|| why).clone())
 }
 
+struct Disturbance {
+    error: cluster::Error,
+    /// The error, or its cause if Kubernetes knows it.
+    message: String,
+}
+
 /// The errors of the servers that do not respond, or whose services exited or started without a
 /// fault.
-async fn attached_service_errors(
-    attach: &AttachedCluster,
-    cluster: &Cluster,
-) -> Vec<cluster::Error> {
+async fn attached_service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<Disturbance> {
     let checks: Vec<_> = attached_servers(attach, cluster)
-        .map(|(node, _)| check_services_undisturbed(node))
+        .map(|(node, _)| check_services_undisturbed(attach, node))
         .collect();
     join_all(checks)
         .await
@@ -248,9 +255,23 @@ async fn attached_service_errors(
         .collect()
 }
 
-async fn check_services_undisturbed(node: &Node) -> Result<(), cluster::Error> {
+async fn check_services_undisturbed(
+    attach: &AttachedCluster,
+    node: &Node,
+) -> Result<(), Disturbance> {
     let checked = tokio::time::timeout(RESPONSE_WITHIN, node.check_attached()).await;
-    checked.unwrap_or_else(|_| Err(cluster::Error::Closed(node.name().to_owned())))
+    let closed = |_| Err(cluster::Error::Closed(node.name().to_owned()));
+    let Err(error) = checked.unwrap_or_else(closed) else {
+        return Ok(());
+    };
+    let cause = match attach.pods.as_ref().filter(|_| error.refusal().is_some()) {
+        Some(pods) => pods.exit_cause(node.name()).await,
+        None => None,
+    };
+    Err(Disturbance {
+        message: cause.map_or(error.to_string(), |it| format!("{}: {it}", node.name())),
+        error,
+    })
 }
 
 /// A script that starts a new client and deletes the key prefix through one server. It needs no

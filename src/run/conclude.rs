@@ -71,7 +71,10 @@ pub(super) async fn conclude(
             programs: facts.programs,
             params: run.cell.system_params.clone(),
         },
-        backend: backend::name_of(&run.cell.backend).to_owned(),
+        backend: match run.cell.attached_pods() {
+            Some(_) => backend::KUBERNETES.to_owned(),
+            None => backend::name_of(&run.cell.backend).to_owned(),
+        },
         seed: run.seed,
         started: journal.started,
         clock_zero: journal.clock_zero,

@@ -12,6 +12,9 @@ use super::deploy::{HELPERS, Programs};
 use super::error::StageError;
 use super::supervisor::Supervisor;
 
+use crate::attach::kubernetes::ExitCause;
+use crate::attach::target::AttachedCluster;
+
 /// Tracks the services and client processes that exited or were killed.
 #[derive(Clone, Default)]
 pub struct Exits(Arc<Mutex<ExitsState>>, Supervisor);
@@ -165,7 +168,7 @@ pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {
 }
 
 /// Starts a task that tracks the service exits that agents report.
-pub fn watch_exits(cluster: &Cluster) -> Exits {
+pub fn watch_exits(cluster: &Cluster, attach: Option<Arc<AttachedCluster>>) -> Exits {
     let exits = Exits::default();
     let own = exits.clone();
     let mut events = cluster.events();
@@ -175,11 +178,21 @@ pub fn watch_exits(cluster: &Cluster) -> Exits {
                 service, exit, pid, ..
             } = event.kind
             {
+                let pods = attach.as_ref().and_then(|attach| attach.pods.as_ref());
+                let cause = match pods.filter(|_| exit == cluster::attachment::UNKNOWN_EXIT) {
+                    Some(pods) => pods.exit_cause(&event.node).await,
+                    None => None,
+                };
+                let how = match cause {
+                    Some(ExitCause::Outside(_)) => continue,
+                    Some(ExitCause::Crash(how)) => how.clone(),
+                    None => describe_exit(&exit),
+                };
                 own.handle_exit(
                     ExitRecord {
                         node: event.node,
                         service,
-                        how: describe_exit(&exit),
+                        how,
                     },
                     pid,
                 );

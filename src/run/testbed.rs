@@ -54,11 +54,8 @@ impl Testbed {
         let mut needs = crate::backend::node_needs(&run.suite_cell);
         needs.actions = run.needed_actions();
         let created = async {
-            match run.cell.attach {
-                Some(_) => {
-                    cluster::create_attached(&spec, &needs.isolated, &run.cell.attached_nodes())
-                        .await
-                }
+            match &run.cell.attach {
+                Some(attach) => attach.create_cluster(&spec, &needs.isolated).await,
                 None => cluster::create_with(&spec, &needs).await,
             }
         };
@@ -74,7 +71,7 @@ impl Testbed {
         let facts = SystemFacts::of_cluster(run, &cluster);
         deploy::bind_systems_to_cluster(&run.cell, &run.dir, &cluster);
         Ok(Testbed {
-            exits: watch_exits(&cluster),
+            exits: watch_exits(&cluster, run.cell.attach.clone()),
             cluster,
             facts,
         })

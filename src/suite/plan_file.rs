@@ -86,7 +86,9 @@ impl Cell {
         if self.spares_needed() > 0 {
             put("spares", toml_int(self.spares as u64));
         }
-        put("backend", backend::name_of(&self.backend).into());
+        if self.attached_pods().is_none() {
+            put("backend", backend::name_of(&self.backend).into());
+        }
         if let Backend::Guests(image) = &self.backend {
             put("image", image.folder.display().to_string().into());
         }

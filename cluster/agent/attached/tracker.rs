@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 
 use super::control::{LIMIT, ServiceController, current_process_state, processes_with_descendants};
 use super::restore::RestorePlanFile;
+use super::resume::ResumeOnExit;
 use super::shell::Shell;
 use crate::agent::tree::parse_oom_kills;
 use crate::attachment::UNKNOWN_EXIT;
@@ -31,6 +32,7 @@ pub(crate) struct AttachedService {
     state: Mutex<State>,
     /// Locked while a control script runs; true once scripts are no longer allowed.
     is_released: Mutex<bool>,
+    resumers: Mutex<Vec<ResumeOnExit>>,
 }
 
 #[derive(Default)]
@@ -63,6 +65,7 @@ impl AttachedService {
             wire,
             state: Mutex::default(),
             is_released: Mutex::default(),
+            resumers: Mutex::default(),
         };
         service.track_main_process(main);
         Arc::new(service)
@@ -165,6 +168,19 @@ impl AttachedService {
         let was_signalled =
             state.is_paused && state.main.as_ref().is_some_and(has_pending_termination);
         state.is_paused = paused || was_signalled;
+    }
+
+    /// Makes the service's processes resume if the agent dies.
+    pub(crate) fn resume_on_exit(&self) {
+        let processes = self.live_processes().unwrap_or_default();
+        // A process may have exited since.
+        let resumers = processes.iter().flat_map(|it| ResumeOnExit::of(it.pid));
+        lock(&self.resumers).extend(resumers);
+    }
+
+    /// Undoes [`Self::resume_on_exit`]. Call it only once the service is running.
+    pub(crate) fn forget_resumers(&self) {
+        lock(&self.resumers).clear();
     }
 
     pub(super) fn check_no_unexpected_exit(&self) -> Result<(), Refusal> {

@@ -23,7 +23,7 @@ const CLOCK_OFF_MAX_S: i64 = 10;
 
 /// The schism executable that is copied to hosts.
 pub(super) struct SchismExecutable {
-    source: PathBuf,
+    pub source: PathBuf,
     /// Its path on every host.
     pub path: String,
 }

@@ -7,6 +7,7 @@
 //! overlay.rs    separate addresses for nodes that share a host
 //! logs.rs       logs that survive a lost connection
 //! links.rs      network faults between hosts
+//! pods.rs       the same nodes in Kubernetes pods
 //! probes.rs     capability probes
 //! ```
 //!
@@ -18,6 +19,7 @@ mod host;
 mod links;
 mod logs;
 mod overlay;
+pub(crate) mod pods;
 mod probes;
 pub(crate) mod remote;
 #[cfg(feature = "ssh")]

@@ -1,0 +1,116 @@
+//! The permissions that a run needs: checks them, and writes the RBAC objects that grant them.
+
+use cluster::kubectl::Kubectl;
+use serde_json::{Value, json};
+
+use super::PodSelection;
+
+/// The group to which the printed objects grant the permissions.
+const GROUP: &str = "schism";
+
+struct Rule<'a> {
+    namespace: &'a str,
+    api_group: &'static str,
+    resource: &'static str,
+    verbs: &'static [&'static str],
+}
+
+fn rules(selection: &PodSelection) -> Vec<Rule<'_>> {
+    let (own, agents) = (&*selection.namespace, &*selection.agent_namespace);
+    let rule = |namespace, api_group, resource, verbs| Rule {
+        namespace,
+        api_group,
+        resource,
+        verbs,
+    };
+    let mut rules = vec![
+        rule(own, "", "namespaces", &["get"]),
+        rule(own, "", "pods", &["list"]),
+        rule(own, "", "services", &["list"]),
+        rule(own, "", "events", &["list"]),
+        rule(
+            agents,
+            "batch",
+            "jobs",
+            &["create", "get", "list", "patch", "delete"],
+        ),
+        rule(agents, "", "pods", &["get", "list"]),
+        rule(agents, "", "pods/exec", &["create", "get"]),
+    ];
+    rules.extend((selection.workload()).map(|(resource, _)| rule(own, "apps", resource, &["get"])));
+    rules
+}
+
+/// Fails with the missing permissions, and the objects that grant them.
+pub(super) async fn require(kubectl: &Kubectl, selection: &PodSelection) -> Result<(), String> {
+    let (rules, mut reviews, mut names) = (rules(selection), Vec::new(), Vec::new());
+    for (rule, verb) in rules
+        .iter()
+        .flat_map(|it| it.verbs.iter().map(move |verb| (it, verb)))
+    {
+        let (resource, subresource) = rule.resource.split_once('/').unwrap_or((rule.resource, ""));
+        reviews.push(json!({
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SelfSubjectAccessReview",
+            "spec": { "resourceAttributes": {
+                "namespace": rule.namespace, "group": rule.api_group, "resource": resource,
+                "subresource": subresource, "verb": verb,
+                "name": if resource == "namespaces" { rule.namespace } else { "" },
+            }},
+        }));
+        names.push(format!("{verb} {} in `{}`", rule.resource, rule.namespace));
+    }
+    let list = json!({ "apiVersion": "v1", "kind": "List", "items": reviews }).to_string();
+    let args = [
+        "create",
+        "--validate=false",
+        "--filename=-",
+        "--output=json",
+    ];
+    let output = kubectl.run(&selection.namespace, &args, &list).await?;
+    let mut answers = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
+    names.retain(|_| !matches!(answers.next(), Some(Ok(it)) if it["status"]["allowed"] == true));
+    match names.is_empty() {
+        true => Ok(()),
+        false => Err(format!(
+            "the context `{}` may not {}\nhint: have these objects applied, and join the group \
+             `{GROUP}`:\n{}",
+            selection.context,
+            names.join(", "),
+            manifest(selection)
+        )),
+    }
+}
+
+/// The agents' namespace, and a Role and a RoleBinding for each namespace, as YAML.
+pub(super) fn manifest(selection: &PodSelection) -> String {
+    let mut yaml = format!(
+        "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {:?}\n  \
+         labels: {{pod-security.kubernetes.io/enforce: privileged}}\n",
+        selection.agent_namespace
+    );
+    for namespace in [&selection.namespace, &selection.agent_namespace] {
+        let head = |kind: &str| {
+            format!(
+                "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\n\
+                 metadata: {{name: schism, namespace: {namespace:?}}}\n"
+            )
+        };
+        yaml += &(head("Role") + "rules:\n");
+        for rule in rules(selection)
+            .iter()
+            .filter(|it| it.namespace == namespace)
+        {
+            yaml += &format!(
+                "  - {{apiGroups: [{:?}], resources: [{:?}], verbs: {:?}}}\n",
+                rule.api_group, rule.resource, rule.verbs
+            );
+        }
+        yaml += &head("RoleBinding");
+        yaml += "roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: schism}\n";
+        yaml += &format!(
+            "subjects: [{{apiGroup: rbac.authorization.k8s.io, kind: Group, name: {GROUP}}}]\n"
+        );
+    }
+    yaml
+}
