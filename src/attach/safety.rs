@@ -7,7 +7,7 @@ use params::{Params, SpecError};
 use serde_json::Value;
 
 use super::file::AttachFile;
-use crate::suite::Cell;
+use crate::suite::{Action, Cell};
 
 /// The built-in faults that change neither data nor membership. A new fault is refused until it is
 /// listed here.
@@ -172,6 +172,13 @@ fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, 
         refusals.insert(
             "a file trigger needs control of the cluster's disks: use another `on`".to_owned(),
         );
+    }
+    let mut actions = cell.phases.iter().map(|step| &step.action);
+    if actions.any(|action| matches!(action, Action::WaitForCommand { .. })) {
+        refusals.insert("a step's command may change any data: use `log` or `writes`".to_owned());
+    }
+    if cell.command.is_some() {
+        refusals.insert("a `command` does not keep to the key prefix: use a workload".to_owned());
     }
     let mut conditions = cell.faults.iter().map(|fault| &fault.until);
     if conditions.any(|until| matches!(until, Some(Until::Command(_)))) {

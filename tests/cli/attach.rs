@@ -186,6 +186,10 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
             "system-params = { pre-vote = true }",
             "assumes `pre-vote = true`",
         ),
+        (
+            "phases = [{ wait = { command = 'true' } }]",
+            "may change any data",
+        ),
         ("nodes = 5", "`hosts` lists 3"),
         ("system = 'conclave'", "the attached cluster is etcd"),
     ] {

@@ -13,7 +13,7 @@ start() {
 wait_for() {
     until "$@" >/dev/null 2>&1; do
         if [ "$SECONDS" -gt 240 ]; then
-            tail -n 5 "$STATE"/*.log "$STATE"/node?/*.log >&2
+            tail -n 5 "$STATE"/node?/*.log "$STATE"/*.log >&2
             echo "the cluster did not start: timed out on $*" >&2
             exit 1
         fi

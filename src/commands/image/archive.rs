@@ -11,11 +11,14 @@ use sha2::{Digest, Sha256};
 /// Writes the root file system `root` and, at `executable`, the running program.
 pub(super) fn write(path: &Path, image: &str, root: File, executable: &str) -> io::Result<()> {
     let mut own = tar::Builder::new(tempfile::tempfile()?);
+    // Container runtimes do not read sparse entries.
+    own.sparse(false);
     let name = executable.trim_start_matches('/');
     own.append_file(name, &mut File::open("/proc/self/exe")?)?;
 
     let new = tempfile::NamedTempFile::new_in(".")?;
     let (mut archive, mut digests) = (tar::Builder::new(new), Vec::new());
+    archive.sparse(false);
     let layers = ["root.tar", "schism.tar"];
     for (name, mut layer) in layers.into_iter().zip([root, own.into_inner()?]) {
         let mut digest = Sha256::new();
