@@ -129,8 +129,11 @@ fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)
     let allowed = history
         .events()
         .filter(|event| event.is_observer() && event.f() == "expected-exit")
-        .filter(|&exit| text_field(exit, "how") != "exit status 0")
-        .map(|exit| (exit, "`restart`".to_owned()));
+        .filter_map(|exit| match text_field(exit, "excuse") {
+            "?" if text_field(exit, "how") == "exit status 0" => None,
+            "?" => Some((exit, "`restart`".to_owned())),
+            excuse => Some((exit, excuse.to_owned())),
+        });
     let mut kinds: BTreeMap<_, (u64, u64)> = BTreeMap::new();
     for (exit, excuse) in by_faults.chain(allowed) {
         let kind = (

@@ -24,7 +24,8 @@ pub struct ServiceControl {
     pub pid: String,
     /// A script that starts the service in the background.
     pub start: String,
-    /// A script that stops the service, and keeps its supervisor from restarting it.
+    /// A script that stops the service, and keeps its supervisor from restarting it. If it is empty,
+    /// the supervisor restarts the service after any exit, and `start` only waits for that.
     pub stop: String,
 }
 
@@ -51,6 +52,7 @@ pub struct Attachment {
     /// The services.
     pub services: Vec<ServiceControl>,
     /// A command that deletes the run's data and prints a client response with the number of
-    /// deleted keys. It is repeated until that number is 0 or its timeout expires.
+    /// deleted keys. It is repeated until that number is 0 or its timeout expires. Its script is
+    /// empty if there is nothing to delete.
     pub cleanup: ShellCommand,
 }

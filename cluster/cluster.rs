@@ -2,6 +2,7 @@
 //! backend, which creates the parts and passes them to [`Cluster::assemble`].
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{mpsc, oneshot};
@@ -16,14 +17,38 @@ use crate::network::Network;
 use crate::node::{CreatedNode, Node, NodeEvent};
 use crate::protocol::{AgentEvent, NodeEventKind};
 
-type Subscribers = Arc<Mutex<Vec<mpsc::UnboundedSender<NodeEvent>>>>;
+/// The receivers of a cluster's events.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Subscribers(Arc<Mutex<Vec<mpsc::UnboundedSender<NodeEvent>>>>);
+
+impl Subscribers {
+    /// Connects to an agent, whose events are passed on until `is_muted`. The node can be used once
+    /// the future has completed.
+    pub(crate) fn connect(
+        &self,
+        made: CreatedNode,
+        index: usize,
+        is_muted: Arc<AtomicBool>,
+    ) -> (Node, impl Future<Output = Result<(), Error>> + use<>) {
+        let (name, (sender, ready)) = (made.name.clone(), oneshot::channel());
+        let clock = made.copies.is_some().then(Arc::<RemoteClock>::default);
+        let listen = event_forwarder(name.clone(), clock.clone(), sender, self.clone(), is_muted);
+        let node = Node::connect_agent(made, index, clock, listen);
+        (node.clone(), async move {
+            ready.await.map_err(|_| Error::Closed(name))?;
+            node.estimate_clock_offset().await?;
+            tokio::spawn(node.send_heartbeats());
+            Ok(())
+        })
+    }
+}
 
 /// A running cluster. Dropping it also destroys it, without waiting.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
     network: Network,
-    subscribers: Subscribers,
+    pub(crate) subscribers: Subscribers,
     made: Box<dyn Nodes>,
     pub(crate) guests: Vec<Guest>,
 }
@@ -38,16 +63,9 @@ impl Cluster {
         let subscribers = Subscribers::default();
         let (mut nodes, mut ready) = (Vec::new(), Vec::new());
         for (index, made) in made.into_iter().enumerate() {
-            let (sender, receiver) = oneshot::channel();
-            ready.push((made.name.clone(), receiver));
-            let clock = made.copies.is_some().then(Arc::<RemoteClock>::default);
-            let listen = event_forwarder(
-                made.name.clone(),
-                clock.clone(),
-                sender,
-                Arc::clone(&subscribers),
-            );
-            nodes.push(Node::connect_agent(made, index, clock, listen));
+            let (node, is_ready) = subscribers.connect(made, index, Arc::default());
+            nodes.push(node);
+            ready.push(is_ready);
         }
         let cluster = Self {
             network: Network::new(backend.fabric(&nodes), names),
@@ -56,14 +74,7 @@ impl Cluster {
             made: backend,
             guests: Vec::new(),
         };
-        for (name, receiver) in ready {
-            receiver.await.map_err(|_| Error::Closed(name))?;
-        }
-        futures_util::future::try_join_all(cluster.nodes.iter().map(Node::estimate_clock_offset))
-            .await?;
-        for node in &cluster.nodes {
-            tokio::spawn(node.clone().send_heartbeats());
-        }
+        futures_util::future::try_join_all(ready).await?;
         cluster.made.on_agents_ready(&cluster.nodes);
         Ok(cluster)
     }
@@ -130,7 +141,7 @@ impl Cluster {
     #[must_use]
     pub fn events(&self) -> Events {
         let (sender, receiver) = mpsc::unbounded_channel();
-        lock(&self.subscribers).push(sender);
+        lock(&self.subscribers.0).push(sender);
         Events { receiver }
     }
 
@@ -170,6 +181,7 @@ fn event_forwarder(
     clock: Option<Arc<RemoteClock>>,
     ready: oneshot::Sender<()>,
     subscribers: Subscribers,
+    is_muted: Arc<AtomicBool>,
 ) -> impl FnMut(PeerEvent) + Send + 'static {
     let mut ready = Some(ready);
     move |peer_event| {
@@ -193,10 +205,13 @@ fn event_forwarder(
                 }
             }
         };
+        if is_muted.load(Ordering::Relaxed) {
+            return;
+        }
         if let Some(clock) = &clock {
             clock.to_local(&mut kind);
         }
-        lock(&subscribers).retain(|subscriber| {
+        lock(&subscribers.0).retain(|subscriber| {
             subscriber
                 .send(NodeEvent {
                     node: name.clone(),

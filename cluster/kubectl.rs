@@ -1,10 +1,17 @@
 //! Runs `kubectl`, which brings the user's credentials, against one named context.
 
 use std::process::Stdio;
+use std::time::Duration;
 
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::Signal;
 use serde_json::Value;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
+
+/// A watch fails after this many connections in a row without an event.
+const WATCH_ATTEMPTS: usize = 5;
+const WATCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// The `kubectl` of one context. The current context is never used.
 #[derive(Debug, Clone)]
@@ -19,6 +26,12 @@ impl Kubectl {
     pub fn for_context(context: &str) -> Option<Kubectl> {
         let context = context.to_owned();
         (!context.is_empty()).then_some(Kubectl { context })
+    }
+
+    /// The name of the context.
+    #[must_use]
+    pub fn context(&self) -> &str {
+        &self.context
     }
 
     pub(crate) fn command(&self, namespace: &str) -> Command {
@@ -57,6 +70,59 @@ impl Kubectl {
                 stderr.trim().lines().next_back().unwrap_or("failed")
             )),
         }
+    }
+
+    /// Passes each object of a collection to `on_change`, and then each change of one, with whether it
+    /// was deleted. A query parameter selects them. No change is skipped if the connection is renewed.
+    ///
+    /// Returns only after a failure, with its reason.
+    pub async fn watch(
+        &self,
+        collection: &str,
+        (key, value): (&str, &str),
+        mut on_change: impl FnMut(Value, bool),
+    ) -> String {
+        let value = String::from_iter(value.bytes().map(|byte| format!("%{byte:02X}")));
+        let list = format!("--raw={collection}?{key}={value}");
+        let mut listed: Value = match self.run("default", &["get", &list], "").await {
+            Ok(json) => serde_json::from_str(&json).unwrap_or_default(),
+            Err(why) => return why,
+        };
+        let (mut version, mut failures) =
+            (text(&listed["metadata"]["resourceVersion"]).to_owned(), 0);
+        for object in listed["items"].as_array_mut().into_iter().flatten() {
+            on_change(object.take(), false);
+        }
+        while failures < WATCH_ATTEMPTS {
+            let mut command = self.command("default");
+            command.args([
+                "get",
+                &format!("{list}&watch=1&allowWatchBookmarks=1&resourceVersion={version}"),
+            ]);
+            command.stdin(Stdio::null()).stdout(Stdio::piped());
+            // SAFETY: the closure only makes a system call.
+            unsafe { command.pre_exec(|| Ok(set_pdeathsig(Signal::SIGKILL)?)) };
+            let mut child = match command.stderr(Stdio::null()).kill_on_drop(true).spawn() {
+                Ok(child) => child,
+                Err(why) => return format!("cannot run `kubectl`: {why}"),
+            };
+            let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+            while let Ok(Some(line)) = lines.next_line().await
+                && let Ok(mut event) = serde_json::from_str::<Value>(&line)
+            {
+                let object = event["object"].take();
+                text(&object["metadata"]["resourceVersion"]).clone_into(&mut version);
+                match text(&event["type"]) {
+                    "ERROR" => return format!("the watch failed: {}", text(&object["message"])),
+                    "BOOKMARK" => {}
+                    kind => on_change(object, kind == "DELETED"),
+                }
+                failures = 0;
+            }
+            failures += 1;
+            tokio::time::sleep(WATCH_PAUSE).await;
+        }
+        format!("`kubectl` cannot watch {collection}")
     }
 
     /// Runs `kubectl get`.

@@ -48,7 +48,9 @@ pub use backends::containers::{ContainerLauncher, Image, Privileges, images, swe
 pub use backends::files::own_program;
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
-pub use backends::machines::pods::{AgentPods, create_in_pods, executable_path_in_image};
+pub use backends::machines::pods::{
+    AgentPods, PodAgents, TargetPod, create_in_pods, executable_path_in_image,
+};
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
 pub use backends::trial::try_out;
 pub use backends::vm::image::GuestImage;
@@ -63,7 +65,7 @@ pub use evidence::{
 };
 pub use links::{Applied, LinkCount, LinkCounters, LinkMatrix, LinkPolicy};
 pub use network::Network;
-pub use node::{Node, NodeEvent, Pipe};
+pub use node::{Node, NodeEvent, NodePod, Pipe};
 pub use ports::Ports;
 pub use protocol::{
     CommandOutput, Exit, NodeEventKind, ProbeArrival, ProbeBurst, ServiceSpec, ShellCommand,

@@ -15,6 +15,8 @@ pub struct Network {
     fabric: Arc<dyn Fabric>,
     names: Arc<[String]>,
     baseline: Arc<OnceLock<LinkMatrix>>,
+    /// The matrix that the fabric was last given. Locked while one is applied.
+    applied: Arc<tokio::sync::Mutex<Option<LinkMatrix>>>,
 }
 
 impl Network {
@@ -23,6 +25,7 @@ impl Network {
             fabric,
             names,
             baseline: Arc::default(),
+            applied: Arc::default(),
         }
     }
 
@@ -61,18 +64,25 @@ impl Network {
         if *matrix.names() != *self.names {
             return Err(Error::ForeignMatrix);
         }
-        let Some(baseline) = self.baseline.get() else {
-            return self.fabric.apply(matrix).await;
-        };
         let mut both = matrix.clone();
-        for (from, to, policy) in baseline.impaired_links()? {
+        let baseline = self.baseline.get().map(LinkMatrix::impaired_links);
+        for (from, to, policy) in baseline.transpose()?.unwrap_or_default() {
             both.add(
                 &self.names[usize::from(from)],
                 &self.names[usize::from(to)],
                 policy,
             )?;
         }
-        self.fabric.apply(&both).await
+        let mut applied = self.applied.lock().await;
+        self.fabric.apply(applied.insert(both)).await
+    }
+
+    /// Applies the latest matrix again, after the address of a node has changed.
+    pub(crate) async fn reapply(&self) -> Result<(), Error> {
+        match &*self.applied.lock().await {
+            Some(matrix) => self.fabric.apply(matrix).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Reads the counters of all links.

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use crate::evidence::{
     ClockEvidence, ClockUsage, FreezeEvidence, KillEvidence, MachineClock, ProcessState,
     ThawEvidence,
 };
+use crate::lock::lock;
 use crate::protocol::{
     ClockSkew, CommandOutput, HEARTBEAT_PERIOD, Measurement, MeasurementResult, NodeEventKind,
     ProbeArrival, ProbeBurst, Request, ServiceSpec, ShellCommand,
@@ -82,6 +83,31 @@ struct Inner {
     peer: Arc<Peer>,
     /// The estimate of its clock, if the node is remote.
     clock: Option<Arc<RemoteClock>>,
+    pod: Mutex<Option<NodePod>>,
+}
+
+/// The Kubernetes pod that currently runs a node's services.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NodePod {
+    /// The agent in the pod's network, on its host. The node passes it the requests for faults.
+    pub agent: Node,
+    /// Whether the pod was deleted, and has no replacement yet.
+    pub is_gone: bool,
+    /// The number of times that the node's pod has gone or come.
+    pub generation: u64,
+    /// The TCP addresses of the Kubernetes Services that lead only to this node.
+    pub service_addresses: Vec<SocketAddr>,
+    /// The names of the node's services, which are containers of the pod.
+    pub containers: Vec<String>,
+}
+
+impl NodePod {
+    pub(crate) fn service_ips(&self) -> Vec<IpAddr> {
+        let mut ips = Vec::from_iter(self.service_addresses.iter().map(SocketAddr::ip));
+        ips.dedup();
+        ips
+    }
 }
 
 impl Node {
@@ -100,6 +126,7 @@ impl Node {
                 dir: made.dir,
                 copies: made.copies,
                 clock,
+                pod: Mutex::default(),
             }),
         }
     }
@@ -122,6 +149,37 @@ impl Node {
         self.inner.addr
     }
 
+    /// The address at which the other servers see the node. It differs from [`Node::addr`] once the
+    /// node's pod has been replaced.
+    #[must_use]
+    pub fn current_addr(&self) -> IpAddr {
+        self.beside_services().addr()
+    }
+
+    /// The node's pod, if it is attached to one.
+    #[must_use]
+    pub fn pod(&self) -> Option<NodePod> {
+        lock(&self.inner.pod).clone()
+    }
+
+    pub(crate) fn set_pod(&self, pod: NodePod) {
+        *lock(&self.inner.pod) = Some(pod);
+    }
+
+    /// The agent that sees the processes and the network of the node's services: that of its pod, or
+    /// else its own.
+    #[must_use]
+    pub fn beside_services(&self) -> Node {
+        self.pod().map_or_else(|| self.clone(), |pod| pod.agent)
+    }
+
+    fn handler_of(&self, request: &Request) -> Node {
+        let pod = self
+            .pod()
+            .filter(|pod| request.concerns_pod(&pod.containers));
+        pod.map_or_else(|| self.clone(), |pod| pod.agent)
+    }
+
     /// The node's directory as the node sees it, which is the working directory of its processes.
     /// For a remote node, it is not a path on the controller.
     #[must_use]
@@ -133,7 +191,8 @@ impl Node {
         &self,
         request: Request,
     ) -> Result<A, Error> {
-        Ok(self.inner.peer.call(request, Bytes::new()).await?.0)
+        let handler = self.handler_of(&request);
+        Ok(handler.inner.peer.call(request, Bytes::new()).await?.0)
     }
 
     /// Sends a request, and converts the timestamps of the response to the controller's clock.
@@ -141,8 +200,9 @@ impl Node {
         &self,
         request: Request,
     ) -> Result<A, Error> {
-        let mut response = self.call_agent(request).await?;
-        if let Some(clock) = &self.inner.clock {
+        let handler = self.handler_of(&request);
+        let mut response = handler.call_agent(request).await?;
+        if let Some(clock) = &handler.inner.clock {
             clock.to_local(&mut response);
         }
         Ok(response)
@@ -190,6 +250,7 @@ impl Node {
 
     pub(crate) fn close(&self) {
         self.inner.peer.close();
+        self.pod().inspect(|pod| pod.agent.close());
     }
 
     /// Writes a file atomically, relative to the node's directory, and creates its parents.
@@ -493,9 +554,11 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if `/proc` cannot be read there.
     pub async fn vitals(&self, after_ns: u64) -> Result<Vitals, Error> {
-        let clock = self.inner.clock.as_ref();
+        let agent = self.beside_services();
+        let clock = agent.inner.clock.as_ref();
         let after_ns = clock.map_or(after_ns, |clock| clock.to_remote(after_ns));
-        self.call_agent_in_local_time(Request::Vitals { after_ns })
+        agent
+            .call_agent_in_local_time(Request::Vitals { after_ns })
             .await
     }
 

@@ -227,6 +227,36 @@ pub(crate) enum Request {
     Measure(Measurement),
 }
 
+impl Request {
+    /// Whether the agent inside a Kubernetes pod with these services must handle the request.
+    pub(crate) fn concerns_pod(&self, services: &[String]) -> bool {
+        match self {
+            Request::Start {
+                spec: ServiceSpec { name: service, .. },
+            }
+            | Request::Freeze { service }
+            | Request::Thaw { service }
+            | Request::Skew { service, .. }
+            | Request::Unskew { service }
+            | Request::Clocks { service }
+            | Request::ClockUsage { service }
+            | Request::Kill { service, .. }
+            | Request::Stop { service, .. }
+            | Request::Processes { service } => {
+                let (name, _) = service_and_program(service);
+                services.iter().any(|own| own == name)
+            }
+            Request::Inspect(_)
+            | Request::SendProbe { .. }
+            | Request::ProbeArrivals { .. }
+            | Request::ProbeCount { .. }
+            | Request::Links(_)
+            | Request::Dropped => true,
+            _ => false,
+        }
+    }
+}
+
 /// Probes that are sent back to back, numbered from zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeBurst {

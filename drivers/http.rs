@@ -8,6 +8,7 @@
 //! failure is indefinite.
 
 pub(crate) mod stream;
+mod tls;
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -21,6 +22,7 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::client::{Failure, OpTimeout, TimedOut};
@@ -29,7 +31,12 @@ use crate::client::{Failure, OpTimeout, TimedOut};
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 type Sender = SendRequest<Full<Bytes>>;
-type Driver = Pin<Box<http1::Connection<TokioIo<TcpStream>, Full<Bytes>>>>;
+type Driver = Pin<Box<http1::Connection<TokioIo<Box<dyn Socket>>, Full<Bytes>>>>;
+
+/// A TCP connection, with or without TLS.
+trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync + std::fmt::Debug {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync + std::fmt::Debug> Socket for T {}
 
 /// A server's address, and the connection to it if one is open.
 #[derive(Debug)]
@@ -37,6 +44,7 @@ pub struct Endpoint {
     addr: SocketAddr,
     host: HeaderValue,
     open: Option<IdleConnection>,
+    may_use_tls: bool,
 }
 
 #[derive(Debug)]
@@ -60,8 +68,20 @@ impl Endpoint {
     /// Creates an endpoint without connecting.
     pub fn new(addr: SocketAddr) -> Endpoint {
         let host = HeaderValue::from_str(&addr.to_string()).expect("an address is a header value");
-        let open = None;
-        Endpoint { addr, host, open }
+        Endpoint {
+            addr,
+            host,
+            open: None,
+            may_use_tls: false,
+        }
+    }
+
+    /// Creates an endpoint that uses TLS if the environment has `TLS_CA`.
+    pub(crate) fn with_optional_tls(addr: SocketAddr) -> Endpoint {
+        Endpoint {
+            may_use_tls: true,
+            ..Endpoint::new(addr)
+        }
     }
 
     /// Posts a JSON body and waits for the response.
@@ -140,11 +160,20 @@ impl Endpoint {
         Ok(IdleConnection { sender, driver })
     }
 
-    async fn connect(&self, op_timeout: &mut OpTimeout) -> Result<TcpStream, Failure> {
+    async fn connect(&self, op_timeout: &mut OpTimeout) -> Result<Box<dyn Socket>, Failure> {
+        let tls = match self.may_use_tls {
+            true => tls::FROM_ENVIRONMENT
+                .as_ref()
+                .map_err(|why| unreachable_failure(why))?,
+            false => &None,
+        };
         let connecting = async {
             let socket = TcpStream::connect(self.addr).await?;
             socket.set_nodelay(true)?;
-            Ok::<_, std::io::Error>(socket)
+            Ok::<Box<dyn Socket>, std::io::Error>(match tls {
+                Some(tls) => Box::new(tls.connect(self.addr.ip().into(), socket).await?),
+                None => Box::new(socket),
+            })
         };
         op_timeout
             .wait(connecting)

@@ -53,6 +53,16 @@ pub enum SecretError {
     },
 }
 
+/// Whether a variable's value may appear in results.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Exposure {
+    /// It is a secret.
+    Masked,
+    /// It may appear.
+    Shown,
+}
+
 /// The secrets of a system. `Debug` prints only their names.
 #[derive(Clone)]
 pub struct Secrets {

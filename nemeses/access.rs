@@ -3,6 +3,7 @@
 //! in `live.rs`.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use cluster::actions::{ActionCall, ActionReport};
@@ -58,6 +59,18 @@ pub trait ClusterAccess: Send + Sync {
     /// counters.
     async fn traffic(&self) -> Result<Option<Traffic>, Error> {
         Ok(None)
+    }
+
+    /// The nodes whose Kubernetes pod was deleted and has no replacement yet, and a number that
+    /// grows whenever they change.
+    fn absent_nodes(&self) -> (Vec<String>, u64) {
+        (Vec::new(), 0)
+    }
+
+    /// Connects from one server to each Kubernetes Service address that leads only to another, and
+    /// returns whether that succeeded.
+    async fn connect_through_services(&self, _from: &str, _to: &str) -> Vec<(SocketAddr, bool)> {
+        Vec::new()
     }
 
     /// Sends `count` probe datagrams with this nonce from one node to the agent of another.

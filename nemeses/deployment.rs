@@ -34,6 +34,34 @@ pub trait Deployment: Send + Sync {
         false
     }
 
+    /// Whether a node's services run in a Kubernetes pod, which restarts them by itself.
+    fn is_pod(&self, _node: &str) -> bool {
+        false
+    }
+
+    /// Asks Kubernetes to remove the pod of a node, and returns its name.
+    async fn remove_pod(&self, node: &str, _removal: PodRemoval) -> Result<String, String> {
+        Err(format!("{node} is not a Kubernetes pod"))
+    }
+
+    /// Checks that restarted and replaced pods are still being followed.
+    ///
+    /// # Errors
+    /// Why the run has to stop.
+    fn check_pods_followed(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Why a node may have been outside its link faults since this time of the run, if it may.
+    fn link_interruption(&self, _node: &str, _since_ns: u64) -> Option<String> {
+        None
+    }
+
+    /// Why Kubernetes stopped a service of a node since this time of the run, if it did.
+    fn process_interruption(&self, _node: &str, _since_ns: u64) -> Option<String> {
+        None
+    }
+
     /// The nodes that may be added to the cluster.
     fn spares(&self) -> Vec<String>;
 
@@ -69,4 +97,16 @@ pub enum Requirement {
     Spare,
     /// The fault's targets must be servers.
     Servers,
+    /// The servers must be Kubernetes pods.
+    Pods,
+}
+
+/// A way to remove a Kubernetes pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PodRemoval {
+    /// A deletion, with the pod's own grace period.
+    Delete,
+    /// An eviction, which a disruption budget may refuse.
+    Evict,
 }

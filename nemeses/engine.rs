@@ -423,6 +423,13 @@ impl Nemesis {
             )
             .await;
         run.update_outcome(id, |outcome| outcome.landed &= held.is_ok() && still);
+        if let Some(why) = injection.strike().interruption(since_ns, still) {
+            let evidence = format!("cut short: {why}");
+            run.write_ledger(Some(id), Step::Held, &Err(evidence.clone().into()));
+            run.update_outcome(id, |outcome| {
+                (outcome.landed, outcome.evidence) = (false, evidence)
+            });
+        }
     }
 
     /// Verifies an installed fault, and that the call that triggered it was held until now.

@@ -6,10 +6,12 @@ mod clock;
 mod clock_drift;
 mod corrupt;
 mod cut;
+mod delete_pod;
 mod disk_error;
 mod disk_full;
 mod disk_slow;
 mod duplicate;
+mod evict;
 mod freeze;
 mod kill;
 mod lossy;
@@ -57,6 +59,8 @@ pub static FAULTS: &[&dyn Fault] = &[
     &corrupt::FAULT,
     &wipe::FAULT,
     &rollback::FAULT,
+    &delete_pod::FAULT,
+    &evict::FAULT,
 ];
 
 /// The parameters that every fault takes.

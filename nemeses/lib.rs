@@ -38,6 +38,7 @@ mod majority;
 mod membership;
 mod overlap;
 mod plan;
+mod pods;
 mod probe;
 mod processes;
 mod random_plan;
@@ -58,7 +59,7 @@ pub use capability::{Capabilities, Capability, Lack, UnsupportedFaultError, refu
 pub use cluster::actions::file_trigger::{FileCall, FileTrigger};
 pub use contact::Contact;
 pub use dense_plan::{DenseOptions, random_v4};
-pub use deployment::{Deployment, Requirement};
+pub use deployment::{Deployment, PodRemoval, Requirement};
 pub use docs::markdown;
 pub use effect::{ANY_EXIT, Effect};
 #[expect(deprecated, reason = "kept for compatibility")]

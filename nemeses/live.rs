@@ -1,7 +1,9 @@
 //! Cluster access for a running cluster. Each method is one request to a node's agent or to the
 //! network. Timestamps in evidence are converted to the run's clock.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::actions::{Action, ActionCall, ActionReport};
@@ -13,6 +15,9 @@ use cluster::{
 
 use crate::access::{ClusterAccess, DropCounts};
 use crate::run::Clock;
+
+/// A connection through a Service that takes longer counts as blocked.
+const CONNECT_WITHIN: Duration = Duration::from_millis(300);
 
 /// Restarts the services and clients of a run, whose commands the nemesis does not know.
 #[async_trait]
@@ -88,7 +93,7 @@ impl ClusterAccess for OnCluster {
         Ok(applied)
     }
 
-    fn baseline_latency(&self, from: &str, to: &str) -> std::time::Duration {
+    fn baseline_latency(&self, from: &str, to: &str) -> Duration {
         self.network.baseline_latency(from, to)
     }
 
@@ -103,9 +108,29 @@ impl ClusterAccess for OnCluster {
         self.network.traffic().await
     }
 
+    fn absent_nodes(&self) -> (Vec<String>, u64) {
+        let pods = Vec::from_iter(self.nodes.iter().filter_map(Node::pod));
+        let absent = pods.iter().filter(|pod| pod.is_gone);
+        (
+            absent.map(|pod| pod.agent.name().to_owned()).collect(),
+            pods.iter().map(|pod| pod.generation).sum(),
+        )
+    }
+
+    async fn connect_through_services(&self, from: &str, to: &str) -> Vec<(SocketAddr, bool)> {
+        let [Some(from), Some(to)] = [from, to].map(|name| self.node(name).ok()?.pod()) else {
+            return Vec::new();
+        };
+        let attempts = to.service_addresses.iter().map(async |&address| {
+            let connected = from.agent.connect(address, CONNECT_WITHIN).await;
+            (address, connected.is_ok())
+        });
+        futures_util::future::join_all(attempts).await
+    }
+
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error> {
         self.node(from)?
-            .send_probe(self.node(to)?.addr(), nonce, count)
+            .send_probe(self.node(to)?.current_addr(), nonce, count)
             .await
     }
 
@@ -115,7 +140,7 @@ impl ClusterAccess for OnCluster {
 
     async fn send_burst(&self, from: &str, to: &str, burst: ProbeBurst) -> Result<(), Error> {
         self.node(from)?
-            .send_burst(self.node(to)?.addr(), burst)
+            .send_burst(self.node(to)?.current_addr(), burst)
             .await
     }
 

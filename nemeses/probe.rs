@@ -6,7 +6,7 @@
 //! (another fault was injected or healed), the result is discarded and probing is repeated.
 //!
 //! A fault that is limited to ports is probed from each of them, and from the agent's own port,
-//! which it must not affect.
+//! which it must not affect. Links of a Kubernetes pod that is being replaced cannot be probed.
 
 mod bursts;
 
@@ -75,6 +75,12 @@ pub(crate) enum ExpectedState {
     Healed,
 }
 
+impl ExpectedState {
+    fn is_absence_of_fault(self) -> bool {
+        matches!(self, ExpectedState::Healed | ExpectedState::Unaffected)
+    }
+}
+
 /// Probes the links and ports of a fault with this policy for the expected state.
 pub(crate) async fn verify_link_state(
     installed: &ClusterChanges,
@@ -110,7 +116,7 @@ pub(crate) async fn verify_link_state(
     } else {
         observed = try_join_all(ports).await?;
     }
-    if !matches!(expected, ExpectedState::Healed | ExpectedState::Unaffected) {
+    if !expected.is_absence_of_fault() {
         observed.push(labelled(None, ExpectedState::Unaffected).await?);
     }
     let (says, facts): (Vec<_>, Vec<_>) = observed
@@ -129,10 +135,16 @@ async fn verify_links_on_port(
 ) -> Proof {
     let probe_error = |error: Error| Evidence::says(format!("cannot probe the links: {error}"));
     for _ in 0..ROUNDS_MAX {
-        let merged = installed
+        let mut merged = installed
             .snapshot_link_policies(port)
             .await
             .map_err(probe_error)?;
+        let (absent, pod_generation) = installed.access.absent_nodes();
+        let links = &without_absent_nodes(links, &absent, &mut merged).map_err(probe_error)?;
+        if links.is_empty() && !absent.is_empty() && !expected.is_absence_of_fault() {
+            let absent = absent.join(", ");
+            return Err(format!("cut short: the pod of {absent} is being replaced").into());
+        }
         let proof = match expected {
             ExpectedState::Cut => verify_links_partitioned(installed, links, &merged).await,
             ExpectedState::Lossy(loss) => verify_packet_loss(installed, links, &merged, loss).await,
@@ -147,6 +159,9 @@ async fn verify_links_on_port(
             }
             ExpectedState::Healed => verify_links_healed(installed, links, &merged).await,
         };
+        if installed.access.absent_nodes().1 != pod_generation {
+            continue;
+        }
         let proof = proof.map_err(probe_error)?;
         let after = installed
             .snapshot_link_policies(port)
@@ -159,6 +174,47 @@ async fn verify_links_on_port(
     Err(Evidence::says(
         "the links kept changing during probing".to_owned(),
     ))
+}
+
+/// The links between present nodes. All others are marked as cut, so that none is a control link.
+fn without_absent_nodes(
+    links: &BTreeSet<Link>,
+    absent: &[String],
+    merged: &mut LinkSnapshot,
+) -> Result<BTreeSet<Link>, Error> {
+    for node in absent {
+        for other in merged
+            .matrix
+            .names()
+            .to_vec()
+            .iter()
+            .filter(|other| *other != node)
+        {
+            merged.matrix.add(node, other, LinkPolicy::CUT)?;
+            merged.matrix.add(other, node, LinkPolicy::CUT)?;
+        }
+    }
+    let is_present = |(from, to): &&Link| !absent.contains(from) && !absent.contains(to);
+    Ok(links.iter().filter(is_present).cloned().collect())
+}
+
+/// Verifies that no connection passes a cut link through a Kubernetes Service. A connection needs
+/// both directions, so it must fail from either end. Returns how many were tried.
+async fn verify_services_blocked(
+    installed: &ClusterChanges,
+    links: &BTreeSet<Link>,
+) -> Result<usize, Evidence> {
+    let pairs = BTreeSet::from_iter(links.iter().flat_map(|(from, to)| [(from, to), (to, from)]));
+    let attempts = pairs.iter().map(async |&(from, to)| {
+        let tried = installed.access.connect_through_services(from, to).await;
+        match tried.iter().find(|(_, is_connected)| *is_connected) {
+            Some((address, _)) => Err(format!(
+                "{from} still reaches {to} at its Service {address}"
+            )),
+            None => Ok(tried.len()),
+        }
+    });
+    Ok(try_join_all(attempts).await?.into_iter().sum())
 }
 
 async fn verify_links_partitioned(
@@ -176,7 +232,17 @@ async fn verify_links_partitioned(
     };
     let observed = send_and_count_probes(installed, merged.port, &watched, PROBES, enough).await?;
     let (cut, control) = observed.split_at(links.len());
-    Ok(check_partition_probe_counts(cut, control.first()))
+    let proof = check_partition_probe_counts(cut, control.first());
+    if merged.port.is_some() {
+        return Ok(proof);
+    }
+    let services = verify_services_blocked(installed, links).await;
+    Ok(proof.and_then(|mut evidence| {
+        if let tried @ 1.. = services? {
+            evidence.says += &format!("; 0 of {tried} connections through Services succeeded");
+        }
+        Ok(evidence)
+    }))
 }
 
 fn check_partition_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
@@ -436,7 +502,7 @@ async fn send_and_count_probes(
                 link: link.clone(),
                 sent: count,
                 received,
-                dropped: drops.at(from, to) - before.at(from, to),
+                dropped: drops.at(from, to).saturating_sub(before.at(from, to)),
             })
             .collect();
         if enough(&observed) || Instant::now() >= deadline {

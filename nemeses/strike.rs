@@ -65,6 +65,16 @@ impl Strike {
             .ok_or_else(|| "the nemesis was given no system definition".to_owned())
     }
 
+    /// How Kubernetes ended the fault early, if it did. A recheck that passed rules that out for
+    /// processes, but not for links.
+    pub(crate) fn interruption(&self, since_ns: u64, passed_recheck: bool) -> Option<String> {
+        let system = self.deployment.as_deref()?;
+        let mut ends = self.links().iter().flat_map(|(from, to)| [from, to]);
+        let mut stopped = self.nodes().into_iter().filter(|_| !passed_recheck);
+        ends.find_map(|node| system.link_interruption(node, since_ns))
+            .or_else(|| stopped.find_map(|node| system.process_interruption(node, since_ns)))
+    }
+
     /// Adds a field to the history events that this fault records from now on.
     pub(crate) fn annotate(&self, field: &str, value: impl Into<serde_json::Value>) {
         self.targets.annotate(self.id, field, value.into());

@@ -15,26 +15,36 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster::{Backend, Machine, Role};
+use params::{Params, SpecError};
 use report::result::Exit;
+use systems::System;
 
 use self::file::AttachFile;
 use self::kubernetes::AttachedPods;
 
+pub use self::safety::{NOT_ON_PODS, ON_PODS};
 pub use self::service::{Service, quote};
+use self::target::{AttachedCluster, server_services};
 use crate::suite::{self, Cell, Suite, print_error};
 use crate::{machines, output};
 
 impl Cell {
-    /// Whether the node's services were already running before the cell began.
+    /// Whether schism does not start the node's services.
     pub fn is_attached(&self, node: &str) -> bool {
-        self.attach
-            .as_ref()
-            .is_some_and(|attach| attach.services.contains_key(node))
+        self.attach.is_some() && self.roster().servers.iter().any(|server| server == node)
     }
 
     /// The Kubernetes pods that the cell tests, if any.
     pub fn attached_pods(&self) -> Option<&AttachedPods> {
-        self.attach.as_ref()?.pods.as_ref()
+        self.attach.as_ref()?.pods.as_deref()
+    }
+
+    /// Whether the cell's clients write to a cluster with other data, and so need a key prefix.
+    pub fn needs_key_prefix(&self) -> bool {
+        self.attach
+            .as_ref()
+            .is_some_and(|attach| !attach.is_deployed())
+            && !self.is_observed()
     }
 }
 
@@ -42,19 +52,27 @@ impl Cell {
 enum Servers {
     /// All hosts of a run, and how many of them are servers.
     Hosts(Vec<Machine>, usize),
-    Pods(Box<AttachedPods>),
+    Pods(Arc<AttachedPods>),
+}
+
+fn refuse(why: impl std::fmt::Display) -> Exit {
+    output::error(why);
+    Exit::Usage
 }
 
 impl Servers {
-    async fn find(file: &AttachFile, machines: Option<&Path>) -> Result<Servers, Exit> {
-        let refuse = |why: &str| {
-            output::error(why);
-            Exit::Usage
-        };
+    async fn find(
+        file: &AttachFile,
+        machines: Option<&Path>,
+        services: &[String],
+    ) -> Result<Servers, Exit> {
         match (file.pod_selection().map_err(print_error)?, machines) {
-            (Some((kubectl, selection)), None) => {
-                let pods = AttachedPods::find(kubectl, selection).await;
-                Ok(Servers::Pods(pods.map_err(|why| refuse(&why))?.into()))
+            (Some(selection), None) => {
+                let mut allowed = file.settings.allow_faults.iter();
+                let may_remove =
+                    file.deploys() || allowed.any(|name| safety::removes_pods(name.get_ref()));
+                let pods = AttachedPods::find(selection, file.dir(), may_remove, services).await;
+                Ok(Servers::Pods(Arc::new(pods.map_err(refuse)?)))
             }
             (None, Some(machines)) => {
                 let listed = machines::load(machines).map_err(print_error)?;
@@ -73,6 +91,84 @@ impl Servers {
             )),
         }
     }
+
+    fn pods(&self) -> Option<&Arc<AttachedPods>> {
+        match self {
+            Servers::Pods(pods) => Some(pods),
+            Servers::Hosts(..) => None,
+        }
+    }
+}
+
+/// Checks the permissions and the pods of an attach file for Kubernetes.
+///
+/// # Errors
+/// The exit code, after the reasons have been printed.
+pub async fn find_pods(path: &Path) -> Result<Arc<AttachedPods>, Exit> {
+    let file = AttachFile::load(path).map_err(print_error)?;
+    if file.kubernetes().is_none() {
+        return Err(refuse(
+            "the attach file has no `[kubernetes]`: check SSH hosts with `--machines`",
+        ));
+    }
+    let servers = Servers::find(&file, None, &[]).await?;
+    servers.pods().cloned().ok_or(Exit::Usage)
+}
+
+/// Points cells at the cluster in an attach file.
+pub struct Attacher {
+    file: AttachFile,
+    servers: Servers,
+}
+
+impl Attacher {
+    /// Assigns a cell's nodes to the cluster, and returns the reasons why it cannot run there.
+    pub fn assign(&self, cell: &mut Cell) -> Result<Vec<String>, SpecError> {
+        let roster = cell.roster_with_spares();
+        let (assigned, count) = match &self.servers {
+            Servers::Hosts(hosts, count) => (machines::assign_to_nodes(hosts, &roster), *count),
+            Servers::Pods(pods) => (Ok(pods.hosts_for(&roster)), pods.names().len()),
+        };
+        let pods = self.servers.pods().map(Arc::as_ref);
+        let mut refusals = safety::rejection_reasons(cell, &self.file, count, pods)?;
+        match assigned {
+            Ok(assigned) => cell.backend = Backend::Machines(assigned),
+            Err(why) if refusals.is_empty() => refusals.push(why),
+            Err(_) => {}
+        }
+        Ok(refusals)
+    }
+
+    fn assign_all(&self, suite: &mut Suite) -> Result<(), Exit> {
+        let mut is_refused = false;
+        for cell in &mut suite.cells {
+            for refusal in self.assign(cell).map_err(print_error)? {
+                output::error(format_args!("{}: {refusal}", cell.id));
+                is_refused = true;
+            }
+        }
+        if is_refused {
+            output::eprintln(
+                "hint: `--cell` selects cells; `schism docs attach` lists what can run",
+            );
+            return Err(Exit::Usage);
+        }
+        Ok(())
+    }
+}
+
+/// The system parameters that an attach file states, for a search, which needs `deploy`.
+///
+/// # Errors
+/// The exit code, after the reasons have been printed.
+pub fn params_for_search(path: &Path, system: &System) -> Result<Params, Exit> {
+    let file = AttachFile::load(path).map_err(print_error)?;
+    if !file.deploys() {
+        return Err(refuse(
+            "a search needs a fresh cluster for each trial: add `deploy` to `[kubernetes]`; see `schism docs kubernetes`",
+        ));
+    }
+    file.system_params(system).map_err(print_error)
 }
 
 /// Points the cells at the cluster in the attach file, and inspects that cluster without changing
@@ -84,48 +180,36 @@ pub async fn retarget_suite(
     suite: &mut Suite,
     path: &Path,
     machines: Option<&Path>,
-) -> Result<(), Exit> {
+) -> Result<Attacher, Exit> {
     let file = AttachFile::load(path).map_err(print_error)?;
-    let servers = Servers::find(&file, machines).await?;
-    let mut is_refused = false;
-    for cell in &mut suite.cells {
-        let roster = cell.roster_with_spares();
-        let (assigned, count) = match &servers {
-            Servers::Hosts(hosts, count) => (machines::assign_to_nodes(hosts, &roster), *count),
-            Servers::Pods(pods) => (Ok(pods.hosts_for(&roster)), pods.names().len()),
-        };
-        let mut refusals = safety::rejection_reasons(cell, &file, count).map_err(print_error)?;
-        match assigned {
-            Ok(assigned) => cell.backend = Backend::Machines(assigned),
-            Err(why) if refusals.is_empty() => refusals.push(why),
-            Err(_) => {}
-        }
-        for refusal in refusals {
-            output::error(format_args!("{}: {refusal}", cell.id));
-            is_refused = true;
-        }
-    }
-    if is_refused {
-        output::eprintln("hint: `--cell` selects cells; `schism docs attach` lists what can run");
-        return Err(Exit::Usage);
-    }
-    let Some(first) = suite.cells.first() else {
-        return Ok(());
+    let mut systems = suite.cells.iter().map(|cell| &cell.system);
+    let system = systems
+        .find(|system| system.name() == file.settings.system)
+        .cloned();
+    let services = system.as_deref().map(server_services).unwrap_or_default();
+    let servers = Servers::find(&file, machines, &services).await?;
+    let attacher = Attacher { file, servers };
+    attacher.assign_all(suite)?;
+    let (Some(first), Some(system)) = (suite.cells.first(), system) else {
+        return Ok(attacher);
     };
-    let pods = match servers {
-        Servers::Pods(pods) => Some(*pods),
-        Servers::Hosts(..) => None,
-    };
-    let attach = Arc::new(file.to_attached_cluster(first, pods).map_err(print_error)?);
+    let attach = attacher
+        .file
+        .to_attached_cluster(first, attacher.servers.pods().cloned());
+    let attach: Arc<AttachedCluster> = Arc::new(attach.map_err(print_error)?);
+    let system = attacher.file.extend_system(&system).map_err(print_error)?;
     for cell in &mut suite.cells {
-        cell.attach = Some(Arc::clone(&attach));
+        (cell.attach, cell.system) = (Some(Arc::clone(&attach)), Arc::clone(&system));
     }
     if std::mem::take(&mut suite.follow_up) > 0 {
         suite
             .warnings
             .push("`follow-up` is off with `--attach`".to_owned());
     }
-    inspect::check_cluster_is_attachable(suite, &attach).await
+    inspect::check_cluster_is_attachable(suite, &attach).await?;
+    // The inspection may have found that a fault is not supported.
+    attacher.assign_all(suite)?;
+    Ok(attacher)
 }
 
 /// The servers, and the other hosts restricted to the client role.
@@ -153,7 +237,7 @@ pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
                 pods.required_manifest()
             ));
         }
-        for (node, services) in attach.services.iter().filter(|_| attach.pods.is_none()) {
+        for (node, services) in &attach.services {
             for control in services.iter().map(Service::control) {
                 output::line(format_args!(
                     "{node}, {}:\n  stop:  {}\n  start: {}",
@@ -163,10 +247,12 @@ pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
                 ));
             }
         }
-        output::line(format_args!(
-            "keys: under {}<run>/, removed after each cell",
-            attach.key_prefix
-        ));
+        if suite.cells.iter().any(Cell::needs_key_prefix) {
+            output::line(format_args!(
+                "keys: under {}<run>/, removed after each cell",
+                attach.key_prefix
+            ));
+        }
     }
     for cell in &suite.cells {
         let seed = cell.seed.unwrap_or(seed);

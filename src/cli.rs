@@ -455,6 +455,9 @@ pub struct DoctorArgs {
     /// Check the SSH hosts that this file lists instead of this host.
     #[arg(long, value_name = "FILE")]
     pub machines: Option<PathBuf>,
+    /// Check the permissions, the pods and the agents' image of this attach file for Kubernetes.
+    #[arg(long, value_name = "FILE", conflicts_with = "machines")]
+    pub attach: Option<PathBuf>,
     /// Print JSON instead of tables.
     #[arg(long)]
     pub json: bool,

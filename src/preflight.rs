@@ -14,8 +14,11 @@ use systems::System;
 use systems::look::{LookError, SystemInfo};
 
 use crate::run::own_executable;
-use crate::suite::{Cell, Suite};
+use crate::suite::{Cell, Suite, needs_pods};
 use crate::{backend, machines};
+
+/// Why other backends refuse a fault on pods.
+pub const NEEDS_PODS: &str = "it needs `--attach` with Kubernetes pods";
 
 /// The fault capabilities of a host with these probe results. Setting the system clock is supported
 /// only if it was probed, which requires a host dedicated to one node.
@@ -55,6 +58,21 @@ pub fn default_params(fault: &dyn Fault) -> Params {
 /// fault needs an optional capability.
 pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
     let mut refusals: Vec<String> = suite.cells.iter().flat_map(shared_clock_errors).collect();
+    for cell in suite
+        .cells
+        .iter()
+        .filter(|cell| cell.attached_pods().is_none())
+    {
+        let faults = cell
+            .possible_faults()
+            .filter(|(fault, _)| needs_pods(*fault));
+        let names = BTreeSet::from_iter(faults.map(|(fault, _)| fault.name()));
+        refusals.extend(
+            names
+                .iter()
+                .map(|name| format!("{}: cannot inject `{name}` here: {NEEDS_PODS}", cell.id)),
+        );
+    }
     refusals.extend(faults_unsupported_locally(suite).await);
     refusals.extend(faults_unsupported_over_ssh(suite).await);
     if refusals.is_empty() {

@@ -26,6 +26,9 @@ const EXCLUDED: &[(&str, &str)] = &[
         "cell.checkers",
         "the oracle cannot predict a custom checker",
     ),
+    ("cell.command", "the oracle cannot predict a user's command"),
+    ("cell.phases", "the oracle compares `at` with plan.toml"),
+    ("cell.zones", "the oracle does not resolve targets by zone"),
     ("cell.claims", "a deprecated name of `asserts`"),
     ("cell.fixed-in", "it only changes `expect`"),
     (
@@ -54,6 +57,8 @@ const EXCLUDED: &[(&str, &str)] = &[
         "conclave does not compact, and etcd 3.4 loses events when it does",
     ),
     ("faults.suspend", "it needs virtual machines"),
+    ("faults.delete-pod", "it needs Kubernetes"),
+    ("faults.evict", "it needs Kubernetes"),
     ("faults.machine-clock", "it needs a machine per node"),
 ];
 
@@ -236,6 +241,9 @@ fn draw_cell_settings(dice: &mut Dice, case: &mut Case) {
         ("seed", 20, json!([case.seed + 1])),
         ("max-harmed", 10, json!([1, 2])),
         ("expect", 5, json!(["valid"])),
+        ("check-time-limit", 5, json!(["30s", "5m"])),
+        ("check-memory", 5, json!([512, 4096])),
+        ("compress-history", 8, json!([true])),
     ] {
         if dice.chance_percent(percent) {
             case.cell[key] = dice.one_of(array_or_empty(&choices));

@@ -9,7 +9,8 @@
 //! | `stopped` | the harness, or the agent of `node`, stalled | the time is excluded; bounds restart after a long stall |
 //! | `suspended` | the host slept for `suspended_ns`, which the run's clock did not count | the same, and no lease is certain to have lasted |
 //! | `starved` | runnable processes on `node` waited for a CPU | bounds restart; a gap that spans it is `unknown` |
-//! | `waited` | the same, less often: for `waited_ns` in total | a gap that would be short enough without it is `unknown` |
+//! | `replaced` | the Kubernetes pod of `node` was being replaced, although no fault removed it | the same |
+//! | `waited` | CPU waits, less often: for `waited_ns` in total | a gap that would be short enough without it is `unknown` |
 //! | `disk-full` | the servers' data disk was full | no bound applies from then on |
 //! | `out-of-memory` | the kernel killed processes | the same, if one belonged to the system under test |
 //!
@@ -238,7 +239,7 @@ pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Checked) -> 
         let mut late = problems(history).filter(|problem| problem.until >= end && !is_departing);
         late.any(|problem| match problem.why {
             "waited" => false,
-            "stopped" | "suspended" | "starved" => {
+            "stopped" | "suspended" | "starved" | "replaced" => {
                 read_ns.saturating_sub(problem.until) < needed_ns
             }
             _ => true,
@@ -264,6 +265,7 @@ struct HostTimeline {
     /// The stalls after which a service needs time to recover.
     disruptive_stalls: Spans,
     starved: Spans,
+    replaced: Spans,
     waits: Vec<CpuWait>,
     /// When and why the host permanently disrupted the system.
     broken: Option<(u64, &'static str)>,
@@ -277,6 +279,7 @@ impl HostTimeline {
         for problem in problems(history) {
             match problem.why {
                 "starved" => timeline.starved.push(problem.span()),
+                "replaced" => timeline.replaced.push(problem.span()),
                 "waited" => timeline.waits.push(CpuWait {
                     from: problem.from,
                     until: problem.until,
@@ -311,6 +314,7 @@ impl HostTimeline {
         timeline.disruptive_stalls.extend(long);
         timeline.disruptive_stalls = join(timeline.disruptive_stalls);
         timeline.starved = join(timeline.starved);
+        timeline.replaced = join(timeline.replaced);
         timeline.waits.sort_unstable();
         timeline
     }
@@ -328,7 +332,12 @@ impl HostTimeline {
 
     fn problems(&self) -> impl Iterator<Item = (u64, u64)> {
         let broken = self.broken.map(|(from, _)| (from, u64::MAX));
-        let spans = self.disruptive_stalls.iter().chain(&self.starved).copied();
+        let spans = self
+            .disruptive_stalls
+            .iter()
+            .chain(&self.starved)
+            .chain(&self.replaced)
+            .copied();
         spans.chain(broken)
     }
 
@@ -359,6 +368,9 @@ impl HostTimeline {
 
     fn describe(&self) -> String {
         let sum = |spans: &Spans| spans.iter().map(|span| span.1 - span.0).sum::<u64>();
+        if !self.replaced.is_empty() {
+            return "a pod was replaced that no fault had removed: find the cause in the Kubernetes events".to_owned();
+        }
         let mut parts = Vec::new();
         if !self.stopped.is_empty() {
             let stopped = words::span(sum(&self.stopped));

@@ -53,7 +53,7 @@ impl Agent {
             let found: Vec<_> = found.collect::<Result<_, _>>()?;
             let controls = found.iter().map(|(control, _)| control.clone());
             let plan = RestorePlanFile::for_agent_parent(getppid());
-            plan.write(&RestorePlan::new(
+            plan.add(RestorePlan::new(
                 controls.collect(),
                 attachment.cleanup,
                 dir,

@@ -44,10 +44,19 @@ impl Links {
     ) -> Result<LinkUpdate, Refusal> {
         require_supported_policies(node_links)?;
         self.run_nft(&nft_script(node_links))?;
-        let own_device = device_with_address(own)?;
+        // A deleted pod has no device, which matters only for delays.
+        if node_links.links.iter().any(is_delayed) || !lock(&self.delays).is_empty() {
+            self.apply_delays(&device_with_address(own)?, node_links)?;
+        }
+        Ok(LinkUpdate {
+            at_ns: monotonic_ns(),
+        })
+    }
+
+    fn apply_delays(&self, own_device: &String, node_links: &NodeLinks) -> Result<(), Refusal> {
         let mut by_device: BTreeMap<&String, NodeLinks> = BTreeMap::new();
         for link in &node_links.links {
-            let entry = by_device.entry(link.device.as_ref().unwrap_or(&own_device));
+            let entry = by_device.entry(link.device.as_ref().unwrap_or(own_device));
             let empty = || NodeLinks {
                 links: Vec::new(),
                 ..node_links.clone()
@@ -57,9 +66,7 @@ impl Links {
         for (device, links) in by_device {
             self.replace_qdiscs(device, tc_script(device, &links))?;
         }
-        Ok(LinkUpdate {
-            at_ns: monotonic_ns(),
-        })
+        Ok(())
     }
 
     fn run_nft(&self, script: &str) -> Result<(), Refusal> {
@@ -189,22 +196,46 @@ fn nft_script(node_links: &NodeLinks) -> String {
                 false if loss > 0.0 => format!("numgen random mod 1000000 < {:.0} ", loss * 1e6),
                 false => continue,
             };
-            let ip = if link.addr.is_ipv4() { "ip" } else { "ip6" };
             for ports in nft_port_expressions(ports) {
-                let from = format!("{ip} saddr {} {ports}{chance}", link.addr);
-                add(&format!(
-                    "rule inet schism links {from}counter name from{index} drop"
-                ));
+                for addr in [&link.addr].into_iter().chain(&link.aliases) {
+                    let from = format!("{} saddr {addr} {ports}{chance}", nft_family(*addr));
+                    add(&format!(
+                        "rule inet schism links {from}counter name from{index} drop"
+                    ));
+                }
             }
         }
     }
-    nft_script
+    nft_script + &nft_script_for_aliases(node_links)
+}
+
+/// The sender drops packets to a Service, because their source may be translated on the way.
+fn nft_script_for_aliases(node_links: &NodeLinks) -> String {
+    if node_links.links.iter().all(|link| link.aliases.is_empty()) {
+        return String::new();
+    }
+    let cut = node_links.links.iter().filter(|link| link.to.drop);
+    let rules = cut.flat_map(|link| &link.aliases).map(|&alias| {
+        let family = nft_family(alias);
+        format!("add rule inet schism services {family} daddr {alias} drop\n")
+    });
+    "add chain inet schism services { type filter hook postrouting priority -300; }\n\
+     flush chain inet schism services\n"
+        .to_owned()
+        + &String::from_iter(rules)
+}
+
+pub(crate) fn nft_family(addr: IpAddr) -> &'static str {
+    if addr.is_ipv4() { "ip" } else { "ip6" }
+}
+
+fn is_delayed(link: &NodeLink) -> bool {
+    !link.to.delay.max(link.to.jitter).is_zero()
 }
 
 /// The `tc` commands that delay outbound packets; empty if no link has a delay.
 fn tc_script(device: &str, node_links: &NodeLinks) -> String {
-    let slow = |link: &&NodeLink| !link.to.delay.max(link.to.jitter).is_zero();
-    let slow: Vec<&NodeLink> = node_links.links.iter().filter(slow).collect();
+    let slow = Vec::from_iter(node_links.links.iter().filter(|link| is_delayed(link)));
     if slow.is_empty() {
         return String::new();
     }
@@ -231,10 +262,11 @@ fn tc_script(device: &str, node_links: &NodeLinks) -> String {
         let (delay, jitter) = (link.to.delay.as_micros(), link.to.jitter.as_micros());
         all += &format!(
             "class add dev {device} parent {HANDLE} classid {class} htb rate 100gbit quantum 60000\n\
-             qdisc add dev {device} parent {class} netem delay {delay}us {jitter}us limit {QUEUE_LIMIT}\n\
-             {filter} {} flowid {class}\n",
-            to(link.addr)
+             qdisc add dev {device} parent {class} netem delay {delay}us {jitter}us limit {QUEUE_LIMIT}\n"
         );
+        for &addr in [&link.addr].into_iter().chain(&link.aliases) {
+            all += &format!("{filter} {} flowid {class}\n", to(addr));
+        }
     }
     all
 }
@@ -340,6 +372,7 @@ mod tests {
         let link = NodeLink {
             index: 1,
             addr,
+            aliases: Vec::new(),
             device: None,
             from: vec![from],
             to,
@@ -403,6 +436,18 @@ mod tests {
         ] {
             assert!(all.contains(part), "{all}");
         }
+    }
+
+    #[test]
+    fn each_direction_of_a_service_is_cut_by_its_client() {
+        let script = |from, to| {
+            let mut links = node_links(from, to);
+            links.links[0].aliases = vec![[10, 96, 0, 7].into()];
+            let script = nft_script(&links);
+            ["saddr", "daddr"].map(|field| script.contains(&format!("{field} 10.96.0.7 ")))
+        };
+        assert_eq!(script(LinkPolicy::CUT, LinkPolicy::CLEAR), [true, false]);
+        assert_eq!(script(LinkPolicy::CLEAR, LinkPolicy::CUT), [false, true]);
     }
 
     #[test]

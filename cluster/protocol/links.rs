@@ -24,6 +24,8 @@ pub(crate) struct NodeLink {
     /// The peer's index in the cluster.
     pub index: usize,
     pub addr: IpAddr,
+    /// The addresses of the Kubernetes Services that lead only to the peer.
+    pub aliases: Vec<IpAddr>,
     /// The device that leads to the peer; by default the one with this node's address.
     pub device: Option<String>,
     /// The policies for packets from the peer. This node applies their drops.

@@ -44,7 +44,10 @@ pub(super) fn key_prefix(setup: &Setup) -> Option<&str> {
 
 impl MemberConnections {
     pub(super) fn new(setup: &Setup, thread: u64) -> MemberConnections {
-        let endpoints = setup.nodes.iter().map(|node| Endpoint::new(node.addr));
+        let endpoints = setup
+            .nodes
+            .iter()
+            .map(|node| Endpoint::with_optional_tls(node.addr));
         MemberConnections {
             endpoints: endpoints.collect(),
             route: Route::new(setup.nodes.len(), thread),

@@ -32,6 +32,37 @@ impl System {
         })
     }
 
+    /// Copies the system with one more command in `[secrets]` or `[environment]`, which replaces one
+    /// of the same name.
+    ///
+    /// # Errors
+    /// If the name is reserved.
+    pub fn with_variable(
+        &self,
+        name: &str,
+        command: String,
+        exposure: secrets::Exposure,
+    ) -> Result<Arc<System>, String> {
+        if secrets::is_reserved_env_name(name) {
+            return Err(format!(
+                "`{name}` is a reserved environment variable: use another name"
+            ));
+        }
+        let mut system = System {
+            secrets: Arc::default(),
+            ..self.clone()
+        };
+        // A secret stays one.
+        let was_secret = system.secret_lines.remove(name).is_some();
+        system.environment_lines.remove(name);
+        let lines = match was_secret || exposure == secrets::Exposure::Masked {
+            true => &mut system.secret_lines,
+            false => &mut system.environment_lines,
+        };
+        lines.insert(name.to_owned(), command);
+        Ok(Arc::new(system))
+    }
+
     /// Sets the path of the system's directory on nodes, and the nodes of its roles. Only the first
     /// call has an effect.
     pub fn locate(&self, folder: PathBuf, nodes: Vec<Server>) {

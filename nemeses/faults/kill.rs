@@ -7,6 +7,7 @@ use params::{Param, ParamKind};
 
 use crate::effect::{ANY_EXIT, Effect};
 use crate::installed::SIGKILL;
+use crate::pods;
 use crate::processes::{COMMAND, PROCESS, ServiceTermination};
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -22,7 +23,8 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     about: "kills all processes of a service or client with SIGKILL, and restarts it later",
     evidence: "Processes are recorded with their start times, killed, and verified to be gone, then \
         checked for respawns before the restart. It is healed when the service runs with only \
-        new processes.",
+        new processes. On [Kubernetes](kubernetes.md#faults) it lasts until the kubelet has \
+        restarted the container, whatever `for` says, and its evidence states that downtime.",
     params: &[PROCESS, COMMAND, RESTART],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],
@@ -41,6 +43,9 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
             }
         },
         arm: |strike| {
+            if pods::targets_a_pod(&strike) {
+                return pods::terminate(strike, None);
+            }
             let restarted = strike.params().bool(RESTART.name);
             ServiceTermination::new(strike, restarted).into_injection(SIGKILL, Duration::ZERO)
         },

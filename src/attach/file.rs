@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cluster::kubectl::Kubectl;
@@ -11,11 +11,12 @@ use cluster::{Machine, Role};
 use params::{Params, SpecError};
 use serde::Deserialize;
 use systems::System;
+use systems::secrets::Exposure;
 use toml::Spanned;
 
 use super::health::HealthCheck;
 use super::kubernetes::{AttachedPods, PodSelection};
-use super::service::{RawService, Service};
+use super::service::{RawService, Service, quote};
 use super::target::AttachedCluster;
 use crate::machines::{hosts_of, read_toml_with_source};
 use crate::suite::Cell;
@@ -29,15 +30,19 @@ pub(super) struct AttachSettings {
     #[serde(default)]
     hosts: Vec<Spanned<String>>,
     kubernetes: Option<Spanned<PodSelection>>,
-    health: Spanned<String>,
+    health: Option<Spanned<String>>,
     health_every: Option<Spanned<String>>,
     health_timeout: Option<Spanned<String>>,
-    key_prefix: Option<String>,
+    key_prefix: Option<Spanned<String>>,
     version: Option<String>,
     #[serde(default)]
     pub allow_faults: Vec<Spanned<String>>,
     #[serde(default)]
     system_params: BTreeMap<Spanned<String>, serde_json::Value>,
+    #[serde(default)]
+    secrets: BTreeMap<Spanned<String>, String>,
+    #[serde(default)]
+    environment: BTreeMap<Spanned<String>, String>,
     #[serde(default)]
     services: RawServices,
     #[serde(default)]
@@ -54,11 +59,56 @@ pub(super) struct AttachFile {
 impl AttachFile {
     pub(super) fn load(path: &Path) -> Result<AttachFile, SpecError> {
         let (settings, source) = read_toml_with_source(path)?;
-        Ok(AttachFile {
+        let file = AttachFile {
             path: path.to_owned(),
             source,
             settings,
-        })
+        };
+        match (&file.settings.health, &file.settings.key_prefix) {
+            (_, Some(prefix)) if file.deploys() => Err(file.error_at(
+                prefix.span(),
+                "a deployed cluster needs no key prefix: remove it",
+            )),
+            (None, _) if !file.deploys() => Err(file.error_at(0..0, "missing field `health`")),
+            _ => Ok(file),
+        }
+    }
+
+    pub(super) fn dir(&self) -> PathBuf {
+        Path::new(".").join(self.path.parent().unwrap_or(Path::new("")))
+    }
+
+    pub(super) fn kubernetes(&self) -> Option<&PodSelection> {
+        self.settings.kubernetes.as_ref().map(Spanned::get_ref)
+    }
+
+    /// Whether each run deploys a cluster of its own.
+    pub(super) fn deploys(&self) -> bool {
+        self.kubernetes()
+            .is_some_and(|table| table.deploy.is_some())
+    }
+
+    /// The system, with this file's secrets and variables in the environment of its clients.
+    pub(super) fn extend_system(&self, system: &Arc<System>) -> Result<Arc<System>, SpecError> {
+        let (settings, mut system) = (&self.settings, Arc::clone(system));
+        let dir = std::path::absolute(self.dir()).unwrap_or_default();
+        let secrets = settings
+            .secrets
+            .iter()
+            .map(|entry| (entry, Exposure::Masked));
+        let others = settings
+            .environment
+            .iter()
+            .map(|entry| (entry, Exposure::Shown));
+        for ((name, command), exposure) in secrets.chain(others) {
+            let command = format!(
+                "cd {} || exit; {command}",
+                quote(&dir.display().to_string())
+            );
+            let extended = system.with_variable(name.get_ref(), command, exposure);
+            system = extended.map_err(|why| self.error_at(name.span(), why))?;
+        }
+        Ok(system)
     }
 
     pub(super) fn error_at(&self, span: Range<usize>, message: impl ToString) -> SpecError {
@@ -68,10 +118,6 @@ impl AttachFile {
             span,
             message.to_string(),
         )
-    }
-
-    pub(super) fn is_for_kubernetes(&self) -> bool {
-        self.settings.kubernetes.is_some()
     }
 
     /// The pods that the file selects, and the `kubectl` for them; `None` for SSH hosts.
@@ -138,40 +184,36 @@ impl AttachFile {
     pub(super) fn to_attached_cluster(
         &self,
         cell: &Cell,
-        pods: Option<AttachedPods>,
+        pods: Option<Arc<AttachedPods>>,
     ) -> Result<AttachedCluster, SpecError> {
         let settings = &self.settings;
         let mut services = BTreeMap::new();
         let servers = cell.roster().servers.into_iter().zip(hosts_of(cell));
-        for (index, (node, host)) in servers.enumerate() {
-            let names = cell.system.services_on(&node).map(|(name, _)| name);
-            let own = match &pods {
-                Some(pods) => names.map(|name| pods.service(index, name)).collect(),
-                None => self.resolve_services(cell, &node, host.name())?,
-            };
-            services.insert(node.clone(), own);
+        for (node, host) in servers.filter(|_| pods.is_none()) {
+            let own = self.resolve_services(cell, &node, host.name())?;
+            services.insert(node, own);
         }
-        if settings.health.get_ref().trim().is_empty() {
+        let health = settings.health.as_ref();
+        if let Some(empty) = health.filter(|script| script.get_ref().trim().is_empty()) {
             return Err(self.error_at(
-                settings.health.span(),
+                empty.span(),
                 "`health` must be a command that fails when the run has to stop",
             ));
         }
         Ok(AttachedCluster {
             services,
             pods,
-            key_prefix: settings
-                .key_prefix
-                .clone()
-                .unwrap_or_else(|| "schism/".to_owned()),
+            key_prefix: (settings.key_prefix.as_ref())
+                .map_or("schism/", |it| it.get_ref())
+                .to_owned(),
             version: settings.version.clone(),
             health: HealthCheck {
-                script: settings.health.get_ref().clone(),
-                dir: Path::new(".").join(self.path.parent().unwrap_or(Path::new(""))),
+                script: health.map_or("true", |it| it.get_ref()).to_owned(),
+                dir: self.dir(),
                 every: self.parse_duration_or_default(settings.health_every.as_ref(), 2)?,
                 timeout: self.parse_duration_or_default(settings.health_timeout.as_ref(), 10)?,
             },
-            halted: OnceLock::new(),
+            halted: Mutex::default(),
         })
     }
 

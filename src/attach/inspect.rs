@@ -11,6 +11,8 @@ use nemeses::Effect;
 use report::result::Exit;
 use systems::protocol::{DELETE_PREFIX, KEY_PREFIX};
 
+use super::kubernetes::LivePods;
+use super::safety::removes_pods;
 use super::service::Service;
 use super::target::AttachedCluster;
 use crate::machines::hosts_of;
@@ -43,25 +45,37 @@ pub(super) async fn check_cluster_is_attachable(
         let dir = tempfile::tempdir().map_err(harness_error)?;
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))
             .map_err(harness_error)?;
+        let layout = Layout::new(cell);
         let spec = ClusterSpec {
-            nodes: Layout::new(cell).node_names(),
+            nodes: attach
+                .pods
+                .as_ref()
+                .map_or_else(|| layout.node_names(), |_| layout.servers.clone()),
             seed: 0,
             dir: dir.path().join("nodes"),
             exe: None,
             backend: cell.backend.clone(),
             shared: vec![system_dir.clone()],
         };
-        let cluster = attach
-            .create_cluster(&spec, &[])
+        let (cluster, pods) = attach
+            .create_cluster(&spec, &[], (&cell.system, cell.nodes))
             .await
             .map_err(harness_error)?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
-            check_key_prefix_support(cell, attach, &cluster, &system_dir).await?;
-            check_services_are_targetable(suite, cell, attach, &cluster).await
+            check_client(cell, attach, &cluster, &system_dir).await?;
+            if let Some(pods) = &pods {
+                check_pods(suite, attach, &cluster, pods).await?;
+            }
+            check_services_are_targetable(suite, cell, attach, &cluster, pods.as_deref()).await
         };
-        let checked = checked.await;
-        checked.and(cluster.destroy().await.map_err(harness_error))?;
+        let mut checked = checked
+            .await
+            .and(cluster.destroy().await.map_err(harness_error));
+        if let Some(pods) = pods {
+            checked = checked.and(pods.destroy().await.map_err(harness_error));
+        }
+        checked?;
         attach.health.check().await.map_err(harness_error)
     };
     inspected.await.map_err(|(exit, why)| {
@@ -70,9 +84,46 @@ pub(super) async fn check_cluster_is_attachable(
     })
 }
 
-/// Checks that the client supports key prefixes. It gets no real server addresses, because it might
-/// write during its handshake.
-async fn check_key_prefix_support(
+/// Checks that deleted pods would be replaced, and finds out whether packets can be delayed.
+async fn check_pods(
+    suite: &Suite,
+    attach: &AttachedCluster,
+    cluster: &Cluster,
+    pods: &LivePods,
+) -> Result<(), InspectError> {
+    let faults = suite.cells.iter().flat_map(Cell::possible_faults);
+    let names = Vec::from_iter(faults.map(|(fault, _)| fault.name()));
+    if let Some(pod) = pods.unmanaged_pod()
+        && let Some(fault) = names.iter().find(|name| removes_pods(name))
+    {
+        return Err((
+            Exit::Usage,
+            format!("no controller would replace the pod {pod}: remove `{fault}`"),
+        ));
+    }
+    // A search has not drawn its faults yet.
+    for node in cluster
+        .nodes()
+        .iter()
+        .filter(|_| names.contains(&"slow") || attach.is_deployed())
+    {
+        if let (Err(why), Some(source)) = (check_netem(node).await, &attach.pods) {
+            source.latency_lack.get_or_init(|| why);
+        }
+    }
+    Ok(())
+}
+
+/// Tries netem in the network of one of schism's own pods.
+pub async fn check_netem(node: &Node) -> Result<(), String> {
+    let script =
+        "for kind in htb netem; do tc qdisc add dev lo root $kind; tc qdisc del dev lo root; done";
+    run_script(node, script).await.map(drop)
+}
+
+/// Checks that the client starts and, if necessary, supports key prefixes. It gets no real server
+/// addresses, because it might write during its handshake.
+async fn check_client(
     cell: &Cell,
     attach: &AttachedCluster,
     cluster: &Cluster,
@@ -90,7 +141,11 @@ async fn check_key_prefix_support(
     let node = &cluster.nodes()[0];
     let spec = deploy::shell_service("client", &script, cell.system.secrets());
     match start_and_handshake(node, &spec, &hello, HELLO_WITHIN).await {
-        Ok(client) if client.hello.can.iter().any(|f| f == DELETE_PREFIX) => Ok(()),
+        Ok(client)
+            if !cell.needs_key_prefix() || client.hello.can.iter().any(|f| f == DELETE_PREFIX) =>
+        {
+            Ok(())
+        }
         Ok(_) => Err((
             Exit::Usage,
             format!(
@@ -109,6 +164,7 @@ async fn check_services_are_targetable(
     cell: &Cell,
     attach: &AttachedCluster,
     cluster: &Cluster,
+    pods: Option<&LivePods>,
 ) -> Result<(), InspectError> {
     let faults = suite.cells.iter().flat_map(Cell::possible_faults);
     let effects = Vec::from_iter(faults.map(|(fault, params)| fault.effect(&params)));
@@ -120,10 +176,14 @@ async fn check_services_are_targetable(
     });
     let mut inspected = Vec::new();
     for (node, host) in cluster.nodes().iter().zip(hosts_of(cell)) {
-        let Some(services) = attach.services.get(node.name()) else {
+        let services = &attach.services_of(node.name(), pods);
+        if services.is_empty() {
             continue;
+        }
+        let location = match pods.and_then(|pods| pods.pod_name(node.name())) {
+            Some(pod) => format!("{}, on pod {pod}", node.name()),
+            None => format!("{}, on {}", node.name(), host.name()),
         };
-        let location = format!("{}, on {}", node.name(), host.name());
         let mut owned = BTreeSet::new();
         for service in services {
             let checked = inspect_service(node, service, stops).await;
@@ -144,11 +204,17 @@ async fn check_services_are_targetable(
             owned.extend(ports);
             inspected.push((location, node, inspection));
         }
-        check_port_ownership(node, cell.system.port_of(node.name()), &owned, &location).await?;
+        let port = cell.system.port_of(node.name());
+        if port != 0 || !cell.is_observed() {
+            check_port_ownership(node, port, &owned, &location).await?;
+        }
     }
-    if effects.iter().any(|effect| !effect.hits_programs()) {
+    // A search has not drawn its faults yet.
+    if effects.is_empty() && attach.is_deployed()
+        || effects.iter().any(|effect| !effect.hits_programs())
+    {
         check_network_faults_reach_services(&inspected).map_err(|why| (Exit::Usage, why))?;
-        check_no_service_address_is_used(attach, &inspected).map_err(|why| (Exit::Usage, why))?;
+        check_no_shared_service_is_used(pods, &inspected).map_err(|why| (Exit::Usage, why))?;
     }
     Ok(())
 }
@@ -240,7 +306,7 @@ async fn inspect_service(
         Some(refusal) => harness_error(refusal),
         None => harness_error(&error),
     })?;
-    if let Err(why) = run_script(node, &service.check_log).await {
+    if let Err(why) = run_script(&node.beside_services(), &service.check_log).await {
         let why = format!("cannot read the log of {name}: {why}; set `log` to its file");
         return Err((Exit::Usage, why));
     }
@@ -281,15 +347,15 @@ fn check_network_faults_reach_services(
     Ok(())
 }
 
-/// Kubernetes translates the addresses of traffic through a Service, so it would pass a partition.
-fn check_no_service_address_is_used(
-    attach: &AttachedCluster,
+/// A pod cannot tell which member such a Service leads it to, so that traffic may pass a partition.
+fn check_no_shared_service_is_used(
+    pods: Option<&LivePods>,
     inspected: &[(String, &Node, Inspection)],
 ) -> Result<(), String> {
-    for (address, service) in attach.pods.iter().flat_map(|pods| &pods.services) {
+    for (address, service) in pods.into_iter().flat_map(LivePods::shared_services) {
         if let Some((location, ..)) = inspected.iter().find(|it| it.2.peers.contains(address)) {
             return Err(format!(
-                "{location} is connected through the Service {service} ({address}), but network faults apply only between pod addresses: use a headless Service, or remove those faults"
+                "{location} is connected through the Service {service} ({address}), which may lead to any member: use a headless Service or one for each pod, or remove the network faults"
             ));
         }
     }

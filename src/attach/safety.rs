@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use nemeses::{Effect, Until};
+use nemeses::{Capability, Effect, Until};
 use params::{Params, SpecError};
 use serde_json::Value;
 
 use super::file::AttachFile;
-use crate::suite::{Action, Cell};
+use super::kubernetes::AttachedPods;
+use crate::suite::{Action, Cell, needs_pods};
 
 /// The built-in faults that change neither data nor membership. A new fault is refused until it is
 /// listed here.
@@ -25,7 +26,19 @@ const SAFE: &[&str] = &[
 const CLOCKS: &[&str] = &["clock", "clock-drift"];
 
 /// The faults that work on pods.
-const ON_PODS: &[&str] = &["clock", "cut", "freeze", "lossy"];
+pub const ON_PODS: &[&str] = &[
+    "clock",
+    "cut",
+    "delete-pod",
+    "evict",
+    "freeze",
+    "kill",
+    "lossy",
+    "slow",
+];
+
+/// The words with which any other fault is refused on pods.
+pub const NOT_ON_PODS: &str = "is not supported on Kubernetes";
 
 enum Permission {
     Always,
@@ -34,8 +47,24 @@ enum Permission {
     Never(&'static str),
 }
 
-fn fault_permission(cell: &Cell, fault: &str) -> Permission {
+/// Whether a built-in fault deletes pods.
+pub(super) fn removes_pods(fault: &str) -> bool {
+    nemeses::find(fault).is_some_and(needs_pods)
+}
+
+fn fault_permission(cell: &Cell, file: &AttachFile, fault: &str) -> Permission {
+    let on_pods = file.kubernetes().is_some();
     match cell.system.fault(fault) {
+        None if file.deploys() && ON_PODS.contains(&fault) => Permission::Always,
+        None if removes_pods(fault) => match on_pods {
+            true => Permission::OptIn(
+                "cannot be undone, and destroys the data outside persistent volumes",
+            ),
+            false => Permission::Never("needs Kubernetes"),
+        },
+        None if on_pods && fault == "slow" => {
+            Permission::OptIn("remains if its agent's pod is killed")
+        }
         Some(_) if cell.system.is_built_in() => {
             Permission::Never("is a script for a cluster that schism owns")
         }
@@ -54,6 +83,7 @@ pub(super) fn rejection_reasons(
     cell: &Cell,
     file: &AttachFile,
     servers: usize,
+    pods: Option<&AttachedPods>,
 ) -> Result<Vec<String>, SpecError> {
     let system = &file.settings.system;
     if cell.system.name() != system {
@@ -63,14 +93,13 @@ pub(super) fn rejection_reasons(
         )]);
     }
     let mut refusals = Vec::from_iter(fault_rejections(cell, file)?);
-    if !is_restartable_without_hooks(cell) {
+    if let Some(pods) = pods {
+        refusals.extend(pod_rejections(cell, file, pods));
+    } else if !is_restartable_without_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
-    if file.is_for_kubernetes() {
-        refusals.extend(pod_rejections(cell));
-    }
-    if cell.nodes != servers {
-        let source = match file.is_for_kubernetes() {
+    if cell.nodes != servers && !file.deploys() {
+        let source = match pods.is_some() {
             true => "`[kubernetes]` selects",
             false => "`hosts` lists",
         };
@@ -99,22 +128,46 @@ pub(super) fn rejection_reasons(
     Ok(refusals)
 }
 
-fn pod_rejections(cell: &Cell) -> BTreeSet<String> {
-    let faults = cell.possible_faults().map(|(fault, _)| fault.name());
-    let unsupported = faults.filter(|name| !ON_PODS.contains(name));
-    let mut refusals = BTreeSet::from_iter(unsupported.map(|name| {
-        format!(
-            "`{name}` is not supported on Kubernetes; these are: {}",
-            ON_PODS.join(", ")
-        )
-    }));
-    if cell.system.services_on("n1").count() > 1 {
-        refusals.insert("on Kubernetes, a system must have one service".to_owned());
+fn is_supported_on_pods(cell: &Cell, fault: &str) -> bool {
+    ON_PODS.contains(&fault) && cell.system.fault(fault).is_none()
+}
+
+fn pod_rejections(cell: &Cell, file: &AttachFile, pods: &AttachedPods) -> Vec<String> {
+    let (system, mut refusals) = (&cell.system, Vec::new());
+    if !system.roles().is_empty()
+        || system
+            .services_on("n1")
+            .any(|(_, it)| it.after_start.is_some())
+    {
+        refusals.push(format!(
+            "{} uses `[roles]` or `after-start`, which need services that schism starts: remove them from a copy of its definition",
+            system.name()
+        ));
+    }
+    if file.kubernetes().is_some_and(|table| table.lease.is_some()) && system.events().is_none() {
+        refusals.push(
+            "`lease` needs a system with `[events]`: see `schism docs kubernetes`".to_owned(),
+        );
     }
     if cell.zones.delayed_links().next().is_some() {
-        refusals
-            .insert("latency is not supported on Kubernetes: remove it from `zones`".to_owned());
+        refusals.push("pods keep their real latency: remove it from `zones`".to_owned());
     }
+    if let Some(why) = pods.latency_lack.get()
+        && cell
+            .possible_faults()
+            .any(|(fault, _)| fault.name() == "slow")
+    {
+        refusals.push(format!("`slow` needs netem on the Kubernetes nodes: {why}"));
+    }
+    let shapes = cell.possible_faults().filter(|(fault, params)| {
+        Capability::needed_for(fault.effect(params)).contains(&Capability::Shape)
+            && fault.name() == "slow"
+    });
+    refusals.extend(
+        shapes
+            .take(1)
+            .map(|_| "`slow` cannot be limited to ports here: remove `port`".to_owned()),
+    );
     refusals
 }
 
@@ -138,11 +191,12 @@ fn is_same_value_or_duration(one: &Value, other: &Value) -> bool {
 fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, SpecError> {
     let allowed = &file.settings.allow_faults;
     for name in allowed {
-        let why = match fault_permission(cell, name.get_ref()) {
+        let why = match fault_permission(cell, file, name.get_ref()) {
             _ if cell.find_fault(name.get_ref()).is_none() => {
                 "unknown fault; see `schism list faults`".to_owned()
             }
             Permission::OptIn(_) => continue,
+            Permission::Always if file.deploys() => continue,
             Permission::Always => "this fault is always allowed: remove it".to_owned(),
             Permission::Never(why) => format!("this fault {why}, and cannot be allowed"),
         };
@@ -151,11 +205,19 @@ fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, 
     let mut refusals = BTreeSet::new();
     for (fault, params) in cell.possible_faults() {
         let name = fault.name();
-        refusals.insert(match (fault_permission(cell, name), fault.effect(&params)) {
+        if file.kubernetes().is_some() && !is_supported_on_pods(cell, name) {
+            refusals.insert(format!(
+                "`{name}` {NOT_ON_PODS}; these are: {}",
+                ON_PODS.join(", ")
+            ));
+            continue;
+        }
+        refusals.insert(match (fault_permission(cell, file, name), fault.effect(&params)) {
             (Permission::Never(why), _) => format!("`{name}` {why}: remove it from `faults` and `random-faults`"),
             (Permission::OptIn(_), Effect::Degraded { exits: [_, ..] }) => format!("`{name}` makes services exit without stopping their supervisor: use `kill` or `restart`"),
             (Permission::OptIn(why), _) if allowed.iter().all(|one| one.get_ref() != name) => format!("`{name}` {why}: if that is acceptable, add it to `allow-faults` in the attach file"),
             (Permission::Always, _) if name == "kill" && !params.text("command").is_empty() => "`kill` cannot keep one program of an attached service down: remove `command`".to_owned(),
+            (Permission::Always, effect) if effect.stays() && file.kubernetes().is_some() => "the kubelet restarts a killed server: remove `restart = false`".to_owned(),
             _ => continue,
         });
     }
@@ -174,14 +236,14 @@ fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, 
         );
     }
     let mut actions = cell.phases.iter().map(|step| &step.action);
-    if actions.any(|action| matches!(action, Action::WaitForCommand { .. })) {
+    if actions.any(|action| matches!(action, Action::WaitForCommand { .. })) && !file.deploys() {
         refusals.insert("a step's command may change any data: use `log` or `writes`".to_owned());
     }
-    if cell.command.is_some() {
+    if cell.command.is_some() && !file.deploys() {
         refusals.insert("a `command` does not keep to the key prefix: use a workload".to_owned());
     }
     let mut conditions = cell.faults.iter().map(|fault| &fault.until);
-    if conditions.any(|until| matches!(until, Some(Until::Command(_)))) {
+    if conditions.any(|until| matches!(until, Some(Until::Command(_)))) && !file.deploys() {
         refusals.insert("an `until` command may change any data: use `log` or `writes`".to_owned());
     }
     Ok(refusals)

@@ -16,7 +16,7 @@ pub(super) struct RawService {
     log: Option<String>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Service {
     control: ServiceControl,
     /// A script that prints new log lines and never exits.
@@ -128,24 +128,43 @@ impl Service {
         self.control.clone()
     }
 
-    /// A container of a pod, which only the kubelet starts and stops. `logs` is its directory among
-    /// the kubelet's, which has a file for each restart.
-    pub(super) fn for_pod(name: &str, pid: String, logs: &str, restarts: u64) -> Service {
-        let path = |number: u64| quote(&format!("/proc/1/root/var/log/pods/{logs}/{number}.log"));
-        let (log, next) = (path(restarts), path(restarts + 1));
+    /// A container of a pod, which only the kubelet starts and stops. Its log is followed from the
+    /// end of the run after this many `restarts`, or else from the start of the first.
+    pub(super) fn for_container_of_pod(
+        name: &str,
+        (namespace, pod, uid): (&str, &str, &str),
+        container: &str,
+        restarts: Option<u64>,
+    ) -> Service {
+        let logs = quote(&format!(
+            "/proc/1/root/var/log/pods/{namespace}_{pod}_{uid}/{container}"
+        ));
+        // The kubelet mounts a file into each container whose path names the pod and the container.
+        let mounted = quote(&format!("/pods/{uid}/containers/{container}/"));
+        let (run, lines) = restarts.map_or((0, "+1"), |restarts| (restarts, "0"));
         Service {
             control: ServiceControl {
                 name: name.to_owned(),
-                pid,
+                // The oldest process of the container.
+                pid: format!(
+                    r#"for pid in $(grep -lsF {mounted} /proc/[0-9]*/mountinfo | cut -d / -f 3); do
+                        echo $(sed 's/.*) //' /proc/$pid/stat 2>/dev/null | cut -d ' ' -f 20) $pid
+                    done | grep ' ' | sort -n -k 1,1 -k 2,2 | head -n 1 | cut -d ' ' -f 2"#
+                ),
                 start: "true".to_owned(),
-                stop: "false".to_owned(),
+                stop: String::new(),
             },
-            // Each line begins with its time, its stream and a flag.
+            // Each run has a file. A line begins with its time, its stream, and P if it is continued.
             follow_log: format!(
-                "[ ! -e {next} ] || {{ echo 'the container was restarted between cells'; exit 1; }}
-                tail -n 0 -s 0.2 -F {log} 2>/dev/null | sed -u 's/^[^ ]* [^ ]* [^ ]* //'"
+                r"run={run} lines={lines}
+                while :; do
+                    tail -n $lines -s 0.05 -F {logs}/$run.log 2>/dev/null &
+                    run=$((run + 1)) lines=+1
+                    until [ -e {logs}/$run.log ]; do sleep 0.2; done
+                    sleep 0.1; kill $!
+                done | sed -uE ':a; /^\S+ \S+ P /{{N; s/^(\S+ \S+ )P (.*)\n\S+ \S+ (.) /\1\3 \2/; ta}}; s/^\S+ \S+ \S+ //'"
             ),
-            check_log: format!("head -c 1 {log} >/dev/null"),
+            check_log: format!("head -c 1 {logs}/{run}.log >/dev/null"),
             check_stop: None,
             published_ports: None,
             is_container: true,

@@ -10,7 +10,7 @@ use super::cluster::BackendArgs;
 use crate::completion;
 
 /// Arguments of `schism explore`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(after_help = "`schism docs explore` describes the search and its results.")]
 pub struct ExploreArgs {
     /// The name of a built-in system, or the directory of a system definition.
@@ -66,6 +66,9 @@ pub struct ExploreArgs {
     pub run_id: Option<String>,
     #[command(flatten)]
     pub backend: BackendArgs,
+    /// Search on Kubernetes: each trial deploys the system with the `deploy` of this attach file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["backend", "machines", "image", "system_param", "control"])]
+    pub attach: Option<PathBuf>,
     /// How many runs execute at once; by default as many as the host runs without starving them.
     #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub jobs: Option<u16>,

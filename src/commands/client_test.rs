@@ -234,7 +234,7 @@ impl TestCluster<'_> {
             &dir.path().join(cell.system_dir()),
             &cluster,
         )?;
-        let exits = crate::run::exits::watch_exits(&cluster, None);
+        let exits = crate::run::exits::watch_exits(&cluster);
         let hello = build_hello(cell, &layout, &cluster, "register");
         let within = 2 * RECONNECT_WITHIN;
         let up = deploy::start(cell, &layout, &cluster, &exits, &client, &hello, within);

@@ -2,6 +2,7 @@
 //! commands that install or enable what is missing.
 
 mod backends;
+mod kubernetes;
 
 use std::path::Path;
 use std::time::Duration;
@@ -26,6 +27,9 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
     let interrupt = interrupt::listen();
     if let Some(file) = &args.machines {
         return report_ssh_hosts(file, args.json).await;
+    }
+    if let Some(file) = &args.attach {
+        return kubernetes::report(file, args.json).await;
     }
     let capabilities = cluster::capabilities(None).await;
     let (statuses, systems) = match &capabilities {

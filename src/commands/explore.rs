@@ -90,6 +90,10 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
             &Vec::from_iter(args.seed.map(|seed| seed.to_string())),
         ),
         (
+            "attach",
+            &Vec::from_iter(args.attach.iter().map(|path| path.display().to_string())),
+        ),
+        (
             "known",
             &Vec::from_iter(args.known.iter().map(|path| path.display().to_string())),
         ),

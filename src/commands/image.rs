@@ -189,7 +189,8 @@ async fn build_agent_image(
     }
     let executable = cluster::executable_path_in_image().await;
     let executable = executable.map_err(|error| failed(std::io::Error::other(error)))?;
-    let root = build_root_archive(release, &[packages, &["nftables".to_owned()]].concat()).await?;
+    let tools = ["nftables", "iproute2"].map(str::to_owned);
+    let root = build_root_archive(release, &[packages, &tools].concat()).await?;
     let image = format!(
         "localhost/{}:latest",
         path.trim_end_matches(".tar").to_lowercase()

@@ -357,6 +357,7 @@ mod tests {
             faults: Vec::from_iter(faults.iter().map(|name| nemeses::find(name).unwrap())),
             nodes: nodes.to_vec(),
             has_disk_layer: false,
+            attacher: None,
             pinned: Vec::new(),
             control: Params::default(),
             base,

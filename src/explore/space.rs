@@ -10,6 +10,7 @@ use toml::{Table, Value};
 use workloads::Workload;
 
 use super::record::FAULT_FEATURE;
+use crate::attach::Attacher;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
 use crate::shrink::settings::{WORKLOAD_PARAMS, changed_settings};
@@ -22,6 +23,8 @@ pub struct Space {
     pub system: String,
     /// The hosts of the SSH backend.
     pub machines: Vec<Machine>,
+    /// Assigns trials to the cluster of an attach file.
+    pub attacher: Option<Attacher>,
     /// The functions that the client supports.
     pub functions: Vec<String>,
     /// The system's version; empty if its programs are on other hosts.
@@ -71,7 +74,13 @@ impl Space {
             known: self.base.known.clone(),
             ..suite.cells.remove(0)
         };
-        if matches!(cell.backend, Backend::Machines(_)) {
+        if let Some(attacher) = &self.attacher {
+            cell.attach.clone_from(&self.base.attach);
+            let refusals = attacher
+                .assign(&mut cell)
+                .map_err(|error| error.to_string())?;
+            refusals.into_iter().next().map_or(Ok(()), Err)?;
+        } else if matches!(cell.backend, Backend::Machines(_)) {
             let hosts = machines::assign_to_nodes(&self.machines, &cell.roster_with_spares());
             cell.backend = Backend::Machines(hosts.map_err(|why| why.to_string())?);
         }

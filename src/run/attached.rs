@@ -12,9 +12,11 @@ use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
 
 use super::context::RunContext;
 use super::error::StageError;
+use super::exits::Exits;
 use super::identify::SystemFacts;
 use super::journal::Journal;
 use super::{clients, deploy, observe};
+use crate::attach::kubernetes::LivePods;
 use crate::attach::target::AttachedCluster;
 use crate::attach::{Service, inspect, quote};
 use crate::suite::Cell;
@@ -30,14 +32,13 @@ const CLEANUP_WITHIN: Duration = Duration::from_secs(60);
 /// The timeout for detaching, which exceeds the sum of the timeouts of the steps on the host.
 const DETACH_WITHIN: Duration = Duration::from_secs(300);
 
-fn attached_servers<'a>(
-    attach: &'a AttachedCluster,
-    cluster: &'a Cluster,
-) -> impl Iterator<Item = (&'a Node, &'a Vec<Service>)> {
-    attach
-        .services
-        .iter()
-        .filter_map(|(name, services)| Some((cluster.node(name)?, services)))
+fn attached_servers<'a>(cell: &Cell, cluster: &'a Cluster) -> Vec<&'a Node> {
+    Vec::from_iter(
+        cluster
+            .nodes()
+            .iter()
+            .filter(|node| cell.is_attached(node.name())),
+    )
 }
 
 /// Fails if the cluster is unhealthy now, or was in an earlier cell.
@@ -45,14 +46,13 @@ pub(super) async fn check_health(cell: &Cell) -> Result<(), String> {
     let Some(attach) = &cell.attach else {
         return Ok(());
     };
-    if attach.halted.get().is_none()
-        && let Err(why) = attach.health.check().await
-    {
-        attach.halted.get_or_init(|| why);
+    if attach.halted().is_none() || attach.is_deployed() {
+        let checked = attach.health.check().await;
+        *attach.halted() = checked.err();
     }
-    attach
-        .halted
-        .get()
+    let halted = attach.halted();
+    halted
+        .as_ref()
         .map_or(Ok(()), |why| Err(format!("not started: {why}")))
 }
 
@@ -60,6 +60,7 @@ pub(super) async fn check_health(cell: &Cell) -> Result<(), String> {
 pub(super) async fn attach(
     cell: &Cell,
     cluster: &Cluster,
+    (pods, exits): (Option<&Arc<LivePods>>, &Exits),
     client: &str,
     mut hello: Hello,
     journal: &mut Journal,
@@ -67,21 +68,27 @@ pub(super) async fn attach(
     let Some(attach) = cell.attach.clone() else {
         return Ok(hello);
     };
-    let prefix = attach.fresh_key_prefix();
-    let options = match &attach.pods {
-        Some(_) => "`--attach`",
-        None => "`--machines` and `--attach`",
-    };
-    journal.notes.push(format!(
-        "attached to running services with the key prefix {prefix}; a replay needs {options}"
-    ));
-    hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
+    let mut note = "attached to running services".to_owned();
+    if cell.needs_key_prefix() {
+        let prefix = attach.fresh_key_prefix();
+        note += &format!(" with the key prefix {prefix}");
+        hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
+    }
+    let options = pods.map_or("`--machines` and `--attach`", |_| "`--attach`");
+    journal
+        .notes
+        .push(format!("{note}; a replay needs {options}"));
     let secrets = cell.system.secrets();
-    for (node, services) in attached_servers(&attach, cluster) {
+    for node in attached_servers(cell, cluster) {
+        // The services of a pod are attached by the agent inside it.
+        let services = attach.services_of(node.name(), None);
+        let script = cell
+            .needs_key_prefix()
+            .then(|| cleanup_script(client, &hello, node.name()));
         let attachment = Attachment {
             services: services.iter().map(Service::control).collect(),
             cleanup: ShellCommand {
-                script: cleanup_script(client, &hello, node.name()),
+                script: script.unwrap_or_default(),
                 env: secrets.env().to_vec(),
                 timeout: CLEANUP_WITHIN,
             },
@@ -101,6 +108,15 @@ pub(super) async fn attach(
                 .map_err(StageError::for_node(node))?;
         }
     }
+    if let Some(pods) = pods {
+        let exits = exits.clone();
+        let on_change =
+            move |node: &str, service: &str, change| exits.handle_pod_change(node, service, change);
+        let followed = pods
+            .follow(cluster, &cell.system, Arc::new(on_change))
+            .await;
+        followed.map_err(StageError::Attached)?;
+    }
     Ok(hello)
 }
 
@@ -108,13 +124,21 @@ pub(super) async fn attach(
 pub(super) async fn read_version(
     cell: &Cell,
     attach: &AttachedCluster,
-    cluster: &Cluster,
+    (cluster, pods): (&Cluster, Option<&LivePods>),
     facts: &mut SystemFacts,
     journal: &mut Journal,
 ) {
-    let Some((node, services)) = attached_servers(attach, cluster).next() else {
+    let Some(node) = attached_servers(cell, cluster)
+        .first()
+        .map(|it| it.beside_services())
+    else {
         return;
     };
+    let services = attach.services_of(node.name(), pods);
+    let tag = pods.and_then(LivePods::image).and_then(image_tag);
+    if let Some(version) = tag.and_then(systems::look::version_in) {
+        facts.version = version;
+    }
     let exe = deploy::own_executable_on_nodes(cluster).unwrap_or_default();
     let installed = cell
         .system
@@ -123,7 +147,7 @@ pub(super) async fn read_version(
         .flatten();
     let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
     if let Some(script) = attach.version.clone().or(installed) {
-        match inspect::run_script(node, &script)
+        match inspect::run_script(&node, &script)
             .await
             .map(|output| systems::look::version_in(&output))
         {
@@ -137,7 +161,7 @@ pub(super) async fn read_version(
     for service in services {
         if let Ok(inspection) = node.inspect(service.control()).await
             && let script = format!("sha256sum /proc/{}/exe", inspection.main.pid)
-            && let Ok(output) = inspect::run_script(node, &script).await
+            && let Ok(output) = inspect::run_script(&node, &script).await
             && let Some((digest, _)) = output.split_once(' ')
         {
             facts
@@ -145,6 +169,12 @@ pub(super) async fn read_version(
                 .insert(inspection.main.command, digest.to_owned());
         }
     }
+}
+
+/// The tag of an image reference, which may also have a registry's port and a digest.
+fn image_tag(image: &str) -> Option<&str> {
+    let name = image.split('@').next()?.rsplit('/').next()?;
+    name.split_once(':').map(|(_, tag)| tag)
 }
 
 /// Renames the history so that it is not checked, after a server's agent was lost. A host that
@@ -166,19 +196,33 @@ fn exclude_history_from_checking(run: &RunContext, lost: &cluster::Error, journa
 }
 
 /// Restores the services and removes the run's keys. After any failure, no further cell runs.
-pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
+pub(super) async fn detach(
+    run: &RunContext,
+    cluster: &Cluster,
+    pods: Option<&LivePods>,
+    journal: &mut Journal,
+) {
     let cell = &run.cell;
     let Some(attach) = cell.attach.clone() else {
         return;
     };
     journal.announce_stage("detach");
-    let was_halted = attach.halted.get().is_some();
-    let checks = attached_service_errors(&attach, cluster).await;
-    if let Some(lost) = checks.iter().find(|it| it.error.refusal().is_none()) {
-        exclude_history_from_checking(run, &lost.error, journal);
+    let was_halted = attach.halted().is_some();
+    let servers = attached_servers(cell, cluster);
+    let errors = attached_service_errors(&servers).await;
+    if let Some(lost) = errors.iter().find(|error| error.refusal().is_none())
+        && cell.needs_key_prefix()
+    {
+        exclude_history_from_checking(run, lost, journal);
     }
-    let interference = checks.first().filter(|_| !was_halted);
-    let interference = interference.map(|it| it.message.clone());
+    let interference = first_disruption(&errors, pods).filter(|_| !was_halted);
+    if let Some(pods) = pods
+        && let Err(why) = pods.stop_and_save_events(&run.dir.join("nodes")).await
+    {
+        journal
+            .notes
+            .push(format!("the Kubernetes events are missing: {why}"));
+    }
     let restored = async {
         let mut kills = Vec::new();
         for node in cluster.nodes() {
@@ -189,8 +233,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
         }
         // Ignore errors: each of these programs runs only on some nodes.
         join_all(kills).await;
-        let servers = attached_servers(&attach, cluster);
-        let detached = join_all(Vec::from_iter(servers.map(|(node, _)| node.detach()))).await;
+        let detached = join_all(agents_of(&servers).iter().map(Node::detach)).await;
         let errors = detached
             .into_iter()
             .filter_map(Result::err)
@@ -207,25 +250,28 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
     match errors.first() {
         None => journal.record_success("detach"),
         Some(first) => {
-            attach.halted.get_or_init(|| first.clone());
+            attach.halted().get_or_insert_with(|| first.clone());
             journal.record_failure("detach", errors.join("\n"));
         }
     }
 }
 
-/// Waits until the health command fails, or a service exits or starts without a fault.
+/// Waits until the health command fails, or a service exits or starts in a way that ends the run.
 pub(super) async fn wait_for_unplanned_disruption(
     attach: Option<Arc<AttachedCluster>>,
+    servers: Vec<String>,
     cluster: &Cluster,
+    pods: Option<&LivePods>,
 ) -> StageError {
     let Some(attach) = attach else {
         return std::future::pending().await;
     };
+    let servers = Vec::from_iter(servers.iter().filter_map(|name| cluster.node(name)));
     let interference = async {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if let Some(first) = attached_service_errors(&attach, cluster).await.first() {
-                return first.message.clone();
+            if let Some(why) = first_disruption(&attached_service_errors(&servers).await, pods) {
+                return why;
             }
         }
     };
@@ -233,45 +279,37 @@ pub(super) async fn wait_for_unplanned_disruption(
         why = attach.health.wait_for_failure() => why,
         why = interference => why,
     };
-    StageError::Attached(attach.halted.get_or_init(|| why).clone())
+    StageError::Attached(attach.halted().get_or_insert(why).clone())
 }
 
-struct Disturbance {
-    error: cluster::Error,
-    /// The error, or its cause if Kubernetes knows it.
-    message: String,
+fn first_disruption(errors: &[cluster::Error], pods: Option<&LivePods>) -> Option<String> {
+    errors
+        .first()
+        .map(ToString::to_string)
+        .or_else(|| pods?.problem())
+}
+
+/// The agents of these servers, and those inside their pods.
+fn agents_of(servers: &[&Node]) -> Vec<Node> {
+    let inside = servers
+        .iter()
+        .filter_map(|node| node.pod())
+        .map(|pod| pod.agent);
+    servers.iter().copied().cloned().chain(inside).collect()
 }
 
 /// The errors of the servers that do not respond, or whose services exited or started without a
 /// fault.
-async fn attached_service_errors(attach: &AttachedCluster, cluster: &Cluster) -> Vec<Disturbance> {
-    let checks: Vec<_> = attached_servers(attach, cluster)
-        .map(|(node, _)| check_services_undisturbed(attach, node))
-        .collect();
+async fn attached_service_errors(servers: &[&Node]) -> Vec<cluster::Error> {
+    let checks = agents_of(servers).into_iter().map(|agent| async move {
+        let checked = tokio::time::timeout(RESPONSE_WITHIN, agent.check_attached()).await;
+        checked.unwrap_or_else(|_| Err(cluster::Error::Closed(agent.name().to_owned())))
+    });
     join_all(checks)
         .await
         .into_iter()
         .filter_map(Result::err)
         .collect()
-}
-
-async fn check_services_undisturbed(
-    attach: &AttachedCluster,
-    node: &Node,
-) -> Result<(), Disturbance> {
-    let checked = tokio::time::timeout(RESPONSE_WITHIN, node.check_attached()).await;
-    let closed = |_| Err(cluster::Error::Closed(node.name().to_owned()));
-    let Err(error) = checked.unwrap_or_else(closed) else {
-        return Ok(());
-    };
-    let cause = match attach.pods.as_ref().filter(|_| error.refusal().is_some()) {
-        Some(pods) => pods.exit_cause(node.name()).await,
-        None => None,
-    };
-    Err(Disturbance {
-        message: cause.map_or(error.to_string(), |it| format!("{}: {it}", node.name())),
-        error,
-    })
 }
 
 /// A script that starts a new client and deletes the key prefix through one server. It needs no
@@ -295,4 +333,16 @@ fn cleanup_script(client: &str, hello: &Hello, node: &str) -> String {
         quote(&String::from_utf8_lossy(&input)),
         quote(client)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_image_tag_is_neither_a_port_nor_a_digest() {
+        let images = [
+            "example.com:5000/etcd:v3.5.1@sha256:12",
+            "example.com:5000/etcd@sha256:12",
+        ];
+        assert_eq!(images.map(super::image_tag), [Some("v3.5.1"), None]);
+    }
 }

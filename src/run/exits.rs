@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use cluster::{Cluster, Exit, NodeEventKind};
+use cluster::{Cluster, Exit, Node, NodeEventKind};
 use history::{Event, Kind, Process};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -12,8 +12,7 @@ use super::deploy::{HELPERS, Programs};
 use super::error::StageError;
 use super::supervisor::Supervisor;
 
-use crate::attach::kubernetes::ExitCause;
-use crate::attach::target::AttachedCluster;
+use crate::attach::kubernetes::{ExitCause, ServiceChange};
 
 /// Tracks the services and client processes that exited or were killed.
 #[derive(Clone, Default)]
@@ -47,12 +46,19 @@ impl ExitsState {
     }
 
     fn record_exit(&self, f: &str, exited: &ExitRecord) {
+        self.record_exit_with_excuse(f, exited, None);
+    }
+
+    fn record_exit_with_excuse(&self, f: &str, exited: &ExitRecord, excuse: Option<String>) {
         if let Some((_, sink)) = self
             .recorded
             .as_ref()
             .filter(|_| self.should_record_exit(exited))
         {
-            let value = json!({ "service": exited.service, "how": exited.how });
+            let mut value = json!({ "service": exited.service, "how": exited.how });
+            if let Some(excuse) = excuse {
+                value["excuse"] = excuse.into();
+            }
             // The recorder is gone when the run is being torn down.
             let _ = sink.send(observer_event(f, &exited.node, value));
         }
@@ -88,6 +94,28 @@ impl Exits {
         } else {
             state.record_exit("exit", &exited);
             state.unexpected.push(exited);
+        }
+    }
+
+    /// Records a start or an exit of a service that Kubernetes restarts.
+    pub fn handle_pod_change(&self, node: &str, service: &str, change: ServiceChange) {
+        let ServiceChange::Exited(how, cause) = change else {
+            return self.supervisor().note_start_by_kubernetes(node, service);
+        };
+        let allowed = (cause == ExitCause::Allowed).then_some(how.as_str());
+        self.supervisor().note_exit_in_pod(node, service, allowed);
+        let Ok(mut state) = self.0.lock() else { return };
+        let (node, service) = (node.to_owned(), service.to_owned());
+        let exited = ExitRecord { node, service, how };
+        match cause {
+            ExitCause::Allowed => state.record_exit(EXPECTED_EXIT, &exited),
+            ExitCause::Kubernetes(why) => {
+                state.record_exit_with_excuse(EXPECTED_EXIT, &exited, Some(why))
+            }
+            ExitCause::FaultOrCrash => {
+                state.record_exit("exit", &exited);
+                state.unexpected.push(exited);
+            }
         }
     }
 
@@ -167,27 +195,23 @@ pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {
     Event::new(0, Process::observer(), Kind::Info, f, value).with_node(node)
 }
 
-/// Starts a task that tracks the service exits that agents report.
-pub fn watch_exits(cluster: &Cluster, attach: Option<Arc<AttachedCluster>>) -> Exits {
+/// Starts a task that tracks the service exits that agents report. Those of the services in pods
+/// arrive through [`Exits::handle_pod_change`] instead.
+pub fn watch_exits(cluster: &Cluster) -> Exits {
     let exits = Exits::default();
     let own = exits.clone();
     let mut events = cluster.events();
+    let pods = Vec::from_iter(cluster.nodes().iter().filter_map(Node::pod));
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
             if let NodeEventKind::ServiceExit {
                 service, exit, pid, ..
             } = event.kind
+                && !pods
+                    .iter()
+                    .any(|pod| pod.agent.name() == event.node && pod.containers.contains(&service))
             {
-                let pods = attach.as_ref().and_then(|attach| attach.pods.as_ref());
-                let cause = match pods.filter(|_| exit == cluster::attachment::UNKNOWN_EXIT) {
-                    Some(pods) => pods.exit_cause(&event.node).await,
-                    None => None,
-                };
-                let how = match cause {
-                    Some(ExitCause::Outside(_)) => continue,
-                    Some(ExitCause::Crash(how)) => how.clone(),
-                    None => describe_exit(&exit),
-                };
+                let how = describe_exit(&exit);
                 own.handle_exit(
                     ExitRecord {
                         node: event.node,

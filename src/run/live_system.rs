@@ -13,8 +13,9 @@ use cluster::actions::{Action, script::Script};
 use cluster::{Cluster, Node, ShellCommand};
 use history::Event;
 use history::clock::Clock;
-use nemeses::{Deployment, PlannedFault, Restart, TriggerEvent, Until};
+use nemeses::{Deployment, PlannedFault, PodRemoval, Restart, TriggerEvent, Until};
 use params::Params;
+use serde_json::json;
 use systems::hooks::Hook;
 use systems::{Server, Service, System};
 use tokio::sync::mpsc;
@@ -24,14 +25,16 @@ use tokio::time::Instant;
 use super::clients::Launchers;
 use super::deploy::{self, Layout, NodeDefinition, Observers};
 use super::error::StageError;
-use super::exits::Exits;
+use super::exits::{Exits, observer_event};
 use super::logs::expected::{ExpectedErrors, ExpectedKind};
 use super::observe::{self, Observer};
 use super::supervisor::Supervisor;
+use crate::attach::kubernetes::LivePods;
 use crate::suite::Cell;
 pub use member_reads::LiveHistory;
 
 const POLL: Duration = Duration::from_millis(100);
+const REPLACEMENT_POLL: Duration = Duration::from_millis(500);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
 /// The time limit of one run of an `until` command.
 const COMMAND_WITHIN: Duration = Duration::from_secs(10);
@@ -43,6 +46,8 @@ pub struct LiveSystem {
     pub expected_errors: ExpectedErrors,
     /// The history, for reading members before their removal.
     pub recording: OnceLock<LiveHistory>,
+    /// The tested pods, on Kubernetes.
+    pub pods: Option<Arc<LivePods>>,
     cell: Cell,
     nodes: BTreeMap<String, Node>,
     executable: String,
@@ -69,7 +74,7 @@ impl LiveSystem {
     /// Takes over a system that is ready, and starts recording what its servers report.
     pub async fn new(
         cell: &Cell,
-        cluster: &Cluster,
+        (cluster, pods): (&Cluster, Option<Arc<LivePods>>),
         observers: &Observers,
         exits: &Exits,
         clients: Launchers,
@@ -84,6 +89,7 @@ impl LiveSystem {
         let system = LiveSystem {
             expected_errors: ExpectedErrors::default(),
             recording: OnceLock::new(),
+            pods,
             cell: cell.clone(),
             nodes: cluster
                 .nodes()
@@ -105,6 +111,10 @@ impl LiveSystem {
             system.start_observing(&server.name, observer.clone()).await;
         }
         system.follow_logs()?;
+        if let Some(pods) = system.pods.clone() {
+            let record = record_unplanned_replacements(pods, clock, system.sink.clone());
+            system.state().watches.spawn(record);
+        }
         Ok(system)
     }
 
@@ -206,6 +216,11 @@ impl LiveSystem {
         self.exits.supervisor()
     }
 
+    /// Converts a time of the run to one of `CLOCK_MONOTONIC`.
+    fn monotonic_ns(&self, run_ns: u64) -> u64 {
+        (cluster::clock::monotonic_ns() + run_ns).saturating_sub(self.clock.now())
+    }
+
     fn node_params(&self, node: &str) -> Params {
         self.state().params.get(node).cloned().unwrap_or_default()
     }
@@ -291,6 +306,23 @@ impl LiveSystem {
     }
 }
 
+/// Records as a host problem the time in which a pod is replaced that no fault removed.
+async fn record_unplanned_replacements(
+    pods: Arc<LivePods>,
+    clock: Clock,
+    sink: mpsc::UnboundedSender<Event>,
+) {
+    loop {
+        let from_ns = clock.now();
+        tokio::time::sleep(REPLACEMENT_POLL).await;
+        for node in pods.unplanned_replacements() {
+            let value = json!({ "why": "replaced", "from_ns": from_ns, "until_ns": clock.now() });
+            // The recorder is gone when the run is being torn down.
+            let _ = sink.send(observer_event("host", &node, value));
+        }
+    }
+}
+
 fn error_text(error: impl ToString) -> String {
     error.to_string()
 }
@@ -368,6 +400,33 @@ impl Deployment for LiveSystem {
         self.system_on_node(node)
             .services_on(node)
             .any(|(name, definition)| name == service && !definition.expected_exits().is_empty())
+    }
+
+    fn is_pod(&self, node: &str) -> bool {
+        self.pods.as_ref().is_some_and(|pods| pods.has_node(node))
+    }
+
+    async fn remove_pod(&self, node: &str, removal: PodRemoval) -> Result<String, String> {
+        let pods = self
+            .pods
+            .as_ref()
+            .ok_or("the servers are not Kubernetes pods")?;
+        pods.remove(node, removal).await
+    }
+
+    fn check_pods_followed(&self) -> Result<(), String> {
+        self.pods
+            .as_ref()
+            .and_then(|pods| pods.problem())
+            .map_or(Ok(()), Err)
+    }
+
+    fn link_interruption(&self, node: &str, since_ns: u64) -> Option<String> {
+        (self.pods.as_ref()?).link_interruption(self.nodes.get(node)?, self.monotonic_ns(since_ns))
+    }
+
+    fn process_interruption(&self, node: &str, since_ns: u64) -> Option<String> {
+        (self.pods.as_ref()?).process_interruption(node, self.monotonic_ns(since_ns))
     }
 
     fn spares(&self) -> Vec<String> {

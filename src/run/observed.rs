@@ -7,12 +7,14 @@ mod aim;
 mod departures;
 mod followed;
 mod grants;
+mod lease;
 mod line;
 mod log;
 mod merge;
 mod source;
 mod timestamp;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Cluster;
@@ -23,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::deploy::{self, Layout, NodeDefinition};
 use super::error::StageError;
 use super::exits::Exits;
+use crate::attach::kubernetes::LivePods;
 use crate::suite::Cell;
 pub use log::ObservedLog;
 use log::POLL;
@@ -37,6 +40,7 @@ pub struct ObservedApplication {
     pub log: ObservedLog,
     stop: watch::Sender<bool>,
     sources: JoinSet<()>,
+    pods: Option<Arc<LivePods>>,
 }
 
 impl ObservedApplication {
@@ -45,12 +49,17 @@ impl ObservedApplication {
         cell: &Cell,
         cluster: &Cluster,
         exits: &Exits,
+        pods: Option<Arc<LivePods>>,
     ) -> Result<Option<ObservedApplication>, StageError> {
         let Some(events) = cell.system.events() else {
             return Ok(None);
         };
         let (layout, names) = (Layout::new(cell), cell.nodes_for_placement(&events.on));
-        let log = ObservedLog::new(layout.system_nodes().cloned().collect(), names.len());
+        let lease = pods
+            .clone()
+            .and_then(|pods| Some((pods.lease.clone()?, pods)));
+        let count = names.len() + usize::from(lease.is_some());
+        let log = ObservedLog::new(layout.system_nodes().cloned().collect(), count);
         let (stop, mut sources) = (watch::Sender::new(false), JoinSet::new());
         for name in names {
             let node = cluster.node(&name).ok_or(StageError::NoNode(name))?;
@@ -58,12 +67,31 @@ impl ObservedApplication {
             let source = EventReader::new(cell, &definition, events, &log, exits).await?;
             sources.spawn(source.run(stop.subscribe()));
         }
+        let has_lease = lease.is_some();
+        if let Some((name, pods)) = lease {
+            let servers = Vec::from_iter(layout.server_nodes(cluster).cloned());
+            sources.spawn(lease::report(
+                name,
+                pods,
+                servers,
+                log.clone(),
+                stop.subscribe(),
+            ));
+        }
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
         let deadline = Instant::now() + Duration::from_nanos(cell.start_within);
-        while log.last_protected_work_ns().is_none() && (needs_work || log.holder().is_none()) {
+        let lacks_lease = || has_lease && log.ttl_ns().is_none();
+        while log.last_protected_work_ns().is_none() && (needs_work || log.holder().is_none())
+            || lacks_lease()
+        {
             log.ensure_no_error()?;
             deploy::ensure_no_exits(cluster, exits).await?;
             if Instant::now() >= deadline {
+                if lacks_lease() {
+                    return Err(StageError::Events(
+                        "no pod holds the Lease: check `lease` in the attach file".to_owned(),
+                    ));
+                }
                 let logs = deploy::log_tails(cell, &layout, cluster).await;
                 let mut hint = match log.holder() {
                     Some(_) => "check that `[events]` converts the application's writes, or assert only `mutual-exclusion`",
@@ -86,7 +114,12 @@ impl ObservedApplication {
             }
             sleep(POLL).await;
         }
-        Ok(Some(ObservedApplication { log, stop, sources }))
+        Ok(Some(ObservedApplication {
+            log,
+            stop,
+            sources,
+            pods,
+        }))
     }
 
     /// Gives a deposed lock holder time to write after the last fault, and waits for the
@@ -138,6 +171,9 @@ impl ObservedApplication {
             }
         }
         self.sources.abort_all();
+        // The events of a replaced pod have the times of another host.
+        self.log.state().clock_error_ns +=
+            self.pods.as_ref().map_or(0, |pods| pods.clock_error_ns());
         self.log.ensure_no_error()
     }
 }

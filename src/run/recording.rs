@@ -61,7 +61,7 @@ impl<'a> SharedState<'a> {
         let (cell, cluster, exits) = (&run.cell, &testbed.cluster, &testbed.exits);
         let system = LiveSystem::new(
             cell,
-            cluster,
+            (cluster, testbed.pods.clone()),
             observers,
             exits,
             clients,
@@ -94,7 +94,7 @@ impl<'a> Recording<'a> {
     ) -> Result<Recording<'a>, Abort> {
         let (cluster, exits) = (&testbed.cluster, &testbed.exits);
         let application = tokio::select! {
-            started = ObservedApplication::start(&run.cell, cluster, exits) => started.map_err(abort_in_stage("events"))?,
+            started = ObservedApplication::start(&run.cell, cluster, exits, testbed.pods.clone()) => started.map_err(abort_in_stage("events"))?,
             () = run.until_cancelled() => return Err(Abort::Interrupted),
         };
         let clock = Clock::start();

@@ -65,6 +65,19 @@ fn service_key(node: &str, service: &str) -> ServiceKey {
     (node.to_owned(), service.to_owned())
 }
 
+impl State {
+    fn record_expected_exit(&mut self, key: &ServiceKey, how: &str) {
+        let (at, started) = (Instant::now(), self.started.get(key));
+        self.expected.exits.push(ExpectedExit {
+            node: key.0.clone(),
+            service: key.1.clone(),
+            how: how.to_owned(),
+            at,
+            uptime: started.map_or(Duration::ZERO, |started| at - *started),
+        });
+    }
+}
+
 impl Supervisor {
     /// Sets how services are started from now on.
     pub fn configure(&self, policies: Vec<ServicePolicy>) {
@@ -173,23 +186,30 @@ impl Supervisor {
             return false;
         };
         let node = policy.node.clone();
-        let at = Instant::now();
-        let uptime = state
-            .started
-            .get(&key)
-            .map_or(Duration::ZERO, |started| at - *started);
-        state.expected.exits.push(ExpectedExit {
-            node: key.0.clone(),
-            service: key.1.clone(),
-            how: how.to_owned(),
-            at,
-            uptime,
-        });
+        state.record_expected_exit(&key, how);
         while state.tasks.try_join_next().is_some() {}
         state
             .tasks
             .spawn(self.clone().restart_after_exit(key, node, pid));
         true
+    }
+
+    pub fn note_start_by_kubernetes(&self, node: &str, service: &str) {
+        let (key, mut state) = (service_key(node, service), self.state());
+        state.pending.remove(&key);
+        state.started.insert(key, Instant::now());
+    }
+
+    /// Notes that Kubernetes has to restart a service, and its exit status if `restart` lists it.
+    pub fn note_exit_in_pod(&self, node: &str, service: &str, expected: Option<&str>) {
+        let (key, mut state) = (service_key(node, service), self.state());
+        if let Some(how) = expected {
+            state.record_expected_exit(&key, how);
+        }
+        state.pending.insert(
+            key,
+            "Kubernetes has not restarted it yet; raise `settle`".to_owned(),
+        );
     }
 
     async fn restart_after_exit(self, key: ServiceKey, node: Node, pid: i32) {

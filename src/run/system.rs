@@ -48,7 +48,14 @@ pub(super) async fn start(
         .map_err(&failure)?;
     let lost_node = exits::watch_agent_loss(cluster);
     let hello = layout.client_hello(cell, cluster);
-    let hello = attached::attach(cell, cluster, &client, hello, journal);
+    let hello = attached::attach(
+        cell,
+        cluster,
+        (testbed.pods.as_ref(), exits),
+        &client,
+        hello,
+        journal,
+    );
     let hello = hello.await.map_err(&failure)?;
     let within = Duration::from_nanos(cell.start_within);
     let started = deploy::start(cell, layout, cluster, exits, &client, &hello, within);
@@ -61,7 +68,16 @@ pub(super) async fn start(
         .await
         .map_err(&failure)?;
     match &cell.attach {
-        Some(attach) => attached::read_version(cell, attach, cluster, facts, journal).await,
+        Some(attach) => {
+            attached::read_version(
+                cell,
+                attach,
+                (cluster, testbed.pods.as_deref()),
+                facts,
+                journal,
+            )
+            .await
+        }
         None => facts.read_version(run, cluster, journal).await,
     }
     if cell.is_bug_fixed_in(&facts.version) {

@@ -1,6 +1,7 @@
 //! The first and the last stage that need nodes: creates the cluster of a run, and destroys it.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy};
@@ -12,6 +13,7 @@ use super::exits::{Exits, watch_exits};
 use super::identify::SystemFacts;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::{attached, deploy, secrets};
+use crate::attach::kubernetes::LivePods;
 use crate::suite::Cell;
 
 const CLUSTER_WITHIN: Duration = Duration::from_secs(30);
@@ -24,6 +26,8 @@ const TEARDOWN_WITHIN: Duration = Duration::from_secs(20);
 pub(super) struct Testbed {
     pub exits: Exits,
     pub cluster: Cluster,
+    /// The tested pods, on Kubernetes.
+    pub pods: Option<Arc<LivePods>>,
     pub facts: SystemFacts,
 }
 
@@ -55,13 +59,20 @@ impl Testbed {
         needs.actions = run.needed_actions();
         let created = async {
             match &run.cell.attach {
-                Some(attach) => attach.create_cluster(&spec, &needs.isolated).await,
-                None => cluster::create_with(&spec, &needs).await,
+                Some(attach) => {
+                    attach
+                        .create_cluster(&spec, &needs.isolated, (&run.cell.system, run.cell.nodes))
+                        .await
+                }
+                None => match cluster::create_with(&spec, &needs).await {
+                    Ok(cluster) => Ok((cluster, None)),
+                    Err(error) => Err(error.to_string()),
+                },
             }
         };
         let created = tokio::time::timeout(within, created).await;
         let timed_out = |_| Abort::Failed("cluster", format!("startup timed out after {within:?}"));
-        let cluster = created
+        let (cluster, pods) = created
             .map_err(timed_out)?
             .map_err(abort_in_stage("cluster"))?;
         apply_zone_latency(&run.cell, &cluster)
@@ -71,8 +82,9 @@ impl Testbed {
         let facts = SystemFacts::of_cluster(run, &cluster);
         deploy::bind_systems_to_cluster(&run.cell, &run.dir, &cluster);
         Ok(Testbed {
-            exits: watch_exits(&cluster, run.cell.attach.clone()),
+            exits: watch_exits(&cluster),
             cluster,
+            pods,
             facts,
         })
     }
@@ -91,7 +103,7 @@ impl Testbed {
         if let Some(abort) = abort {
             journal.record_abort(abort);
         }
-        attached::detach(run, &cluster, journal).await;
+        attached::detach(run, &cluster, self.pods.as_deref(), journal).await;
         let kept = if run.keep_data { "" } else { ".log" };
         match tokio::time::timeout(FETCH_WITHIN, cluster.fetch(kept)).await {
             Ok(Ok(())) => {}
@@ -108,6 +120,11 @@ impl Testbed {
             Err(_) => {
                 journal.record_failure("teardown", format!("timed out after {TEARDOWN_WITHIN:?}"))
             }
+        }
+        if let Some(pods) = self.pods
+            && let Err(why) = pods.destroy().await
+        {
+            journal.record_failure("destroy", why);
         }
         if !run.keep_data {
             run.layout.delete_data(&run.dir.join("nodes"));

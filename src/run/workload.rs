@@ -78,8 +78,12 @@ async fn run_workload(
     let fail_fast = FailFast::new(&run.cell, &run.history_path());
     let (mut nemesis, mut result, mut cancel) =
         (RecoveryPhase::default(), Ok(()), run.cancel.clone());
-    let interference =
-        super::attached::wait_for_unplanned_disruption(run.cell.attach.clone(), shared.cluster);
+    let interference = super::attached::wait_for_unplanned_disruption(
+        run.cell.attach.clone(),
+        run.layout.servers.clone(),
+        shared.cluster,
+        shared.system.pods.as_deref(),
+    );
     let stop = async {
         tokio::select! {
             injected = inject_faults(run, shared, phases.as_ref(), &mut nemesis, journal) => result = injected,

@@ -131,7 +131,9 @@ pub(super) fn fewer_nodes(cell: &Cell) -> Vec<Candidate> {
         (is_valid(&fewer) && fewer.faults.iter().all(is_possible))
             .then(|| Candidate::single(format!("nodes = {nodes}"), fewer))
     };
-    let fewer = counts.into_iter().filter(|&nodes| nodes < cell.nodes);
+    let fewer = counts
+        .into_iter()
+        .filter(|&nodes| nodes < cell.nodes && cell.attach.is_none());
     fewer.filter_map(with_nodes).collect()
 }
 

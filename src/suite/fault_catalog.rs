@@ -176,6 +176,11 @@ pub fn needs_own_host(fault: &dyn Fault) -> bool {
     fault.stops_agent() || matches!(fault.effect(&defaults), Effect::MachineClockMoved { .. })
 }
 
+/// Whether a fault works only on Kubernetes.
+pub fn needs_pods(fault: &dyn Fault) -> bool {
+    fault.requirements().contains(&Requirement::Pods)
+}
+
 /// The error and remedy if a system's definition lacks a requirement of a fault.
 pub(super) fn unmet_requirement(
     fault: &dyn Fault,

@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::context::{SuiteResolver, toml_to_json};
 use super::dense::DENSE;
-use super::fault_catalog::{needs_own_host, unmet_requirement};
+use super::fault_catalog::{needs_own_host, needs_pods, unmet_requirement};
 use super::raw::{RawCell, RawFault, RawFaultNames, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
 use super::usage::SettingUsage;
@@ -350,7 +350,9 @@ impl SuiteResolver<'_> {
         };
         if is_all {
             let mut all = cell.drawable_faults();
-            all.retain(|&fault| !fault.damages_data() && !needs_own_host(fault));
+            all.retain(|&fault| {
+                !fault.damages_data() && !needs_own_host(fault) && !needs_pods(fault)
+            });
             cell.random_faults = all.iter().map(|fault| fault.name().to_owned()).collect();
             cell.schedule.generator = rate.is_none().then_some(DENSE);
         }

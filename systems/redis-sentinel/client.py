@@ -1,3 +1,6 @@
+import os
+import re
+import socket
 import sys
 import uuid
 
@@ -11,19 +14,43 @@ WAIT = int(sys.argv[1])
 ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a timeout by default
 # Does a command if the key has the value that is expected.
 IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) or 0"
+PASSWORDS = {kind: os.environ.get(f"{kind.upper()}_PASSWORD") for kind in ("redis", "sentinel")}
+
+
+def prefixed(key: str) -> str:
+    return schism.hello["params"].get("key_prefix", "") + key
+
+
+def starting_with(prefix: str) -> str:
+    return re.sub(r"[][*?\\]", r"\\\g<0>", prefix) + "*"
+
+
+def connect(op: schism.Op, kind: str, host: str, port: int) -> redis.Redis:
+    return redis.Redis(host, port, socket_timeout=op.timeout, retry=ONCE, password=PASSWORDS[kind])
 
 
 class Client:
+    _name = os.environ.get("PRIMARY_NAME")
+
     def __init__(self, nodes):
         self._hosts, self._ids = {name: addr.split(":")[0] for name, addr in nodes.items()}, {}
         self._port = int(nodes["n1"].split(":")[1])
+
+    def _primary_name(self, op: schism.Op) -> str:
+        if not self._name:
+            names = list(connect(op, "sentinel", self._hosts[op.node], 26379).sentinel_masters())
+            if len(names) != 1:
+                raise schism.Fail(f"unavailable: set `primary-name` in `[environment]` to one of {names}")
+            self._name = names[0]
+        return self._name
 
     def _do(self, op, *command):
         """Asks the sentinel of its node for the primary each time. What fails before that answers has sent nothing."""
         options = {"socket_timeout": op.timeout, "retry": ONCE}
         try:
-            sentinel = Sentinel([(self._hosts[op.node], 26379)], sentinel_kwargs=options, **options)
-            primary = sentinel.master_for("it").client()
+            own = {**options, "password": PASSWORDS["sentinel"]}
+            sentinel = Sentinel([(self._hosts[op.node], 26379)], sentinel_kwargs=own, **options)
+            primary = sentinel.master_for(self._primary_name(op), password=PASSWORDS["redis"]).client()
         except redis.RedisError as error:
             raise schism.Fail(f"unreachable: {error}")
         answer = primary.execute_command(*command)
@@ -32,12 +59,12 @@ class Client:
         return answer
 
     def _own(self, op, *command):
-        if not self._do(op, "EVAL", IF, 1, op.key, self._ids[op.key], *command):
+        if not self._do(op, "EVAL", IF, 1, prefixed(op.key), self._ids[op.key], *command):
             raise schism.Fail("not-held")
 
     def acquire(self, op):
         self._ids[op.key] = str(uuid.uuid4())
-        if not self._do(op, "SET", op.key, self._ids[op.key], "NX", "PX", op.value["ttl_ms"]):
+        if not self._do(op, "SET", prefixed(op.key), self._ids[op.key], "NX", "PX", op.value["ttl_ms"]):
             raise schism.Fail("held")
 
     def renew(self, op):
@@ -47,27 +74,36 @@ class Client:
         self._own(op, "del")
 
     def add(self, op):
-        self._do(op, "SADD", op.key, op.value)
+        self._do(op, "SADD", prefixed(op.key), op.value)
         return op.value
 
     def final_read(self, op):
-        return [int(element) for element in self._do(op, "SMEMBERS", op.key)]
+        return [int(element) for element in self._do(op, "SMEMBERS", prefixed(op.key))]
+
+    def delete_prefix(self, op: schism.Op) -> int:
+        address = connect(op, "sentinel", self._hosts[op.node], 26379).sentinel_master(self._primary_name(op))
+        primary = connect(op, "redis", address["ip"], address["port"])
+        return sum(primary.delete(key) for key in primary.scan_iter(starting_with(op.value), 1000))
 
     def replica_state(self, op: schism.Op) -> dict[str, object]:
         """Locks are left out, because each server expires them by its own clock."""
-        server = redis.Redis(self._hosts[op.node], self._port, socket_timeout=op.timeout, retry=ONCE)
-        sets = server.scan_iter(_type="set")
+        server = connect(op, "redis", self._hosts[op.node], self._port)
+        sets = server.scan_iter(starting_with(prefixed("")), 1000, _type="set")
         return {"state": {f"{int(v)} in {key.decode()}": "present" for key in sets for v in server.smembers(key)}}
 
     def status(self, op):
         """Whom its Redis follows. A node is ready when its sentinel says the same and knows all others."""
         host, others = self._hosts[op.node], len(self._hosts) - 1
-        servers = (redis.Redis(host, port, socket_timeout=op.timeout, retry=ONCE) for port in (self._port, 26379))
-        own, sentinel = (server.info() for server in servers)
-        leader, seen = own.get("master_host", host), sentinel["master0"]
-        linked = own.get("master_link_status") == "up" or own["connected_slaves"] == others
-        known = seen["address"] == f"{leader}:{self._port}" and seen["slaves"] == others == seen["sentinels"] - 1
-        return {"leader": next(n for n, h in self._hosts.items() if h == leader), "ready": linked and known}
+        own = connect(op, "redis", host, self._port).info()
+        seen = connect(op, "sentinel", host, 26379).sentinel_master(self._primary_name(op))
+        linked = own.get("master_link_status") == "up" or own["connected_slaves"] >= others
+        # A replaced pod has a new address, and sentinels remember its old one.
+        knows_others = min(seen["num-slaves"], seen["num-other-sentinels"]) >= others
+        if "master_host" not in own:
+            return {"leader": op.node, "ready": linked and knows_others and seen["runid"] == own["run_id"]}
+        followed, named = (socket.gethostbyname(name) for name in (own["master_host"], seen["ip"]))
+        leader = next((name for name, other in self._hosts.items() if other == followed), None)
+        return {"leader": leader, "ready": linked and knows_others and followed == named}
 
 
 schism.serve(Client)

@@ -4,22 +4,31 @@ import socket
 import sys
 import threading
 import uuid
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
 import schism
 from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
-from recipes import Recipes, catch_up, commit, reply
+from recipes import Recipes, catch_up, commit, definite, reply
 
 QUORUM_READS = "--quorum-reads" in sys.argv
+HAS_CHROOT = threading.Event()
+
+
+def chroot() -> str:
+    """The znode that holds all of a run's data in an attached cluster; otherwise empty."""
+    prefix = schism.hello["params"].get("key_prefix", "").strip("/")
+    return prefix and "/" + prefix
 
 
 class Session(KazooClient):
     """kazoo connects again by itself, but sends a request once: what was open then fails with ConnectionLoss."""
 
-    def __init__(self, hosts, ttl=4, gate=nullcontext()):
-        super().__init__(hosts, ttl, connection_retry={"max_tries": -1, "max_delay": 0.5})
+    def __init__(self, hosts, ttl=4, gate=nullcontext(), root=None):
+        self._plain_hosts = hosts
+        super().__init__(hosts + (chroot() if root is None else root), ttl, connection_retry={"max_tries": -1, "max_delay": 0.5})
         connect = self._connection._connect
 
         def note_ttl(*args):
@@ -35,6 +44,10 @@ class Session(KazooClient):
     def await_connection(self, op):
         if not op.wait(self._connected.wait):
             raise schism.Fail("unreachable")
+        if self.chroot and not HAS_CHROOT.is_set():
+            with definite(), plain_session(op, self._plain_hosts) as session:
+                reply(op, session.ensure_path_async(self.chroot))
+            HAS_CHROOT.set()
 
     def ask(self, op, f, *args):
         self.await_connection(op)
@@ -46,6 +59,17 @@ class Session(KazooClient):
     def discard(self):
         """Ends the session in the background. Without a connection it is left to expire."""
         threading.Thread(target=lambda: (self.stop(), self.close()), daemon=True).start()
+
+
+@contextmanager
+def plain_session(op: schism.Op, hosts: str) -> Iterator[Session]:
+    """A session outside the chroot."""
+    session = Session(hosts, root="")
+    try:
+        session.await_connection(op)
+        yield session
+    finally:
+        session.discard()
 
 
 class Candidate:
@@ -263,6 +287,23 @@ class Client(Recipes):
             raise schism.Fail("mismatch")
         self._sessions[op.node].ask(op, "set", json.dumps(op.value[1]).encode(), self._stat.version)
         return op.value
+
+    def delete_prefix(self, op: schism.Op) -> int:
+        with plain_session(op, self._nodes[op.node]) as session:
+            level, found = ["/" + op.value.strip("/")], []
+            if level == ["/"]:
+                raise schism.Fail("bad-request: the prefix is empty")
+            reply(op, session.sync_async(level[0]))
+            while level:
+                listings, level = {path: session.get_children_async(path) for path in level}, []
+                for path, listing in listings.items():
+                    with suppress(NoNodeError):
+                        level += [f"{path}/{name}" for name in reply(op, listing)]
+                        found.append(path)
+            for deletion in [session.delete_async(path) for path in reversed(found)]:
+                with suppress(NoNodeError):
+                    reply(op, deletion)
+            return len(found)
 
     def status(self, op):
         with socket.create_connection(self._nodes[op.node].split(":"), op.timeout) as server:

@@ -45,7 +45,9 @@ fn doctor_reports_this_host_as_usable() {
     let can: Vec<&str> = can.map(|fault| fault["name"].as_str().unwrap()).collect();
     // The local backend never sets the host's clock.
     let mut all_others = listed_registry_names("faults");
-    all_others.retain(|name| name != "machine-clock" && name != "suspend");
+    all_others.retain(|name| {
+        !["machine-clock", "suspend", "delete-pod", "evict"].contains(&name.as_str())
+    });
     if std::fs::File::options()
         .read(true)
         .write(true)

@@ -8,6 +8,7 @@ node=$1 dir=$STATE/node$1
 read -r pid _ </proc/self/stat
 echo "$pid" >"$dir.pid"
 mkdir -p "$dir"/{lib,log,cni}
+mkdir -m 777 "$dir/lib/volumes"
 cd "$dir"
 hostname "node$node"
 mount -t proc proc /proc

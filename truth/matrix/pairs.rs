@@ -248,6 +248,8 @@ impl Matrix {
                 || matches!(default_effect(fault), Effect::MachineClockMoved { .. });
             let reason = needs_machines
                 .then_some("it needs a machine for each node, and the saboteur needs shared files");
+            let needs_pods = fault.requirements().contains(&Requirement::Pods);
+            let reason = reason.or(needs_pods.then_some("it needs Kubernetes"));
             for defect in [Defect::Crash, Defect::Outage] {
                 matrix.add_pair_or_exclusion(fault.name(), &profile, fault, defect, reason);
             }

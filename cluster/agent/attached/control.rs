@@ -68,6 +68,11 @@ impl ServiceController {
         &self.scripts.name
     }
 
+    /// Whether a supervisor restarts the service after any exit, as the kubelet does.
+    pub(super) fn restarts_by_itself(&self) -> bool {
+        self.scripts.stop.is_empty()
+    }
+
     /// The service's main process; `None` if the service is not running.
     pub(super) fn main_process(&self, shell: &Shell) -> Result<Option<ProcessState>, Refusal> {
         let output = self.run_script(shell, "pid", &self.scripts.pid, LIMIT)?;

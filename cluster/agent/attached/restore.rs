@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal};
@@ -50,7 +50,9 @@ impl RestorePlan {
         cleanup
             .env
             .push(("NODE_DIR".to_owned(), dir.display().to_string()));
-        cleanup.script.insert_str(0, "cd \"$NODE_DIR\"\n");
+        if !cleanup.script.is_empty() {
+            cleanup.script.insert_str(0, "cd \"$NODE_DIR\"\n");
+        }
         RestorePlan {
             services,
             stopping: BTreeSet::new(),
@@ -59,6 +61,9 @@ impl RestorePlan {
     }
 
     fn restart(&self, service: &ServiceController, host: &Shell) -> Result<(), Refusal> {
+        if service.restarts_by_itself() {
+            return Ok(());
+        }
         // A service that is still shutting down would look healthy, and then stay down.
         if self.stopping.contains(service.name()) {
             let processes = processes_with_descendants(service.main_process(host)?.as_slice())?;
@@ -72,6 +77,9 @@ impl RestorePlan {
     }
 
     fn clean_up(&self, node: &Shell) -> Result<(), Refusal> {
+        if self.cleanup.script.is_empty() {
+            return Ok(());
+        }
         let mut last = Err(String::new());
         let is_clean = poll_until_some(self.cleanup.timeout, CLEANUP_EVERY, || {
             let previous = std::mem::replace(&mut last, self.run_key_cleanup_script(node));
@@ -103,21 +111,29 @@ impl RestorePlan {
 #[derive(Clone)]
 pub(super) struct RestorePlanFile {
     path: PathBuf,
-    updating: Arc<Mutex<()>>,
 }
+
+/// Held while the plan file is read and rewritten.
+static UPDATING: Mutex<()> = Mutex::new(());
 
 impl RestorePlanFile {
     /// The plan file of the agent whose parent is `parent`.
     pub(super) fn for_agent_parent(parent: Pid) -> RestorePlanFile {
         let start_time = tree::start_time(parent.as_raw()).unwrap_or_default();
         let path = Path::new(PLAN_DIR).join(format!("schism-attach-{parent}-{start_time}.json"));
-        RestorePlanFile {
-            path,
-            updating: Arc::default(),
-        }
+        RestorePlanFile { path }
     }
 
-    pub(super) fn write(&self, plan: &RestorePlan) -> Result<(), Refusal> {
+    /// Writes a plan, and keeps the services of an earlier one.
+    pub(super) fn add(&self, mut plan: RestorePlan) -> Result<(), Refusal> {
+        let _updating = lock(&UPDATING);
+        if let Some(earlier) = self.read()? {
+            plan.services.extend(earlier.services);
+        }
+        self.write(&plan)
+    }
+
+    fn write(&self, plan: &RestorePlan) -> Result<(), Refusal> {
         let write = || {
             let mut file = tempfile::NamedTempFile::new_in(PLAN_DIR)?;
             file.write_all(&serde_json::to_vec(plan)?)?;
@@ -138,7 +154,7 @@ impl RestorePlanFile {
         service: &str,
         is_stopping: bool,
     ) -> Result<(), Refusal> {
-        let _updating = lock(&self.updating);
+        let _updating = lock(&UPDATING);
         let detached = || Refusal::new(RefusalKind::BadRequest, "the node is no longer attached");
         let mut plan = self.read()?.ok_or_else(detached)?;
         match is_stopping {

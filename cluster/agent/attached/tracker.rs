@@ -83,7 +83,7 @@ impl AttachedService {
 
     /// If all tracked processes have exited, checks whether a supervisor has restarted the service.
     pub(crate) fn detect_restart(&self) -> Result<(), Refusal> {
-        if self.live_processes()?.is_empty() {
+        if self.live_processes()?.is_empty() && !self.control.restarts_by_itself() {
             let _scripts = self.lock_control_scripts()?;
             self.report_exit();
             if self.live_processes()?.is_empty()
@@ -128,11 +128,13 @@ impl AttachedService {
         if gone {
             self.control.kill(&processes)?;
             self.report_exit();
-            let _scripts = self.lock_control_scripts()?;
-            self.control.stop(&self.shell, LIMIT)?;
-            // The supervisor may have been faster than `stop`.
-            self.control
-                .kill(self.control.main_process(&self.shell)?.as_slice())?;
+            if !self.control.restarts_by_itself() {
+                let _scripts = self.lock_control_scripts()?;
+                self.control.stop(&self.shell, LIMIT)?;
+                // The supervisor may have been faster than `stop`.
+                self.control
+                    .kill(self.control.main_process(&self.shell)?.as_slice())?;
+            }
         } else {
             std::thread::spawn(move || self.stop_gracefully());
         }
@@ -236,6 +238,8 @@ impl AttachedService {
         };
         let (exit, problem) = match state.stopped_by {
             Some(signal) => (Some(Exit::Signal(signal as i32)), None),
+            // The controller asks the supervisor for the cause.
+            None if self.control.restarts_by_itself() => (Some(UNKNOWN_EXIT), None),
             None if state.problem.is_some() => (None, None),
             None if state.is_paused => (
                 None,

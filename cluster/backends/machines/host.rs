@@ -22,6 +22,7 @@ use crate::spec::Machine;
 const CLOCK_OFF_MAX_S: i64 = 10;
 
 /// The schism executable that is copied to hosts.
+#[derive(Debug)]
 pub(super) struct SchismExecutable {
     pub source: PathBuf,
     /// Its path on every host.

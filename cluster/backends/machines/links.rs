@@ -56,7 +56,8 @@ impl Fabric for HostLinks {
             let others = others.filter(|other| other.addr() != node.addr());
             let links = others.map(|other| NodeLink {
                 index: other.index(),
-                addr: other.addr(),
+                addr: other.current_addr(),
+                aliases: other.pod().map_or(Vec::new(), |pod| pod.service_ips()),
                 device: tunnel_to(other).map(str::to_owned),
                 from: matrix.policies(other.index(), node.index()).collect(),
                 to: *matrix.at(node.index(), other.index()),
@@ -68,9 +69,17 @@ impl Fabric for HostLinks {
                 spared: self.spared.clone(),
                 links: links.collect(),
             };
-            node.call_agent_in_local_time::<LinkUpdate>(Request::Links(links))
+            async move {
+                let request = Request::Links(links);
+                match node.call_agent_in_local_time::<LinkUpdate>(request).await {
+                    Err(Error::Refused { .. }) if node.pod().is_some_and(|pod| pod.is_gone) => {
+                        Ok(None)
+                    }
+                    changed => changed.map(Some),
+                }
+            }
         });
-        let changed = try_join_all(changes).await?;
+        let changed = Vec::from_iter(try_join_all(changes).await?.into_iter().flatten());
         let times = || changed.iter().map(|changed| changed.at_ns);
         Ok(Applied {
             first_ns: times().min().unwrap_or_default(),

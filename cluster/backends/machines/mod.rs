@@ -34,7 +34,7 @@ use std::net::{IpAddr, Shutdown};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -56,6 +56,7 @@ use crate::agent::tree::start_time;
 use crate::backend::{Fabric, Nodes};
 use crate::cluster::Cluster;
 use crate::error::Error;
+use crate::lock::lock;
 use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Machine};
 
@@ -108,8 +109,7 @@ pub(crate) async fn create(
         spared: ready.iter().map(|(_, host)| host.port).collect(),
         overlay: overlay.clone(),
         mirrors: OnceLock::new(),
-        channels: Vec::new(),
-        ended: Vec::new(),
+        channels: Channels::default(),
     };
     let agents = start_agents(
         spec,
@@ -300,11 +300,12 @@ struct Machines {
     overlay: Overlay,
     /// The task that copies each node's logs.
     mirrors: OnceLock<Vec<(Node, JoinHandle<()>)>>,
-    /// Duplicates of the controller's ends of all channels. Shutting them down stops the agents.
-    channels: Vec<StdUnixStream>,
-    /// One receiver per node, which completes when its SSH session ends after the host's cleanup.
-    ended: Vec<oneshot::Receiver<()>>,
+    channels: Channels,
 }
+
+/// For each agent, a duplicate of the controller's end of its channel, which stops the agent when it
+/// is shut down, and a receiver that completes when its session ends after the host's cleanup.
+type Channels = Arc<Mutex<Vec<(StdUnixStream, oneshot::Receiver<()>)>>>;
 
 impl Machines {
     /// Moves a session to a thread that relays its channel.
@@ -336,8 +337,7 @@ impl Machines {
         };
         let thread = std::thread::Builder::new().name(format!("ssh-{node}"));
         thread.spawn(relay).map_err(Error::io("start a thread"))?;
-        self.ended.push(ended);
-        self.channels.push(ours.try_clone().map_err(failed())?);
+        lock(&self.channels).push((ours.try_clone().map_err(failed())?, ended));
         Ok(CreatedNode {
             name: node.to_owned(),
             addr,
@@ -351,7 +351,7 @@ impl Machines {
         for (_, mirror) in self.mirrors.get().into_iter().flatten() {
             mirror.abort();
         }
-        for channel in &self.channels {
+        for (channel, _) in &*lock(&self.channels) {
             // Ignore failure: the other end may have closed first.
             let _ = channel.shutdown(Shutdown::Both);
         }
@@ -395,8 +395,9 @@ impl Nodes for Machines {
         }))
         .await;
         self.close();
+        let channels = std::mem::take(&mut *lock(&self.channels));
         let all_ended = async {
-            for ended in &mut self.ended {
+            for (_, ended) in channels {
                 // A dropped sender also means that the thread has exited.
                 let _ = ended.await;
             }

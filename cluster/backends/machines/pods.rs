@@ -1,28 +1,27 @@
 //! Nodes in Kubernetes pods. Each runs `schism machine`, as an SSH host does, with `kubectl exec`
-//! as its channel. The agent of a server is on the host of its target pod, and in that pod's network.
+//! as its channel.
+//!
+//! A node lives in a pod of schism's own, so it outlasts the tested pods. A server has a second
+//! agent, on the host of its tested pod and in that pod's network, which injects the faults and is
+//! replaced together with the pod.
 
+mod agents;
 mod jobs;
+mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io;
-use std::net::IpAddr;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream as StdUnixStream;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 
-use futures_util::future::{join, join_all};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
-use tokio::sync::oneshot;
+use futures_util::future::{join, try_join, try_join_all};
 
-use self::jobs::{Jobs, SESSION_PID};
+pub use self::agents::PodAgents;
+use self::jobs::Jobs;
+use self::session::{Sessions, pods_error};
 use super::host::SchismExecutable;
 use super::overlay::{Endpoint, Overlay};
-use super::remote::{NODE, NodeConfig, SUBCOMMAND};
-use super::{Machines, agent_log_path, new_controller_id};
-use crate::backends::files::{archive_shared_dirs, log_tail, own_program};
-use crate::backends::local::into_async_socket;
+use super::{Channels, Machines, new_controller_id};
+use crate::backends::files::{archive_shared_dirs, own_program};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::kubectl::Kubectl;
@@ -32,41 +31,29 @@ use crate::spec::ClusterSpec;
 /// Where the pods of a cluster's agents run.
 #[derive(Debug, Clone)]
 pub struct AgentPods {
-    kubectl: Kubectl,
-    namespace: String,
-    image: String,
-    targets: BTreeMap<String, TargetPod>,
+    /// The `kubectl` of the Kubernetes cluster.
+    pub kubectl: Kubectl,
+    /// A namespace that allows privileged pods.
+    pub namespace: String,
+    /// The agents' image.
+    pub image: String,
+    /// The tested pod of each server, by node.
+    pub targets: BTreeMap<String, TargetPod>,
 }
 
 /// The user's pod that a node attaches to.
 #[derive(Debug, Clone)]
-struct TargetPod {
+pub struct TargetPod {
     /// The Kubernetes node that it runs on.
-    host: String,
-    addr: IpAddr,
-    /// A script that prints the id of one of its processes on that host.
-    pid: String,
-}
-
-impl AgentPods {
-    /// Agents of this image, in a namespace that allows privileged pods.
-    #[must_use]
-    pub fn new(kubectl: Kubectl, namespace: &str, image: &str) -> AgentPods {
-        AgentPods {
-            kubectl,
-            namespace: namespace.to_owned(),
-            image: image.to_owned(),
-            targets: BTreeMap::new(),
-        }
-    }
-
-    /// Attaches `node` to the pod with this address on the Kubernetes node `host`. The script `pid`
-    /// prints the id of one of its processes there.
-    pub fn add_target(&mut self, node: &str, host: &str, addr: IpAddr, pid: &str) {
-        let (host, pid) = (host.to_owned(), pid.to_owned());
-        let target = TargetPod { host, addr, pid };
-        self.targets.insert(node.to_owned(), target);
-    }
+    pub host: String,
+    /// Its `metadata.uid`.
+    pub uid: String,
+    /// Its address, which remains the node's.
+    pub addr: IpAddr,
+    /// The names of the services that run in it.
+    pub services: Vec<String>,
+    /// The TCP addresses of the Kubernetes Services that lead only to it and its replacements.
+    pub service_addresses: Vec<SocketAddr>,
 }
 
 /// The path at which an agent's image may hold the running executable. Otherwise each pod gets a copy.
@@ -82,10 +69,13 @@ pub async fn executable_path_in_image() -> Result<String, Error> {
 ///
 /// # Errors
 /// As [`create`](crate::create).
-pub async fn create_in_pods(spec: &ClusterSpec, pods: &AgentPods) -> Result<Cluster, Error> {
+pub async fn create_in_pods(
+    spec: &ClusterSpec,
+    pods: &AgentPods,
+) -> Result<(Cluster, PodAgents), Error> {
     spec.validate()?;
     std::fs::create_dir_all(&spec.dir).map_err(Error::io("create the directory"))?;
-    let jobs = Jobs::new(pods, &spec.nodes);
+    let jobs = Jobs::new(&pods.kubectl, &pods.namespace, &pods.image);
     let created = start_agents(spec, pods, &jobs).await;
     if created.is_err() {
         jobs.delete().await;
@@ -93,17 +83,15 @@ pub async fn create_in_pods(spec: &ClusterSpec, pods: &AgentPods) -> Result<Clus
     created
 }
 
-fn pods_error(why: String) -> Error {
-    let at = "the agents' pods".to_owned();
-    Error::Machine { at, why }
-}
-
 async fn start_agents(
     spec: &ClusterSpec,
     pods: &AgentPods,
-    jobs: &Jobs<'_>,
-) -> Result<Cluster, Error> {
-    let (program, running) = join(SchismExecutable::read(spec.exe.as_deref()), jobs.start()).await;
+    jobs: &Jobs,
+) -> Result<(Cluster, PodAgents), Error> {
+    let host_of = |node: &String| pods.targets.get(node).map(|target| target.host.as_str());
+    let wanted = Vec::from_iter(spec.nodes.iter().map(|node| (node.as_str(), host_of(node))));
+    let program = SchismExecutable::read(spec.exe.as_deref());
+    let (program, running) = join(program, jobs.start(&wanted)).await;
     let (program, running) = (program?, running.map_err(pods_error)?);
     let addr_of = |(node, (_, own)): (&String, &(String, IpAddr))| {
         let addr = pods.targets.get(node).map_or(*own, |target| target.addr);
@@ -115,123 +103,60 @@ async fn start_agents(
         is_isolated: false,
     });
     let controller = new_controller_id();
-    let overlay = Overlay::new(endpoints.collect(), &controller);
     let archive =
         archive_shared_dirs(&spec.shared).map_err(Error::io("archive the shared files"))?;
     let exe = spec.exe.clone().map_or_else(own_program, Ok);
-    let mut all = Machines {
+    let all = Machines {
         exe: exe.map_err(Error::io("find the schism executable"))?,
         remote_exe: program.path.clone().into(),
         dir: spec.dir.clone(),
         spared: BTreeSet::new(),
-        overlay: overlay.clone(),
+        overlay: Overlay::new(endpoints.collect(), &controller),
         mirrors: OnceLock::new(),
-        channels: Vec::new(),
-        ended: Vec::new(),
+        channels: Channels::default(),
     };
-    let mut sessions = Vec::new();
-    for (index, (node, addr)) in hosts.iter().enumerate() {
-        let config = NodeConfig {
-            node: node.clone(),
-            addr: *addr,
-            index,
-            overlay: overlay.clone(),
-            hosts: hosts.clone(),
-            controller: controller.clone(),
-            // No node may set the clock of its host.
-            controllers_boot: String::new(),
-            archive_bytes: archive.len(),
-            attached: pods.targets.keys().cloned().collect(),
-        };
-        let channel = all.open_channel(pods, &running[index].0, node, &program)?;
-        let (input, program) = ([config.to_bytes(), archive.clone()].concat(), &program);
-        sessions.push(async move {
-            let channel = send_setup(channel, program, &input).await;
-            Ok(CreatedNode {
-                name: node.clone(),
-                addr: *addr,
-                dir: NODE.into(),
-                copies: Some(spec.dir.join(node)),
-                channel: channel.map_err(|_| Error::Closed(node.clone()))?,
-            })
-        });
-    }
-    let assembled = async {
-        let nodes: Result<_, Error> = join_all(sessions).await.into_iter().collect();
-        Cluster::assemble(Box::new(all), nodes?).await
+    let sessions = Sessions {
+        jobs: jobs.clone(),
+        program,
+        controller,
+        dir: spec.dir.clone(),
+        hosts,
+        channels: all.channels.clone(),
     };
-    match join(assembled, jobs.remove_startup_deadline()).await {
-        (Err(Error::Closed(node)), _) => Err(pods_error(format!(
-            "the agent of {node} exited during startup{}",
-            log_tail(&agent_log_path(&spec.dir, &node))
-        ))),
-        (cluster, patched) => cluster.and_then(|it| patched.map(|()| it).map_err(pods_error)),
-    }
-}
-
-/// The script that asks for the executable if the image lacks it, and becomes `schism machine`.
-fn session_script(program: &SchismExecutable, bytes: u64, target: Option<&TargetPod>) -> String {
-    let path = &program.path;
-    let enter = target.map_or(String::new(), |target| {
-        format!(
-            r#"pid=$({})
-            [ -n "$pid" ] || {{ echo 'its target is not running, or was replaced' >&2; exit 1; }}
-            set -- nsenter --net --target $pid"#,
-            target.pid
-        )
+    let placed = || sessions.hosts.iter().zip(&running);
+    let own = placed().map(async |((node, addr), (pod, own_addr))| {
+        let is_server = pods.targets.contains_key(node);
+        let opened = sessions.open_node(pod, node, *own_addr, is_server, &archive);
+        let addr = *addr;
+        opened.await.map(|made| CreatedNode { addr, ..made })
     });
-    format!(
-        "echo $$ >{SESSION_PID}
-        if [ -x {path} ]; then printf y; else
-            printf n; mkdir -p $(dirname {path}); head -c {bytes} >{path}; chmod 755 {path}
-        fi
-        {enter}
-        exec \"$@\" {path} {SUBCOMMAND}"
-    )
-}
-
-async fn send_setup(
-    mut channel: UnixStream,
-    program: &SchismExecutable,
-    input: &[u8],
-) -> io::Result<UnixStream> {
-    if channel.read_u8().await? == b'n' {
-        let mut file = tokio::fs::File::open(&program.source).await?;
-        tokio::io::copy(&mut file, &mut channel).await?;
-    }
-    channel.write_all(input).await?;
-    Ok(channel)
-}
-
-impl Machines {
-    /// Starts the `kubectl exec` of a node. It ends when either end of the channel closes.
-    fn open_channel(
-        &mut self,
-        pods: &AgentPods,
-        pod: &str,
-        node: &str,
-        program: &SchismExecutable,
-    ) -> Result<UnixStream, Error> {
-        let log = agent_log_path(&self.dir, node);
-        let spawn = || -> io::Result<_> {
-            let (ours, theirs) = StdUnixStream::pair()?;
-            let bytes = program.source.metadata()?.len();
-            let script = session_script(program, bytes, pods.targets.get(node));
-            let mut command = pods.kubectl.command(&pods.namespace);
-            command.args(["exec", "--stdin", pod, "--", "/bin/sh", "-ec", &script]);
-            command.stdin(OwnedFd::from(theirs.try_clone()?));
-            command.stdout(OwnedFd::from(theirs));
-            let child = command.stderr(File::create(log)?).spawn()?;
-            Ok((ours.try_clone()?, ours, child))
-        };
-        let (ours, duplicate, mut child) = spawn().map_err(Error::io("run kubectl exec"))?;
-        let (end, ended) = oneshot::channel();
-        tokio::spawn(async move {
-            let _ = child.wait().await;
-            let _ = end.send(());
+    let servers =
+        placed().filter_map(|((node, _), (pod, _))| Some((node, pod, pods.targets.get(node)?)));
+    let inside = servers
+        .clone()
+        .map(|(node, pod, target)| sessions.open_inside(pod, (node, 0), &target.uid, target.addr));
+    let assembled = async {
+        let (own, inside) = try_join(try_join_all(own), try_join_all(inside)).await?;
+        Ok((Cluster::assemble(Box::new(all), own).await?, inside))
+    };
+    let patched = jobs.remove_startup_deadline(&wanted);
+    let (assembled, patched) = join(assembled, patched).await;
+    let (cluster, inside) = assembled.map_err(|error| sessions.explain(error))?;
+    patched.map_err(pods_error)?;
+    let by_host = servers
+        .clone()
+        .map(|(_, pod, target)| (target.host.clone(), pod.clone()));
+    let agents = PodAgents::new(&cluster, sessions.clone(), by_host.collect());
+    let adopted = inside
+        .into_iter()
+        .zip(servers)
+        .map(|(made, (_, _, target))| {
+            agents.adopt(
+                made,
+                target.services.clone(),
+                target.service_addresses.clone(),
+            )
         });
-        self.ended.push(ended);
-        self.channels.push(duplicate);
-        into_async_socket(ours)
-    }
+    try_join_all(adopted).await?;
+    Ok((cluster, agents))
 }

@@ -89,6 +89,7 @@ fn probe_link_policies(from: LinkPolicy, to: LinkPolicy) -> StepResult<String> {
     let link = NodeLink {
         index: 0,
         addr,
+        aliases: Vec::new(),
         device: None,
         from: vec![from],
         to,

@@ -1,96 +1,76 @@
-//! Tells a crash of a pod's server from a restart or deletion by Kubernetes.
+//! Tells a crash of a pod's server from a restart by Kubernetes.
 
-use std::time::Duration;
-
-use cluster::kubectl::{Kubectl, items, text};
+use cluster::kubectl::{items, text};
 use serde_json::Value;
 
-/// The kubelet reports an exit within a few seconds.
-const ATTEMPTS: usize = 20;
-const PAUSE: Duration = Duration::from_millis(500);
-/// The exit codes of a process that SIGTERM or SIGKILL may have ended.
-const STOPPED_CODES: [i64; 3] = [0, 137, 143];
+use super::members::container_status;
 
-/// Why a server exited without a fault.
+/// The exits of a process that SIGTERM or SIGKILL may have ended.
+const STOPPED: [&str; 3] = ["exit status 0", "signal 9", "exit status 143"];
+
+/// Why a service of a pod exited.
 #[derive(Debug, PartialEq)]
 pub enum ExitCause {
-    /// It crashed with this exit status.
-    Crash(String),
-    /// Something else ended it, or may have.
-    Outside(String),
+    /// A fault ended it, or it crashed; the `crash` checker tells which.
+    FaultOrCrash,
+    /// The service's `restart` allows this exit.
+    Allowed,
+    /// Kubernetes ended it for this reason.
+    Kubernetes(String),
 }
 
-impl std::fmt::Display for ExitCause {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            ExitCause::Crash(how) => write!(f, "it crashed with {how}"),
-            ExitCause::Outside(why) => write!(f, "{why}; this is not counted as a crash"),
-        }
+/// The record of the end of a container's run with this number, which counts from 0.
+pub(super) fn termination<'a>(pod: &'a Value, container: &str, run: u64) -> Option<&'a Value> {
+    let status = container_status(pod, container);
+    let (state, last) = (&status["state"], &status["lastState"]["terminated"]);
+    let record = match status["restartCount"].as_u64()?.checked_sub(run)? {
+        0 if state["waiting"].is_object() => last,
+        0 => &state["terminated"],
+        1 if state["waiting"].is_null() => last,
+        _ => return None,
+    };
+    Some(record).filter(|record| record["exitCode"].is_i64())
+}
+
+/// The exit status in a termination record, as the history states it.
+pub(super) fn describe(termination: &Value) -> String {
+    match termination["exitCode"].as_i64() {
+        Some(137) => "signal 9".to_owned(),
+        code => format!("exit status {}", code.unwrap_or(-1)),
     }
 }
 
-pub(super) async fn find_cause(
-    kubectl: &Kubectl,
-    namespace: &str,
-    member: &super::Member,
-) -> ExitCause {
-    let (name, uid) = (&member.name, &member.uid);
-    let pod_args = ["pods", &format!("--field-selector=metadata.name={name}")];
-    let event_args = [
-        "events",
-        &format!("--field-selector=involvedObject.uid={uid}"),
-    ];
-    let mut why = "Kubernetes reports no exit".to_owned();
-    for _ in 0..ATTEMPTS {
-        let asked = tokio::try_join!(
-            kubectl.get(namespace, &pod_args),
-            kubectl.get(namespace, &event_args)
-        );
-        match asked {
-            Ok((pods, events)) => {
-                let pod = items(&pods["items"]).find(|pod| pod["metadata"]["uid"] == **uid);
-                if let Some(cause) = classify(pod, &events, &member.container, member.restarts) {
-                    return cause;
-                }
-            }
-            Err(error) => why = error,
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    ExitCause::Outside(why)
-}
-
-/// `None` until the pod's status shows an exit after this many restarts.
-fn classify(
-    pod: Option<&Value>,
-    events: &Value,
+/// The cause of an exit that no fault is responsible for.
+///
+/// # Errors
+/// Why it is neither certainly a crash nor a restart that the run may go on after.
+pub(super) fn classify(
+    termination: &Value,
     container: &str,
-    restarts: u64,
-) -> Option<ExitCause> {
-    let outside = |why: &str| Some(ExitCause::Outside(why.to_owned()));
-    let Some(pod) = pod.filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()) else {
-        return outside("its pod was deleted or evicted");
-    };
-    let status = items(&pod["status"]["containerStatuses"]).find(|it| it["name"] == container)?;
-    let exit = match &status["state"] {
-        state if state["terminated"].is_object() => &state["terminated"],
-        state if state["running"].is_object() && status["restartCount"] == restarts => return None,
-        _ => &status["lastState"]["terminated"],
-    };
-    let code = exit["exitCode"].as_i64()?;
+    events: &Value,
+    allowed: &[String],
+) -> Result<ExitCause, String> {
+    let how = describe(termination);
     let killing = items(&events["items"]).find(|event| {
-        event["reason"] == "Killing" && text(&event["lastTimestamp"]) >= text(&exit["startedAt"])
+        event["reason"] == "Killing"
+            && text(&event["involvedObject"]["fieldPath"]).ends_with(&format!("{{{container}}}"))
+            && text(&event["lastTimestamp"]) > text(&termination["startedAt"])
     });
-    match killing {
-        Some(event) => outside(&format!(
-            "the kubelet stopped it: {}",
-            text(&event["message"])
+    let message = killing.map(|event| text(&event["message"]));
+    let probe = ["liveness", "startup"].into_iter().find(|probe| {
+        message.is_some_and(|message| message.contains(&format!("failed {probe} probe")))
+    });
+    match (probe, message) {
+        (Some(probe), _) => Ok(ExitCause::Kubernetes(format!(
+            "a restart by its {probe} probe"
+        ))),
+        (_, Some(message)) => Err(format!("the kubelet stopped it: {message}")),
+        _ if termination["reason"] == "OOMKilled" => Err("it exceeded its memory limit".to_owned()),
+        _ if allowed.contains(&how) => Ok(ExitCause::Allowed),
+        _ if STOPPED.contains(&how.as_str()) => Err(format!(
+            "it ended with {how}, as after a signal from Kubernetes"
         )),
-        None if exit["reason"] == "OOMKilled" => outside("it exceeded its memory limit"),
-        None if STOPPED_CODES.contains(&code) => outside(&format!(
-            "it exited with {code}, as after a signal from Kubernetes"
-        )),
-        None => Some(ExitCause::Crash(format!("exit status {code}"))),
+        _ => Ok(ExitCause::FaultOrCrash),
     }
 }
 
@@ -102,19 +82,39 @@ mod tests {
 
     #[test]
     fn only_an_exit_that_kubernetes_did_not_cause_is_a_crash() {
-        let cause = |code: i64, restarts: u64, killed_at: &str| {
-            let pod = json!({ "status": { "containerStatuses": [{
-                "name": "db", "restartCount": restarts, "state": { "running": {} },
-                "lastState": { "terminated": { "exitCode": code, "startedAt": "05:00" } },
-            }]}});
-            let killing =
-                json!({ "reason": "Killing", "lastTimestamp": killed_at, "message": "probe" });
-            let cause = classify(Some(&pod), &json!({ "items": [killing] }), "db", 1)?;
-            Some(matches!(cause, ExitCause::Crash(_)))
+        let cause = |code: i64, killed_at: &str, container: &str| {
+            let killing = json!({
+                "reason": "Killing", "lastTimestamp": killed_at, "message": "failed liveness probe",
+                "involvedObject": { "fieldPath": format!("spec.containers{{{container}}}") },
+            });
+            let exit = json!({ "exitCode": code, "startedAt": "05:00" });
+            let allowed = ["exit status 1".to_owned()];
+            classify(&exit, "db", &json!({ "items": [killing] }), &allowed).ok()
         };
-        assert_eq!(cause(2, 1, "04:00"), None);
-        assert_eq!(cause(2, 2, "04:00"), Some(true));
-        assert_eq!(cause(2, 2, "06:00"), Some(false));
-        assert_eq!(cause(137, 2, "04:00"), Some(false));
+        assert_eq!(cause(2, "05:00", "db"), Some(ExitCause::FaultOrCrash));
+        assert_eq!(cause(2, "06:00", "sidecar"), Some(ExitCause::FaultOrCrash));
+        assert!(matches!(
+            cause(2, "06:00", "db"),
+            Some(ExitCause::Kubernetes(_))
+        ));
+        assert_eq!(cause(1, "04:00", "db"), Some(ExitCause::Allowed));
+        assert_eq!(cause(137, "04:00", "db"), None);
+    }
+
+    #[test]
+    fn a_termination_belongs_to_one_run_of_its_container() {
+        let ended_runs = |state: Value| {
+            let pod = json!({ "status": { "containerStatuses": [{
+                "name": "db", "restartCount": 1, "state": state,
+                "lastState": { "terminated": { "exitCode": 2 } },
+            }]}});
+            Vec::from_iter((0..3).filter(|&run| termination(&pod, "db", run).is_some()))
+        };
+        assert_eq!(ended_runs(json!({ "running": {} })), [0]);
+        assert_eq!(ended_runs(json!({ "waiting": {} })), [1]);
+        assert_eq!(
+            ended_runs(json!({ "terminated": { "exitCode": 1 } })),
+            [0, 1]
+        );
     }
 }

@@ -3,20 +3,29 @@
 use cluster::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use super::PodSelection;
+use super::selection::PodSelection;
 
 /// The group to which the printed objects grant the permissions.
 const GROUP: &str = "schism";
 
 struct Rule<'a> {
+    /// Empty for all namespaces.
     namespace: &'a str,
     api_group: &'static str,
     resource: &'static str,
     verbs: &'static [&'static str],
 }
 
-fn rules(selection: &PodSelection) -> Vec<Rule<'_>> {
-    let (own, agents) = (&*selection.namespace, &*selection.agent_namespace);
+/// The namespace of the tested pods; empty if each run creates one.
+fn tested_namespace(selection: &PodSelection) -> &str {
+    selection
+        .deploy
+        .as_ref()
+        .map_or(&selection.namespace, |_| "")
+}
+
+fn rules(selection: &PodSelection, may_remove: bool) -> Vec<Rule<'_>> {
+    let (own, agents) = (tested_namespace(selection), &*selection.agent_namespace);
     let rule = |namespace, api_group, resource, verbs| Rule {
         namespace,
         api_group,
@@ -25,7 +34,7 @@ fn rules(selection: &PodSelection) -> Vec<Rule<'_>> {
     };
     let mut rules = vec![
         rule(own, "", "namespaces", &["get"]),
-        rule(own, "", "pods", &["list"]),
+        rule(own, "", "pods", &["list", "watch"]),
         rule(own, "", "services", &["list"]),
         rule(own, "", "events", &["list"]),
         rule(
@@ -38,12 +47,36 @@ fn rules(selection: &PodSelection) -> Vec<Rule<'_>> {
         rule(agents, "", "pods/exec", &["create", "get"]),
     ];
     rules.extend((selection.workload()).map(|(resource, _)| rule(own, "apps", resource, &["get"])));
+    if may_remove {
+        rules.push(rule(own, "", "pods", &["delete"]));
+        rules.push(rule(own, "", "pods/eviction", &["create"]));
+    }
+    if selection.lease.is_some() {
+        rules.push(rule(
+            own,
+            "coordination.k8s.io",
+            "leases",
+            &["list", "watch"],
+        ));
+    }
+    if selection.deploy.is_some() {
+        rules.push(rule(
+            own,
+            "",
+            "namespaces",
+            &["create", "delete", "list", "watch"],
+        ));
+    }
     rules
 }
 
 /// Fails with the missing permissions, and the objects that grant them.
-pub(super) async fn require(kubectl: &Kubectl, selection: &PodSelection) -> Result<(), String> {
-    let (rules, mut reviews, mut names) = (rules(selection), Vec::new(), Vec::new());
+pub(super) async fn require(
+    kubectl: &Kubectl,
+    selection: &PodSelection,
+    may_remove: bool,
+) -> Result<(), String> {
+    let (rules, mut reviews, mut names) = (rules(selection, may_remove), Vec::new(), Vec::new());
     for (rule, verb) in rules
         .iter()
         .flat_map(|it| it.verbs.iter().map(move |verb| (it, verb)))
@@ -58,7 +91,10 @@ pub(super) async fn require(kubectl: &Kubectl, selection: &PodSelection) -> Resu
                 "name": if resource == "namespaces" { rule.namespace } else { "" },
             }},
         }));
-        names.push(format!("{verb} {} in `{}`", rule.resource, rule.namespace));
+        names.push(match rule.namespace {
+            "" => format!("{verb} {}", rule.resource),
+            namespace => format!("{verb} {} in `{namespace}`", rule.resource),
+        });
     }
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": reviews }).to_string();
     let args = [
@@ -77,27 +113,31 @@ pub(super) async fn require(kubectl: &Kubectl, selection: &PodSelection) -> Resu
              `{GROUP}`:\n{}",
             selection.context,
             names.join(", "),
-            manifest(selection)
+            manifest(selection, may_remove)
         )),
     }
 }
 
-/// The agents' namespace, and a Role and a RoleBinding for each namespace, as YAML.
-pub(super) fn manifest(selection: &PodSelection) -> String {
+/// The agents' namespace, and a role with its binding for each namespace, as YAML.
+pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
     let mut yaml = format!(
         "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {:?}\n  \
          labels: {{pod-security.kubernetes.io/enforce: privileged}}\n",
         selection.agent_namespace
     );
-    for namespace in [&selection.namespace, &selection.agent_namespace] {
+    for namespace in [tested_namespace(selection), &selection.agent_namespace] {
+        let (role, scope) = match namespace {
+            "" => ("ClusterRole", String::new()),
+            _ => ("Role", format!(", namespace: {namespace:?}")),
+        };
         let head = |kind: &str| {
             format!(
                 "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\n\
-                 metadata: {{name: schism, namespace: {namespace:?}}}\n"
+                 metadata: {{name: schism{scope}}}\n"
             )
         };
-        yaml += &(head("Role") + "rules:\n");
-        for rule in rules(selection)
+        yaml += &(head(role) + "rules:\n");
+        for rule in rules(selection, may_remove)
             .iter()
             .filter(|it| it.namespace == namespace)
         {
@@ -106,8 +146,10 @@ pub(super) fn manifest(selection: &PodSelection) -> String {
                 rule.api_group, rule.resource, rule.verbs
             );
         }
-        yaml += &head("RoleBinding");
-        yaml += "roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: schism}\n";
+        yaml += &head(&format!("{role}Binding"));
+        yaml += &format!(
+            "roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: {role}, name: schism}}\n"
+        );
         yaml += &format!(
             "subjects: [{{apiGroup: rbac.authorization.k8s.io, kind: Group, name: {GROUP}}}]\n"
         );

@@ -97,9 +97,13 @@ impl BackendStatus {
     }
 
     fn fault_refusal_reason(&self, fault: &dyn Fault) -> Option<Lack> {
-        let (_, reason) = self.refused.iter().find(|one| one.0 == fault.name())?;
+        let refused = self.refused.iter().find(|one| one.0 == fault.name());
+        let without_pods = crate::suite::needs_pods(fault).then_some(preflight::NEEDS_PODS);
         Some(Lack {
-            reason: reason.clone(),
+            reason: refused
+                .map(|(_, reason)| reason.as_str())
+                .or(without_pods)?
+                .to_owned(),
             change: None,
         })
     }

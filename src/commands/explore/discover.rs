@@ -23,7 +23,7 @@ use crate::preflight::clients::{
 use crate::run::observe::STATUS;
 use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::suite::{self, Cell, Suite, uses_disk_layer};
-use crate::{backend, machines, output, preflight, run};
+use crate::{attach, backend, machines, output, preflight, run};
 
 const ALL: &str = "all";
 const NONE: &str = "none";
@@ -34,6 +34,17 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         suite_for_cluster("explore", &args.system, nodes, params).map_err(spec_error)
     };
     let mut suite = cluster(args.nodes.first().copied(), &args.system_param)?;
+    let mut with_file_params;
+    let mut args = args;
+    if let Some(path) = &args.attach {
+        // `deploy` decides the servers' settings, so none is varied.
+        let params = attach::params_for_search(path, &suite.cells[0].system)?;
+        with_file_params = args.clone();
+        let settings = params.iter().map(|(name, value)| format!("{name}={value}"));
+        with_file_params.system_param = settings.collect();
+        args = &with_file_params;
+        suite = cluster(args.nodes.first().copied(), &args.system_param)?;
+    }
     for &nodes in args.nodes.iter().skip(1) {
         cluster(Some(nodes), &args.system_param)?;
     }
@@ -42,6 +53,10 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         &SuiteSelection::from_backend_args(&args.backend),
     )
     .await?;
+    let attacher = match &args.attach {
+        Some(path) => Some(attach::retarget_suite(&mut suite, path, None).await?),
+        None => None,
+    };
     let mut base = suite.cells.remove(0);
     "explore".clone_into(&mut base.suite);
     if let Some(path) = &args.known {
@@ -67,6 +82,7 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         names.map(|(name, _)| format!("{table}.{name}")).collect()
     };
     let nodes: BTreeSet<usize> = match args.nodes[..] {
+        [] if attacher.is_some() => BTreeSet::from([base.nodes]),
         [] => base.system.node_counts().into_iter().collect(),
         _ => args.nodes.iter().map(|&nodes| nodes as usize).collect(),
     };
@@ -75,6 +91,7 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     let mut space = Space {
         system: system_key(&args.system).map_err(usage_error)?,
         machines: hosts.transpose().map_err(spec_error)?.unwrap_or_default(),
+        attacher,
         functions,
         version,
         workloads: Vec::new(),
@@ -305,7 +322,7 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             _ if skipped.contains(&name) || !(is_named || takes_all) => {}
             _ if fault.damages_data() && !is_named => {}
             Some(why) if is_named => return Err(usage_error(why)),
-            Some(_) if suite::needs_own_host(*fault) => {}
+            Some(_) if suite::needs_own_host(*fault) || suite::needs_pods(*fault) => {}
             Some(why) => left_out.push(why),
             None => space.faults.push(*fault),
         }
@@ -319,7 +336,13 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             names.join(", ")
         )));
     }
-    if takes_all && space.base.system.data_dir().is_none() {
+    if space.attacher.is_some() {
+        let names = Vec::from_iter(space.faults.iter().map(|fault| fault.name())).join(", ");
+        left_out.retain(|why| !why.contains(attach::NOT_ON_PODS));
+        left_out.push(format!(
+            "the servers' settings and all faults but {names}, on Kubernetes"
+        ));
+    } else if takes_all && space.base.system.data_dir().is_none() {
         left_out.push("disk faults, because system.toml declares no `data` directory".to_owned());
     }
     Ok(left_out)
@@ -369,6 +392,16 @@ async fn refusals_by_fault(
         cells: cells.collect(),
         ..Suite::default()
     };
+    if let Some(attacher) = &space.attacher {
+        let refusal = |cell| {
+            Ok(attacher
+                .assign(cell)
+                .map_err(spec_error)?
+                .into_iter()
+                .next())
+        };
+        return suite.cells.iter_mut().map(refusal).collect();
+    }
     let mut reasons = vec![None; faults.len()];
     // Actions are probed only once no capability is missing.
     loop {

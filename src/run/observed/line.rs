@@ -96,6 +96,8 @@ pub(super) struct SourceContext {
     pub time_zone: Option<TimeZone>,
 }
 
+/// The key of an event that names none.
+pub(super) const DEFAULT_LOCK: &str = "L0";
 /// How far a timestamp may be ahead of the arrival of its line.
 const FUTURE_NS_MAX: i64 = 1_000_000_000;
 
@@ -193,9 +195,13 @@ pub(super) fn parse(
             f: line.f,
             by: line.by.unwrap_or_else(|| origin.node.clone()),
             kind: line.r#type.unwrap_or(Kind::Ok),
-            key: line
-                .key
-                .unwrap_or_else(|| json!(if line.f == Function::Run { "J0" } else { "L0" })),
+            key: line.key.unwrap_or_else(|| {
+                json!(if line.f == Function::Run {
+                    "J0"
+                } else {
+                    DEFAULT_LOCK
+                })
+            }),
             value: line.value,
             token,
             seq,

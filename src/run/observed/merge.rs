@@ -37,7 +37,7 @@ pub fn merge_observed(
     let sources = source.map(|source| cell.nodes_for_placement(&source.on));
     mark_writes_without_grant(
         &mut operations,
-        source.is_some_and(|source| source.follow.is_some()),
+        source.is_some_and(|source| source.follow.is_some()) && cell.attach.is_none(),
     );
     let inherited = inherit_tokens_and_ttls(&mut operations);
     let mut actors = state.nodes.clone();

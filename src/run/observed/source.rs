@@ -155,7 +155,10 @@ impl EventReader {
 
 /// Measures the node's wall clock against the log's clock, using the fastest of several round
 /// trips.
-async fn wall_clock_offset_ns(node: &Node, log: &ObservedLog) -> Result<i64, cluster::Error> {
+pub(super) async fn wall_clock_offset_ns(
+    node: &Node,
+    log: &ObservedLog,
+) -> Result<i64, cluster::Error> {
     let mut best = (i64::MAX, 0);
     for _ in 0..CLOCK_SAMPLES {
         let asked_ns = log.now_ns();

@@ -36,6 +36,7 @@ impl Coverage {
             coverage.add_suite(&suite, &[]);
         }
         coverage.add_suite(&root.join("tests/cli/vm.toml"), &[]);
+        coverage.add_suite(&root.join("tests/kubernetes/replacement.toml"), &[]);
         coverage.add_matrix_sample();
         coverage
     }

@@ -7,15 +7,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::AgentPods;
 use crate::agent::links::OWNED_TABLE;
 use crate::attachment::MARKER;
 use crate::backends::machines::new_controller_id;
 use crate::backends::machines::remote::HOME;
-use crate::kubectl::{items, text};
+use crate::kubectl::{Kubectl, items, text};
 
-/// The file in which a session writes its process id.
-pub(super) const SESSION_PID: &str = "/run/schism-session";
+/// The directory in which each session creates a file that is named after its process id.
+pub(super) const SESSIONS: &str = "/run/schism-sessions";
 /// The label with the id of a cluster.
 const CLUSTER_LABEL: &str = "schism-cluster";
 const NODE_LABEL: &str = "schism-node";
@@ -32,31 +31,47 @@ const FATAL_REASONS: &[&str] = &[
     "CreateContainerConfigError",
 ];
 
-pub(super) struct Jobs<'a> {
-    pods: &'a AgentPods,
-    nodes: &'a [String],
+#[derive(Debug, Clone)]
+pub(super) struct Jobs {
+    kubectl: Kubectl,
+    namespace: String,
+    image: String,
     id: String,
 }
 
-/// The pod's main process. It lives as long as the session, and passes SIGTERM on to the agent,
-/// whose parent then restores the target.
+/// The name of a Job's node and, if it must see the processes of a Kubernetes node, that one's name.
+pub(super) type Placement<'a> = (&'a str, Option<&'a str>);
+
+/// The pod's main process. It lives as long as any session, and passes SIGTERM on to the agents,
+/// whose parents then restore the targets.
 fn main_script() -> String {
     format!(
-        r#"mkdir -p {HOME} $(dirname {MARKER}); : >{MARKER}
+        r#"mkdir -p {HOME} {SESSIONS} $(dirname {MARKER}); : >{MARKER}; cd {SESSIONS}
         trap 'is_ending=1' TERM
-        until [ -s {SESSION_PID} ]; do [ -z "$is_ending" ] || exit 0; sleep 0.2; done
-        read -r pid <{SESSION_PID}
-        while [ -e /proc/$pid/exe ]; do
-            [ -z "$is_ending" ] || [ -n "$is_told" ] || kill $(grep -ls "^PPid:.$pid$" /proc/[0-9]*/status | cut -d / -f 3)
-            is_told=$is_ending; sleep 0.2
+        until set -- *; [ -e "$1" ]; do [ -z "$is_ending" ] || exit 0; sleep 0.2; done
+        while set -- *; [ -e "$1" ]; do
+            must_tell=$is_ending is_ending=
+            for pid; do
+                [ -e /proc/$pid/exe ] || {{ rm $pid; continue; }}
+                [ -z "$must_tell" ] || kill $(grep -ls "^PPid:.$pid$" /proc/[0-9]*/status | cut -d / -f 3)
+            done
+            sleep 0.2
         done"#
     )
 }
 
-impl<'a> Jobs<'a> {
-    pub fn new(pods: &'a AgentPods, nodes: &'a [String]) -> Jobs<'a> {
-        let id = format!("{:.10x}", Sha256::digest(new_controller_id()));
-        Jobs { pods, nodes, id }
+impl Jobs {
+    pub fn new(kubectl: &Kubectl, namespace: &str, image: &str) -> Jobs {
+        Jobs {
+            kubectl: kubectl.clone(),
+            namespace: namespace.to_owned(),
+            image: image.to_owned(),
+            id: format!("{:.10x}", Sha256::digest(new_controller_id())),
+        }
+    }
+
+    pub fn kubectl_command(&self) -> tokio::process::Command {
+        self.kubectl.command(&self.namespace)
     }
 
     fn name(&self, node: &str) -> String {
@@ -67,7 +82,7 @@ impl<'a> Jobs<'a> {
         format!("--selector={CLUSTER_LABEL}={}", self.id)
     }
 
-    fn manifest(&self, node: &str) -> Value {
+    fn manifest(&self, &(node, host): &Placement<'_>) -> Value {
         let labels = json!({ CLUSTER_LABEL: self.id, NODE_LABEL: node });
         let capabilities = "SYS_ADMIN SYS_CHROOT SYS_PTRACE NET_ADMIN NET_BIND_SERVICE KILL DAC_OVERRIDE CHOWN FOWNER";
         let mut pod = json!({
@@ -78,7 +93,7 @@ impl<'a> Jobs<'a> {
             "terminationGracePeriodSeconds": 90,
             "containers": [{
                 "name": "agent",
-                "image": self.pods.image,
+                "image": self.image,
                 "imagePullPolicy": "IfNotPresent",
                 "command": ["/bin/sh", "-c", main_script().replace('$', "$$")],
                 "env": [{ "name": OWNED_TABLE, "value": "1" }],
@@ -90,8 +105,8 @@ impl<'a> Jobs<'a> {
                 },
             }],
         });
-        if let Some(target) = self.pods.targets.get(node) {
-            (pod["nodeName"], pod["hostPID"]) = (json!(target.host), json!(true));
+        if let Some(host) = host {
+            (pod["nodeName"], pod["hostPID"]) = (json!(host), json!(true));
             pod["tolerations"] = json!([{ "operator": "Exists" }]);
         }
         json!({
@@ -108,21 +123,21 @@ impl<'a> Jobs<'a> {
     }
 
     async fn kubectl(&self, args: &[&str], input: &str) -> Result<String, String> {
-        (self.pods.kubectl.run(&self.pods.namespace, args, input)).await
+        self.kubectl.run(&self.namespace, args, input).await
     }
 
     /// Creates the Jobs, and returns the name and address of each node's pod once all are running.
-    pub async fn start(&self) -> Result<Vec<(String, IpAddr)>, String> {
-        let jobs = Vec::from_iter(self.nodes.iter().map(|node| self.manifest(node)));
+    pub async fn start(&self, nodes: &[Placement<'_>]) -> Result<Vec<(String, IpAddr)>, String> {
+        let jobs = Vec::from_iter(nodes.iter().map(|node| self.manifest(node)));
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": jobs }).to_string();
         let args = ["create", "--validate=false", "--filename=-"];
         self.kubectl(&args, &list).await?;
-        let (kubectl, namespace) = (&self.pods.kubectl, &self.pods.namespace);
+        let (kubectl, namespace) = (&self.kubectl, &self.namespace);
         let started = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(POLL).await;
             let listed = kubectl.get(namespace, &["pods", &self.selector()]).await?;
-            let running = self.nodes.iter().map(|node| running_pod(&listed, node));
+            let running = nodes.iter().map(|(node, _)| running_pod(&listed, node));
             if let Some(all) = running.collect::<Result<Option<Vec<_>>, _>>()? {
                 return Ok(all);
             }
@@ -137,8 +152,8 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    pub async fn remove_startup_deadline(&self) -> Result<(), String> {
-        let names = Vec::from_iter(self.nodes.iter().map(|node| self.name(node)));
+    pub async fn remove_startup_deadline(&self, nodes: &[Placement<'_>]) -> Result<(), String> {
+        let names = Vec::from_iter(nodes.iter().map(|(node, _)| self.name(node)));
         let patch = r#"--patch={"spec":{"activeDeadlineSeconds":null}}"#;
         let mut args = vec!["patch", "--type=merge", patch, "jobs"];
         args.extend(names.iter().map(String::as_str));

@@ -1,0 +1,187 @@
+//! Ends the services of Kubernetes pods. Nothing can keep them down, so such a fault lasts until
+//! Kubernetes has restarted them.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use cluster::ProcessState;
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::sleep;
+
+use crate::deployment::PodRemoval;
+use crate::evidence::{Evidence, Proof};
+use crate::fault::Injection;
+use crate::installed::{SIGKILL, any_still_alive};
+use crate::processes::{combine_service_results, describe_processes, process_states_json};
+use crate::strike::Strike;
+
+const POLL: Duration = Duration::from_millis(50);
+/// The kubelet delays a restart by up to five minutes.
+const STEP_WITHIN: Duration = Duration::from_secs(360);
+
+pub(crate) fn targets_a_pod(strike: &Strike) -> bool {
+    strike.nodes().into_iter().any(|node| is_pod(strike, node))
+}
+
+fn is_pod(strike: &Strike, node: &str) -> bool {
+    strike.deployment().is_ok_and(|system| system.is_pod(node))
+}
+
+/// An injection that removes the target pods, or without `removal` kills their processes.
+pub(crate) fn terminate(strike: Strike, removal: Option<PodRemoval>) -> Box<dyn Injection> {
+    Box::new(PodTermination {
+        strike,
+        removal,
+        before: Vec::new(),
+        down_since_ns: None,
+        summary: String::new(),
+    })
+}
+
+struct PodTermination {
+    strike: Strike,
+    removal: Option<PodRemoval>,
+    /// The processes of each target before the fault.
+    before: Vec<Vec<ProcessState>>,
+    down_since_ns: Option<u64>,
+    summary: String,
+}
+
+impl PodTermination {
+    async fn live_processes(&self) -> Result<Vec<Vec<ProcessState>>, String> {
+        let changes = self.strike.cluster_changes();
+        let all = self.strike.processes().iter();
+        let all = all.map(|(node, process)| changes.live_processes(node, process));
+        try_join_all(all).await.map_err(|error| error.to_string())
+    }
+
+    /// Waits until `is_done` holds for the node, the earlier and the present processes of each target.
+    async fn wait_for(
+        &self,
+        is_done: impl Fn(&str, &[ProcessState], &[ProcessState]) -> bool,
+    ) -> Result<Vec<Vec<ProcessState>>, String> {
+        loop {
+            let now = self.live_processes().await?;
+            let mut all = self.strike.processes().iter().zip(&self.before).zip(&now);
+            if all.all(|(((node, _), before), now)| is_done(node, before, now)) {
+                return Ok(now);
+            }
+            self.strike.deployment()?.check_pods_followed()?;
+            sleep(POLL).await;
+        }
+    }
+
+    async fn wait_for_restart(&self) -> Result<(), String> {
+        let restarted = self.wait_for(|node, before, now| {
+            !is_pod(&self.strike, node) || !now.is_empty() && !any_still_alive(before, now)
+        });
+        restarted.await.map(drop)
+    }
+
+    fn evidence(&self, states: &[Vec<ProcessState>], what: &str) -> Proof {
+        let all = self.strike.processes().iter().zip(states);
+        let all = all.map(|((node, name), states)| Ok(process_states_json(node, name, states)));
+        combine_service_results(all, |done| format!("{} {what}", describe_processes(done)))
+    }
+
+    /// Ends the targets, and returns a result for each: the name of a removed pod, or nothing.
+    async fn end_targets(&self) -> Vec<Result<String, String>> {
+        let strike = &self.strike;
+        if let Some(removal) = self.removal {
+            let remove = async |node| strike.deployment()?.remove_pod(node, removal).await;
+            return join_all(strike.nodes().into_iter().map(remove)).await;
+        }
+        let kills = strike.processes().iter().map(async |(node, process)| {
+            let (changes, is_ours) = (strike.cluster_changes(), !is_pod(strike, node));
+            let killed = changes.terminate(node, process, SIGKILL, Duration::ZERO, is_ours);
+            (killed.await.map(|_| String::new()))
+                .map_err(|error| format!("{process} on {node}: {error}"))
+        });
+        join_all(kills).await
+    }
+}
+
+#[async_trait]
+impl Injection for PodTermination {
+    fn strike(&self) -> &Strike {
+        &self.strike
+    }
+
+    fn step_timeout(&self) -> Duration {
+        STEP_WITHIN
+    }
+
+    async fn install(&mut self) -> Proof {
+        self.before = self.live_processes().await?;
+        let mut targets = self.strike.processes().iter().zip(&self.before);
+        if let Some(((node, process), _)) = targets.find(|(_, before)| before.is_empty()) {
+            return Err(format!("{process} on {node} is not running").into());
+        }
+        let ended: Result<Vec<_>, _> = self.end_targets().await.into_iter().collect();
+        let names = ended?.join(", ");
+        self.wait_for(|_, before, now| !any_still_alive(before, now))
+            .await?;
+        self.down_since_ns = Some(self.strike.now());
+        self.summary = match self.removal {
+            None => "killed".to_owned(),
+            Some(PodRemoval::Delete) => format!("exited when {names} was deleted"),
+            Some(PodRemoval::Evict) => format!("exited when {names} was evicted"),
+        };
+        self.evidence(&self.before, &self.summary)
+    }
+
+    async fn verify(&mut self) -> Proof {
+        let now = self.live_processes().await?;
+        match self
+            .before
+            .iter()
+            .zip(&now)
+            .any(|(before, now)| any_still_alive(before, now))
+        {
+            true => Err("an old process is still running".to_owned().into()),
+            false => self.evidence(&self.before, &self.summary),
+        }
+    }
+
+    async fn hold(&mut self, _until_ns: Option<u64>) -> Proof {
+        // This extends a derived time limit.
+        self.strike
+            .run
+            .records()
+            .get_mut(self.strike.id())
+            .awaits_condition = true;
+        let restarted = tokio::time::timeout(STEP_WITHIN, self.wait_for_restart());
+        tokio::select! {
+            // Healing reports a failure.
+            _ = restarted => {}
+            _ = self.strike.wait_until(None) => {}
+        }
+        Ok(Evidence::says(String::new()))
+    }
+
+    async fn heal(&mut self) -> Proof {
+        let strike = &self.strike;
+        for (node, process) in strike
+            .processes()
+            .iter()
+            .filter(|it| !is_pod(strike, &it.0))
+        {
+            let restarted = strike.cluster_changes().restart(node, process).await;
+            restarted.map_err(|error| format!("{process} on {node}: {error}"))?;
+        }
+        let Some(since_ns) = self.down_since_ns else {
+            return Ok(Evidence::says("nothing was ended".to_owned()));
+        };
+        self.wait_for_restart().await?;
+        let downtime_ns = strike.now() - since_ns;
+        strike.annotate("downtime_ns", downtime_ns);
+        let downtime = format!("down for {:.1} s", downtime_ns as f64 / 1e9);
+        (strike.run).update_outcome(strike.id(), |it| it.evidence += &format!("; {downtime}"));
+        Ok(Evidence::says(downtime))
+    }
+
+    /// A service that exits again is a finding of the `crash` checker.
+    async fn verify_healed(&mut self) -> Proof {
+        self.evidence(&self.live_processes().await?, "running")
+    }
+}

@@ -1,0 +1,452 @@
+//! Keeps each server attached while Kubernetes restarts its containers and replaces its pod, and
+//! reports why its services exit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::attachment::{Attachment, UNKNOWN_EXIT};
+use cluster::clock::monotonic_ns;
+use cluster::kubectl::text;
+use cluster::{
+    Cluster, Events, Node, NodeEventKind, Pipe, PipeWriter, PodAgents, ServiceSpec, ShellCommand,
+};
+use futures_util::future::try_join_all;
+use systems::System;
+use tokio::time::{sleep, timeout};
+
+use super::exits::{self, ExitCause};
+use super::live::{LivePods, node_name};
+use super::members::container_status;
+use super::state::PodState;
+use crate::attach::service::{Service, quote};
+
+const POLL: Duration = Duration::from_millis(150);
+/// The kubelet reports an exit within a few seconds.
+const STATUS_WITHIN: Duration = Duration::from_secs(20);
+
+/// A change of a service in a pod.
+pub enum ServiceChange {
+    Started,
+    /// It exited with this status.
+    Exited(String, ExitCause),
+}
+
+/// Receives the node, the service and its change.
+pub type OnChange = Arc<dyn Fn(&str, &str, ServiceChange) + Send + Sync>;
+
+/// One service of one server, across restarts and pods.
+struct Follower {
+    pods: Arc<LivePods>,
+    index: usize,
+    node: Node,
+    name: String,
+    container: String,
+    allowed_exits: Vec<String>,
+    on_change: OnChange,
+    events: Events,
+    /// Appends to the service's log on the node.
+    log: Arc<PipeWriter>,
+    /// The name of the main process.
+    program: String,
+    /// The pod, and the service in it.
+    uid: String,
+    service: Service,
+    /// The number of the container's run in that pod.
+    run: u64,
+    is_attached: bool,
+    is_running: bool,
+    /// Whether it waits for the replacement of a pod that no fault removed.
+    is_awaited: bool,
+}
+
+fn shell(name: String, script: String) -> ServiceSpec {
+    ServiceSpec {
+        log: "kubernetes.err".to_owned(),
+        name,
+        argv: vec!["/bin/sh".to_owned(), "-c".to_owned(), script],
+        env: Vec::new(),
+    }
+}
+
+impl LivePods {
+    /// Attaches to the services of all servers, and follows them from now on.
+    pub async fn follow(
+        self: &Arc<Self>,
+        cluster: &Cluster,
+        system: &System,
+        on_change: OnChange,
+    ) -> Result<(), String> {
+        let members = (0..self.members.all.len()).map(async |index| {
+            let node = cluster
+                .node(&node_name(index))
+                .ok_or("a server has no node")?;
+            let mut followers = Vec::new();
+            for service in self.services(node.name()) {
+                let follower =
+                    Follower::attach(self, cluster, (index, node), system, service, &on_change);
+                followers.push(
+                    follower
+                        .await
+                        .map_err(|why| format!("{}: {why}", node.name()))?,
+                );
+            }
+            let (pods, node) = (Arc::clone(self), node.clone());
+            self.spawn(async move {
+                let why = loop {
+                    if let Err(why) = pods.follow_one_pod(index, &node, &mut followers).await {
+                        break format!("{}: {why}", node.name());
+                    }
+                };
+                pods.state.send_modify(|state| state.fail(why));
+            });
+            Ok(())
+        });
+        try_join_all(members).await.map(drop)
+    }
+
+    async fn wait_for<T>(&self, mut find: impl FnMut(&PodState) -> Option<T>) -> T {
+        let mut changes = self.state.subscribe();
+        loop {
+            if let Some(found) = find(&changes.borrow_and_update()) {
+                return found;
+            }
+            // This cannot fail while `self` has the sender.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Follows a server's services until its pod is removed, and moves them to the replacement.
+    async fn follow_one_pod(
+        &self,
+        index: usize,
+        node: &Node,
+        followers: &mut [Follower],
+    ) -> Result<(), String> {
+        let agents = self.agents.get().ok_or("it has no agent")?;
+        let unreported =
+            try_join_all(followers.iter_mut().map(Follower::follow_until_removal)).await?;
+        let followers_now = &*followers;
+        let exited = followers_now
+            .iter()
+            .zip(unreported)
+            .filter(|(_, has_exited)| *has_exited);
+        let reports =
+            futures_util::future::join_all(exited.map(|(one, _)| one.report_exit_at_removal()));
+        let (entered, _) = tokio::join!(
+            self.enter_replacement(agents, index, node, followers_now),
+            reports
+        );
+        let uid = entered?;
+        try_join_all(followers.iter_mut().map(|one| one.move_to(&uid)))
+            .await
+            .map(drop)
+    }
+
+    /// Puts an agent into the next pod of a server, and returns its uid.
+    async fn enter_replacement(
+        &self,
+        agents: &PodAgents,
+        index: usize,
+        node: &Node,
+        followers: &[Follower],
+    ) -> Result<String, String> {
+        let failed = |error: cluster::Error| format!("cannot follow its pod: {error}");
+        agents.leave(node).await.map_err(failed)?;
+        let (at, uid) = loop {
+            let scheduled = self.wait_for(|state| {
+                let uids = &state.members[index].uids;
+                let uid = uids.last().filter(|uid| !state.is_removed(uid))?;
+                let host = state.pod(uid)["spec"]["nodeName"].as_str()?;
+                Some((uids.len() - 1, uid.clone(), host.to_owned()))
+            });
+            let (at, uid, host) = scheduled.await;
+            tokio::select! {
+                entered = agents.enter(node, &host, &uid) => break entered.map(|()| (at, uid)).map_err(failed)?,
+                () = self.wait_for(|state| state.is_removed(&uid).then_some(())) => {}
+            }
+        };
+        // A server that is not running yet cannot have sent anything past the link faults.
+        let applied_ns = monotonic_ns();
+        let mut has_escaped = false;
+        for follower in followers {
+            let service = follower.service_in(&uid);
+            has_escaped |= node.inspect(service.control()).await.is_ok();
+            let state = self.state.borrow();
+            has_escaped |= exits::termination(state.pod(&uid), &follower.container, 0).is_some();
+        }
+        self.state.send_modify(|state| {
+            let member = &mut state.members[index];
+            member.current = at;
+            member.escaped_until_ns = has_escaped
+                .then_some(applied_ns)
+                .or(member.escaped_until_ns);
+        });
+        agents.mark_present(node).await.map_err(failed)?;
+        let error_ns = clock_difference_ns(node, &node.beside_services())
+            .await
+            .map_err(failed)?;
+        (self.state).send_modify(|state| state.clock_error_ns = state.clock_error_ns.max(error_ns));
+        Ok(uid)
+    }
+}
+
+/// An upper bound on the difference between the wall clocks of two agents.
+async fn clock_difference_ns(one: &Node, other: &Node) -> Result<u64, cluster::Error> {
+    let mut least_ns = u64::MAX;
+    for _ in 0..3 {
+        let (before, between, after) = (
+            one.wall_clock_ns().await?,
+            other.wall_clock_ns().await?,
+            one.wall_clock_ns().await?,
+        );
+        least_ns = least_ns.min(between.abs_diff(before).max(between.abs_diff(after)));
+    }
+    Ok(least_ns)
+}
+
+impl Follower {
+    async fn attach(
+        pods: &Arc<LivePods>,
+        cluster: &Cluster,
+        (index, node): (usize, &Node),
+        system: &System,
+        service: Service,
+        on_change: &OnChange,
+    ) -> Result<Follower, cluster::Error> {
+        let (name, member) = (service.control().name, &pods.members.all[index]);
+        let container = member.containers[&name].clone();
+        let writer = shell(
+            format!("log writer of {name}"),
+            format!("exec cat >>{}", quote(&format!("{name}.log"))),
+        );
+        let own = system
+            .services_on(node.name())
+            .filter(|(other, _)| *other == name);
+        let uid = pods.state.borrow().members[index].uids[0].clone();
+        let mut follower = Follower {
+            pods: Arc::clone(pods),
+            index,
+            node: node.clone(),
+            allowed_exits: Vec::from_iter(
+                own.flat_map(|(_, definition)| definition.expected_exits().to_vec()),
+            ),
+            on_change: Arc::clone(on_change),
+            events: cluster.events(),
+            log: Arc::new(node.spawn(&writer).await?.stdin),
+            program: node.inspect(service.control()).await?.main.command,
+            uid,
+            run: container_status(&member.pod, &container)["restartCount"]
+                .as_u64()
+                .unwrap_or(0),
+            is_attached: false,
+            is_running: false,
+            is_awaited: false,
+            name,
+            container,
+            service,
+        };
+        follower.relay_log().await?;
+        follower.adopt().await?;
+        Ok(follower)
+    }
+
+    fn service_in(&self, uid: &str) -> Service {
+        let state = self.pods.state.borrow();
+        (self.pods).service_in(state.pod(uid), &self.name, &self.container, None)
+    }
+
+    async fn move_to(&mut self, uid: &str) -> Result<(), String> {
+        self.service = self.service_in(uid);
+        (self.uid, self.run, self.is_attached) = (uid.to_owned(), 0, false);
+        self.relay_log().await.map_err(|error| error.to_string())
+    }
+
+    async fn relay_log(&self) -> Result<(), cluster::Error> {
+        let reader = shell(
+            format!("log follower of {}", self.name),
+            self.service.follow_log.clone(),
+        );
+        let Pipe { mut stdout, .. } = self.node.beside_services().spawn(&reader).await?;
+        let log = Arc::clone(&self.log);
+        self.pods.spawn(async move {
+            while let Some(bytes) = stdout.read().await
+                && log.write(bytes).await.is_ok()
+            {}
+        });
+        Ok(())
+    }
+
+    /// Makes the agent track the container's running process.
+    async fn adopt(&mut self) -> Result<(), cluster::Error> {
+        if self.is_attached {
+            self.node
+                .start(&shell(self.name.clone(), String::new()))
+                .await?;
+        } else {
+            let cleanup = ShellCommand {
+                script: String::new(),
+                env: Vec::new(),
+                timeout: Duration::ZERO,
+            };
+            let services = vec![self.service.control()];
+            self.node
+                .beside_services()
+                .attach(Attachment { services, cleanup })
+                .await?;
+        }
+        (self.is_attached, self.is_running) = (true, true);
+        self.set_awaited(false);
+        (self.on_change)(self.node.name(), &self.name, ServiceChange::Started);
+        Ok(())
+    }
+
+    fn set_awaited(&mut self, is_awaited: bool) {
+        if std::mem::replace(&mut self.is_awaited, is_awaited) != is_awaited {
+            self.pods.state.send_modify(|state| match is_awaited {
+                true => state.members[self.index].awaited_services += 1,
+                false => state.members[self.index].awaited_services -= 1,
+            });
+        }
+    }
+
+    fn is_removal_planned(&self) -> bool {
+        self.pods.state.borrow().members[self.index]
+            .removed_by_fault
+            .as_ref()
+            == Some(&self.uid)
+    }
+
+    /// Follows the runs of the container until its pod is removed. Returns whether the last exit is
+    /// still to be reported.
+    async fn follow_until_removal(&mut self) -> Result<bool, String> {
+        let has_exited = loop {
+            if !self.is_running && !self.wait_for_next_run().await? {
+                break false;
+            }
+            let is_killed = self.is_running && self.wait_for_exit().await?;
+            self.is_running = false;
+            self.note_exit("exited");
+            if is_killed {
+                self.report("signal 9".to_owned(), ExitCause::FaultOrCrash);
+            } else if !self.report_exit_unless_removed().await? {
+                break true;
+            }
+            self.run += 1;
+        };
+        self.set_awaited(!self.is_removal_planned());
+        Ok(has_exited)
+    }
+
+    /// Waits until the container runs, or has already ended again. False if the pod is removed first.
+    async fn wait_for_next_run(&mut self) -> Result<bool, String> {
+        loop {
+            let (is_removed, has_ended, is_up) = {
+                let state = self.pods.state.borrow();
+                let (pod, run) = (state.pod(&self.uid), self.run);
+                let status = container_status(pod, &self.container);
+                let is_up = status["restartCount"] == run && status["state"]["running"].is_object();
+                (
+                    state.is_removed(&self.uid),
+                    exits::termination(pod, &self.container, run).is_some(),
+                    is_up,
+                )
+            };
+            if is_removed || has_ended {
+                return Ok(!is_removed);
+            }
+            let adopted = match self.node.inspect(self.service.control()).await {
+                Ok(found) if !found.uses_host_network && is_up => {
+                    return Err("its pod got a new network".to_owned());
+                }
+                // The runtime's own program and start scripts come first.
+                Ok(found) if found.main.command == self.program || is_up => self.adopt().await,
+                other => other.map(drop),
+            };
+            match adopted {
+                Err(error) if error.refusal().is_none() => return Err(error.to_string()),
+                _ if self.is_running => return Ok(true),
+                _ => sleep(POLL).await,
+            }
+        }
+    }
+
+    /// Waits until the main process exits, and returns whether a fault killed it.
+    async fn wait_for_exit(&mut self) -> Result<bool, String> {
+        while let Some(event) = self.events.next().await {
+            if let NodeEventKind::ServiceExit { service, exit, .. } = event.kind
+                && (event.node.as_str(), &service) == (self.node.name(), &self.name)
+            {
+                return Ok(exit != UNKNOWN_EXIT);
+            }
+        }
+        Err("its agent is gone".to_owned())
+    }
+
+    /// Reports an exit with the cause that Kubernetes gives. False if that is the pod's removal.
+    async fn report_exit_unless_removed(&self) -> Result<bool, String> {
+        let ended = self
+            .pods
+            .wait_for(|state| match state.is_removed(&self.uid) {
+                true => Some(None),
+                false => exits::termination(state.pod(&self.uid), &self.container, self.run)
+                    .cloned()
+                    .map(Some),
+            });
+        let unreported = |_| format!("{} exited, and Kubernetes reports no exit", self.name);
+        let Some(termination) = timeout(STATUS_WITHIN, ended).await.map_err(unreported)? else {
+            return Ok(false);
+        };
+        let args = [
+            "events",
+            &format!("--field-selector=involvedObject.uid={}", self.uid),
+        ];
+        let events = self.pods.kubectl.get(&self.pods.namespace, &args).await?;
+        let cause = exits::classify(&termination, &self.container, &events, &self.allowed_exits);
+        let cause = cause.map_err(|why| format!("{why}; this is not counted as a crash"))?;
+        let (how, is_crash) = (
+            exits::describe(&termination),
+            cause == ExitCause::FaultOrCrash,
+        );
+        self.report(how.clone(), cause);
+        match is_crash {
+            true => Err(format!("{} crashed with {how}", self.name)),
+            false => Ok(true),
+        }
+    }
+
+    async fn report_exit_at_removal(&self) {
+        let status = self.pods.wait_for(|state| {
+            let ended = exits::termination(state.pod(&self.uid), &self.container, self.run);
+            // A pod may be deleted before the kubelet has reported its exit.
+            let ended = ended.filter(|ended| text(&ended["reason"]) != "ContainerStatusUnknown");
+            (ended.is_some() || state.is_deleted(&self.uid)).then(|| ended.map(exits::describe))
+        });
+        let how = timeout(STATUS_WITHIN, status).await.ok().flatten();
+        let cause = match self.is_removal_planned() {
+            true => ExitCause::FaultOrCrash,
+            false => {
+                ExitCause::Kubernetes("a removal of its pod that no fault asked for".to_owned())
+            }
+        };
+        self.report(how.unwrap_or_else(|| "signal 15".to_owned()), cause);
+    }
+
+    fn note_exit(&self, what: &str) {
+        let exit = (
+            monotonic_ns(),
+            format!("{} on {} {what}", self.name, self.node.name()),
+        );
+        (self.pods.state).send_modify(|state| state.members[self.index].last_exit = Some(exit));
+    }
+
+    fn report(&self, how: String, cause: ExitCause) {
+        if let ExitCause::Kubernetes(why) = &cause {
+            self.note_exit(&format!("was ended by {why}"));
+        }
+        (self.on_change)(
+            self.node.name(),
+            &self.name,
+            ServiceChange::Exited(how, cause),
+        );
+    }
+}

@@ -1,0 +1,3 @@
+apiVersion: v2
+name: redis-sentinel
+version: 0.1.0

@@ -1,0 +1,23 @@
+import pytest
+from harness import Release
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory):
+    """One release for the tests of a module that leave it as it was."""
+    release = Release(tmp_path_factory.mktemp("db"), "etcd")
+    yield release
+    release.remove()
+
+
+@pytest.fixture
+def install(tmp_path):
+    installed = []
+
+    def one(*arguments, **options):
+        installed.append(Release(tmp_path, *arguments, **options))
+        return installed[-1]
+
+    yield one
+    for release in installed:
+        release.remove()

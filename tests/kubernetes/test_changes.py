@@ -1,0 +1,97 @@
+"""Pods that crash, restart or are replaced during a run, and traffic through Services."""
+
+import json
+import os
+import signal
+import subprocess
+
+from harness import HERE, REGISTER, has_no_agents, unwrapped, wait_until
+
+
+def test_deleted_and_evicted_pods_are_followed(install):
+    etcd = install("etcd")
+    assert "3/3 faults" in etcd.run(0, "run", HERE / "replacement.toml")
+    assert all("down for" in evidence for evidence in etcd.evidence()[:2])
+    logs = [path.read_text() for path in etcd.run_directory().glob("nodes/n?/*.log")]
+    assert sum("received terminated signal" in log and "restarting member" in log for log in logs) >= 1
+    assert any("Killing: Stopping container etcd" in log for log in logs)
+    assert etcd.execute("etcdctl get --from-key 0") == ""
+    wait_until(has_no_agents)
+
+
+def test_a_kill_reports_the_downtime_that_the_kubelet_chose(install):
+    etcd = install("etcd")
+    assert "2/2 faults" in etcd.run(0, *REGISTER, "--fault=kill:n1:for=1s", "--fault=kill:n1:for=1s")
+    first, second = (float(evidence.split("down for ")[1].split()[0]) for evidence in etcd.evidence())
+    assert first < second > 5
+
+
+def test_a_crash_is_a_violation(install):
+    etcd = install("etcd")
+    run = etcd.start(*REGISTER, "--fault=cut:n2:at=1s:for=30s")
+    wait_until(lambda: "drop" in etcd.rules())
+    os.kill(etcd.pid(), signal.SIGQUIT)
+    assert "exit status 2" in etcd.finish(1, run)
+    assert etcd.outcomes()["crash"] == "invalid"
+
+
+def test_a_member_that_cannot_start_without_its_data_is_a_violation(install):
+    etcd = install("etcd", "persistent=false")
+    etcd.run(1, *REGISTER, "--fault=delete-pod:n1")
+    assert etcd.outcomes()["crash"] == "invalid"
+
+
+def test_a_liveness_restart_is_shown_and_is_no_crash(install):
+    etcd = install("etcd", "livenessPeriod=4")
+    output = etcd.run(0, *REGISTER, "--fault=cut:n1:for=24s")
+    assert "excused by a restart by its liveness probe" in output
+    assert etcd.outcomes()["crash"] == "valid"
+
+
+def test_a_pause_that_a_liveness_probe_ends_is_cut_short(install):
+    etcd = install("etcd", "livenessPeriod=2")
+    etcd.run(3, *REGISTER, "--fault=pause:n1:for=20s")
+    assert etcd.evidence() == ["cut short: etcd on n1 was ended by a restart by its liveness probe"]
+
+
+def test_a_replaced_pod_stays_inside_its_partition_or_the_fault_is_cut_short(install):
+    etcd = install("etcd")
+    run = etcd.start(*REGISTER, "--fault=cut:n1:at=1s:for=25s")
+    wait_until(lambda: "drop" in etcd.rules())
+    etcd.kubectl("delete pod etcd-0")
+
+    def is_cut():
+        try:
+            return "drop" in etcd.rules()
+        except subprocess.CalledProcessError:
+            return False
+
+    wait_until(is_cut, 20)
+    output = run.communicate()[0]
+    [fault] = etcd.result()["faults"]
+    assert run.returncode == (0 if fault["landed"] else 3), output
+    assert fault["landed"] or fault["evidence"].startswith("cut short: the pod of n1")
+    assert "a removal of its pod that no fault asked for" in unwrapped(output)
+
+
+def test_a_pod_that_no_fault_would_reach_stops_the_run(install):
+    etcd = install("etcd", "persistent=false")
+    run = etcd.start(*REGISTER, "--fault=cut:n1:at=1s:for=30s")
+    wait_until(lambda: "drop" in etcd.rules())
+    etcd.kubectl("scale statefulset etcd --replicas=4")
+    assert "the pod etcd-3 was added" in etcd.finish(4, run)
+
+
+def test_a_disruption_budget_refuses_an_eviction_during_a_partition(install):
+    etcd = install("etcd")
+    etcd.kubectl("create poddisruptionbudget etcd --selector=app=etcd --max-unavailable=1")
+    etcd.run(3, *REGISTER, "--fault=cut:n1:at=1s:for=15s", "--fault=evict:n2:at=12s")
+    assert "disruption budget" in etcd.evidence()[1]
+
+
+def test_a_one_way_partition_holds_through_services(install):
+    etcd = install("etcd", "servicePerPod=true")
+    assert "2/2 faults" in etcd.run(0, *REGISTER, "--fault=cut:n1>n2:for=3s", "--fault=cut:leader")
+    assert all("connections through Services succeeded" in evidence for evidence in etcd.evidence())
+    events = map(json.loads, (etcd.run_directory() / "history.jsonl").read_text().splitlines()[1:])
+    assert len({it["value"]["leader"] for it in events if it.get("f") == "leader" and it["value"].get("leader")}) > 1

@@ -1,0 +1,85 @@
+"""Runs that deploy into a fresh namespace: a Lease application, and a search."""
+
+import shutil
+
+import pytest
+from harness import HERE, IMAGE, REGISTER, Runner, has_no_agents, kubectl, wait_until
+
+
+def fresh_namespaces():
+    return [name for name in kubectl("get namespaces -o name").split() if "/fresh-" in name]
+
+
+def runner_for(directory, text):
+    (directory / "k8s.toml").write_text(text)
+    runner = Runner(directory)
+    runner.grant_permissions()
+    # `deploy` needs rights of its own.
+    kubectl("create clusterrolebinding deploy --clusterrole=cluster-admin --group=schism")
+    return runner
+
+
+@pytest.fixture(autouse=True)
+def revoke_permissions():
+    yield
+    kubectl("delete clusterrolebinding deploy schism")
+    assert fresh_namespaces() == []
+
+
+def etcd_runner(directory, deploy=f"helm install etcd {HERE}/charts/etcd --set image={IMAGE}"):
+    return runner_for(
+        directory,
+        f"""system = 'etcd'
+        [kubernetes]
+        context = 'tester'
+        namespace = 'fresh'
+        deploy = '{deploy}'
+        destroy = 'helm uninstall etcd --ignore-not-found; echo $NAMESPACE >>destroyed'
+        stateful-set = 'etcd'
+        agent-image = '{IMAGE}'""",
+    )
+
+
+@pytest.fixture
+def app(tmp_path, monkeypatch):
+    directory = shutil.copytree(HERE.parents[1] / "examples/lease-app", tmp_path / "lease-app")
+    monkeypatch.setenv("IMAGE", IMAGE)
+    text = (directory / "k8s.toml").read_text().replace("registry.example.com/schism-agent-lease-app", IMAGE)
+    return runner_for(directory, text.replace("staging", "tester").replace('namespace = "lease-app"', 'namespace = "fresh"'))
+
+
+def test_a_lease_without_fencing_shows_its_stale_write(app, monkeypatch):
+    monkeypatch.setenv("FENCED", "false")
+    app.run(1, "run", "suite.toml")
+    assert app.outcomes()["stale-writes"] == "invalid"
+
+
+@pytest.mark.parametrize("fault", ["freeze", "delete-pod"])
+def test_a_fenced_lease_passes(app, monkeypatch, fault):
+    monkeypatch.setenv("FENCED", "true")
+    suite = app.directory / "suite.toml"
+    suite.write_text(suite.read_text().replace("freeze", fault))
+    app.run(0, "run", "suite.toml")
+    assert app.outcomes()["stale-writes"] == app.outcomes()["mutual-exclusion"] == "valid"
+    assert ("stale-token" in (app.run_directory() / "history.jsonl").read_text()) == (fault == "freeze")
+
+
+def test_a_search_deploys_each_trial(tmp_path):
+    output = etcd_runner(tmp_path).run(0, "explore", "etcd", "--within=4m", "--workload=register,set", "--seed=1")
+    assert "passed" in output
+    namespaces = (tmp_path / "destroyed").read_text().split()
+    assert len(set(namespaces)) == len(namespaces) > 2
+
+
+def test_a_failed_deployment_is_quoted_and_removed(tmp_path):
+    output = etcd_runner(tmp_path, "kubectl config view --minify | grep user:; false").run(4, *REGISTER)
+    assert "`deploy` failed (exit status: 1) user: tester" in output
+
+
+def test_a_killed_controller_leaves_no_deployment(tmp_path):
+    run = etcd_runner(tmp_path).start(*REGISTER)
+    wait_until(lambda: not has_no_agents(), 120)
+    run.kill()
+    run.communicate()
+    wait_until(lambda: not fresh_namespaces() and has_no_agents(), 300)
+    assert (tmp_path / "destroyed").exists()
