@@ -56,3 +56,17 @@ pub struct Attachment {
     /// empty if there is nothing to delete.
     pub cleanup: ShellCommand,
 }
+
+impl Attachment {
+    /// An attachment of these services that deletes nothing. Like any later attachment of a node, it
+    /// replaces the cleanup of earlier ones and keeps their services.
+    #[must_use]
+    pub fn without_cleanup(services: Vec<ServiceControl>) -> Attachment {
+        let cleanup = ShellCommand {
+            script: String::new(),
+            env: Vec::new(),
+            timeout: std::time::Duration::ZERO,
+        };
+        Attachment { services, cleanup }
+    }
+}

@@ -26,7 +26,8 @@ pub(crate) struct Injection<'h> {
     pub(crate) end_ns: u64,
     /// Whether the fault was verified both after injection and before healing.
     pub(crate) verified: bool,
-    /// Whether its `until` condition or a kill ended the fault, so that it has no planned duration.
+    /// Whether its `until` condition or a kill ended the fault, or Kubernetes did before it could have
+    /// its planned effect, so that it has no planned duration.
     pub(crate) is_ended_by_event: bool,
 }
 
@@ -69,16 +70,27 @@ impl<'h> Evidence<'h> {
         &self,
         fault: &FaultObligation,
     ) -> impl Iterator<Item = Injection<'h>> {
-        self.occurrences(fault).filter_map(|recorded| {
+        self.occurrences(fault).filter_map(move |recorded| {
             let is_killed = end_field(recorded, "ended_by").is_some();
+            let is_undone = self
+                .downtime_ns(recorded)
+                .is_some_and(|ns| ns < fault.effective_ns);
             Some(Injection {
                 target: recorded.text("target")?,
                 begin_ns: recorded.begin_time(),
                 end_ns: recorded.end_time().min(self.history.end()),
                 verified: recorded.held(),
-                is_ended_by_event: is_killed || was_condition_met(recorded) == Some(true),
+                is_ended_by_event: is_killed
+                    || is_undone
+                    || was_condition_met(recorded) == Some(true),
             })
         })
+    }
+
+    /// How long a fault's target was down, if Kubernetes restarted it while the workload ran.
+    pub(crate) fn downtime_ns(&self, recorded: &RecordedFault<'_>) -> Option<u64> {
+        let downtime_ns = end_field(recorded, "downtime_ns")?.as_u64()?;
+        (recorded.end_time() <= self.stopped_ns).then_some(downtime_ns)
     }
 
     /// The first verified injection of a planned fault, or else its first; `None` if it never began.

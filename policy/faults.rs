@@ -63,7 +63,12 @@ pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> V
         let optional = optional.map(|why| format!("optional {why}"));
         optional.or_else(|| describe_incomplete_occurrences(evidence, fault))
     });
-    let blind_spots = tolerated.chain(contact::find_faults_without_effect(evidence).blind_spots);
+    let restarted = faults
+        .iter()
+        .filter_map(|fault| describe_early_restart(evidence, fault));
+    let blind_spots = tolerated
+        .chain(restarted)
+        .chain(contact::find_faults_without_effect(evidence).blind_spots);
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
     let describe = |fault: &FaultObligation| {
         Some(format!(
@@ -143,6 +148,22 @@ fn describe_too_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> Optio
     ))
 }
 
+/// Describes a fault whose target Kubernetes restarted sooner than planned.
+fn describe_early_restart(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<String> {
+    let downtimes = evidence
+        .occurrences(fault)
+        .filter_map(|one| evidence.downtime_ns(one));
+    let longest_ns = downtimes
+        .max()
+        .filter(|&ns| fault.for_ns.is_none_or(|for_ns| ns < for_ns))?;
+    Some(format!(
+        "fault {} ({}): Kubernetes restarted its target after {}, so a longer outage was not tested",
+        fault.id,
+        fault.label,
+        format_ns(longest_ns - longest_ns % TOLERANCE_NS),
+    ))
+}
+
 /// Describes a periodic fault of which some occurrences, but not all, failed.
 fn describe_incomplete_occurrences(
     evidence: &Evidence<'_>,
@@ -168,7 +189,7 @@ fn duration_ns_if_ended_early(evidence: &Evidence<'_>, fault: &FaultObligation) 
         .filter(|injection| injection.verified && !injection.is_ended_by_event)?;
     if evidence
         .occurrences(fault)
-        .any(|one| was_condition_met(one).is_some())
+        .any(|one| was_condition_met(one).is_some() || evidence.downtime_ns(one).is_some())
     {
         return None;
     }

@@ -143,3 +143,29 @@ fn failed_occurrences_are_a_blind_spot_unless_the_nemesis_reports_a_miss() {
     assert!(notes.contains("1 of 2 occurrences"), "{notes}");
     assert!(run(&[1]).0.contains("did not take effect"));
 }
+
+#[test]
+fn an_early_restart_by_kubernetes_is_a_blind_spot() {
+    let judge = |fields: Value, lasted_ms| {
+        let run = Run {
+            planned: 1,
+            injected: &[(1, fields)],
+            lasted_ms,
+            ..Run::default()
+        };
+        run.judge()
+    };
+    assert!(judge(json!({}), 1000).0.contains("needs 2s"));
+    for lasted_ms in [1000, 3000] {
+        let (unmet, notes) = judge(json!({ "downtime_ns": lasted_ms * 1_000_000 }), lasted_ms);
+        assert_eq!(unmet, "");
+        assert!(
+            notes.ends_with("so a longer outage was not tested") && !notes.contains("cut short"),
+            "{notes}"
+        );
+    }
+    assert_eq!(
+        judge(json!({ "downtime_ns": 5 * SECOND }), 5000),
+        Default::default()
+    );
+}

@@ -69,11 +69,16 @@ pub(super) async fn attach(
         return Ok(hello);
     };
     let mut note = "attached to running services".to_owned();
-    if cell.needs_key_prefix() {
-        let prefix = attach.fresh_key_prefix();
-        note += &format!(" with the key prefix {prefix}");
-        hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
-    }
+    let prefix = cell.needs_key_prefix().then(|| attach.fresh_key_prefix());
+    note.extend(
+        prefix
+            .as_ref()
+            .map(|prefix| format!(" with the key prefix {prefix}")),
+    );
+    // Even an empty prefix tells a client that schism did not configure the servers.
+    hello
+        .params
+        .insert(KEY_PREFIX.to_owned(), prefix.unwrap_or_default().into());
     let options = pods.map_or("`--machines` and `--attach`", |_| "`--attach`");
     journal
         .notes
@@ -233,6 +238,7 @@ pub(super) async fn detach(
         }
         // Ignore errors: each of these programs runs only on some nodes.
         join_all(kills).await;
+        skip_cleanup_through_stopped_pods(cell, &servers).await;
         let detached = join_all(agents_of(&servers).iter().map(Node::detach)).await;
         let errors = detached
             .into_iter()
@@ -253,6 +259,27 @@ pub(super) async fn detach(
             attach.halted().get_or_insert_with(|| first.clone());
             journal.record_failure("detach", errors.join("\n"));
         }
+    }
+}
+
+/// Leaves the removal of the run's keys to the servers whose pods are running, if there are any.
+async fn skip_cleanup_through_stopped_pods(cell: &Cell, servers: &[&Node]) {
+    let mut stopped = Vec::new();
+    for node in servers.iter().filter(|node| node.pod().is_some()) {
+        for service in deploy::service_names(cell, node.name()) {
+            if !node
+                .processes(&service)
+                .await
+                .is_ok_and(|all| !all.is_empty())
+            {
+                stopped.push(node);
+                break;
+            }
+        }
+    }
+    for node in stopped.iter().filter(|_| stopped.len() < servers.len()) {
+        // Detaching reports a lost agent.
+        let _ = node.attach(Attachment::without_cleanup(Vec::new())).await;
     }
 }
 

@@ -145,6 +145,8 @@ impl SuiteResolver<'_> {
         let needs = |requirement| fault.requirements().contains(&requirement);
         let on_clients = planned.is_aimed_at_clients(&cell.roster());
         let on_resource = planned.may_target(VAULT, &cell.roster());
+        // The holder of an observed application is a server.
+        let on_clients = on_clients && !(needs_pods(fault) && cell.is_observed());
         if (needs(Requirement::Servers) && (on_clients || on_resource))
             || (needs(Requirement::DataDir) && on_clients)
             // A command is not a service, so the fault would miss it.

@@ -65,6 +65,9 @@ class Runner:
     def result(self):
         return json.loads((self.run_directory() / "result.json").read_text())
 
+    def events(self):
+        return map(json.loads, (self.run_directory() / "history.jsonl").read_text().splitlines()[1:])
+
     def outcomes(self):
         return {it["name"]: it["verdict"] for it in self.result()["properties"]}
 

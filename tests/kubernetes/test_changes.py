@@ -1,6 +1,5 @@
 """Pods that crash, restart or are replaced during a run, and traffic through Services."""
 
-import json
 import os
 import signal
 import subprocess
@@ -37,7 +36,8 @@ def test_a_crash_is_a_violation(install):
 
 def test_a_member_that_cannot_start_without_its_data_is_a_violation(install):
     etcd = install("etcd", "persistent=false")
-    etcd.run(1, *REGISTER, "--fault=delete-pod:n1")
+    etcd.run(1, *REGISTER, "--fault=delete-pod:n2")
+    assert etcd.execute("etcdctl get --from-key 0") == ""
     assert etcd.outcomes()["crash"] == "invalid"
 
 
@@ -52,6 +52,15 @@ def test_a_pause_that_a_liveness_probe_ends_is_cut_short(install):
     etcd = install("etcd", "livenessPeriod=2")
     etcd.run(3, *REGISTER, "--fault=pause:n1:for=20s")
     assert etcd.evidence() == ["cut short: etcd on n1 was ended by a restart by its liveness probe"]
+
+
+def test_a_replacement_that_starts_after_its_agent_stays_inside_its_partition(install):
+    etcd = install("etcd", "initSeconds=3")
+    assert "2/2 faults" in etcd.run(0, *REGISTER, "--fault=cut:n1:at=1s:for=20s", "--fault=delete-pod:n1:at=3s")
+    [cut, deletion] = etcd.result()["faults"]
+    views = [it for it in etcd.events() if it.get("f") == "leader" and it["node"] == "n1"]
+    rejoined_ms = min(it["t"] / 1e6 for it in views if it["t"] / 1e6 > deletion["end_ms"] and it["value"]["leader"])
+    assert deletion["end_ms"] + 5000 < cut["end_ms"] < rejoined_ms
 
 
 def test_a_replaced_pod_stays_inside_its_partition_or_the_fault_is_cut_short(install):
@@ -93,5 +102,4 @@ def test_a_one_way_partition_holds_through_services(install):
     etcd = install("etcd", "servicePerPod=true")
     assert "2/2 faults" in etcd.run(0, *REGISTER, "--fault=cut:n1>n2:for=3s", "--fault=cut:leader")
     assert all("connections through Services succeeded" in evidence for evidence in etcd.evidence())
-    events = map(json.loads, (etcd.run_directory() / "history.jsonl").read_text().splitlines()[1:])
-    assert len({it["value"]["leader"] for it in events if it.get("f") == "leader" and it["value"].get("leader")}) > 1
+    assert len({it["value"]["leader"] for it in etcd.events() if it.get("f") == "leader" and it["value"].get("leader")}) > 1

@@ -65,7 +65,7 @@ def test_a_fenced_lease_passes(app, monkeypatch, fault):
 
 
 def test_a_search_deploys_each_trial(tmp_path):
-    output = etcd_runner(tmp_path).run(0, "explore", "etcd", "--within=4m", "--workload=register,set", "--seed=1")
+    output = etcd_runner(tmp_path).run(0, "explore", "etcd", "--within=3m", "--workload=register,set", "--seed=1")
     assert "passed" in output
     namespaces = (tmp_path / "destroyed").read_text().split()
     assert len(set(namespaces)) == len(namespaces) > 2
@@ -78,8 +78,8 @@ def test_a_failed_deployment_is_quoted_and_removed(tmp_path):
 
 def test_a_killed_controller_leaves_no_deployment(tmp_path):
     run = etcd_runner(tmp_path).start(*REGISTER)
-    wait_until(lambda: not has_no_agents(), 120)
+    assert any("running workload" in line for line in run.stdout)
     run.kill()
     run.communicate()
-    wait_until(lambda: not fresh_namespaces() and has_no_agents(), 300)
+    wait_until(lambda: not fresh_namespaces() and has_no_agents(), 120)
     assert (tmp_path / "destroyed").exists()

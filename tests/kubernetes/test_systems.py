@@ -30,5 +30,5 @@ def test_redis_with_sentinel_loses_writes_of_an_isolated_primary(install):
     client = "redis-cli --no-auth-warning -a test-password"
     redis.execute(f"{client} set 0 mine")
     redis.run(1, "run", "--system=redis-sentinel", "--workload=set", "--fault=cut:leader:for=8s")
-    assert redis.outcomes()["set"] == "invalid"
+    assert redis.outcomes()["lost-writes"] == "invalid"
     assert redis.execute(f"{client} keys *").split() == ["0"]

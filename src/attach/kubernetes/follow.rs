@@ -7,9 +7,7 @@ use std::time::Duration;
 use cluster::attachment::{Attachment, UNKNOWN_EXIT};
 use cluster::clock::monotonic_ns;
 use cluster::kubectl::text;
-use cluster::{
-    Cluster, Events, Node, NodeEventKind, Pipe, PipeWriter, PodAgents, ServiceSpec, ShellCommand,
-};
+use cluster::{Cluster, Events, Node, NodeEventKind, Pipe, PipeWriter, PodAgents, ServiceSpec};
 use futures_util::future::try_join_all;
 use systems::System;
 use tokio::time::{sleep, timeout};
@@ -283,16 +281,8 @@ impl Follower {
                 .start(&shell(self.name.clone(), String::new()))
                 .await?;
         } else {
-            let cleanup = ShellCommand {
-                script: String::new(),
-                env: Vec::new(),
-                timeout: Duration::ZERO,
-            };
-            let services = vec![self.service.control()];
-            self.node
-                .beside_services()
-                .attach(Attachment { services, cleanup })
-                .await?;
+            let attachment = Attachment::without_cleanup(vec![self.service.control()]);
+            self.node.beside_services().attach(attachment).await?;
         }
         (self.is_attached, self.is_running) = (true, true);
         self.set_awaited(false);

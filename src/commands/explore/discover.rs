@@ -337,11 +337,10 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
         )));
     }
     if space.attacher.is_some() {
-        let names = Vec::from_iter(space.faults.iter().map(|fault| fault.name())).join(", ");
         left_out.retain(|why| !why.contains(attach::NOT_ON_PODS));
-        left_out.push(format!(
-            "the servers' settings and all faults but {names}, on Kubernetes"
-        ));
+        left_out.push(
+            "other server settings, and the faults that do not work on Kubernetes".to_owned(),
+        );
     } else if takes_all && space.base.system.data_dir().is_none() {
         left_out.push("disk faults, because system.toml declares no `data` directory".to_owned());
     }

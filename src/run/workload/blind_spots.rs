@@ -1,6 +1,6 @@
 //! What the checkers of a run cannot see of its workloads.
 
-use nemeses::{Effect, Requirement};
+use nemeses::Requirement;
 
 use crate::check::parts::sees_all_workloads;
 use crate::run::context::RunContext;
@@ -23,13 +23,6 @@ pub(super) fn describe(run: &RunContext, generators: &Generators) -> Vec<String>
                 "no member was read for `{name}` before its removal"
             ));
         }
-    }
-    let kills = cell
-        .faults
-        .iter()
-        .any(|it| matches!(it.effect(), Effect::Ended { .. }));
-    if kills && cell.attached_pods().is_some() {
-        all.push("Kubernetes, not `for`, decided how long servers stayed down; each fault's evidence states the time".to_owned());
     }
     let partly_read = generators.partly_read_workloads(run).into_iter();
     all.extend(partly_read.map(|name| format!("only the latest keys of `{name}` got final reads")));

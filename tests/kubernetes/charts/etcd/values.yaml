@@ -6,3 +6,5 @@ livenessPeriod: 10
 tls: false
 # Whether a member keeps its data when its pod is replaced.
 persistent: true
+# How long an init container delays a new pod.
+initSeconds: 0

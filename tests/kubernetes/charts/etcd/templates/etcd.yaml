@@ -58,6 +58,14 @@ spec:
         {{- if not .Values.persistent }}
         - {name: data, emptyDir: {}}
         {{- end }}
+      {{- if .Values.initSeconds }}
+      initContainers:
+        - name: wait
+          image: {{ .Values.image }}
+          imagePullPolicy: Never
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          command: [sleep, "{{ .Values.initSeconds }}"]
+      {{- end }}
       containers:
         - name: etcd
           image: {{ .Values.image }}
