@@ -15,6 +15,18 @@ use crate::installed::{SIGKILL, any_still_alive};
 use crate::processes::{combine_service_results, describe_processes, process_states_json};
 use crate::strike::Strike;
 
+/// The expected exits after the kubelet's SIGTERM: those of the fault `restart`, and 2. A signal's
+/// default action cannot end the first process of a container, so Go's runtime exits with 2 instead.
+/// A Go panic has that status too, and is found in the log.
+pub(crate) const EXITS: &[&str] = &[
+    "signal 15",
+    "exit status 0",
+    "exit status 1",
+    "exit status 2",
+    "exit status 143",
+    "signal 9",
+];
+
 const POLL: Duration = Duration::from_millis(50);
 /// The kubelet delays a restart by up to five minutes.
 const STEP_WITHIN: Duration = Duration::from_secs(360);

@@ -190,16 +190,31 @@ pub async fn retarget_suite(
     let servers = Servers::find(&file, machines, &services).await?;
     let attacher = Attacher { file, servers };
     attacher.assign_all(suite)?;
-    let (Some(first), Some(system)) = (suite.cells.first(), system) else {
+    let Some(first) = suite.cells.first() else {
         return Ok(attacher);
     };
     let attach = attacher
         .file
         .to_attached_cluster(first, attacher.servers.pods().cloned());
     let attach: Arc<AttachedCluster> = Arc::new(attach.map_err(print_error)?);
-    let system = attacher.file.extend_system(&system).map_err(print_error)?;
+    // The cells of one definition share its secrets, so that their commands run only once.
+    let mut extended: Vec<(Arc<System>, Arc<System>)> = Vec::new();
     for cell in &mut suite.cells {
-        (cell.attach, cell.system) = (Some(Arc::clone(&attach)), Arc::clone(&system));
+        let known = extended
+            .iter()
+            .find(|(own, _)| Arc::ptr_eq(own, &cell.system));
+        let system = match known {
+            Some((_, system)) => Arc::clone(system),
+            None => attacher
+                .file
+                .extend_system(&cell.system)
+                .map_err(print_error)?,
+        };
+        extended.push((
+            std::mem::replace(&mut cell.system, Arc::clone(&system)),
+            system,
+        ));
+        cell.attach = Some(Arc::clone(&attach));
     }
     if std::mem::take(&mut suite.follow_up) > 0 {
         suite

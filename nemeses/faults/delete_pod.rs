@@ -1,6 +1,5 @@
 //! Pod deletion, as by `kubectl delete pod` or a rolling update.
 
-use super::restart::EXITS;
 use crate::deployment::{PodRemoval, Requirement};
 use crate::effect::Effect;
 use crate::pods;
@@ -10,6 +9,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "delete-pod",
     about: "deletes a server's Kubernetes pod, and follows its replacement",
     evidence: "The pod is deleted with its own grace period, and its processes are verified to exit. \
+        The statuses 0, 1, 2, 137 and 143 are no crash. \
         The fault lasts until the replacement runs, whatever `for` says, and its evidence states that \
         downtime. Data outside persistent volumes is lost. Requires [Kubernetes](kubernetes.md).",
     params: &[],
@@ -20,7 +20,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Nodes {
         check: |_| Ok(()),
         effect: |_| Effect::Ended {
-            exits: EXITS,
+            exits: pods::EXITS,
             restarted: true,
         },
         arm: |strike| pods::terminate(strike, Some(PodRemoval::Delete)),

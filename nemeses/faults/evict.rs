@@ -1,6 +1,5 @@
 //! Pod eviction, as by `kubectl drain`.
 
-use super::restart::EXITS;
 use crate::deployment::{PodRemoval, Requirement};
 use crate::effect::Effect;
 use crate::pods;
@@ -19,7 +18,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Nodes {
         check: |_| Ok(()),
         effect: |_| Effect::Ended {
-            exits: EXITS,
+            exits: pods::EXITS,
             restarted: true,
         },
         arm: |strike| pods::terminate(strike, Some(PodRemoval::Evict)),

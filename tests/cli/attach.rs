@@ -1,6 +1,8 @@
 //! Tests `--attach` against a supervised etcd cluster with existing data, on hosts 2 to 4 of
 //! `machines.sh`.
 
+mod systems;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};

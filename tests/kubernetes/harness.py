@@ -110,8 +110,8 @@ class Release(Runner):
     def pid(self, pod="etcd-0"):
         return int(output_of("pgrep", "-f", f"^etcd --name={pod} .*\\.{self.namespace}\\.svc"))
 
-    def rules(self):
-        return output_of("nsenter", "--net", "--target", str(self.pid()), "nft", "list", "ruleset")
+    def rules(self, pod="etcd-0"):
+        return output_of("nsenter", "--net", "--target", str(self.pid(pod)), "nft", "list", "ruleset")
 
     def is_paused(self):
         return ") T " in Path(f"/proc/{self.pid()}/stat").read_text()

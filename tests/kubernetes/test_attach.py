@@ -101,7 +101,7 @@ def test_faults_end_by_themselves(etcd, kill, attempt):
     wait_until(lambda: etcd.is_paused() and "drop" in etcd.rules())
     started = time.monotonic()
     kill(run)
-    wait_until(lambda: not etcd.is_paused() and etcd.rules() == "")
+    wait_until(lambda: not etcd.is_paused() and not any("drop" in etcd.rules(f"etcd-{index}") for index in range(3)), 30)
     print(f"{kill.__name__} {attempt}: the faults were gone after {time.monotonic() - started:.1f} s")
     etcd.finish(-signal.SIGKILL if kill is kill_controller else 4, run)
     wait_until(has_no_agents, 120)

@@ -25,6 +25,14 @@ def test_a_kill_reports_the_downtime_that_the_kubelet_chose(install):
     assert first < second > 5
 
 
+def test_a_go_server_that_is_deleted_before_it_handles_signals_has_not_crashed(install):
+    etcd = install("etcd")
+    faults = ["cut:n1:at=1s:for=12s", "kill:n1:at=2s:for=1s", "delete-pod:n1:at=8s"]
+    etcd.start(*REGISTER, *(f"--fault={fault}" for fault in faults)).communicate()
+    assert [it["value"]["how"] for it in etcd.events() if it.get("f") == "exit"] == ["signal 9", "exit status 2"]
+    assert etcd.outcomes()["crash"] == "valid"
+
+
 def test_a_crash_is_a_violation(install):
     etcd = install("etcd")
     run = etcd.start(*REGISTER, "--fault=cut:n2:at=1s:for=30s")

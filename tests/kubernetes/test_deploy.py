@@ -64,6 +64,19 @@ def test_a_fenced_lease_passes(app, monkeypatch, fault):
     assert ("stale-token" in (app.run_directory() / "history.jsonl").read_text()) == (fault == "freeze")
 
 
+def test_a_replacement_on_another_node_is_followed(app, monkeypatch):
+    monkeypatch.setenv("FENCED", "true")
+    faults = ["--fault=delete-pod:n1:at=4s", "--fault=freeze:n1:at=15s:for=1s", "--fault=freeze:holder:at=17s"]
+    run = app.start("run", "--system=.", "--nodes=2", *faults)
+    assert any("running workload" in line for line in run.stdout)
+    hosts = kubectl("get pods -A -l app=app -o jsonpath={.items[*].spec.nodeName}")
+    kubectl(f"cordon {hosts}")
+    try:
+        assert "3/3 faults" in app.finish(0, run)
+    finally:
+        kubectl(f"uncordon {hosts}")
+
+
 def test_a_search_deploys_each_trial(tmp_path):
     output = etcd_runner(tmp_path).run(0, "explore", "etcd", "--within=3m", "--workload=register,set", "--seed=1")
     assert "passed" in output

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 
 use super::overlay::{Overlay, UDP_PORT};
 use crate::backend::Fabric;
@@ -79,7 +79,9 @@ impl Fabric for HostLinks {
                 }
             }
         });
-        let changed = Vec::from_iter(try_join_all(changes).await?.into_iter().flatten());
+        // The other hosts must heal their side even if one is lost.
+        let changed: Result<Vec<_>, _> = join_all(changes).await.into_iter().collect();
+        let changed = Vec::from_iter(changed?.into_iter().flatten());
         let times = || changed.iter().map(|changed| changed.at_ns);
         Ok(Applied {
             first_ns: times().min().unwrap_or_default(),

@@ -178,7 +178,9 @@ impl LivePods {
     /// Why a server may have been outside its link faults since a time of `CLOCK_MONOTONIC`.
     pub fn link_interruption(&self, node: &Node, since_ns: u64) -> Option<String> {
         let name = node.name();
-        if node.pod()?.is_gone {
+        // A Deployment starts the replacement while the old pod is still terminating.
+        let has_successor = self.read_member(name, |it| Some(it.current + 1 < it.uids.len()))?;
+        if node.pod()?.is_gone || has_successor {
             return Some(format!("the pod of {name} is being replaced"));
         }
         self.read_member(name, |member| {
