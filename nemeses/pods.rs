@@ -136,8 +136,8 @@ impl Injection for PodTermination {
         self.down_since_ns = Some(self.strike.now());
         self.summary = match self.removal {
             None => "killed".to_owned(),
-            Some(PodRemoval::Delete) => format!("exited when {names} was deleted"),
-            Some(PodRemoval::Evict) => format!("exited when {names} was evicted"),
+            Some(PodRemoval::Delete) => format!("exited at the deletion of {names}"),
+            Some(PodRemoval::Evict) => format!("exited at the eviction of {names}"),
         };
         self.evidence(&self.before, &self.summary)
     }
