@@ -53,9 +53,11 @@ fn exchange_heartbeats(peers: &[String]) -> bool {
             .iter()
             .map(|(name, count)| format!("{name} {count}\n"));
         let text = format!("{me} {ticks}\n") + &lines.collect::<String>();
-        std::fs::write(TIME, wall_clock_ms().to_string()).expect("written");
-        std::fs::write("heard.new", text).expect("written");
-        std::fs::rename("heard.new", FILE).expect("renamed");
+        // A reader must never see a partly written file.
+        for (file, text) in [(TIME, wall_clock_ms().to_string()), (FILE, text)] {
+            std::fs::write("new", text).expect("written");
+            std::fs::rename("new", file).expect("renamed");
+        }
     }
 }
 
@@ -70,7 +72,7 @@ pub fn wall_clock_ms() -> u64 {
 pub async fn reported_wall_clock_ms(node: &Node) -> u64 {
     let text = node.fetch_from(TIME, 0).await.expect("a file");
     let text = String::from_utf8(text.to_vec()).expect("text");
-    text.parse().unwrap_or_default()
+    text.parse().expect("a time")
 }
 
 /// The specification of the heartbeat service for `node`, with the other `nodes` as its peers.
