@@ -18,7 +18,7 @@ PASSWORDS = {kind: os.environ.get(f"{kind.upper()}_PASSWORD") for kind in ("redi
 
 
 def prefixed(key: str) -> str:
-    return schism.hello["params"].get("key_prefix", "") + key
+    return schism.hello.get("params", {}).get("key_prefix", "") + key
 
 
 def starting_with(prefix: str) -> str:

@@ -19,7 +19,7 @@ HAS_CHROOT = threading.Event()
 
 def chroot() -> str:
     """The znode that holds all of a run's data in an attached cluster; otherwise empty."""
-    prefix = schism.hello["params"].get("key_prefix", "").strip("/")
+    prefix = schism.hello.get("params", {}).get("key_prefix", "").strip("/")
     return prefix and "/" + prefix
 
 
