@@ -27,6 +27,10 @@ const EXCLUDED: &[(&str, &str)] = &[
         "the oracle cannot predict a custom checker",
     ),
     ("cell.command", "the oracle cannot predict a user's command"),
+    (
+        "cell.compress-history",
+        "plan.toml does not record how a history is stored",
+    ),
     ("cell.phases", "the oracle compares `at` with plan.toml"),
     ("cell.zones", "the oracle does not resolve targets by zone"),
     ("cell.claims", "a deprecated name of `asserts`"),
@@ -243,7 +247,6 @@ fn draw_cell_settings(dice: &mut Dice, case: &mut Case) {
         ("expect", 5, json!(["valid"])),
         ("check-time-limit", 5, json!(["30s", "5m"])),
         ("check-memory", 5, json!([512, 4096])),
-        ("compress-history", 8, json!([true])),
     ] {
         if dice.chance_percent(percent) {
             case.cell[key] = dice.one_of(array_or_empty(&choices));

@@ -36,7 +36,7 @@ fn wait_for_success(lab: &SshHosts, command: &str) {
 }
 
 #[track_caller]
-fn assert_run(lab: &SshHosts, system: &str, tables: &str, (code, message): (i32, &str)) {
+fn assert_passes(lab: &SshHosts, system: &str, tables: &str) {
     let dir = tempfile::tempdir().unwrap();
     let head = format!("system = '{system}'\nhosts = ['vm2', 'vm3', 'vm4']\nhealth = 'true'");
     write(&dir, "attach.toml", format!("{head}\n{tables}"));
@@ -47,7 +47,7 @@ fn assert_run(lab: &SshHosts, system: &str, tables: &str, (code, message): (i32,
         .args(["--attach", "attach.toml"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    assert_controller_exit(command.spawn().unwrap(), code, message);
+    assert_controller_exit(command.spawn().unwrap(), 0, "1 of 1 fault verified");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn zookeeper_keeps_its_znodes() {
         )
     };
     wait_for_success(&lab, &python("c.ensure_path('/set')"));
-    assert_run(&lab, "zookeeper", &tables, (0, "1 of 1 fault verified"));
+    assert_passes(&lab, "zookeeper", &tables);
     let listing =
         python("c.sync('/'); print([sorted(c.get_children(p)) for p in ('/', '/set', '/schism')])");
     assert_eq!(
@@ -78,12 +78,7 @@ fn redis_with_sentinel_keeps_its_keys() {
     let cli = "redis-cli -e -h 10.77.0.2 -a test-password --no-auth-warning";
     wait_for_success(&lab, &format!("{cli} set 0 precious"));
     let tables = tables + "[secrets]\nredis-password = 'echo test-password'";
-    assert_run(
-        &lab,
-        "redis-sentinel",
-        &tables,
-        (0, "1 of 1 fault verified"),
-    );
+    assert_passes(&lab, "redis-sentinel", &tables);
     assert_eq!(
         lab.exec(1, &format!("{cli} keys '*'; {cli} get 0")),
         "0\nprecious\n"
@@ -105,26 +100,27 @@ fn etcd_with_tls_must_be_signed_by_the_authority() {
     let tables = start(&lab, &["etcd"]);
     let ctl = "etcdctl --endpoints https://10.77.0.2:2379 --cacert /run/tls/ca.crt --cert /run/tls/client.crt --key /run/tls/client.key";
     wait_for_success(&lab, &format!("{ctl} put set/0/1 precious"));
-    let with_authority = |dir: &str| {
-        let identity = format!(
-            "tls-cert = 'cat {root}/tls/client.crt'\ntls-key = 'cat {root}/tls/client.key'"
-        );
-        format!("{tables}[secrets]\ntls-ca = 'cat {root}/{dir}/ca.crt'\n{identity}")
-    };
-    assert_run(
+    let secrets = [
+        ("ca", "ca.crt"),
+        ("cert", "client.crt"),
+        ("key", "client.key"),
+    ]
+    .map(|(name, file)| format!("tls-{name} = 'cat {root}/tls/{file}'\n"));
+    assert_passes(
         &lab,
         "etcd",
-        &with_authority("tls"),
-        (0, "1 of 1 fault verified"),
+        &format!("{tables}[secrets]\n{}", secrets.concat()),
     );
     assert_eq!(
         lab.exec(1, &format!("{ctl} get --prefix ''")),
         "set/0/1\nprecious\n"
     );
-    assert_run(
-        &lab,
-        "etcd",
-        &with_authority("other"),
-        (4, "invalid peer certificate"),
+    let hello = r#"{"x":"hello","protocol":1,"system":"etcd","workload":"register","seed":0,"params":{},"nodes":[{"id":"n1","addr":"10.77.0.2:2379"}]}"#;
+    let read = r#"{"x":"invoke","id":1,"process":0,"thread":0,"f":"read","key":0,"value":null,"timeout_ms":20000}"#;
+    let client = format!(
+        "TLS_CA=$(cat /run/other/ca.crt) '{}' client etcd",
+        env!("CARGO_BIN_EXE_schism")
     );
+    let replies = lab.exec(1, &format!("printf '%s\\n' '{hello}' '{read}' | {client}"));
+    assert!(replies.contains("invalid peer certificate"), "{replies}");
 }
