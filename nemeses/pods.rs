@@ -192,8 +192,17 @@ impl Injection for PodTermination {
         Ok(Evidence::says(downtime))
     }
 
-    /// A service that exits again is a finding of the `crash` checker.
     async fn verify_healed(&mut self) -> Proof {
-        self.evidence(&self.live_processes().await?, "running")
+        let (now, system) = (self.live_processes().await?, self.strike.deployment()?);
+        let ended = self.strike.processes().iter().zip(&now);
+        for ((node, process), now) in ended.filter(|_| self.down_since_ns.is_some()) {
+            if now.is_empty() && !system.may_exit(node, process) {
+                self.strike.attribute_heal_failure_to_system();
+                return Err(
+                    format!("{process} on {node}: exited immediately after starting").into(),
+                );
+            }
+        }
+        self.evidence(&now, "running")
     }
 }
