@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, ValueRef};
+use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use verdict::params::{self, Param, Takes};
@@ -233,7 +233,7 @@ impl<'h> CoverageCounts<'h> {
             // The unlock of a deposed holder is meant to fail.
             let is_unlock = is_deposed && meanings[op.invoke.f_id() as usize] == Meaning::Release;
             *self.failed_attempts.entry(op.f()).or_default() +=
-                u64::from(!is_unlock || history.header.rules() < 2);
+                u64::from(!is_unlock || !history.header.follows(Rule::DEPOSED_UNLOCKS));
             match op.outcome() {
                 Outcome::Fail => self.fail += 1,
                 Outcome::Info => self.info += 1,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History};
+use history::{EventRef, History, Rule};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
@@ -118,7 +118,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 
 /// Describes each kind of exit that was tolerated although no fault killed the process.
 fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<String> {
-    if history.header.rules() < 2 {
+    if !history.header.follows(Rule::NARROW_EXCUSES) {
         return Vec::new();
     }
     let by_faults = causes.iter().filter_map(|(exit, cause)| match cause {

@@ -14,7 +14,7 @@ mod log;
 mod operations;
 mod replicas;
 
-use history::History;
+use history::{History, Rule};
 use verdict::params;
 
 use crate::shared::deliveries::DELIVERY;
@@ -155,8 +155,9 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 /// Checks that every server has all messages. Applies only to histories recorded by the harness.
 fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
     let header = &history.header;
-    let applies =
-        header.is_of_run() && header.rules() >= 2 && DELIVERY.word(header) != "at-most-once";
+    let applies = header.is_of_run()
+        && header.follows(Rule::COMPLETE_LOG_REPLICAS)
+        && DELIVERY.word(header) != "at-most-once";
     // Messages that no server has are reported as lost or unread instead.
     (applies && logs.found.lost.count == 0 && logs.found.unread == 0)
         .then(|| replicas::find_incomplete_replica(history, logs))?
@@ -166,7 +167,7 @@ fn reconstruct_and_check_logs(history: &History) -> Logs<'_> {
     let mut logs = Logs::of(history);
     consumers::check_send_and_poll_order(history, &mut logs);
     logs.check_messages();
-    if logs.is_read_committed() && history.header.rules() >= 3 {
+    if logs.is_read_committed() && history.header.follows(Rule::LOG_CYCLES) {
         cycles::check_write_read_cycles(history, &mut logs);
     }
     if logs.has_group() {

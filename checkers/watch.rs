@@ -16,7 +16,7 @@ mod stream;
 mod tests;
 mod writes;
 
-use history::History;
+use history::{History, Rule};
 use verdict::params::{Param, Takes};
 
 use crate::shared::property::Property;
@@ -179,12 +179,12 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         .collect();
     broken.sort_by_key(|(_, (_, violation))| violation.item.event);
     let is_run = writes.is_some();
-    let checks_concurrent = history.header.rules() >= 3;
+    let checks_concurrent = history.header.follows(Rule::SHARED_REVISIONS);
     let shared = || checks_concurrent.then(|| revisions::find_shared_revision(history))?;
     let reused = is_run.then(|| writes::find_reused_revision(history).or_else(shared));
     let misread = is_run.then(|| old_reads::find_wrong_old_read(history));
-    let silent =
-        (is_run && history.header.rules() >= 2).then(|| silence::find_silent_watch(history));
+    let silent = (is_run && history.header.follows(Rule::SILENT_WATCHES))
+        .then(|| silence::find_silent_watch(history));
     let violations: Vec<Counterexample> = broken
         .into_iter()
         .map(|(guarantee, (stream, violation))| {

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::rules::{self, Rule};
+
 /// The version of the file format that this code writes and reads.
 pub const FORMAT_VERSION: u64 = 1;
 
@@ -11,9 +13,6 @@ pub(crate) const END: &str = "end";
 
 /// The value of the header field [`END`].
 pub(crate) const MARKED: &str = "marked";
-
-/// The version of the verdict rules that new runs record.
-const RULES_VERSION: u64 = 3;
 
 /// The header field that holds the rules version.
 const RULES: &str = "rules";
@@ -76,16 +75,21 @@ impl Header {
     /// Records the current version of the verdict rules.
     #[must_use]
     pub fn with_rules(mut self) -> Header {
-        self.extra.insert(RULES.to_owned(), RULES_VERSION.into());
+        self.extra.insert(RULES.to_owned(), rules::LATEST.into());
         self
     }
 
     /// The version of the verdict rules that apply, so that a stored run keeps its verdict. Runs of
     /// schism 0.1 recorded none and have version 1. Imported histories get the current rules.
     pub fn rules(&self) -> u64 {
-        let unrecorded = if self.is_of_run() { 1 } else { RULES_VERSION };
+        let unrecorded = if self.is_of_run() { 1 } else { rules::LATEST };
         let recorded = self.extra.get(RULES).and_then(Value::as_u64);
         recorded.unwrap_or(unrecorded)
+    }
+
+    /// Whether the history is judged by this rule.
+    pub fn follows(&self, rule: Rule) -> bool {
+        self.rules() >= rule.since
     }
 
     /// Whether `schism run` recorded the history.

@@ -2,7 +2,7 @@
 //! after the faults, a deposed lock holder reported its actions, and a pause occurred just before a
 //! write.
 
-use history::{EventRef, History, Kind, Meaning, Op, Outcome, ValueRef};
+use history::{EventRef, History, Kind, Meaning, Op, Outcome, Rule, ValueRef};
 
 use crate::evidence::{Evidence, Injection};
 use crate::scenario::is_scenario_missed;
@@ -14,7 +14,8 @@ pub const EVENT_SOURCES: &str = "sources";
 pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
     // Earlier releases did not record the sources.
     let header = &history.header;
-    header.params.contains_key(EVENT_SOURCES) || header.rules() < 2 && header.workload == "observed"
+    header.params.contains_key(EVENT_SOURCES)
+        || !header.follows(Rule::RECORDED_EVENT_SOURCES) && header.workload == "observed"
 }
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
@@ -113,7 +114,7 @@ fn all_pauses_missed_write_window(evidence: &Evidence<'_>) -> bool {
             .events()
             .any(|event| event.kind() == Kind::Ok && is(event))
     };
-    if history.header.rules() < 2
+    if !history.header.follows(Rule::WRITE_WINDOW)
         || !has(|event| event.meaning() == Meaning::Renew)
         || !has(is_write_or_job_execution)
     {

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use checkers::{Counterexample, log_pattern};
-use history::{History, Process};
+use history::{History, Process, Rule};
 
 /// Filler words that are dropped from the end of a fingerprint.
 const FILLER_WORDS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "the", "with"];
@@ -43,7 +43,9 @@ pub fn precise_fingerprint(
             .summary
             .rsplit_once(": ")
             .map(|(_, how)| slug(how)),
-        _ if checkers::find(property).is_none() && history.header.rules() >= 2 => {
+        _ if checkers::find(property).is_none()
+            && history.header.follows(Rule::CUSTOM_FINGERPRINTS) =>
+        {
             Some(normalize_custom_message(&counterexample.summary, history))
         }
         _ => None,

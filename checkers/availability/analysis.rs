@@ -1,7 +1,7 @@
 //! Measures write gaps for the whole system, for each consensus group, and during periods in which
 //! the availability bound is suspended.
 
-use history::{EventRef, History, Op};
+use history::{EventRef, History, Op, Rule};
 use serde_json::Value;
 
 use super::gaps::{Gap, GapMeter, MAJORITY_CONNECTED};
@@ -119,7 +119,7 @@ impl<'h> AvailabilityAnalysis<'h> {
                 }),
             }
         };
-        let is_sharded = history.header.rules() > 1
+        let is_sharded = history.header.follows(Rule::CONSENSUS_GROUPS)
             && Groups::snapshots_at(history, [u64::MAX].into_iter())[0].count() > 1;
         let ungrouped = is_sharded
             .then(|| ops_of(None))

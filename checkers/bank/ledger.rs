@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Kind, MemberRead, Op, Outcome};
+use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
@@ -40,7 +40,7 @@ struct Ledger<'h> {
 /// Checks the final balances; `None` unless the history is a complete harness run.
 pub(super) fn check_ledger(history: &History) -> Option<Checked> {
     let header = &history.header;
-    if header.rules() < 2 {
+    if !header.follows(Rule::BANK_LEDGER) {
         return None;
     }
     let accounts = header.params.get("accounts")?.as_array()?.iter();

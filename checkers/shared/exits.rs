@@ -1,6 +1,6 @@
 //! Determines which observed process exits are explained by a fault.
 
-use history::{EventRef, History, ValueRef, is_crash_signal};
+use history::{EventRef, History, Rule, ValueRef, is_crash_signal};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::shared::damaged_nodes::DamagedNodes;
@@ -136,7 +136,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
                 time <= end || time - end - covered_ns(&stalls, end, time) <= RECORDING_DELAY_MAX
             };
             let how = text_field(event, "how");
-            let is_crash = is_crash_signal(how) && history.header.rules() >= 2;
+            let is_crash = is_crash_signal(how) && history.header.follows(Rule::NARROW_EXCUSES);
             let explains = |fault: &Fault<'_>| {
                 fault.begin_time() <= time
                     && is_recent(fault.end_time())

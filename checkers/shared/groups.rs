@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{History, Op, ValueRef};
+use history::{History, Op, Rule, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::shared::leaders::{View, views};
@@ -188,9 +188,9 @@ impl<'h> Period<'h> {
     ) -> Vec<Period<'h>> {
         let starts = || timeline.iter().map(|(from, _)| *from);
         let ends = starts().skip(1).chain([u64::MAX]);
-        let groups = match history.header.rules() {
-            1 => vec![Groups::default(); timeline.len()],
-            _ => Groups::snapshots_at(history, starts()),
+        let groups = match history.header.follows(Rule::CONSENSUS_GROUPS) {
+            false => vec![Groups::default(); timeline.len()],
+            true => Groups::snapshots_at(history, starts()),
         };
         let periods = timeline.iter().zip(ends).zip(groups);
         let period =

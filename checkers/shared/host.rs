@@ -20,7 +20,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, MemberRead, ValueRef};
+use history::{EventRef, History, MemberRead, Rule, ValueRef};
 
 use crate::shared::exits::unexplained_exits;
 use crate::shared::host_problems::{problems, workload_end_time};
@@ -149,7 +149,7 @@ impl Host {
 pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
     let timeline = HostTimeline::of(history);
     let excused = check(&timeline.with_all_problems_excluded());
-    let keeps_doubts = history.header.rules() >= 3;
+    let keeps_doubts = history.header.follows(Rule::DOUBTS_DESPITE_HOST);
     let lets_run_pass = match excused.verdict {
         Verdict::Valid => true,
         Verdict::Unknown(Reason::NotApplicable(_)) => keeps_doubts,

@@ -11,7 +11,7 @@ mod stats;
 mod tests;
 mod units;
 
-use history::{Event, EventRef, History, Kind, Operations, Process, ValueRef};
+use history::{Event, EventRef, History, Kind, Operations, Process, Rule, ValueRef};
 use serde_json::json;
 
 use self::stats::RequestStats;
@@ -116,7 +116,7 @@ fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
         state: &state,
         has_leaders: views(history).any(|view| view.leader.is_some()),
         time_limit_ns: Window::first(history)
-            .filter(|_| history.header.rules() >= 3)
+            .filter(|_| history.header.follows(Rule::HOLDER_AFTER_FAULTS))
             .map(|window| window.until_ns),
     };
     let stats_by_unit = units.sorted_by_scope().into_iter();

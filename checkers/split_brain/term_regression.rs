@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, History, ValueRef};
+use history::{EventRef, History, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Counterexample;
@@ -41,7 +41,7 @@ impl<'h> TermRegression<'h> {
             is_proof,
             seen,
         };
-        let applies = history.header.rules() >= 2;
+        let applies = history.header.follows(Rule::MAJORITY_TERMS);
         search
             .find_new_leader_in_old_term()
             .or_else(|| applies.then(|| search.find_majority_in_old_term())?)

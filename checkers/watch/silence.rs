@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Op};
+use history::{EventRef, History, Op, Rule};
 use verdict::params::{Param, Takes};
 
 use super::end_marker::{ends_watch, last_revision};
@@ -113,7 +113,7 @@ fn watches(history: &History) -> Vec<Watch<'_>> {
                     next,
                     active_ns: op.end().unwrap_or(op.start()),
                     empty: None,
-                    has_extra_watches: history.header.rules() >= 3
+                    has_extra_watches: history.header.follows(Rule::EXTRA_WATCHES)
                         && integer_at(op.input(), "extra") > Some(0),
                 });
             }

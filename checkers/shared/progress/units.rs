@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use history::{Access, EventRef, History, Keys, Op, Operation, Operations, Outcome, ValueRef};
+use history::{
+    Access, EventRef, History, Keys, Op, Operation, Operations, Outcome, Rule, ValueRef,
+};
 use rustc_hash::FxHashMap;
 
 use super::stats::RequestStats;
@@ -182,7 +184,8 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
             && error_code(&op) != Some("unreachable")
             && self.serving_since.is_some_and(|since| since < op.start());
         // The reads of a departing member do not show that the workload calls a function regularly.
-        let is_incidental = op.is_member_read() && op.invoke.history().header.rules() >= 3;
+        let is_incidental =
+            op.is_member_read() && op.invoke.history().header.follows(Rule::INCIDENTAL_READS);
         let is_progress = ending == RequestOutcome::Success && !is_incidental;
         for scope in scopes.chain(at_server) {
             let stats = self.stats_by_unit.entry(unit(scope)).or_default();

@@ -1,0 +1,42 @@
+//! The verdict rules that were added after schism 0.1, each with the version that introduced it.
+//!
+//! A run records the latest version in its header, and is always judged by the rules of that
+//! version. A change that would alter a stored verdict gets an entry here.
+
+/// The version that new runs record.
+pub(crate) const LATEST: u64 = 3;
+
+/// A verdict rule; see [`Header::follows`](crate::Header::follows).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rule {
+    pub(crate) since: u64,
+}
+
+macro_rules! rules {
+    ($($since:literal $name:ident $about:literal)*) => {
+        impl Rule {
+            $(#[doc = $about] pub const $name: Rule = Rule { since: $since };)*
+        }
+    };
+}
+
+rules! {
+    2 SUSPENDED_BOUNDS       "`availability` reports the time in which its bound was suspended."
+    2 CONSENSUS_GROUPS       "Quorums and gaps are determined for each consensus group."
+    2 BANK_LEDGER            "Final balances must follow from the transfers."
+    2 DEPOSED_UNLOCKS        "The failed release of a deposed holder is not a failed attempt."
+    2 NARROW_EXCUSES         "Few faults excuse a crash signal, and excused exits are blind spots."
+    2 COMPLETE_LOG_REPLICAS  "Every replica of a message log must have each acknowledged message."
+    2 PERSISTENT_RIVALS      "Two leaders that persist without a fault are a violation."
+    2 MAJORITY_TERMS         "A majority must not return to an old term."
+    2 SILENT_WATCHES         "An open watch must deliver every revision."
+    2 RECORDED_EVENT_SOURCES "The header says whether the operations were observed."
+    2 WRITE_WINDOW           "A pause must depose an observed holder between renewal and write."
+    2 CUSTOM_FINGERPRINTS    "A custom checker's fingerprint covers its whole message."
+    3 LOG_CYCLES             "Write-read cycles violate a read-committed message log."
+    3 DOUBTS_DESPITE_HOST    "A host problem does not turn an undecided bound into a pass."
+    3 HOLDER_AFTER_FAULTS    "A lock must have a holder after the time limit."
+    3 INCIDENTAL_READS       "The reads of a departing member are not the workload's progress."
+    3 SHARED_REVISIONS       "Concurrent writes must not share a revision."
+    3 EXTRA_WATCHES          "A watch that has extra watches beside it may lag."
+}
