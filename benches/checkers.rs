@@ -132,7 +132,13 @@ const HISTORIES: &[Case] = &[
     (
         "observations",
         leader_poll_history,
-        &["split-brain", "election-churn", "availability", "replicas"],
+        &[
+            "split-brain",
+            "election-churn",
+            "availability",
+            "replicas",
+            "server-recovery",
+        ],
     ),
 ];
 
@@ -457,5 +463,6 @@ fn leader_poll_history() -> History {
     for node in ["n1", "n2", "n3"] {
         builder.push_observation(node, "replica-state", json!({"position": 2, "state": {}}));
     }
+    builder.push_observation("n1", "readiness", json!([]));
     builder.finish()
 }

@@ -12,6 +12,7 @@ mod gaps;
 mod group_demand;
 mod outage;
 mod phases;
+mod startup;
 mod writes;
 
 use std::ops::Range;
@@ -24,6 +25,7 @@ use self::demand::OP_TIMEOUT;
 use self::gaps::{Gap, MAJORITY_CONNECTED};
 use self::writes::{WriteClassifier, Writes};
 use crate::shared::faults::ELECTION_TIMEOUT;
+use crate::shared::host::runnable::RunnableTime;
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::{View, views};
 use crate::shared::progress;
@@ -32,7 +34,7 @@ use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Metric,
-    Scope, actors,
+    Reason, Scope, Verdict, actors,
 };
 
 const LEADERLESS_BOUND: &str = "leaderless_bound_ms";
@@ -61,8 +63,10 @@ pub(crate) static AVAILABILITY: Property = Property {
      unknown if a gap in one exceeds the bound by six election timeouts, and not checked if they \
      cover most of the run. Majorities follow membership changes and the `voters` in `status`, \
      and never include a server whose data was damaged. Gaps are also measured for each group \
-     that replies name. A function that is refused for longer than `settle` (at least 10 s) after the faults, \
-     everywhere or for one key, server or group, is a violation even without a bound. The leaderless gap is \
+     that replies name. A restarted server counts toward the majority of the default bound once it \
+     answers. A function, key, server, group or consumer that the experiment after healing finds \
+     stuck is a violation even without a bound, and so is a workload that hangs with no fault \
+     active; see the page on verdicts. The leaderless gap is \
      the longest time in which a majority of the observed nodes cannot have named one leader. \
      O(n log n). Source: Cloudflare, A Byzantine failure in the real world (2020).",
     declaration: Declaration::reading(Functions::ByMeaning)
@@ -118,6 +122,12 @@ pub(crate) static AVAILABILITY: Property = Property {
             takes: Takes::Ms,
             default: "unknown",
             about: "the longest election timeout, from which a run derives its default bound",
+        },
+        Param {
+            name: startup::RECOVERY_TIME,
+            takes: Takes::Ms,
+            default: "the system's `recovery-time`, else 0",
+            about: "how long after a server fault the default bound waits for the first write",
         },
         actors::THREADS,
         actors::CLIENTS,
@@ -180,12 +190,44 @@ pub(crate) static AVAILABILITY: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    match AvailabilityAnalysis::of(history) {
-        Some(analysis) => {
-            host::check_time_bounds(history, |host| check_gaps(history, &analysis, host))
-        }
-        None => not_applicable("nothing was written"),
+    let Some(analysis) = AvailabilityAnalysis::of(history) else {
+        let stalls = progress::violations_for(AVAILABILITY.name, history, &Host::default());
+        let stall = stalls
+            .into_iter()
+            .find(|_| history.header.follows(Rule::EXPERIMENTS));
+        return stall.map_or_else(|| not_applicable("nothing was written"), Checked::invalid);
+    };
+    let checked = host::check_time_bounds(history, |host| check_gaps(history, &analysis, host));
+    let is_doubtful = matches!(checked.verdict, Verdict::Unknown(Reason::Host(_)))
+        && history.header.follows(Rule::FAR_OUTAGES);
+    match is_doubtful
+        .then(|| find_gap_despite_host(history, &analysis))
+        .flatten()
+    {
+        Some(outage) => Checked {
+            counts: checked.counts,
+            ..Checked::invalid(outage)
+        },
+        None => checked,
     }
+}
+
+/// The worst gap, if the time in which the nodes could run is by itself far beyond the bound.
+fn find_gap_despite_host(
+    history: &History,
+    analysis: &AvailabilityAnalysis<'_>,
+) -> Option<Counterexample> {
+    let gap = analysis
+        .measure_gaps(&host::with_full_stalls_excluded(history))
+        .gap;
+    let runnable = RunnableTime::of(history).unstarved_between(gap.from, gap.to);
+    let length = runnable.saturating_sub(gap.to - gap.from - gap.length);
+    let bound = analysis.gaps.max_allowed_length(gap)?;
+    let far = analysis
+        .gaps
+        .inconclusive_gap_length()?
+        .max(bound.saturating_add(host::AFTERMATH));
+    (length > far).then(|| explain_gap(history, &analysis.writes, Gap { length, ..gap }, bound))
 }
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
@@ -211,7 +253,7 @@ fn find_violations(
     let bound = history.header.param_ms(LEADERLESS_BOUND);
     let exceeded = bound.filter(|&bound| leaderless.length > bound);
     let no_leader = exceeded.map(|bound| explain_leaderless(history, leaderless, bound));
-    let stall = progress::recovery_violation(history, host);
+    let stall = progress::violations_for(AVAILABILITY.name, history, host);
     let outage = outage.or_else(|| outage::violation(history, &analysis.writes, host));
     outage.into_iter().chain(no_leader).chain(stall).collect()
 }

@@ -9,6 +9,7 @@ use crate::shared::faults::faults;
 use crate::shared::leaders::views;
 use crate::shared::membership::Membership;
 use crate::shared::property::Property;
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::shared::unknown::not_applicable;
 use crate::shared::{exits, host};
 use crate::words::{self, Story};
@@ -84,7 +85,8 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        host::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b))
+        let diverged = host::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
+        require_confirmation(history, diverged)
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {

@@ -15,6 +15,7 @@ use crate::shared::faults::{faults, periods_without_majority};
 use crate::shared::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::Leaders;
+use crate::shared::progress;
 use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
 use crate::shared::unknown::not_applicable;
@@ -58,7 +59,8 @@ pub(crate) static LEASE_STUCK: Property = Property {
      invoked more than slack and clock error after that, and is refused because the lock is \
      held, is a violation. If the history ends within the default slack while a lock is still \
      refused, a quarter of its TTL and at least 2 s after it was due, the verdict is \
-     `unknown`. One pass: O(n). Source: etcd issues 12291, 13019 and 12381.",
+     `unknown`. A lock that no client holds and that is refused throughout the experiment after \
+     healing is a violation too, also with background renewal. One pass: O(n). Source: etcd issues 12291, 13019 and 12381.",
     declaration: Declaration::reading(Functions::Locks).optional(),
     params: &[
         Param {
@@ -103,9 +105,17 @@ pub(crate) static LEASE_STUCK: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    host::check_time_bounds(history, |host| {
+    let checked = host::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
-    })
+    });
+    let orphans = || progress::violations_for(LEASE_STUCK.name, history, &Host::default()).pop();
+    match checked.counterexample.is_none().then(orphans).flatten() {
+        Some(orphan) => Checked {
+            counts: checked.counts,
+            ..Checked::invalid(orphan)
+        },
+        None => checked,
+    }
 }
 
 /// Checks every refusal, taking the order of events as real-time order.

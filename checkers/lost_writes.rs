@@ -15,6 +15,7 @@ use crate::shared::host;
 use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
@@ -94,7 +95,11 @@ pub(crate) static LOST_WRITES: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    ties::check(history, budget, |history| check_anomalies(history, None))
+    let checked = ties::check(history, budget, |history| check_anomalies(history, None));
+    match checked.counted("unexpected") {
+        Some(0) => require_confirmation(history, checked),
+        _ => checked,
+    }
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {

@@ -11,7 +11,6 @@ mod counterexample;
 mod cycles;
 mod group;
 mod log;
-mod operations;
 mod replicas;
 
 use history::{History, Rule};
@@ -25,8 +24,8 @@ use crate::{
     Reason, Situation,
 };
 
+use crate::shared::log_operations::{FUNCTIONS, ISOLATION, OFFSETS, sends_and_polls};
 use log::Logs;
-use operations::{FUNCTIONS, ISOLATION, OFFSETS, sends_and_polls};
 
 pub(crate) static MESSAGE_LOG: Property = Property {
     name: "message-log",

@@ -4,6 +4,8 @@
 //! not violate this property (see `loss-notice`), unless it acts under the lock while another
 //! process definitely holds it.
 
+mod former_owners;
+
 use std::cmp::Reverse;
 
 use history::{History, NONE, Op, ValueRef};
@@ -32,13 +34,15 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
      Definite holds of one lock by different processes must not overlap by more than the clock \
      error, and no `act` may fall entirely within another process's definite hold. An \
      indeterminate acquire holds nothing; an indeterminate release ends the hold at its \
-     invocation. If drift consumes every lease, or it depends on when exactly an observed hold \
+     invocation. After another's hold, a former owner must not renew, nor release if its client \
+     declares that a release checks the owner. If drift consumes every lease, or it depends on when exactly an observed hold \
      ended, the verdict is `unknown`. Sort and sweep: O(n \
      log n), plus O(n) per waiting process. Source: the cores of Knossos' owner-aware mutex; \
      Gray and Cheriton, Leases (1989).",
     declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
     params: &[
         holds::TTL,
+        former_owners::RELEASE,
         Drift::PARAM,
         CLOCK_ERROR,
         actors::THREADS,
@@ -126,7 +130,9 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
         .filter(|(.., violation)| is_wanted(violation))
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
-        None => check_uncertain_hold_ends(&holds, &acts, drift, clocks)
+        None => former_owners::find_accepted_request(history, &holds, clocks)
+            .map(Checked::invalid)
+            .or_else(|| check_uncertain_hold_ends(&holds, &acts, drift, clocks))
             .unwrap_or_else(|| holds.verdict_without_violation(drift, clocks)),
         Some((.., violation)) => explain_violation(history, &holds, (drift, clocks), &violation),
     };

@@ -1,13 +1,18 @@
 //! `replicas`: after recovery, the servers store the same data.
 
+mod lag;
+mod replica;
+
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, ValueRef};
+use history::{EventRef, History};
 
-use crate::ident::{Ident, integer_at};
+pub use self::lag::lagging_replicas;
+use self::replica::{IDLE_NS, Replica, answers, group_of, number};
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::host;
 use crate::shared::property::Property;
+use crate::shared::suspicions::suspicion::{Experiment, Symptom};
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
@@ -15,18 +20,16 @@ use crate::{
     Scope, Situation,
 };
 
-/// How long a replica's answer must have stayed the same for it to count as idle.
-const IDLE_NS: u64 = 3_000_000_000;
-
 pub(crate) static REPLICAS: Property = Property {
     name: "replicas",
     aliases: &[],
     promise: "After recovery, all replicas store the same data.",
     method: "Compares the last `replica-state` of the servers of each group. Different states are a \
      violation if they were read at the same log position or, in a system without positions, if \
-     neither had changed for 3 s when the run stopped waiting. The verdict is `unknown` if a server \
-     could not be read or stayed behind, unless it is down or its data was damaged; the property \
-     is not checked if the data never stopped changing. A run of several servers uses this checker \
+     neither changed throughout the experiment after healing. So is a replica that lacks data and \
+     does not advance in that time. The verdict is `unknown` if a server could not be read or was \
+     still catching up, unless it is down or its data was damaged; the property is not checked if \
+     the data never stopped changing. A run of several servers uses this checker \
      with every workload, if its client has the function. O(n log n) for each pair of servers.",
     declaration: Declaration::reading(Functions::Any)
         .needing(&[Situation::ReplicaStates])
@@ -48,50 +51,6 @@ pub(crate) static REPLICAS: Property = Property {
     violations: None,
 };
 
-/// The last answer of a server that stores data.
-struct Replica<'h> {
-    event: EventRef<'h>,
-    node: &'h str,
-    position: Option<i128>,
-    state: BTreeMap<&'h str, ValueRef<'h>>,
-    /// For how long the server had given this answer.
-    unchanged_ns: u64,
-}
-
-impl<'h> Replica<'h> {
-    fn of(node: &'h str, event: EventRef<'h>) -> Option<Replica<'h>> {
-        let value = event.value();
-        Some(Replica {
-            event,
-            node,
-            position: integer_at(value, "position"),
-            state: value.get("state")?.as_map()?.collect(),
-            unchanged_ns: number(event, "unchanged_ns"),
-        })
-    }
-
-    fn is_idle(&self) -> bool {
-        self.unchanged_ns >= IDLE_NS
-    }
-
-    fn differing_names(&self, other: &Replica<'h>) -> Vec<&'h str> {
-        let entry = |of: &Replica<'h>, name: &str| of.state.get(name).copied().map(Ident::of);
-        let mut names: Vec<&str> = (self.state.keys().chain(other.state.keys()).copied())
-            .filter(|name| entry(self, name) != entry(other, name))
-            .collect();
-        names.sort_unstable();
-        names.dedup();
-        names
-    }
-
-    /// Whether the states differ although they must be equal.
-    fn contradicts(&self, other: &Replica<'h>) -> bool {
-        self.position == other.position
-            && (self.position.is_some() || self.is_idle() && other.is_idle())
-            && !self.differing_names(other).is_empty()
-    }
-}
-
 /// A server whose state was not compared with that of its group.
 struct Omission<'h> {
     node: &'h str,
@@ -108,17 +67,8 @@ enum Cause {
     Unexplained,
 }
 
-fn number(event: EventRef<'_>, name: &str) -> u64 {
-    let value = event.value().get(name);
-    value.and_then(ValueRef::as_u64).unwrap_or(0)
-}
-
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let events = history.events();
-    let last: BTreeMap<&str, EventRef<'_>> = events
-        .filter(|event| event.is_observer() && event.f() == "replica-state")
-        .filter_map(|event| Some((event.node()?, event)))
-        .collect();
+    let last: BTreeMap<&str, EventRef<'_>> = answers(history).collect();
     if last.is_empty() {
         return not_applicable(
             "no replica was read, which needs a recovered cluster and a client with `replica-state`",
@@ -128,8 +78,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let mut omissions = Vec::new();
     for (&node, &event) in &last {
         if let Some(replica) = Replica::of(node, event) {
-            let group = event.value().get("group").and_then(ValueRef::as_str);
-            groups.entry(group).or_default().push(replica);
+            groups.entry(group_of(event)).or_default().push(replica);
         } else if event.error().is_some() || !event.value().is_null() {
             omissions.push(unread_server(node, event.error().unwrap_or("bad-answer")));
         }
@@ -148,9 +97,20 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             omission.cause = Cause::Excused;
         }
     }
-    let checked = match groups.values().find_map(|group| find_contradiction(group)) {
-        Some((a, b)) => report_divergence(history, a, b),
-        None => report_omissions(&omissions, compared),
+    let mut suspicions = lagging_replicas(history);
+    suspicions.retain(|one| one.symptom != Symptom::Unobserved);
+    let worst = suspicions.iter().min_by_key(|one| one.violation.is_none());
+    let checked = match (
+        groups.values().find_map(|group| find_contradiction(group)),
+        worst,
+    ) {
+        (Some((a, b)), _)
+            if a.position.is_some() || worst.is_none_or(|one| one.violation.is_some()) =>
+        {
+            report_divergence(history, a, b)
+        }
+        (_, Some(one)) => (one.violation.clone()).map_or_else(|| one.undecided(), Checked::invalid),
+        (_, None) => report_omissions(&omissions, compared),
     };
     let entries = last.values().map(|&event| number(event, "entries")).max();
     checked
@@ -240,6 +200,7 @@ fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) ->
     let until = a.event.time();
     let from = until.saturating_sub(a.unchanged_ns.min(b.unchanged_ns));
     if a.position.is_none()
+        && Experiment::of(history).is_none()
         && host::with_all_problems_excluded(history).running_time(from, until)
             < IDLE_NS.min(until - from)
     {

@@ -4,7 +4,7 @@
 //! version. A change that would alter a stored verdict gets an entry here.
 
 /// The version that new runs record.
-pub(crate) const LATEST: u64 = 3;
+pub(crate) const LATEST: u64 = 4;
 
 /// A verdict rule; see [`Header::follows`](crate::Header::follows).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,4 +39,8 @@ rules! {
     3 INCIDENTAL_READS       "The reads of a departing member are not the workload's progress."
     3 SHARED_REVISIONS       "Concurrent writes must not share a revision."
     3 EXTRA_WATCHES          "A watch that has extra watches beside it may lag."
+    4 EXPERIMENTS            "A run confirms or clears its suspicions after healing."
+    4 FAR_OUTAGES            "Neither a suspended bound nor a busy host hides a gap far beyond it."
+    4 STARTING_SERVERS       "A restarted server counts toward a majority once it answers."
+    4 FORMER_OWNERS          "A lock must not accept its former owner after another's hold."
 }

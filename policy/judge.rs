@@ -150,8 +150,9 @@ fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<St
         unmet_obligations.extend(progress::unmet_request_obligation(evidence));
         unmet_obligations.extend(crate::member_reads::unmet_obligations(evidence));
     }
-    // A crashed process cannot recover, and its crash is already reported.
-    if !has_crash_violation(properties) {
+    // A crashed process cannot recover. Neither that nor a stuck server is reported twice.
+    let is_stuck = |one: &Property| one.name == "server-recovery" && one.is_violated();
+    if !has_crash_violation(properties) && !properties.iter().any(is_stuck) {
         unmet_obligations.extend(crate::healing::describe_refused_heals(evidence));
         unmet_obligations.extend(recovery::unmet_obligations(evidence));
         unmet_obligations.extend(progress::describe_workload_stalls(evidence, properties));

@@ -2,7 +2,7 @@
 //! workload made progress after healing.
 
 use checkers::progress::{self, Window};
-use history::{Operations, RecordedFault, ValueRef};
+use history::{Operations, RecordedFault, Rule, ValueRef};
 use params::format_ns;
 
 use crate::Property;
@@ -33,8 +33,12 @@ pub(crate) fn describe_workload_stalls(
         named.push(format!("{} more", stalls.len() - NAMED_MAX));
     }
     Some(format!(
-        "the workload did not recover ({}): see the logs, or raise `settle`",
-        named.join("; ")
+        "the workload did not recover ({}): {}",
+        named.join("; "),
+        match history.header.follows(Rule::EXPERIMENTS) {
+            true => stalls[0].remedy(),
+            false => "see the logs, or raise `settle`",
+        }
     ))
 }
 

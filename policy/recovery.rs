@@ -5,6 +5,7 @@ mod leaders;
 use std::collections::BTreeMap;
 
 use checkers::progress::Window;
+use checkers::suspicions::unready_servers;
 use history::{History, Meaning, Op};
 use params::format_ns;
 
@@ -23,9 +24,14 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let servers = match &evidence.recovery {
         None => Some("the run ended before recovery was checked".to_owned()),
         Some(Recovery::NoQuorum) => None,
-        Some(Recovery::Failed(why)) => Some(format!(
-            "the cluster did not recover ({why}): see its logs, or raise `settle`"
-        )),
+        Some(Recovery::Failed(why)) => Some(match unready_servers(evidence.history).first() {
+            Some(one) => format!(
+                "the cluster did not recover ({}): {}",
+                one.description,
+                one.remedy()
+            ),
+            None => format!("the cluster did not recover ({why}): see its logs, or raise `settle`"),
+        }),
         Some(Recovery::Ready) if leaders::has_only_leader_reports(evidence.history) => {
             leaders::unmet_obligation(evidence, final_period_start_ns(evidence))
         }

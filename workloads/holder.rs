@@ -52,8 +52,9 @@ A checker that grouped operations by process would mistake it for a second holde
 the key (and token, if given). Other failures, such as a refused connection, do not end a hold.
 
 **A deposed holder unlocks**, as applications do in `finally`: such a failure or `lost` is followed
-by a `release` with the old token, which must not free the successor's lock. After every second
-write that was open for longer than the lease, the holder releases at once, without a `renew`.
+by a `release` with the old token, which must not free the successor's lock. After a
+write that was open for longer than the lease, holders take turns: the first writes on and renews
+before it resigns, the second releases at once, the third renews at once, and the fourth releases.
 
 **A holder that a fault targets** keeps working for two leases, regardless of `writes-per-hold`.
 `freeze` pauses the built-in holder between its lease check and its write.
@@ -183,7 +184,11 @@ enum State {
     /// The thread believes that it holds the lock.
     Holding(Hold),
     /// The thread stopped writing at time `at`, and has yet to release the lock with this token.
-    Unlocking { at: u64, token: Value },
+    Unlocking {
+        at: u64,
+        token: Value,
+        renews_first: bool,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -200,6 +205,8 @@ struct Hold {
     ttl: u64,
     /// The earliest time of a voluntary release.
     keep_until: u64,
+    /// Whether the lease may have expired since the last renewal.
+    is_overdue: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -303,14 +310,26 @@ impl Holders {
         let holder = &mut self.holders[update.thread];
         match (action, &mut holder.state) {
             (HolderOp::Release, _) if update.outcome == Outcome::Ok => *released = update.time,
+            (HolderOp::Renew, State::Holding(hold)) => hold.is_overdue = false,
+            (HolderOp::Renew, State::Unlocking { renews_first, .. }) => *renews_first = false,
+            // The resource refused a stalled write. Its holder takes turns too.
+            (HolderOp::Put, State::Unlocking { renews_first, .. })
+                if (update.time - since) / 1_000_000 > self.config.ttl_ms =>
+            {
+                self.stalled_writes += 1;
+                *renews_first = self.stalled_writes % 4 == 3;
+            }
             (HolderOp::Put, State::Holding(hold)) => {
                 let is_due = |at: &u64| (*released..update.time).contains(at);
                 // Resumed holders take turns, so that two pauses test a late renewal and a late
                 // release. The stalled write was sent either way.
                 let has_stalled = update.time - since > hold.ttl;
                 self.stalled_writes += u64::from(has_stalled);
+                hold.is_overdue |= has_stalled;
                 if has_stalled && self.stalled_writes.is_multiple_of(2) {
                     holder.schedule_release(update.time);
+                } else if has_stalled && self.stalled_writes % 4 == 3 {
+                    (hold.renew_at, hold.write_at) = (update.time, update.time);
                 } else if update.time < hold.keep_until {
                     hold.writes_left = hold.writes_left.max(1);
                 } else if self.config.handovers.iter().any(is_due) {
@@ -442,6 +461,14 @@ impl Holder {
         match &self.state {
             State::Idle { at, reads_next } if *reads_next => (*at, HolderOp::Get),
             State::Idle { at, .. } => (*at, HolderOp::Acquire),
+            State::Unlocking {
+                at,
+                renews_first: true,
+                ..
+            } => (*at, HolderOp::Renew),
+            State::Holding(hold) if hold.writes_left == 0 && hold.is_overdue => {
+                (hold.write_at, HolderOp::Renew)
+            }
             State::Unlocking { at, .. } => (*at, HolderOp::Release),
             State::Holding(hold) if hold.writes_left == 0 => (hold.write_at, HolderOp::Release),
             // Renew slightly early. With frequent writes the renewal then follows a write
@@ -509,6 +536,7 @@ impl Holder {
                 .unwrap_or(config.ttl_ms)
                 .saturating_mul(1_000_000),
             keep_until: 0,
+            is_overdue: false,
         });
     }
 
@@ -561,7 +589,11 @@ impl Holder {
     fn schedule_release(&mut self, now: u64) {
         if let State::Holding(hold) = &mut self.state {
             let token = hold.token.take();
-            self.state = State::Unlocking { at: now, token };
+            self.state = State::Unlocking {
+                at: now,
+                token,
+                renews_first: false,
+            };
         }
     }
 

@@ -5,12 +5,13 @@ use history::{EventRef, History, Op, Rule};
 use serde_json::Value;
 
 use super::gaps::{Gap, GapMeter, MAJORITY_CONNECTED};
-use super::group_demand;
 use super::writes::Writes;
+use super::{group_demand, startup};
 use crate::shared::error_codes::has_definite_result;
 use crate::shared::faults::{Effect, Fault, faults, majority_flag, periods_without_majority};
 use crate::shared::groups::{GroupNames, Groups, Period};
 use crate::shared::host::Host;
+use crate::shared::host_problems::workload_end_time;
 use crate::shared::leaders::Leaders;
 use crate::shared::membership::Membership;
 use crate::shared::spans::{Spans, complement, covered_ns, join, within};
@@ -40,6 +41,12 @@ pub(super) struct AvailabilityAnalysis<'h> {
     group_outages: Spans,
     /// The part of `group_outages` that is a guess, because `status` lists no voters.
     guessed_outages: Spans,
+    /// The gaps as if no link were slow and no server degraded, and the periods of such faults.
+    unimpaired: Option<(GapMeter, Spans)>,
+    /// The part of `excluded` in which the system was starting.
+    starting: Spans,
+    /// When the workload stopped, if suspensions are measured in elapsed time.
+    end: Option<u64>,
 }
 
 /// The worst gap of one group.
@@ -65,6 +72,8 @@ pub(super) struct GapMeasurements<'a, 'h> {
     pub(super) suspended_gap: Gap,
     /// The unchecked time in which a group with unknown voters may have lacked a quorum.
     pub(super) guessed_ns: u64,
+    /// The longest time that was excused because the system was starting.
+    pub(super) starting_ns: u64,
     /// The longest period of repeated failures among writes whose consensus group is unknown.
     pub(super) ungrouped_gap: Option<Gap>,
 }
@@ -100,6 +109,30 @@ impl<'h> AvailabilityAnalysis<'h> {
             .map(|p| (p.from, p.topology.clone()))
             .collect();
         let gaps = GapMeter::of(history, &writes, &faults, &topologies, &leaders);
+        let mut starting = Spans::new();
+        if gaps.has_default_bound() && history.header.follows(Rule::STARTING_SERVERS) {
+            starting = startup::starting_periods(history, &faults, &periods, &writes.served);
+            excluded.extend(&starting);
+        }
+        let sees_far = history.header.follows(Rule::FAR_OUTAGES);
+        let (impairing, others): (Vec<Fault<'_>>, Vec<_>) = faults.iter().partition(|fault| {
+            let impairs = |effect| matches!(effect, Effect::Impaired(..) | Effect::Degraded(_));
+            fault.effects().next().is_some() && fault.effects().all(impairs)
+        });
+        let unimpaired =
+            (sees_far && gaps.has_default_bound() && !impairing.is_empty()).then(|| {
+                let timeline = Topology::timeline(&others, &Membership::of(history));
+                let spans = impairing.iter().map(|it| (it.begin_time(), it.end_time()));
+                (
+                    GapMeter::of(history, &writes, &others, &timeline, &leaders),
+                    join(spans.collect()),
+                )
+            });
+        let end = sees_far.then(|| {
+            workload_end_time(history)
+                .unwrap_or(u64::MAX)
+                .min(writes.last)
+        });
         let names = GroupNames::of(history);
         let ops_of = |name: Option<&str>| -> Vec<Op<'h>> {
             let ops = writes.invoked.iter().map(|event| event.op());
@@ -129,6 +162,9 @@ impl<'h> AvailabilityAnalysis<'h> {
             ungrouped: ungrouped
                 .map(|ops| gaps.with_demand(group_demand::failing_write_periods(&ops, &periods))),
             guessed_outages: guessed.collect(),
+            unimpaired,
+            starting,
+            end,
             gaps,
             writes,
             leaderless: leaders
@@ -175,14 +211,39 @@ impl<'h> AvailabilityAnalysis<'h> {
                 .sum()
         };
         let (served, first) = (&self.writes.served, self.writes.invoked[0].time());
+        // A share of the run must not depend on the host, so both of its terms are elapsed time.
+        let counted_without = |more: &Spans| match self.end {
+            Some(end) => complement(&join(
+                [&self.excluded[..], more, &[(end, u64::MAX)]].concat(),
+            )),
+            None => checked_without(more),
+        };
+        let impaired = self.unimpaired.iter();
+        let impaired =
+            impaired.map(|(gaps, spans)| gaps.longest_gap_in(spans, &checked, served, host));
         GapMeasurements {
+            starting_ns: self
+                .starting
+                .iter()
+                .map(|span| span.1 - span.0)
+                .max()
+                .unwrap_or(0),
             gap: self.gaps.worst_gap(&checked, served, host),
             leaderless,
             group,
-            run_ns: host.time_counted_toward_bound(first, self.writes.last),
-            suspended_ns: time_in(self.gaps.suspended_bound_periods(), &checked),
-            suspended_gap: self.gaps.longest_suspended_gap(&checked, served, host),
-            guessed_ns: time_in(&self.guessed_outages, &checked_without(&Spans::new())),
+            run_ns: match self.end {
+                Some(end) => end.saturating_sub(first),
+                None => host.time_counted_toward_bound(first, self.writes.last),
+            },
+            suspended_ns: time_in(
+                self.gaps.suspended_bound_periods(),
+                &counted_without(&self.group_outages),
+            ),
+            suspended_gap: impaired.fold(
+                self.gaps.longest_suspended_gap(&checked, served, host),
+                Gap::max_by_length,
+            ),
+            guessed_ns: time_in(&self.guessed_outages, &counted_without(&Spans::new())),
             ungrouped_gap: self
                 .ungrouped
                 .as_ref()

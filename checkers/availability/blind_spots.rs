@@ -26,6 +26,16 @@ pub(super) fn add_blind_spots(
             span(hidden)
         ));
     }
+    if gaps
+        .max_allowed_length(measured.gap)
+        .is_some_and(|bound| measured.starting_ns > bound)
+    {
+        result = result.blind_spot(format_args!(
+            "the availability bound did not apply for {}, while servers were starting; set \
+             `availability_bound_ms` to limit that time",
+            span(measured.starting_ns)
+        ));
+    }
     if hidden > far {
         doubt = Some(Reason::Coverage(format!(
             "no write completed for {} while slow links or degraded servers suspended the default \

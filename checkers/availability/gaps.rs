@@ -177,16 +177,31 @@ impl GapMeter {
         served: &[EventRef<'_>],
         host: &Host,
     ) -> Gap {
+        let suspended = self.with_demand(self.demand_when_suspended.clone());
+        suspended.longest_gap_in(&self.suspensions, checked, served, host)
+    }
+
+    /// The longest gap that overlaps one of these periods.
+    pub(super) fn longest_gap_in(
+        &self,
+        periods: &Spans,
+        checked: &Spans,
+        served: &[EventRef<'_>],
+        host: &Host,
+    ) -> Gap {
         let mut longest = Gap::default();
-        if !self.suspensions.is_empty() {
-            let demand = &self.demand_when_suspended;
-            self.for_each_gap(complement(checked), demand, served, host, |gap| {
-                if covered_ns(&self.suspensions, gap.from, gap.to) > 0 {
+        if !periods.is_empty() {
+            self.for_each_gap(complement(checked), &self.demand, served, host, |gap| {
+                if covered_ns(periods, gap.from, gap.to) > 0 {
                     longest = longest.max_by_length(gap);
                 }
             });
         }
         longest
+    }
+
+    pub(super) fn has_default_bound(&self) -> bool {
+        self.election.is_some()
     }
 
     /// Visits each period of pending writes, split at `breaks`, fault transitions and completions.

@@ -13,6 +13,7 @@ use crate::ident::integer_at;
 use crate::shared::host;
 use crate::shared::host_problems::workload_stop_event;
 use crate::shared::membership::undisturbed_member_reads;
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
@@ -49,7 +50,8 @@ pub(super) fn check_ledger(history: &History) -> Option<Checked> {
         accounts: accounts.filter_map(|name| name.as_str()).collect(),
         opening: header.param_u64("opening_balance")?.into(),
     };
-    Some(ledger.check_final_balances(workload_stop_event(history)?))
+    let checked = ledger.check_final_balances(workload_stop_event(history)?);
+    Some(require_confirmation(history, checked))
 }
 
 impl<'h> Ledger<'h> {

@@ -4,10 +4,10 @@ use history::{EventRef, History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use super::operations::{
+use crate::shared::elements;
+use crate::shared::log_operations::{
     FUNCTIONS, LogOp, TRANSACTIONS, polled_messages, polls_subscription, sends_and_polls,
 };
-use crate::shared::elements;
 
 #[derive(Clone, Copy)]
 struct Position<'h> {

@@ -5,7 +5,9 @@ use history::{EventRef, History, Op, Outcome};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use super::operations::{FUNCTIONS, LogOp, polled_messages, polls_subscription, sends_and_polls};
+use crate::shared::log_operations::{
+    FUNCTIONS, LogOp, polled_messages, polls_subscription, sends_and_polls,
+};
 
 /// Records the messages that the group consumed twice, skipped, or did not reach.
 pub(super) fn check_committed_offsets<'h>(history: &'h History, logs: &mut Logs<'h>) {

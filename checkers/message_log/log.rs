@@ -7,10 +7,10 @@ use rustc_hash::FxHashMap;
 use verdict::numbers::Numbers;
 use verdict::params;
 
-use super::operations::{
+use crate::shared::deliveries::DELIVERY;
+use crate::shared::log_operations::{
     FUNCTIONS, ISOLATION, LogOp, OFFSETS, TRANSACTIONS, polled_messages, sends_and_polls,
 };
-use crate::shared::deliveries::DELIVERY;
 
 #[derive(Clone, Copy)]
 pub(super) struct Message<'h> {

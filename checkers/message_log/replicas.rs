@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Op};
 
 use super::log::Logs;
-use super::operations::{LogOp, polled_messages, sends_and_polls};
 use crate::shared::host_problems;
+use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
 use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::spans::covered_ns;
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
@@ -65,6 +66,7 @@ pub(super) fn find_incomplete_replica<'h>(
     results
         .into_iter()
         .min_by_key(|result| result.counterexample.is_none())
+        .map(|result| require_confirmation(history, result))
 }
 
 fn replays_by_log<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str, Replay<'h>> {

@@ -2,10 +2,13 @@
 
 use history::{Meaning, Op, Outcome};
 
+/// The error of a client that is still blocked in an earlier call.
+pub(crate) const CLIENT_BLOCKED: &str = "client-blocked";
+
 /// Errors that arise in the client.
 const CLIENT_ERRORS: &[&str] = &[
     "client is dead",
-    "client-blocked",
+    CLIENT_BLOCKED,
     "deadline-passed",
     "unknown-function",
     "unknown-node",

@@ -18,12 +18,14 @@
 //! Host problems do not excuse violations of safety properties, such as early lease expiry or lost
 //! writes.
 
+pub(crate) mod runnable;
+
 use std::collections::BTreeMap;
 
 use history::{EventRef, History, MemberRead, Rule, ValueRef};
 
 use crate::shared::exits::unexplained_exits;
-use crate::shared::host_problems::{problems, workload_end_time};
+use crate::shared::host_problems::{HostProblem, problems, workload_end_time};
 use crate::shared::spans::{Spans, covered_ns, join};
 use crate::{Checked, Counterexample, Reason, Verdict, words};
 
@@ -63,6 +65,15 @@ struct CpuWait {
 }
 
 impl CpuWait {
+    fn of(problem: HostProblem<'_>) -> CpuWait {
+        CpuWait {
+            from: problem.from,
+            until: problem.until,
+            waited: problem.waited,
+            node: problem.node.unwrap_or_default().to_owned(),
+        }
+    }
+
     /// How much of the waiting may fall within `from..to`.
     fn wait_time_within(&self, from: u64, to: u64) -> u64 {
         let overlap = self.until.min(to).saturating_sub(self.from.max(from));
@@ -173,7 +184,7 @@ pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Chec
 }
 
 /// Turns a violation into `unknown`, with the host problem that may explain it.
-fn downgrade_for_host_problem(mut checked: Checked, problem: &str) -> Checked {
+pub(crate) fn downgrade_for_host_problem(mut checked: Checked, problem: &str) -> Checked {
     if let Some(violation) = checked.counterexample.take() {
         let why = format!("{}; but {problem}", violation.summary);
         checked.verdict = Verdict::Unknown(Reason::Host(why));
@@ -184,6 +195,11 @@ fn downgrade_for_host_problem(mut checked: Checked, problem: &str) -> Checked {
 /// The [`Host`] that excludes every host problem from real-time bounds.
 pub(crate) fn with_all_problems_excluded(history: &History) -> Host {
     HostTimeline::of(history).with_all_problems_excluded()
+}
+
+/// The [`Host`] that excludes only the time in which nothing ran at all.
+pub(crate) fn with_full_stalls_excluded(history: &History) -> Host {
+    HostTimeline::of(history).with_full_stalls_excluded()
 }
 
 /// The periods of host problems, extended by [`AFTERMATH`], and the time after the workload
@@ -225,8 +241,11 @@ pub(crate) fn downgrade_if_disk_full(history: &History, checked: Checked) -> Che
 
 /// Turns a violation into `unknown` if a host problem may have kept nodes from catching up. Final
 /// reads count only if the nodes ran undisturbed for [`AFTERMATH`], and for at least four fifths of
-/// the time since the workload stopped.
+/// the time since the workload stopped. A run with experiments decides this itself.
 pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Checked) -> Checked {
+    if history.header.is_of_run() && history.header.follows(Rule::EXPERIMENTS) {
+        return checked;
+    }
     let end = workload_end_time(history).unwrap_or(0);
     let may_lag = |violation: &Counterexample| {
         let shown = violation.rows.iter().map(|row| history.event(row.event));
@@ -280,12 +299,7 @@ impl HostTimeline {
             match problem.why {
                 "starved" => timeline.starved.push(problem.span()),
                 "replaced" => timeline.replaced.push(problem.span()),
-                "waited" => timeline.waits.push(CpuWait {
-                    from: problem.from,
-                    until: problem.until,
-                    waited: problem.waited,
-                    node: problem.node.unwrap_or_default().to_owned(),
-                }),
+                "waited" => timeline.waits.push(CpuWait::of(problem)),
                 "disk-full" => timeline.record_permanent_problem(problem.from, "the disk was full"),
                 "out-of-memory" => out_of_memory = true,
                 why => {

@@ -31,6 +31,7 @@ pub(crate) mod interpretations;
 pub(crate) mod intervals;
 pub mod leaders;
 pub(crate) mod lock_interpretations;
+pub(crate) mod log_operations;
 pub(crate) mod membership;
 #[cfg(test)]
 pub(crate) mod oracle;
@@ -42,6 +43,7 @@ pub(crate) mod registry;
 pub(crate) mod sessions;
 pub(crate) mod sets;
 pub(crate) mod spans;
+pub mod suspicions;
 pub(crate) mod topology;
 pub(crate) mod unknown;
 pub(crate) mod vocabulary;

@@ -3,10 +3,16 @@
 //! A unit is a function, or a function on one key, at one server or in one consensus group. A unit
 //! that made progress must do so again after the faults, unless its server is permanently down or
 //! the cluster is left without a quorum. A run keeps its workload going while a unit is stalled,
-//! and records how long it waited as a [`Window`]. Then `availability` reports sustained refusals
-//! as a violation, and the verdict policy makes any other stall inconclusive.
+//! and records how long it waited as a [`Window`]. Orphaned locks, stalled consumers and hangs are
+//! found beside the units. A confirmed [`Suspicion`] is a violation, and the verdict policy makes any
+//! other inconclusive.
 
+mod consumers;
+mod detector;
+mod hangs;
+mod locks;
 mod stats;
+mod streak;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -14,13 +20,16 @@ mod units;
 use history::{Event, EventRef, History, Kind, Operations, Process, Rule, ValueRef};
 use serde_json::json;
 
-use self::stats::RequestStats;
-use self::units::{ProgressUnits, Scope, Unit};
+use self::detector::StallDetector;
+use self::units::ProgressUnits;
 use crate::Counterexample;
 use crate::shared::final_state::FinalState;
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::views;
-use crate::words::{self, Story};
+use crate::shared::suspicions::final_reads::refused_final_reads;
+use crate::shared::suspicions::readiness::last_unready_ns;
+pub use crate::shared::suspicions::suspicion::Suspicion as Stall;
+use crate::shared::suspicions::suspicion::{Experiment, Suspicion, Symptom};
 
 /// The function of the observer event that records a [`Window`].
 const PROGRESS: &str = "progress";
@@ -77,164 +86,75 @@ impl Window {
     }
 }
 
-/// A function, key, server or group that made no progress after the faults were healed.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Stall {
-    /// A description of what stalled and for how long.
-    pub description: String,
-    /// Whether requests fail, as opposed to being too rare or failing their preconditions.
-    pub is_refused: bool,
-    /// The counterexample, if requests were refused for longer than the allowed recovery time.
-    pub violation: Option<Counterexample>,
-}
-
 /// Finds what did not recover after the faults, widest scope first. Host stalls are excluded.
-pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
+pub fn stalls(history: &History, window: Window) -> Vec<Suspicion> {
     find_stalls(history, window, &host::with_all_problems_excluded(history))
 }
 
-/// The recovery violation with the widest scope in the history's progress window.
-pub(crate) fn recovery_violation(history: &History, host: &Host) -> Option<Counterexample> {
-    let stalls = find_stalls(history, Window::of(history)?, host);
-    stalls.into_iter().find_map(|stall| stall.violation)
+/// The confirmed stalls that the named checker reports: the widest of each symptom. `lease-stuck`
+/// reports an orphaned lock if the run asserts it, and `availability` everything else.
+pub(crate) fn violations_for(checker: &str, history: &History, host: &Host) -> Vec<Counterexample> {
+    const LOCKS: &str = "lease-stuck";
+    let asserts_locks = history
+        .header
+        .asserts
+        .iter()
+        .flatten()
+        .any(|name| name == LOCKS);
+    let mut stalls = Window::of(history).map_or(Vec::new(), |it| find_stalls(history, it, host));
+    let mut seen = Vec::new();
+    stalls.retain(|stall| {
+        let is_new = stall.violation.is_some() && !seen.contains(&stall.symptom);
+        seen.extend(is_new.then_some(stall.symptom));
+        is_new && (asserts_locks && stall.symptom == Symptom::OrphanedLock) == (checker == LOCKS)
+    });
+    stalls
+        .into_iter()
+        .filter_map(|stall| stall.violation)
+        .collect()
 }
 
-fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
+fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Suspicion> {
     let Some(operations) = Operations::of(&history.header) else {
         return Vec::new();
     };
-    let state = FinalState::of(history, window.until_ns);
+    let now = window.until_ns;
+    let state = FinalState::of(history, now);
     if !state.can_serve {
         return Vec::new();
     }
-    let units = ProgressUnits::of(history, &operations, &state, window.until_ns);
+    let experiment = Experiment::of(history);
+    let bound = history.header.param_ms("availability_bound_ms");
+    let within_ns = window.within_ns.max(bound.unwrap_or(0));
     let detector = StallDetector {
         history,
-        window,
+        now,
+        within_ns,
+        experiment: experiment.as_ref(),
         host,
         state: &state,
+        unready_ns: last_unready_ns(history, &state, now),
         has_leaders: views(history).any(|view| view.leader.is_some()),
         time_limit_ns: Window::first(history)
             .filter(|_| history.header.follows(Rule::HOLDER_AFTER_FAULTS))
             .map(|window| window.until_ns),
     };
+    let mut stalls = Vec::new();
+    if let Some(experiment) = &experiment {
+        let locks = locks::refusals_of_free_locks(history, state.healed_ns, now);
+        let consumers = consumers::empty_deliveries(history, &operations, state.healed_ns, now);
+        let streaks = locks.into_iter().chain(consumers);
+        stalls.extend(streaks.filter_map(|streak| detector.decide_streak(streak)));
+        stalls.extend(hangs::find_hangs(
+            history,
+            &operations,
+            experiment,
+            (now, within_ns),
+        ));
+    }
+    let units = ProgressUnits::of(history, &operations, &state, now);
     let stats_by_unit = units.sorted_by_scope().into_iter();
-    stats_by_unit
-        .filter_map(|(unit, stats)| detector.detect_stall(unit, stats))
-        .collect()
-}
-
-struct StallDetector<'a> {
-    history: &'a History,
-    window: Window,
-    host: &'a Host,
-    state: &'a FinalState<'a>,
-    /// Whether any server ever named a leader.
-    has_leaders: bool,
-    /// When the planned part of the run ended, if the history's rules require a holder after it.
-    time_limit_ns: Option<u64>,
-}
-
-impl StallDetector<'_> {
-    fn detect_stall(&self, unit: &Unit<'_>, stats: &RequestStats<'_>) -> Option<Stall> {
-        let (now, healed) = (self.window.until_ns, self.state.healed_ns);
-        let stall = |description, is_refused| Stall {
-            description,
-            is_refused,
-            violation: None,
-        };
-        if let Some(since) = stats.failing_since(unit, healed, now) {
-            let error = stats.last_failure().and_then(|op| op.error());
-            let description = format!(
-                "{unit} failed for the last {} (failures: {}, the last: {})",
-                words::span(now - since),
-                stats.failures().len(),
-                error.unwrap_or("no answer"),
-            );
-            return Some(Stall {
-                violation: self.stall_counterexample(unit, stats, since, &description),
-                ..stall(description, true)
-            });
-        }
-        let unheld_since = || stats.without_holder_since(unit, self.time_limit_ns?);
-        if let Some(since) = stats.overdue_since(unit, healed, now).or_else(unheld_since) {
-            let description = format!("{unit} has not succeeded since {}", words::at(since));
-            return Some(stall(description, false));
-        }
-        let (failed, tried) = stats
-            .elevated_failure_rate(now)
-            .filter(|_| self.state.is_intact)?;
-        let description = format!(
-            "{failed} of the last {tried} requests for {unit} failed, far more than before the faults"
-        );
-        Some(stall(description, true))
-    }
-
-    fn stall_counterexample(
-        &self,
-        unit: &Unit<'_>,
-        stats: &RequestStats<'_>,
-        since: u64,
-        description: &str,
-    ) -> Option<Counterexample> {
-        let now = self.window.until_ns;
-        let bound = self.history.header.param_ms("availability_bound_ms");
-        let allowed = self.window.within_ns.max(bound.unwrap_or(0));
-        let elapsed_ns = match stats.has_mostly_rejections() {
-            true => self.host.running_time(since, now),
-            false => self.host.undisturbed_time(since, now),
-        };
-        let is_proven = unit.targets_system
-            && self.state.must_serve
-            && stats.has_sustained_failures()
-            && elapsed_ns >= allowed
-            && match unit.scope {
-                Scope::Server(server) => self.reported_healthy(server, now - allowed / 2),
-                _ => self.any_server_reported_healthy(now - allowed / 2),
-            };
-        if !is_proven {
-            return None;
-        }
-        let mut story = Story::default();
-        let last_response = stats.last_response()?;
-        story.add(last_response, "the last time that it is answered");
-        let ends = [stats.failures().first()?, stats.failures().last()?];
-        for (op, which) in ends.into_iter().zip(["first", "last"]) {
-            let event = op.completion.unwrap_or(op.invoke);
-            story.add(
-                event,
-                format!("the {which} failure with no fault to explain it"),
-            );
-        }
-        story.add_faults(self.history, 0..ends[0].invoke.index());
-        Some(story.finish(format!(
-            "{} never recovered: {description}; {} is allowed",
-            unit.scope.title(),
-            words::span(allowed)
-        )))
-    }
-
-    /// Whether some server has reported a healthy status since this time; true if the system has no
-    /// status. Otherwise the cluster has not recovered, which is a separate obligation.
-    fn any_server_reported_healthy(&self, since: u64) -> bool {
-        let mut servers = crate::servers(self.history).into_iter();
-        views(self.history).next().is_none()
-            || servers.any(|server| self.reported_healthy(server, since))
-    }
-
-    /// Whether a server has reported only healthy statuses since this time. One that is still
-    /// rejoining may only be slow, for example behind TCP retransmissions.
-    fn reported_healthy(&self, server: &str, since: u64) -> bool {
-        let own = views(self.history).filter(|view| view.node() == server);
-        let mut recent = own
-            .filter(|view| (since..self.window.until_ns).contains(&view.asked))
-            .peekable();
-        recent.peek().is_some()
-            && recent.all(|view| {
-                let leader = view.event.value().get("leader");
-                let is_electing = self.has_leaders && leader.is_some_and(ValueRef::is_null);
-                !view.is_silent() && !is_electing
-            })
-    }
+    stalls.extend(stats_by_unit.filter_map(|(unit, stats)| detector.detect_stall(unit, stats)));
+    stalls.extend(refused_final_reads(history));
+    stalls
 }

@@ -5,8 +5,8 @@ use crate::{
     convergence, counter, coverage, crash, election_churn, job_once, job_skipped, lease_early,
     lease_stuck, log_pattern, long_fork, loss_notice, lost_writes, message_log, monotonic_counters,
     monotonic_reads, monotonic_writes, mutual_exclusion, queue, read_your_writes, replicas,
-    sequential, set_full, split_brain, stale_writes, stats, total_queue, unique_ids, wake_ups,
-    watch, writes_follow_reads,
+    sequential, server_recovery, set_full, split_brain, stale_writes, stats, total_queue,
+    unique_ids, wake_ups, watch, writes_follow_reads,
 };
 
 /// All checkers, in the order in which they are listed.
@@ -44,6 +44,7 @@ pub static CHECKERS: &[&dyn Checker] = &[
     &job_skipped::JOB_SKIPPED,
     &wake_ups::WAKE_UPS,
     &command::COMMAND,
+    &server_recovery::SERVER_RECOVERY,
     &availability::AVAILABILITY,
     &election_churn::ELECTION_CHURN,
     &crash::CRASH,

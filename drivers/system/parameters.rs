@@ -15,6 +15,7 @@ use crate::template::{self, variable_name_of};
 
 // Spelled as in templates; `system.toml` may use hyphens or underscores.
 const ELECTION_TIMEOUT: &str = "election_timeout";
+const RECOVERY_TIME: &str = "recovery_time";
 const LEASE: &str = "lease";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
@@ -81,7 +82,7 @@ pub(super) fn parse_defaults(
 fn validate_harness_param(name: &str, value: &Value) -> Result<(), String> {
     let is_factor = |factor| (1.0..=EXPIRY_FACTOR_MAX).contains(&factor);
     let expected = match variable_name_of(name).as_str() {
-        ELECTION_TIMEOUT if duration_ns(value).is_none_or(|ns| ns == 0) => {
+        ELECTION_TIMEOUT | RECOVERY_TIME if duration_ns(value).is_none_or(|ns| ns == 0) => {
             "a duration above zero, such as \"1s\"".to_owned()
         }
         LOCK_DELAY if duration_ns(value).is_none() => "a duration, such as \"15s\"".to_owned(),
@@ -113,6 +114,11 @@ impl System {
             election_timeout: least.map(|least| least.saturating_mul(2)),
             election_timeout_min: least,
         }
+    }
+
+    /// How long the system may take to recover, from the parameter `recovery-time`, in nanoseconds.
+    pub fn recovery_time_ns(&self, params: &Params) -> Option<u64> {
+        find_param(params, RECOVERY_TIME).and_then(duration_ns)
     }
 
     /// The lease of an observed application, from the parameter `lease`, in nanoseconds.
@@ -248,7 +254,7 @@ impl System {
             .iter()
             .map(|(_, service)| service.start.get_ref().as_str());
         let mut texts = texts.chain(scripts).chain(self.hook_templates());
-        [ELECTION_TIMEOUT, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
+        [ELECTION_TIMEOUT, RECOVERY_TIME, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
             || (variable == super::software::VERSION && self.is_installable())
             || (variable == LEASE && self.events.is_some())
             || texts.any(|text| template::reads_parameter(text, variable))
@@ -294,6 +300,7 @@ mod tests {
     #[test]
     fn unusable_defaults_are_refused_with_their_line() {
         for (lines, line, expected) in [
+            ("recovery-time = 90", 4, "a duration"),
             ("lock-delay = 15", 4, "a duration"),
             ("election-timeout = '1000'", 4, "a duration"),
             ("election-timeout = '0s'", 4, "above zero"),

@@ -14,5 +14,5 @@ pub use programs::{
     EVENTS, HELPERS, Programs, VERSION, client_script, copy_system, log_file, observer_script,
     own_executable, own_executable_on_nodes, programs_by_node, service_names, shell_service,
 };
-pub use readiness::{Observers, has_leader, wait_until_recovered};
+pub use readiness::{Observers, check_recovery, has_leader};
 pub use startup::start;

@@ -40,6 +40,9 @@ pub(super) fn history_header(
     }
     let mut set = |name: &str, value: Value| map.insert(name.to_owned(), value);
     set("op_timeout_ms", json!(cell.op_timeout / 1_000_000));
+    if let Some(ns) = cell.declared_recovery_ns() {
+        set("recovery_time_ms", json!(ns / 1_000_000));
+    }
     if cell.has_resource() {
         let slack = cell.system.lease_slack(&cell.system_params);
         set("lease_expiry_factor", json!(slack.expiry_factor));

@@ -19,6 +19,7 @@ pub mod deploy;
 pub mod drive;
 pub mod error;
 pub mod exits;
+mod experiment;
 mod fail_fast;
 mod fault_events;
 pub mod generator_program;

@@ -36,9 +36,11 @@ pub const STATUS: &str = "status";
 /// Why a status request or readiness check failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StatusError {
-    /// The client reported an error, a malformed status, or a server that is not ready.
+    /// The client reported an error, or a server that is not ready.
     #[error("{0}")]
     Refused(String),
+    #[error("{MALFORMED_STATUS}: {0}")]
+    Malformed(String),
     /// The client did not respond.
     #[error(transparent)]
     CallError(#[from] CallError),
@@ -48,6 +50,17 @@ pub enum StatusError {
     /// The server's port accepts no connections.
     #[error(transparent)]
     Node(#[from] cluster::Error),
+}
+
+impl StatusError {
+    /// Whether the server is at fault, rather than its client or the node's agent.
+    pub fn concerns_server(&self) -> bool {
+        match self {
+            StatusError::Refused(_) | StatusError::CallError(CallError::Timeout(_)) => true,
+            StatusError::Node(error) => error.refusal().is_some(),
+            _ => false,
+        }
+    }
 }
 
 /// The system's client on one server node.
@@ -151,7 +164,7 @@ impl Observer {
         };
         match self.session.call(&request, within).await {
             Ok(Response::Ok(value)) => StatusReport::parse(value)
-                .map_err(|error| StatusError::Refused(format!("{MALFORMED_STATUS}: {error}"))),
+                .map_err(|error| StatusError::Malformed(error.to_string())),
             Ok(Response::Fail(why) | Response::Info(why)) => Err(StatusError::Refused(why)),
             Err(CallError::Ended) => {
                 // The kernel may have killed the client. Start another for the next request.

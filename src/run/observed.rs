@@ -17,6 +17,7 @@ mod timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 
+use checkers::suspicions::{Symptom, Unready};
 use cluster::Cluster;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -32,6 +33,8 @@ use log::POLL;
 pub(super) use merge::merge_observed;
 use source::EventReader;
 
+/// An application that worked this shortly before a fault was still working when it began.
+const WORK_INTERVAL_MS: i64 = 2_000;
 const SILENCE_HINT: &str = "check that the application has work, and that `[events]` prints each line at once (`python3 -u`, `sed -u`)";
 
 /// The running event sources of a cluster.
@@ -122,31 +125,41 @@ impl ObservedApplication {
         }))
     }
 
-    /// Gives a deposed lock holder time to write after the last fault, and waits for the
-    /// application to report new work.
-    pub async fn settle(&self, cell: &Cell, healed_ms: Option<u64>) -> Result<(), StageError> {
-        self.log.ensure_no_error()?;
-        if let Some(healed_ms) = healed_ms {
+    /// Gives a deposed lock holder time to write after the last fault, and returns the time then.
+    pub async fn await_deposed_holder(&self, cell: &Cell, healed_ms: Option<u64>) -> i64 {
+        if let Some(healed_ms) = healed_ms.filter(|_| self.log.ensure_no_error().is_ok()) {
             self.log
                 .sleep_until(healed_ms * 1_000_000 + cell.post_heal_ns())
                 .await;
         }
-        let since_ns = self.log.now_ns();
-        let works = async {
-            while self
-                .log
-                .last_protected_work_ns()
-                .is_some_and(|ns| ns < since_ns)
+        self.log.now_ns()
+    }
+
+    /// Checks that the application has reported work since this time. Its silence proves nothing
+    /// unless it worked until the first fault: it may have run out of work.
+    pub fn check_work(
+        &self,
+        since_ns: i64,
+        first_fault_ms: Option<u64>,
+    ) -> Result<Option<Unready>, StageError> {
+        self.log.ensure_no_error()?;
+        let last_ns = self
+            .log
+            .last_protected_work_ns()
+            .filter(|&ns| ns < since_ns);
+        Ok(last_ns.map(|last_ns| {
+            let symptom = match first_fault_ms
+                .is_some_and(|ms| last_ns / 1_000_000 + WORK_INTERVAL_MS >= ms.cast_signed())
             {
-                sleep(POLL).await;
-            }
-        };
-        timeout(Duration::from_nanos(cell.settle), works)
-            .await
-            .map_err(|_| StageError::NotReady {
-                within: params::format_ns(cell.settle),
-                why: format!("no more work was reported; {SILENCE_HINT}"),
-            })
+                true => Symptom::NoWork,
+                false => Symptom::Unobserved,
+            };
+            Unready::new(
+                symptom,
+                None,
+                format!("no more work was reported ({SILENCE_HINT})"),
+            )
+        }))
     }
 
     /// Stops the event sources, after waiting for each to deliver its pending events.

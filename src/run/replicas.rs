@@ -1,14 +1,14 @@
 //! Reads each server's own state after recovery, for the checker `replicas`.
 //!
 //! Leases expire and followers catch up meanwhile, so all servers are read repeatedly until their
-//! answers can be compared. Only the last answers are recorded, without the entries on which all
+//! answers can be compared. The answers are recorded, without the entries on which all
 //! servers agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use checkers::suspicions::lagging_replicas;
 use futures_util::future::join_all;
-use history::clock::Clock;
 use history::{Event, Kind, Process};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,15 +17,14 @@ use tokio::sync::Mutex;
 
 use super::client_session::{Request, Response};
 use super::context::RunContext;
+use super::drive::Driver;
+use super::experiment::Experiment;
 use super::live_system::LiveSystem;
 use super::observe::Observer;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a reply beyond the request's own time limit.
 const RESPONSE_SLACK: Duration = Duration::from_millis(500);
-/// The pause after the first round of reads. It doubles up to [`PAUSE_MAX`].
-const PAUSE_MIN: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_millis(400);
 /// How many differing entries are recorded for each pair of servers.
 const DIFFERENCES_MAX: usize = 20;
 
@@ -61,46 +60,50 @@ struct Reading {
 
 type Readings = BTreeMap<String, Reading>;
 
-/// Reads the members that are not `down` for up to the `settle` time, and returns one event for each
-/// member.
+/// Reads the members that are not `down` until they can be compared, or one is shown to be stuck.
 pub(super) async fn read_replicas(
     run: &RunContext,
+    driver: &mut Driver,
     system: &LiveSystem,
     down: &[String],
-) -> Vec<Event> {
+) {
     let (absent, members): (Vec<_>, Vec<_>) =
         (system.member_observers().into_iter()).partition(|(node, _)| down.contains(node));
     // A cell may assert the checker although its client lacks the function.
     if let Some((_, observer)) = members.first()
         && !observer.lock().await.supports(REPLICA_STATE)
     {
-        return Vec::new();
+        return;
     }
-    let (clock, mut pause, mut readings) = (Clock::start(), PAUSE_MIN, Readings::new());
+    for (node, _) in &absent {
+        driver.record_external_event(event(node, Value::Null).with_error("down"));
+    }
+    let (experiment, mut readings) = (Experiment::start(run), Readings::new());
     loop {
-        let asked_ns = clock.now();
+        let asked_ns = experiment.elapsed_ns();
         let requests = members.iter().map(|(node, observer)| ask(node, observer));
-        let answers = join_all(requests).await;
+        let answers = driver.record_events_until(join_all(requests)).await;
         for ((node, _), answer) in members.iter().zip(answers) {
             let same = readings.get(node).filter(|last| last.answer == answer);
             let reading = Reading {
-                since_ns: same.map_or(clock.now(), |last| last.since_ns),
+                since_ns: same.map_or(experiment.elapsed_ns(), |last| last.since_ns),
                 answer,
                 asked_ns,
             };
             readings.insert(node.clone(), reading);
         }
         if run.is_cancelled() {
-            return Vec::new();
+            return;
         }
-        if are_comparable(&readings) || clock.now() > run.cell.settle {
-            break;
+        for event in to_events(&readings) {
+            driver.record_external_event(event);
         }
-        tokio::time::sleep(pause).await;
-        pause = PAUSE_MAX.min(2 * pause);
+        driver.flush_history();
+        let continues = experiment.continues(lagging_replicas);
+        if are_comparable(&readings) || !driver.record_events_until(continues).await {
+            return;
+        }
     }
-    let absent = (absent.iter()).map(|(node, _)| event(node, Value::Null).with_error("down"));
-    absent.chain(to_events(&readings)).collect()
 }
 
 async fn ask(node: &str, observer: &Mutex<Observer>) -> Result<Option<ReplicaState>, String> {

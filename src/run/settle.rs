@@ -1,10 +1,12 @@
-//! The end of a run: waits for the cluster to recover, then performs the final reads and reads
-//! the replicas.
+//! The experiments that follow the workload: on the servers' readiness, the final reads and the
+//! replicas. Each lasts one round unless it raises a suspicion.
 
-use std::path::Path;
 use std::time::Duration;
 
+use checkers::progress::{self, Window};
+use checkers::suspicions::{self, Suspicion};
 use checkers::{Budget, Reason, Situation, Verdict};
+use history::History;
 use history::clock::Clock;
 use policy::{Observation, Recovery};
 use workloads::generator::Generator;
@@ -13,6 +15,7 @@ use super::command::Repetition;
 use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::Driver;
+use super::experiment::Experiment;
 use super::generators::Generators;
 use super::journal::Journal;
 use super::observe::LeaderTracker;
@@ -22,8 +25,8 @@ use super::replicas::read_replicas;
 use super::workload::Healed;
 use crate::check;
 
-/// The pause before a lagging server is read again.
-const CATCH_UP: Duration = Duration::from_millis(200);
+/// The interval at which rival leaders are checked.
+const RIVALS_EVERY: Duration = Duration::from_millis(200);
 /// The time limit of one round of final reads on a recovered cluster, in nanoseconds.
 const FINAL_WITHIN: u64 = 60_000_000_000;
 
@@ -52,8 +55,15 @@ pub(super) async fn settle_and_read(
     if run.cell.schedule.derives_op_timeout {
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
-    let recovery = async {
-        let recovery = await_recovery(run, shared, observers, application.as_ref(), healed).await;
+    let is_decided = journal.stopped_by.is_some();
+    let recovery = match has_quorum(run, &healed.events.down) {
+        true => tokio::select! {
+            recovery = await_recovery(run, driver, (shared, observers), application.as_ref(), healed, is_decided) => recovery,
+            () = run.until_cancelled() => Recovery::Failed("the run was interrupted".to_owned()),
+        },
+        false => Recovery::NoQuorum,
+    };
+    let command = async {
         let last_execution = async {
             let mut command = command?.finish().await?;
             if recovery == Recovery::Ready {
@@ -67,9 +77,8 @@ pub(super) async fn settle_and_read(
             _ = last_execution => {}
             () = run.until_cancelled() => {}
         }
-        recovery
     };
-    let recovery = driver.record_events_until(recovery).await;
+    driver.record_events_until(command).await;
     journal.interrupted |= run.is_cancelled();
     driver.record_external_event(recovery.to_event());
     let is_ready = recovery == Recovery::Ready;
@@ -86,10 +95,7 @@ pub(super) async fn settle_and_read(
     journal.interrupted |= driver.stats().cancelled;
     let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
     if is_ready && !journal.interrupted && header.checkers.iter().any(needs_states) {
-        let states = read_replicas(run, &shared.system, &healed.events.down);
-        for event in driver.record_events_until(states).await {
-            driver.record_external_event(event);
-        }
+        read_replicas(run, driver, &shared.system, &healed.events.down).await;
         journal.interrupted |= run.is_cancelled();
     }
     if journal.stopped_by.is_none() && !journal.interrupted {
@@ -109,71 +115,71 @@ async fn wait_while_leaders_conflict(run: &RunContext, leaders: &LeaderTracker) 
         && clock.now() < limit_ns + limit_ns / 10
         && !run.is_cancelled()
     {
-        tokio::time::sleep(CATCH_UP).await;
+        tokio::time::sleep(RIVALS_EVERY).await;
     }
 }
 
+/// Whether the servers and every role keep a quorum without the nodes that stay `down`.
+fn has_quorum(run: &RunContext, down: &[String]) -> bool {
+    let has = |nodes: &[String], quorum| {
+        nodes.iter().filter(|node| !down.contains(node)).count() >= quorum
+    };
+    let (servers, roles) = (&run.layout.servers, run.cell.system.roles());
+    has(servers, servers.len() / 2 + 1) && roles.iter().all(|role| has(&role.nodes, role.quorum))
+}
+
+/// Checks the servers, and then the application, until they are ready or shown to be stuck. A run
+/// that `is_decided` by a violation waits only for `settle`.
 async fn await_recovery(
     run: &RunContext,
-    shared: &SharedState<'_>,
-    observers: &Observers,
+    driver: &mut Driver,
+    (shared, observers): (&SharedState<'_>, &Observers),
     application: Option<&ObservedApplication>,
     healed: &Healed,
+    is_decided: bool,
 ) -> Recovery {
-    let down = &healed.events.down;
-    let lacks = |nodes: &[String], quorum| {
-        nodes.iter().filter(|node| !down.contains(node)).count() < quorum
-    };
-    let servers = &run.layout.servers;
-    if lacks(servers, servers.len() / 2 + 1)
-        || run
-            .cell
-            .system
-            .roles()
-            .iter()
-            .any(|role| lacks(&role.nodes, role.quorum))
-    {
-        return Recovery::NoQuorum;
-    }
-    let settled = async {
-        deploy::wait_until_recovered(
-            &run.cell,
-            observers,
-            &shared.state.leaders,
-            shared.exits,
-            down,
-        )
-        .await?;
-        let healed_ms = healed
-            .outcomes
-            .iter()
-            .filter_map(|fault| fault.end_ms)
-            .max();
-        match application {
-            Some(application) => application.settle(&run.cell, healed_ms).await,
-            None => Ok(()),
+    let (cell, leaders, faults) = (&run.cell, &shared.state.leaders, &healed.outcomes);
+    let first_fault_ms = faults.iter().filter_map(|fault| fault.begin_ms).min();
+    let healed_ms = faults.iter().filter_map(|fault| fault.end_ms).max();
+    let (experiment, mut work_due_ns) = (Experiment::start(run), None);
+    loop {
+        let check =
+            deploy::check_recovery(cell, observers, leaders, shared.exits, &healed.events.down);
+        let mut reasons = driver.record_events_until(check).await;
+        if let Some(application) = application.filter(|_| reasons.is_empty()) {
+            let deposed = application.await_deposed_holder(cell, healed_ms);
+            let due_ns = *work_due_ns.get_or_insert(driver.record_events_until(deposed).await);
+            match application.check_work(due_ns, first_fault_ms) {
+                Ok(silence) => reasons.extend(silence),
+                Err(error) => return Recovery::Failed(error.to_string()),
+            }
         }
-    };
-
-    tokio::select! {
-        settled = settled => {
-            settled.map_or_else(|why| Recovery::Failed(why.to_string()), |()| Recovery::Ready)
+        driver.record_external_event(suspicions::readiness_event(&reasons));
+        let Some(reason) = reasons.into_iter().next() else {
+            return Recovery::Ready;
+        };
+        driver.flush_history();
+        let continues = experiment.continues(suspicions::unready_servers);
+        if is_decided && experiment.elapsed_ns() > cell.settle
+            || !driver.record_events_until(continues).await
+        {
+            return Recovery::Failed(reason.why);
         }
-        () = run.until_cancelled() => Recovery::Failed("the run was interrupted".to_owned()),
     }
 }
 
 /// Sends the workload's recovery probe until the history shows the system serving requests.
 async fn probe_until_serving(run: &RunContext, driver: &mut Driver, generators: &Generators) {
-    let clock = Clock::start();
+    let experiment = Experiment::start(run);
     while let Some(probe) = generators.recovery_probe(run) {
         driver.flush_history();
-        let path = run.history_path();
-        let is_needed = tokio::task::spawn_blocking(move || {
-            history::read_path(&path).is_ok_and(|read| !policy::is_serving(&read.history))
-        });
-        let is_needed = driver.record_events_until(is_needed).await.unwrap_or(false);
-        if !is_needed || clock.now() > run.cell.settle || run.is_cancelled() {
+        let (is_serving, _) = driver
+            .record_events_until(experiment.analyze(policy::is_serving))
+            .await;
+        if is_serving != Some(false)
+            || experiment.elapsed_ns() > run.cell.settle
+            || run.is_cancelled()
+        {
             return;
         }
         driver
@@ -186,7 +192,7 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver, generators: 
 }
 
 /// Runs the final reads, each round for at most `round_ns`. A server may still be catching up, so
-/// failed or incomplete reads are repeated until the `settle` time has passed.
+/// failed or incomplete reads are repeated.
 async fn run_final_reads(
     run: &RunContext,
     driver: &mut Driver,
@@ -198,7 +204,9 @@ async fn run_final_reads(
         return;
     };
     journal.announce_stage("final-reads");
-    let clock = Clock::start();
+    let experiment = Experiment::start(run);
+    let mut checkers = run.cell.checkers();
+    checkers.retain(|name| checkers::needs(name, Situation::CaughtUp));
     loop {
         let before = driver.stats().ok;
         driver
@@ -207,84 +215,78 @@ async fn run_final_reads(
                 &mut run.cancel.clone(),
             )
             .await;
-        if clock.now() > run.cell.settle || run.is_cancelled() {
-            break;
-        }
         driver.flush_history();
-        let is_answered = driver.stats().ok > before;
-        if is_answered
-            && !driver
-                .record_events_until(final_reads_lack_expected_data(run))
-                .await
-        {
+        let (is_answered, checkers) = (driver.stats().ok > before, checkers.clone());
+        let continues = async {
+            match !is_answered && experiment.elapsed_ns() < run.cell.settle {
+                true => experiment.pause(Duration::ZERO).await,
+                false => {
+                    experiment
+                        .continues(move |history| suspect_final_reads(history, &checkers))
+                        .await
+                }
+            }
+        };
+        if !driver.record_events_until(continues).await {
             break;
         }
-        driver
-            .record_events_until(tokio::time::sleep(CATCH_UP))
-            .await;
     }
     journal.record_success("final-reads");
 }
 
-/// Whether the final reads recorded so far miss data that the checkers expect.
-async fn final_reads_lack_expected_data(run: &RunContext) -> bool {
-    let names = run.cell.checkers().into_iter();
-    let names = names.filter(|name| checkers::needs(name, Situation::CaughtUp));
-    let names: Vec<String> = names.map(str::to_owned).collect();
-    checkers_find_missing_data(&run.history_path(), &names).await
-}
-
-/// Whether one of these checkers finds missing data in a history that is still being written.
-async fn checkers_find_missing_data(path: &Path, checkers: &[String]) -> bool {
-    let (Ok(selected), Ok(read)) = (check::find_checkers(checkers), history::read_path(path))
-    else {
-        return false;
-    };
-    let task = tokio::task::spawn_blocking(move || {
-        let budget = Budget::new(u64::MAX, Budget::DEFAULT_BYTES);
-        // Call the checkers directly: `checkers::run` would discount a history without its end
-        // marker.
-        let mut found = selected.iter().flat_map(|checker| {
-            let check = |part: &history::History| vec![checker.check(part, &budget)];
-            check::parts::check_each_workload(checker.name(), &read.history, check)
-        });
-        // A node that a host problem delayed needs more time too.
-        found.any(|checked| {
-            matches!(
-                checked.verdict,
+/// The final reads that were refused, or in which one of these checkers misses data.
+fn suspect_final_reads(history: &History, checkers: &[&str]) -> Vec<Suspicion> {
+    let budget = Budget::new(u64::MAX, Budget::DEFAULT_BYTES);
+    let mut found = Vec::new();
+    for checker in checkers.iter().filter_map(|name| checkers::find(name)) {
+        check::parts::check_each_workload(checker.name(), history, |part| {
+            // `checkers::run` would discount a history without its end marker.
+            let verdict = checker.check(part, &budget).verdict;
+            if matches!(
+                verdict,
                 Verdict::Invalid | Verdict::Unknown(Reason::Host(_))
-            )
-        })
-    });
-    task.await.unwrap_or(false)
+            ) {
+                found.extend(suspicions::missing_data(part));
+            }
+            Vec::new()
+        });
+    }
+    let refused = suspicions::refused_final_reads(history);
+    // A workload that was shown to be stuck explains them.
+    let stalls = Window::of(history).filter(|_| !refused.is_empty());
+    let stalls = stalls.map_or(Vec::new(), |window| progress::stalls(history, window));
+    if !stalls
+        .iter()
+        .any(|one| one.violation.is_some() && !one.is_open)
+    {
+        found.extend(refused);
+    }
+    found
 }
 
 #[cfg(test)]
 mod tests {
-    use history::{Event, Header, HistoryWriter, Kind, Process};
-    use serde_json::json;
-
     use super::*;
 
-    #[tokio::test]
-    async fn lagging_node_is_detected_before_the_history_ends() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let header = Header::new("set", &[]).with_end();
-        let mut writer = HistoryWriter::new(file.reopen().unwrap(), &header).unwrap();
-        let mut call = |f: &str, node: &str, output: serde_json::Value| {
-            for (kind, value) in [(Kind::Invoke, json!(1)), (Kind::Ok, output)] {
-                let event = Event::new(1, Process::Number(0), kind, f, value).with_node(node);
-                writer.append(&event).unwrap();
-            }
-            writer.flush().unwrap();
-        };
-        let checkers = ["lost-writes".to_owned()];
-        call("add", "n1", json!(1));
-        call("final-read", "n1", json!([1]));
-        assert!(!checkers_find_missing_data(file.path(), &checkers).await);
-        call("final-read", "n2", json!([]));
-        assert!(checkers_find_missing_data(file.path(), &checkers).await);
-        call("final-read", "n2", json!([1]));
-        assert!(!checkers_find_missing_data(file.path(), &checkers).await);
+    #[test]
+    fn lagging_node_is_suspected_until_it_has_caught_up() {
+        let mut text = String::from(
+            r#"0-1 A add - 1 -> 1
+            2 observer recovery-bounds - {"settle_ns":9,"stuck_ns":9,"start_ns":9}
+            2 observer asked - {"until_ns":2000000}"#,
+        );
+        for (read, expected) in [
+            ("3-4 A final-read - null -> [1] @n1", 0),
+            ("5-6 A final-read - null -> [] @n2", 1),
+            ("7-8 A final-read - null -> [1] @n2", 0),
+        ] {
+            text += &format!("\n{read}");
+            let history = testing::script::history("set", &text);
+            assert_eq!(
+                suspect_final_reads(&history, &["lost-writes"]).len(),
+                expected,
+                "{read}"
+            );
+        }
     }
 }

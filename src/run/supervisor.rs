@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use checkers::suspicions::{Symptom, Unready};
 use cluster::{Node, ShellCommand};
 use systems::System;
 use tokio::task::JoinSet;
@@ -52,7 +53,7 @@ struct State {
     /// The latest start of each service. An entry is locked while its service starts.
     starts: BTreeMap<ServiceKey, Arc<tokio::sync::Mutex<LatestStart>>>,
     /// The reason why each service is not yet fully started.
-    pending: BTreeMap<ServiceKey, String>,
+    pending: BTreeMap<ServiceKey, (Symptom, String)>,
     /// When each service was last started.
     started: BTreeMap<ServiceKey, Instant>,
     expected: ExitLog,
@@ -108,12 +109,20 @@ impl Supervisor {
 
     /// Why a service outside the `down` nodes is not fully started, if there is one.
     pub fn not_started_reason(&self, down: &[String]) -> Option<String> {
+        Some(self.unstarted_services(down).into_iter().next()?.why)
+    }
+
+    /// The services outside the `down` nodes whose start is not complete.
+    pub fn unstarted_services(&self, down: &[String]) -> Vec<Unready> {
         let state = self.state();
-        let ((node, service), why) = state
+        let pending = state
             .pending
             .iter()
-            .find(|((node, _), _)| !down.contains(node))?;
-        Some(format!("{service} on {node}: {why}"))
+            .filter(|(key, _)| !down.contains(&key.0));
+        let describe = |((node, service), (symptom, why)): (&ServiceKey, &(Symptom, String))| {
+            Unready::new(*symptom, Some(node), format!("{service} on {node}: {why}"))
+        };
+        pending.map(describe).collect()
     }
 
     /// Notes that the system has started, and the workload begins.
@@ -128,18 +137,20 @@ impl Supervisor {
         log.last_fault = log.last_fault.max(Some(since));
     }
 
-    /// Why a service outside the `down` nodes may be in a crash loop, if there is one.
-    pub fn crash_loop_reason(&self, down: &[String]) -> Option<String> {
+    /// The services outside the `down` nodes that may be in a crash loop.
+    pub fn unstable_services(&self, down: &[String]) -> Vec<Unready> {
         let (state, now) = (self.state(), Instant::now());
-        let mut restartable = state.started.iter().filter(|(key, _)| {
+        let restartable = state.started.iter().filter(|(key, _)| {
             let policy = state.policies.get(*key);
             !down.contains(&key.0) && policy.is_some_and(|policy| !policy.expected_exits.is_empty())
         });
-        restartable.find_map(|((node, service), started)| {
-            state
-                .expected
-                .instability_reason((node, service), *started, now)
-        })
+        restartable
+            .filter_map(|((node, service), started)| {
+                state
+                    .expected
+                    .instability_reason((node, service), *started, now)
+            })
+            .collect()
     }
 
     /// One sentence for each service that may be in a restart loop.
@@ -208,7 +219,10 @@ impl Supervisor {
         }
         state.pending.insert(
             key,
-            "Kubernetes has not restarted it yet; raise `settle`".to_owned(),
+            (
+                Symptom::Unobserved,
+                "Kubernetes has not restarted it yet".to_owned(),
+            ),
         );
     }
 
@@ -226,9 +240,10 @@ impl Supervisor {
             // This fails if the service left no child process behind.
             let _ = node.kill(&key.1, nix::libc::SIGKILL).await;
             if let Err(error) = self.start_service_under_lock(&key, &mut latest).await {
-                self.state()
-                    .pending
-                    .insert(key, format!("cannot restart it: {error}"));
+                self.state().pending.insert(
+                    key,
+                    (Symptom::Unobserved, format!("cannot restart it: {error}")),
+                );
             }
         }
     }
@@ -247,9 +262,13 @@ impl Supervisor {
         *latest = Some((pid, Instant::now()));
         if let Some(script) = policy.after_start.clone() {
             let mut state = self.state();
-            state
-                .pending
-                .insert(key.clone(), "`after-start` has not finished".to_owned());
+            state.pending.insert(
+                key.clone(),
+                (
+                    Symptom::NotReady,
+                    "`after-start` has not finished".to_owned(),
+                ),
+            );
             state.tasks.spawn(self.clone().retry_after_start_hook(
                 key.clone(),
                 policy,
@@ -290,7 +309,9 @@ impl Supervisor {
                 Ok(output) => format!("`after-start` {output}"),
                 Err(error) => format!("`after-start` failed: {error}"),
             };
-            self.state().pending.insert(key.clone(), why);
+            self.state()
+                .pending
+                .insert(key.clone(), (Symptom::NotReady, why));
             sleep(RETRY_AFTER).await;
         }
     }

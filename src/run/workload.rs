@@ -156,10 +156,7 @@ async fn inject_faults(
         .is_empty()
     {
         extend_dense_plan_to_min_ok(run, shared).await;
-        let (path, within_ns) = (run.history_path(), run.cell.progress_timeout_ns());
-        nemesis
-            .heal_and_await_progress(&path, within_ns, shared.clock, &shared.sink)
-            .await;
+        nemesis.heal_and_await_progress(run, shared).await;
     }
     Ok(())
 }
@@ -228,12 +225,16 @@ fn lost_node_error(run: &RunContext, node: &str) -> StageError {
 pub(super) async fn heal(
     run: &RunContext,
     recording: &mut Recording<'_>,
-    nemesis: RecoveryPhase,
+    mut nemesis: RecoveryPhase,
     journal: &mut Journal,
 ) -> Healed {
     let Recording { driver, shared, .. } = recording;
     journal.announce_stage("heal");
+    let has_bounds = nemesis.has_begun_experiments();
     let healed = driver.record_events_until(nemesis.finish_healing()).await;
+    if !has_bounds {
+        driver.record_external_event(run.cell.recovery_bounds().to_event());
+    }
     for fault in healed.outcomes.iter().filter(|fault| !fault.landed) {
         let (id, reason) = (fault.id, fault.evidence.clone());
         driver.record_external_event(MissedFault { id, reason }.to_event());

@@ -1,7 +1,7 @@
 //! The settings that a cell derives for version 4 of the plan generator.
 
 use cluster::actions::Action;
-use nemeses::{DenseOptions, Effect, Fault};
+use nemeses::{DenseOptions, Fault};
 use params::Params;
 
 use super::Cell;
@@ -14,8 +14,6 @@ const SECOND: u64 = 1_000_000_000;
 const TIME_LIMIT_MIN_NS: u64 = 6 * SECOND;
 /// With a derived time limit, new faults start for this long, and for at least two timeouts.
 const FAULTS_FOR_NS: u64 = 10 * SECOND;
-/// TCP's longest retransmission timeout on Linux.
-const RETRANSMIT_TIMEOUT_MAX_NS: u64 = 120 * SECOND;
 
 impl Cell {
     /// Makes the cell draw a dense plan. Its faults start at file calls if one of them needs the
@@ -42,18 +40,12 @@ impl Cell {
         }
     }
 
-    /// Raises a derived `settle` to the length of a drawn plan's partitions. TCP doubles its
-    /// retransmission timeout, so a connection may stay silent for as long again as it was cut.
+    /// Raises a derived `settle` to the time for which TCP may back off after a drawn plan.
     pub(super) fn extend_settle_for_retransmissions(&mut self) {
-        if self.schedule.dense.is_none() || !self.schedule.derives_settle {
-            return;
-        }
-        let partitions = self.faults.iter().filter(|one| one.effect() == Effect::Cut);
-        let cut_ns: u64 = partitions.filter_map(|one| one.for_ns).sum();
-        let silent_ns =
-            cut_ns.min(RETRANSMIT_TIMEOUT_MAX_NS) + self.effective_timing().longest_ns();
-        if cut_ns > 0 {
-            self.settle = self.settle.max(silent_ns.next_multiple_of(SECOND));
+        if self.schedule.dense.is_some() && self.schedule.derives_settle {
+            self.settle = self
+                .settle
+                .max(self.retransmission_ns().next_multiple_of(SECOND));
         }
     }
 
@@ -78,6 +70,8 @@ pub fn uses_disk_layer(fault: &dyn Fault) -> bool {
 #[cfg(test)]
 mod tests {
     use params::SpecError;
+
+    use nemeses::Effect;
 
     use super::*;
     use crate::suite::parse;

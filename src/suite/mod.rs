@@ -30,6 +30,7 @@ mod origin;
 mod phases;
 mod plan_file;
 mod raw;
+mod recovery;
 mod resolve;
 mod schedule;
 mod triggers;

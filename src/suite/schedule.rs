@@ -130,13 +130,6 @@ impl Cell {
         (5 * SECOND).max(2 * self.timing().election_timeout_ns.unwrap_or(0))
     }
 
-    /// How long the workload may take to make progress again after healing: the cluster must
-    /// recover, and an abandoned lease must expire. A short `settle` must not turn a slow restart
-    /// into a violation.
-    pub fn progress_timeout_ns(&self) -> u64 {
-        self.settle.max(10 * SECOND) + self.effective_timing().ttl_ns.unwrap_or(0)
-    }
-
     /// How long the workload must go on after a fault begins, if the time limit is derived.
     pub fn duration_and_recovery_ns(&self, fault: &PlannedFault) -> u64 {
         self.expected_duration_ns(fault) + self.post_heal_ns()

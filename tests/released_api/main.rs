@@ -1,6 +1,11 @@
 //! Uses the Rust API of release 1d2758d. `api.py` wrote it. Never edit it to follow a change:
 //! if it no longer compiles, the change breaks users.
-#![allow(warnings, clippy::all, clippy::undocumented_unsafe_blocks, reason = "generated")]
+#![allow(
+    warnings,
+    clippy::all,
+    clippy::undocumented_unsafe_blocks,
+    reason = "generated"
+)]
 
 /// A user's type, which implements every trait.
 #[derive(Clone, Debug)]

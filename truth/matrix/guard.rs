@@ -17,6 +17,7 @@ use crate::testbed::Testbed;
 const WITHOUT_DEFECT: &[(&str, &str)] = &[
     ("split-brain", "the saboteur leaves `status` intact"),
     ("election-churn", "the saboteur leaves `status` intact"),
+    ("server-recovery", "the saboteur leaves `status` intact"),
     ("log-pattern", "the saboteur does not write to server logs"),
     ("command", "the saboteur changes only a client's replies"),
     ("coverage", "it is never violated, only undecided"),

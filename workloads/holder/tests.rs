@@ -248,10 +248,10 @@ fn a_paused_fenced_holder_stops_after_one_rejected_write() {
 }
 
 #[test]
-fn every_second_resumed_holder_releases_without_a_renewal() {
+fn resumed_holders_take_turns_to_write_release_and_renew() {
     let mut puts = 0;
     let generator = new_holders(json!({"get-ratio": 0.0}), 1, 7);
-    let trace = simulate(generator, 1, 30 * S, |_, op| {
+    let trace = simulate(generator, 1, 60 * S, |_, op| {
         puts += u32::from(op.f == "put");
         match op.f {
             "put" if puts % 100 == 1 => Completion::after(5 * S, Outcome::Ok),
@@ -262,8 +262,18 @@ fn every_second_resumed_holder_releases_without_a_renewal() {
     let resumed = calls
         .windows(2)
         .filter(|pair| pair[1].time - pair[0].time >= 5 * S);
-    let first_acts: Vec<&str> = resumed.map(|pair| pair[1].f).take(2).collect();
-    assert_eq!(first_acts, ["put", "release"]);
+    let first_acts: Vec<&str> = resumed.map(|pair| pair[1].f).take(3).collect();
+    assert_eq!(first_acts, ["put", "release", "renew"]);
+}
+
+#[test]
+fn a_holder_that_resumes_after_its_last_write_renews_before_it_releases() {
+    let generator = new_holders(json!({"get-ratio": 0.0, "writes-per-hold": 1}), 1, 7);
+    let trace = simulate(generator, 1, 7 * S, |_, op| {
+        Completion::after(if op.f == "put" { 5 * S } else { MS }, Outcome::Ok)
+    });
+    let calls: Vec<&str> = trace.invocations().map(|event| event.f).take(4).collect();
+    assert_eq!(calls, ["acquire", "put", "renew", "release"]);
 }
 
 #[test]

@@ -4,8 +4,11 @@ use std::collections::VecDeque;
 
 use history::{EventRef, Op, Outcome};
 
+use super::streak::Streak;
 use super::units::{Scope, Unit};
-use crate::shared::error_codes::error_code;
+use crate::shared::error_codes::{CLIENT_BLOCKED, error_code};
+use crate::shared::final_state::FinalState;
+use crate::shared::suspicions::suspicion::Symptom;
 
 const SECOND: u64 = 1_000_000_000;
 /// The minimum number of failures for a stall; fewer may be due to stale connections.
@@ -26,6 +29,12 @@ pub(super) struct RequestStats<'h> {
     successes: Option<(u64, u64, u64)>,
     /// The failures since `response` that ended after the faults were healed.
     failures: Vec<Op<'h>>,
+    /// The redirects since `response` and since the faults were healed.
+    redirects: Vec<Op<'h>>,
+    /// The latest success.
+    success: Option<EventRef<'h>>,
+    /// The requests that found their lock held, since `success` and since the faults were healed.
+    lockouts: Vec<Op<'h>>,
     /// When the last failure ended.
     failed_ns: u64,
     /// Whether the system refused one of the failed requests while it served others.
@@ -41,7 +50,10 @@ impl<'h> RequestStats<'h> {
         self.response = Some(reply);
         self.failures.clear();
         self.is_refused_selectively = false;
+        self.redirects.clear();
         if is_success {
+            self.success = Some(reply);
+            self.lockouts.clear();
             let (first, _, count) = self.successes.unwrap_or((reply.time(), 0, 0));
             self.successes = Some((first, reply.time(), count + 1));
         }
@@ -51,6 +63,43 @@ impl<'h> RequestStats<'h> {
         self.failures.push(op);
         self.failed_ns = end;
         self.is_refused_selectively |= is_refused_selectively;
+    }
+
+    pub(super) fn record_redirect(&mut self, op: Op<'h>) {
+        self.redirects.push(op);
+    }
+
+    pub(super) fn record_lockout(&mut self, op: Op<'h>) {
+        self.lockouts.push(op);
+    }
+
+    /// The latest requests, if every server redirects them or they all find their lock held.
+    pub(super) fn declined_streak(
+        &self,
+        unit: &Unit<'_>,
+        state: &FinalState<'_>,
+        now: u64,
+    ) -> Option<Streak<'h>> {
+        let success = self.success?;
+        // A server that no client asked may be the leader.
+        let has_declined = |server: &String| {
+            let mut asked = self.redirects.iter().map(|op| op.invoke.node());
+            state.down.contains(&server.as_str())
+                || asked.any(|node| node.is_none_or(|it| it == server))
+        };
+        let (requests, how) = if success.history().header.nodes.iter().all(has_declined) {
+            (&self.redirects, "was redirected by every server")
+        } else {
+            self.overdue_since(unit, state.healed_ns, now)?;
+            (&self.lockouts, "found its lock held")
+        };
+        Some(Streak {
+            symptom: Symptom::Failing,
+            subject: unit.subject(),
+            what: format!("{unit} {how}"),
+            cause: (success, "the last time that it succeeds"),
+            requests: requests.clone(),
+        })
     }
 
     pub(super) fn record_outcome_before_faults(&mut self, has_failed: bool) {
@@ -80,8 +129,17 @@ impl<'h> RequestStats<'h> {
 
     /// Whether most failures were explicit rejections, while other requests succeeded.
     pub(super) fn has_mostly_rejections(&self) -> bool {
+        self.is_refused_selectively && self.has_mostly_refusals()
+    }
+
+    /// Whether most failures were explicit, which a slow host does not explain.
+    pub(super) fn has_mostly_refusals(&self) -> bool {
         let refusals = self.failures.iter().filter(|op| is_refusal(op));
-        self.is_refused_selectively && refusals.count() * 2 > self.failures.len()
+        refusals.count() * 2 > self.failures.len()
+    }
+
+    pub(super) fn has_blocked_client(&self) -> bool {
+        (self.failures.iter()).any(|op| error_code(op) == Some(CLIENT_BLOCKED))
     }
 
     pub(super) fn has_sustained_failures(&self) -> bool {
@@ -154,6 +212,6 @@ fn is_refusal(op: &Op<'_>) -> bool {
     op.outcome() == Outcome::Fail
         && !matches!(
             error_code(op),
-            Some("timeout" | "unreachable" | "connection-lost")
+            Some("timeout" | "unreachable" | "connection-lost" | CLIENT_BLOCKED)
         )
 }

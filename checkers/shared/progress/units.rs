@@ -8,14 +8,18 @@ use history::{
 use rustc_hash::FxHashMap;
 
 use super::stats::RequestStats;
-use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
+use crate::shared::error_codes::{
+    CLIENT_BLOCKED, error_code, has_definite_result, is_client_side_error,
+};
 use crate::shared::final_state::FinalState;
 use crate::shared::groups::GroupNames;
+use crate::shared::holds::is_refused_as_held;
+use crate::shared::suspicions::suspicion::Subject;
 
 /// Error codes that mean that there was nothing to consume or read, rather than a failure.
-const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate", "compacted"];
+pub(super) const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate", "compacted"];
 /// The error code with which a follower rejects a request.
-const REDIRECT: &str = "not-leader";
+pub(super) const REDIRECT: &str = "not-leader";
 /// A pending request counts as failed after this many nanoseconds, or after twice its function's
 /// median latency if that is longer: some functions block until notified.
 const HANGS_AFTER: u64 = 1_000_000_000;
@@ -38,17 +42,6 @@ pub(super) enum Scope<'h> {
     Key(Key<'h>),
 }
 
-impl Scope<'_> {
-    pub(super) fn title(self) -> &'static str {
-        match self {
-            Scope::Anywhere => "A function",
-            Scope::Group(_) => "A group",
-            Scope::Server(_) => "A server",
-            Scope::Key(_) => "A key",
-        }
-    }
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Unit<'h> {
     pub(super) scope: Scope<'h>,
@@ -58,6 +51,18 @@ pub(super) struct Unit<'h> {
     pub(super) is_steady: bool,
     /// False if the unit's requests go to the protected resource.
     pub(super) targets_system: bool,
+}
+
+impl Unit<'_> {
+    pub(super) fn subject(&self) -> Subject {
+        match self.scope {
+            Scope::Anywhere => Subject::Function(self.function.to_owned()),
+            Scope::Group(group) => Subject::Group(group.to_owned()),
+            Scope::Server(server) => Subject::Server(server.to_owned()),
+            Scope::Key(Key::Number(key)) => Subject::Key(key.to_string()),
+            Scope::Key(Key::Text(key)) => Subject::Key(key.to_owned()),
+        }
+    }
 }
 
 impl fmt::Display for Unit<'_> {
@@ -129,9 +134,11 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
             .filter(|&(end, op)| end <= now || op.start().saturating_add(hangs_after(op)) <= now)
             .collect();
         ends.sort_by_key(|&(end, _)| end);
+        let counts_blocked = history.header.follows(Rule::EXPERIMENTS);
         for (end, op) in ends {
             if let Some(&operation) = declared[op.invoke.f_id() as usize]
-                && !is_client_side_error(&op)
+                && (!is_client_side_error(&op)
+                    || counts_blocked && error_code(&op) == Some(CLIENT_BLOCKED))
             {
                 let reply = op.completion.filter(|_| end <= now);
                 units.record_op(op, reply, operation, end.min(now));
@@ -187,8 +194,19 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         let is_incidental =
             op.is_member_read() && op.invoke.history().header.follows(Rule::INCIDENTAL_READS);
         let is_progress = ending == RequestOutcome::Success && !is_incidental;
+        if ending == RequestOutcome::Redirected && op.start() > healed {
+            let stats = self.stats_by_unit.entry(unit(Scope::Anywhere)).or_default();
+            stats.record_redirect(op);
+        }
+        let is_locked_out = ending == RequestOutcome::Decided
+            && op.start() > healed
+            && op.error().is_some()
+            && is_refused_as_held(&op);
         for scope in scopes.chain(at_server) {
             let stats = self.stats_by_unit.entry(unit(scope)).or_default();
+            if is_locked_out && operation.steady && Some(scope) != at_server {
+                stats.record_lockout(op);
+            }
             match reply.filter(|_| !has_failed) {
                 Some(reply) => stats.record_response(reply, is_progress),
                 None if end > healed => stats.record_failure(op, end, is_refused_selectively),

@@ -14,6 +14,7 @@ mod oracles;
 mod public;
 mod public_bugs;
 mod registry;
+mod suspicions;
 mod transactions;
 mod violation_kinds;
 

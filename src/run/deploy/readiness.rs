@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use checkers::suspicions::{Symptom, Unready};
 use cluster::Cluster;
+use futures_util::future::join_all;
 
 use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
@@ -60,56 +62,43 @@ pub async fn has_leader(observers: &Observers) -> bool {
     groups.values().all(|&is_known| is_known)
 }
 
-/// Waits until every server that is not permanently `down` is ready, a leader is known, and no
-/// service is in a crash loop.
-///
-/// # Errors
-/// The unmet condition, once the cell's `settle` time has passed.
-pub async fn wait_until_recovered(
+/// Checks once that every server that is not permanently `down` is ready, a leader is known, and no
+/// service is in a crash loop. Returns what is not so.
+pub async fn check_recovery(
     cell: &Cell,
     observers: &Observers,
     leaders: &LeaderTracker,
     exits: &Exits,
     down: &[String],
-) -> Result<(), StageError> {
-    let mut why = "no leader is known".to_owned();
-    let recovered = async {
-        let absent = [down, &Layout::new(cell).spares].concat();
-        while let Some(pending) = exits.supervisor().not_started_reason(&absent) {
-            why = pending;
-            tokio::time::sleep(POLL).await;
+) -> Vec<Unready> {
+    let checks = observers.iter().map(|observer| async move {
+        let mut observer = observer.lock().await;
+        let name = observer.node().name().to_owned();
+        if down.contains(&name) {
+            return None;
         }
-        for observer in observers {
-            loop {
-                let mut observer = observer.lock().await;
-                let name = observer.node().name().to_owned();
-                if down.contains(&name) {
-                    break;
-                }
-                if !why.starts_with(&format!("{name}:")) {
-                    why = format!("{name}: no reply");
-                }
-                match observer.check_ready(RESPONSE_WITHIN).await {
-                    Ok(()) => break,
-                    Err(error) => why = format!("{name}: {error}"),
-                }
-                drop(observer);
-                tokio::time::sleep(POLL).await;
-            }
-        }
-        why = "no leader is known".to_owned();
-        while leaders.lacks_leader(down) {
-            tokio::time::sleep(POLL).await;
-        }
-        while let Some(unstable) = exits.supervisor().crash_loop_reason(&absent) {
-            why = unstable;
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    let within = Duration::from_nanos(cell.settle);
-    let settled = tokio::time::timeout(within, recovered).await;
-    settled.map_err(|_| StageError::NotReady {
-        within: params::format_ns(cell.settle),
-        why,
-    })
+        let error = observer.check_ready(RESPONSE_WITHIN).await.err()?;
+        let symptom = match error.concerns_server() {
+            true => Symptom::NotReady,
+            false => Symptom::Unobserved,
+        };
+        Some(Unready::new(
+            symptom,
+            Some(&name),
+            format!("{name} is not ready ({error})"),
+        ))
+    });
+    let unready = join_all(checks).await.into_iter().flatten();
+    let absent = [down, &Layout::new(cell).spares].concat();
+    let mut reasons = exits.supervisor().unstarted_services(&absent);
+    reasons.extend(unready);
+    if reasons.is_empty() && leaders.lacks_leader(down) {
+        reasons.push(Unready::new(
+            Symptom::NoLeader,
+            None,
+            "no leader is known".to_owned(),
+        ));
+    }
+    reasons.extend(exits.supervisor().unstable_services(&absent));
+    reasons
 }

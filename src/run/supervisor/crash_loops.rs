@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use checkers::suspicions::{Symptom, Unready};
 use tokio::time::Instant;
 
 /// How long a restarted service must run, beyond its previous uptime, to count as recovered.
@@ -41,16 +42,21 @@ impl ExitLog {
         (node, service): (&str, &str),
         started: Instant,
         now: Instant,
-    ) -> Option<String> {
+    ) -> Option<Unready> {
         let first_fault = self.first_fault?;
         let own = self
             .exits
             .iter()
             .filter(|exit| exit.node == node && exit.service == service && exit.at >= first_fault);
         let own: Vec<&ExpectedExit> = own.collect();
+        let unstable = |why| {
+            let mut reason = Unready::new(Symptom::CrashLoop, Some(node), why);
+            reason.exits = own.len() as u64;
+            reason
+        };
         let Some(last) = own.last() else {
             return (started >= first_fault && now < started + STABLE_MIN)
-                .then(|| format!("{service} on {node} has only just been restarted"));
+                .then(|| unstable(format!("{service} on {node} has only just been restarted")));
         };
         if self.is_routine_exit(last, first_fault) {
             return None;
@@ -64,11 +70,11 @@ impl ExitLog {
             false => STABLE_MIN,
         };
         (now < started.max(last.at) + stable).then(|| {
-            format!(
-                "{service} on {node} is in a crash loop: it exited {} times since the first fault, last with {}",
+            unstable(format!(
+                "{service} on {node} exited {} times since the first fault, last with {}",
                 own.len(),
                 last.how
-            )
+            ))
         })
     }
 

@@ -1,30 +1,24 @@
 //! The end of a workload: heals the faults while clients keep running, for as long as some part of
 //! the workload is stalled and may still recover.
 
-use std::path::Path;
 use std::time::Duration;
 
 use checkers::progress::{self, Window};
-use history::Event;
-use history::clock::Clock;
-use tokio::sync::mpsc;
+use checkers::suspicions::{Suspicion, readiness_event, unready_servers};
+use history::History;
 use tokio::task::JoinHandle;
 
+use crate::run::context::RunContext;
+use crate::run::deploy::{Observers, check_recovery};
+use crate::run::experiment::{Experiment, is_undecided};
 use crate::run::nemesis::{NemesisReport, NemesisTask};
+use crate::run::recording::SharedState;
 
-/// The minimum interval between checks of the history.
-const CHECK_EVERY: Duration = Duration::from_millis(250);
-/// The pause after a check is at least this many times as long as the check, to spare the nodes' CPU.
-const IDLE_FACTOR: u32 = 4;
 /// A delay that exceeds the recorder's flush interval.
 const FLUSH_WITHIN: Duration = Duration::from_millis(30);
 /// After this many nanoseconds without events, a history counts as idle, not as waiting for a
 /// flush.
 const QUIET_AFTER: u64 = 200_000_000;
-/// The longest delay, in nanoseconds, with which a host problem that explains a stall is recorded.
-const MARGIN: u64 = 1_000_000_000;
-/// The maximum factor by which host problems extend the time allowed for recovery.
-const PROLONGED_MAX: u64 = 3;
 
 /// Owns the nemesis of a run, and heals its faults at the end of the workload.
 #[derive(Default)]
@@ -32,51 +26,56 @@ pub struct RecoveryPhase {
     pub nemesis: Option<NemesisTask>,
     /// A separate task, so that healing continues if the workload is cancelled.
     healing: Option<JoinHandle<NemesisReport>>,
+    healed: Option<NemesisReport>,
     /// The time window in which progress was checked, once the phase is complete.
     pub window: Option<Window>,
 }
 
 impl RecoveryPhase {
-    /// Heals the faults. Returns when nothing is stalled, a stall is a proven violation, or
-    /// `within_ns` has passed, not counting host problems.
-    pub async fn heal_and_await_progress(
-        &mut self,
-        path: &Path,
-        within_ns: u64,
-        clock: Clock,
-        sink: &mpsc::UnboundedSender<Event>,
-    ) {
-        let healing = self.start_healing();
-        while !healing.is_finished() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        // This event follows those of the nemesis, so a history that contains it also shows the
-        // healing.
-        let healed_ns = clock.now();
-        let _ = sink.send(Window::new(healed_ns, within_ns).to_event());
-        let deadline_ns = healed_ns + PROLONGED_MAX * within_ns;
-        tokio::time::sleep(FLUSH_WITHIN).await;
+    /// Heals the faults, and returns when every stall is cleared or one is confirmed.
+    pub async fn heal_and_await_progress(&mut self, run: &RunContext, shared: &SharedState<'_>) {
+        let healed = self.finish_healing().await;
+        let down = self.healed.insert(healed).events.down.clone();
+        let (clock, within_ns) = (shared.clock, run.cell.progress_timeout_ns());
+        // These events follow those of the nemesis, so a history that has them shows the healing.
+        let _ = shared.sink.send(run.cell.recovery_bounds().to_event());
+        let _ = shared
+            .sink
+            .send(Window::new(clock.now(), within_ns).to_event());
+        let members = shared.system.member_observers().into_iter();
+        let observers: Observers = members.map(|(_, observer)| observer).collect();
+        let experiment = Experiment::start(run);
         loop {
-            let (path, now_ns) = (path.to_owned(), clock.now());
-            let checked = tokio::task::spawn_blocking(move || {
-                evaluate_progress_window(&path, healed_ns, now_ns)
-            })
-            .await;
-            let (window, is_decided) = match checked {
-                Ok(Some(checked)) => checked,
-                _ => (Window::new(now_ns, within_ns), false),
+            tokio::time::sleep(FLUSH_WITHIN).await;
+            let now_ns = clock.now();
+            let (found, took) = experiment
+                .analyze(move |history| find_stalls(history, now_ns))
+                .await;
+            let (window, is_open) = match found.flatten() {
+                Some((window, stalls)) => (window, is_undecided(&stalls)),
+                None => (Window::new(now_ns, within_ns), true),
             };
-            if is_decided || now_ns >= deadline_ns {
+            if !is_open || !experiment.pause(took).await {
                 self.window = Some(window);
                 return;
             }
-            let took = Duration::from_nanos(clock.now() - now_ns);
-            tokio::time::sleep(CHECK_EVERY.max(took * IDLE_FACTOR)).await;
+            // A server that is still starting explains a stall.
+            let leaders = &shared.state.leaders;
+            let reasons = check_recovery(&run.cell, &observers, leaders, shared.exits, &down).await;
+            let _ = shared.sink.send(readiness_event(&reasons));
         }
     }
 
+    /// Whether the history already has the bounds of the experiments.
+    pub fn has_begun_experiments(&self) -> bool {
+        self.healed.is_some()
+    }
+
     /// Heals the faults unless they already are, and returns their outcomes.
-    pub async fn finish_healing(mut self) -> NemesisReport {
+    pub async fn finish_healing(&mut self) -> NemesisReport {
+        if let Some(healed) = self.healed.take() {
+            return healed;
+        }
         let healed = self.start_healing().await;
         healed.unwrap_or_else(|error| NemesisReport {
             heal_error: Some(error.to_string()),
@@ -97,16 +96,12 @@ impl RecoveryPhase {
     }
 }
 
-/// The progress window up to now, and whether its verdict is final. `None` if the history file does
-/// not show the healing yet.
-fn evaluate_progress_window(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
-    let history = history::read_path(path).ok()?.history;
+/// The progress window up to now, and its stalls. `None` if the history does not show the healing yet.
+fn find_stalls(history: &History, now_ns: u64) -> Option<(Window, Vec<Suspicion>)> {
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
-    let window = Window::new(until_ns, Window::of(&history)?.within_ns);
-    let needed_ns = window.within_ns + MARGIN;
-    let stalls = progress::stalls(&history, Window::new(until_ns, needed_ns));
-    let is_proven = stalls.iter().any(|stall| stall.violation.is_some());
-    // A unit may have stalled just after the healing.
-    let is_over = || window.elapsed_since(healed_ns, &history) >= needed_ns + MARGIN;
-    Some((window, stalls.is_empty() || is_proven || is_over()))
+    let window = Window::new(until_ns, Window::of(history)?.within_ns);
+    let mut stalls = progress::stalls(history, window);
+    let servers = unready_servers(history).into_iter();
+    stalls.extend(servers.filter(|server| server.violation.is_some()));
+    Some((window, stalls))
 }

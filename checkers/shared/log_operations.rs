@@ -5,12 +5,12 @@ use verdict::params::{Param, Takes};
 
 use crate::shared::fields::list_items;
 
-pub(super) const FUNCTIONS: &[&str] = &["send", "poll", "txn", "log-txn", "subscribe", "assign"];
+pub(crate) const FUNCTIONS: &[&str] = &["send", "poll", "txn", "log-txn", "subscribe", "assign"];
 /// Jepsen's name for a transaction, and that of the workload `message-log`.
-pub(super) const TRANSACTIONS: &[&str] = &["txn", "log-txn"];
+pub(crate) const TRANSACTIONS: &[&str] = &["txn", "log-txn"];
 
 /// The parameter that says whether consumers may see uncommitted messages.
-pub(super) const ISOLATION: Param = Param {
+pub(crate) const ISOLATION: Param = Param {
     name: "isolation",
     takes: Takes::Word(&["read-committed", "read-uncommitted"]),
     default: "read-committed",
@@ -19,7 +19,7 @@ pub(super) const ISOLATION: Param = Param {
 };
 
 /// The parameter that says whether subscribed consumers are one group that commits its offsets.
-pub(super) const OFFSETS: Param = Param {
+pub(crate) const OFFSETS: Param = Param {
     name: "offsets",
     takes: Takes::Word(&["unrecorded", "committed"]),
     default: "unrecorded",
@@ -28,7 +28,7 @@ pub(super) const OFFSETS: Param = Param {
 };
 
 /// Whether an operation has a poll that names no log.
-pub(super) fn polls_subscription(op: Op<'_>) -> bool {
+pub(crate) fn polls_subscription(op: Op<'_>) -> bool {
     let mut steps = op.input().as_list().into_iter().flatten();
     steps.any(|step| {
         let mut fields = step.as_list().into_iter().flatten();
@@ -37,7 +37,7 @@ pub(super) fn polls_subscription(op: Op<'_>) -> bool {
 }
 
 /// One send or poll within an operation.
-pub(super) enum LogOp<'h> {
+pub(crate) enum LogOp<'h> {
     Send {
         log: ValueRef<'h>,
         value: ValueRef<'h>,
@@ -48,7 +48,7 @@ pub(super) enum LogOp<'h> {
 }
 
 /// The sends and polls of an operation, from its result if it succeeded.
-pub(super) fn sends_and_polls(op: Op<'_>) -> impl Iterator<Item = LogOp<'_>> {
+pub(crate) fn sends_and_polls(op: Op<'_>) -> impl Iterator<Item = LogOp<'_>> {
     let is_ok = op.is_ok();
     let value = op.output().unwrap_or(op.input());
     let items = value.as_list().into_iter().flatten();
@@ -78,7 +78,7 @@ fn parse_record(pair: ValueRef<'_>) -> Option<(Option<u64>, ValueRef<'_>)> {
 }
 
 /// The messages in a poll's result, with their offsets, grouped by log.
-pub(super) fn polled_messages<'h>(
+pub(crate) fn polled_messages<'h>(
     output: ValueRef<'h>,
 ) -> impl Iterator<Item = (&'h str, impl Iterator<Item = (Option<u64>, ValueRef<'h>)>)> {
     let logs = output.as_map().into_iter().flatten();

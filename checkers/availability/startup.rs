@@ -1,0 +1,81 @@
+//! The time that a system needs to start again, which an election timeout says nothing about.
+
+use history::{EventRef, History};
+
+use crate::shared::error_codes::{error_code, is_client_side_error};
+use crate::shared::faults::Fault;
+use crate::shared::groups::Period;
+use crate::shared::leaders::views;
+use crate::shared::spans::{Spans, join};
+
+pub(super) const RECOVERY_TIME: &str = "recovery_time_ms";
+
+/// The periods after faults, up to the next served write, in which a majority needed servers that
+/// were still starting, or the declared recovery time had not passed.
+pub(super) fn starting_periods(
+    history: &History,
+    faults: &[Fault<'_>],
+    periods: &[Period<'_>],
+    served: &[EventRef<'_>],
+) -> Spans {
+    let declared = history.header.param_ms(RECOVERY_TIME).unwrap_or(0);
+    let healed = faults
+        .iter()
+        .filter(|it| it.affects_servers() && it.end_time() < history.end());
+    let mut spans = Spans::from_iter(
+        healed
+            .clone()
+            .map(|it| (it.end_time(), it.end_time().saturating_add(declared))),
+    );
+    let mut starts = Vec::new();
+    for server in crate::servers(history) {
+        let mut kills = healed
+            .clone()
+            .filter(|fault| fault.may_kill(server))
+            .peekable();
+        if kills.peek().is_some() {
+            let answers = answer_times(history, server);
+            starts.extend(kills.map(Fault::end_time).map(|from| {
+                let next = answers.get(answers.partition_point(|&at| at < from));
+                (server, from, next.copied().unwrap_or(history.end()))
+            }));
+        }
+    }
+    let changes = starts.iter().flat_map(|&(_, from, to)| [from, to]);
+    let mut changes = Vec::from_iter(changes.chain(periods.iter().map(|period| period.from)));
+    changes.sort_unstable();
+    for pair in changes.windows(2) {
+        let (at, topology) = (pair[0], &Period::at(periods, pair[0]).topology);
+        let is_starting = |node: &str| {
+            starts
+                .iter()
+                .any(|it| it.0 == node && (it.1..it.2).contains(&at))
+        };
+        let members = || topology.members.iter();
+        let up = members().filter(|node| topology.is_up(node) && !is_starting(node));
+        if members().any(|node| is_starting(node)) && up.count() * 2 <= members().count() {
+            spans.push((at, pair[1]));
+        }
+    }
+    for (from, to) in &mut spans {
+        let next = served.get(served.partition_point(|write| write.time() <= *from));
+        *to = next.map_or(history.end(), |write| write.time()).min(*to);
+    }
+    spans.retain(|(from, to)| from < to);
+    join(spans)
+}
+
+/// When a server was sent the requests that show it running: those for `status` that it answered,
+/// or in a system without one, those that did not find it unreachable.
+fn answer_times(history: &History, server: &str) -> Vec<u64> {
+    if views(history).next().is_some() {
+        let answers = views(history).filter(|view| view.node() == server && !view.is_silent());
+        return answers.map(|view| view.asked).collect();
+    }
+    let reached = history.ops().filter(|op| {
+        op.node().is_none_or(|node| node == server)
+            && error_code(op) != Some("unreachable")
+            && !is_client_side_error(op)
+    });
+    reached.map(|op| op.start()).collect()
+}

@@ -1,0 +1,59 @@
+//! `server-recovery`: after healing, every server becomes ready and stays up.
+
+use history::History;
+
+use crate::shared::property::Property;
+use crate::shared::suspicions::readiness::{rounds, unready_servers};
+use crate::shared::unknown::not_applicable;
+use crate::{
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Scope,
+};
+
+pub(crate) static SERVER_RECOVERY: Property = Property {
+    name: "server-recovery",
+    aliases: &[],
+    promise: "After the faults are healed, every server becomes ready and stays up, and a leader is \
+     elected.",
+    method: "Reads the readiness checks that a run repeats after healing. A server that fails every \
+     check for `start-within`, or for the system's `recovery-time`, is a violation. So are a crash \
+     loop, a missing leader, and an observed application that worked until the faults and never \
+     again. Only time in which the host let the nodes run counts. The property is not checked if \
+     the plan leaves no majority, after a crash, or for a server whose data was damaged. O(n).",
+    declaration: Declaration::reading(Functions::Any)
+        .in_scope(Scope::Always)
+        .optional(),
+    params: &[],
+    counts: &[Metric::number("checks", "rounds of readiness checks")],
+    evidence: &[Evidence::of(&["checks"], 1)],
+    example: Example {
+        history: r#"nodes n1
+            0 observer recovery-bounds - {"settle_ns":0,"stuck_ns":0,"start_ns":5000000}
+            1 observer readiness - [{"symptom":"not-ready","node":"n1","why":"refused"}]
+            9 observer readiness - []"#,
+        change: (
+            "[]",
+            r#"[{"symptom":"not-ready","node":"n1","why":"refused"}]"#,
+        ),
+    },
+    laws: &[],
+    check,
+    violations: Some(violations),
+};
+
+fn check(history: &History, budget: &Budget) -> Checked {
+    let rounds = rounds(history);
+    let violation = violations(history, budget).into_iter().next();
+    let checked = match (violation, rounds.last().map(|last| last.1.first())) {
+        (Some(violation), _) => Checked::invalid(violation),
+        (None, None) => not_applicable("the run did not wait for a recovery"),
+        (None, Some(None)) => Checked::valid(),
+        // Recovery is also an obligation, so the policy decides whether the run can pass.
+        (None, Some(Some(reason))) => not_applicable(&reason.why),
+    };
+    checked.count("checks", rounds.len() as u64)
+}
+
+fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    let suspicions = unready_servers(history).into_iter();
+    suspicions.filter_map(|one| one.violation).collect()
+}

@@ -1,0 +1,60 @@
+//! The time in which the host let the nodes run.
+//!
+//! A stall explains its own length and, if it may depose a leader, one recovery. A wait for the CPU
+//! explains only its own length, so a process that sleeps loses no time on a busy host.
+
+use std::collections::BTreeMap;
+
+use history::History;
+
+use super::{AFTERMATH, CpuWait, HostTimeline};
+use crate::shared::host_problems::problems;
+use crate::shared::spans::{Spans, complement, covered_ns, join};
+
+pub(crate) struct RunnableTime {
+    /// The time outside stalls and the recovery from them.
+    running: Spans,
+    /// The part of `running` in which no node was starved.
+    prompt: Spans,
+    waits: Vec<CpuWait>,
+}
+
+impl RunnableTime {
+    pub(crate) fn of(history: &History) -> RunnableTime {
+        let timeline = HostTimeline::of(history);
+        let disruptions = timeline.disruptive_stalls.iter().chain(&timeline.replaced);
+        let mut lost: Spans = disruptions
+            .map(|&(from, to)| (from, to.saturating_add(AFTERMATH)))
+            .collect();
+        lost.extend(&timeline.stopped);
+        lost.extend(timeline.broken.map(|(from, _)| (from, u64::MAX)));
+        let starved = problems(history).filter(|problem| problem.why == "starved");
+        RunnableTime {
+            running: complement(&join(lost.clone())),
+            prompt: complement(&join([lost, timeline.starved].concat())),
+            waits: starved.map(CpuWait::of).chain(timeline.waits).collect(),
+        }
+    }
+
+    /// How long the most delayed node could run in `from..to`, in nanoseconds.
+    pub(crate) fn between(&self, from: u64, to: u64) -> u64 {
+        self.time_in(&self.running, from, to)
+    }
+
+    /// Like [`between`](Self::between), for requests that time out. A starved node may miss every
+    /// deadline, so none of that time counts.
+    pub(crate) fn unstarved_between(&self, from: u64, to: u64) -> u64 {
+        self.time_in(&self.prompt, from, to)
+    }
+
+    fn time_in(&self, spans: &Spans, from: u64, to: u64) -> u64 {
+        let covered = |from: u64, to: u64| covered_ns(spans, from, to.max(from));
+        let mut by_node: BTreeMap<&str, u64> = BTreeMap::new();
+        for wait in &self.waits {
+            let overlap = covered(wait.from.max(from), wait.until.min(to));
+            let total = by_node.entry(&wait.node).or_default();
+            *total = total.saturating_add(wait.waited.min(overlap));
+        }
+        covered(from, to).saturating_sub(by_node.into_values().max().unwrap_or(0))
+    }
+}

@@ -1,0 +1,14 @@
+//! Symptoms that a run confirms or clears after healing, while its cluster still runs.
+//!
+//! Each function here lists the suspicions of one area in a history that may still be growing. The
+//! run repeats that area's requests while one is open, and the checkers later call the same
+//! functions, so they agree with the run.
+
+pub(crate) mod final_reads;
+pub(crate) mod readiness;
+pub(crate) mod suspicion;
+
+pub use self::final_reads::{missing_data, refused_final_reads};
+pub use self::readiness::{Unready, readiness_event, unready_servers};
+pub use self::suspicion::{Bounds, Subject, Suspicion, Symptom};
+pub use crate::replicas::lagging_replicas;

@@ -1,0 +1,211 @@
+//! A suspicion, and the one rule that turns it into a violation: its subject could run for the whole
+//! bound, and made no progress.
+
+use history::{Event, EventRef, History, Kind, Process};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::shared::host::runnable::RunnableTime;
+use crate::words::{self, Story};
+use crate::{Checked, Counterexample, Reason};
+
+/// The function of the observer event that records the [`Bounds`].
+const BOUNDS: &str = "recovery-bounds";
+/// How late a host problem may be recorded. A run outlasts each bound by this much.
+const MARGIN_NS: u64 = 1_500_000_000;
+
+/// How long a subject may make no progress after healing, in nanoseconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Bounds {
+    /// For data that is lost rather than late, and for symptoms that can prove nothing.
+    pub settle_ns: u64,
+    /// For a subject that may be waiting for a timeout or a retry: a replica, lock or consumer.
+    pub stuck_ns: u64,
+    /// For a server to become ready.
+    pub start_ns: u64,
+}
+
+impl Bounds {
+    /// Converts the bounds to an observer event, which marks the start of the experiments.
+    pub fn to_event(self) -> Event {
+        Event::new(0, Process::observer(), Kind::Info, BOUNDS, json!(self))
+    }
+}
+
+/// What a subject fails to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Symptom {
+    /// A server is not ready.
+    NotReady,
+    /// A service keeps exiting.
+    CrashLoop,
+    /// A consensus group has no leader.
+    NoLeader,
+    /// An observed application reports no work.
+    NoWork,
+    /// The harness could not start or read the subject.
+    Unobserved,
+    /// Every request fails.
+    Failing,
+    /// Some requests fail, or none is sent.
+    Degraded,
+    /// All writes hang while no fault is active.
+    Hanging,
+    /// A lock that no client holds is refused.
+    OrphanedLock,
+    /// Candidates wait for a lock that no client holds.
+    LostWakeUp,
+    /// Consumers get nothing while acknowledged messages wait.
+    StalledConsumers,
+    /// A replica is behind.
+    Behind,
+    /// Acknowledged data is missing, or differs between servers.
+    MissingData,
+}
+
+/// The part of the system that is under suspicion.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject {
+    /// The system as a whole.
+    Cluster,
+    /// A server, or its replica of the data.
+    Server(String),
+    /// A consensus group or shard.
+    Group(String),
+    /// A key or a lock.
+    Key(String),
+    /// A client function.
+    Function(String),
+}
+
+/// A subject that does not do what it should, and how far the experiment on it has come.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Suspicion {
+    /// What it fails to do.
+    pub symptom: Symptom,
+    /// What is under suspicion.
+    pub subject: Subject,
+    /// What was observed, and for how long.
+    pub description: String,
+    /// Whether requests fail, as opposed to being too rare or failing their preconditions.
+    pub is_refused: bool,
+    /// The counterexample, if the suspicion is confirmed.
+    pub violation: Option<Counterexample>,
+    /// Whether further requests may still clear or confirm it.
+    pub is_open: bool,
+}
+
+impl Suspicion {
+    pub(crate) fn new(symptom: Symptom, subject: Subject, description: String) -> Suspicion {
+        Suspicion {
+            symptom,
+            subject,
+            description,
+            is_refused: symptom == Symptom::Failing,
+            violation: None,
+            is_open: true,
+        }
+    }
+
+    /// Marks a suspicion that no time can confirm. It stays open for `bound_ns`, since it may clear.
+    pub(crate) fn unprovable(mut self, elapsed_ns: u64, bound_ns: u64) -> Suspicion {
+        self.is_open = elapsed_ns < bound_ns;
+        self
+    }
+
+    /// Confirms the suspicion if the subject could run for `bound_ns` without making progress.
+    pub(crate) fn decide(mut self, runnable_ns: u64, bound_ns: u64, story: Story) -> Suspicion {
+        self.is_open = runnable_ns < bound_ns.saturating_add(MARGIN_NS);
+        let bound = words::span(bound_ns);
+        if runnable_ns >= bound_ns {
+            let (title, description) = (self.title(), &self.description);
+            self.violation =
+                Some(story.finish(format!("{title}: {description}; {bound} is allowed")));
+        } else {
+            let counted = words::span(runnable_ns);
+            self.description += &format!(", of which {counted} count toward the bound of {bound}");
+        }
+        self
+    }
+
+    fn title(&self) -> &'static str {
+        match (self.symptom, &self.subject) {
+            (Symptom::NotReady | Symptom::Unobserved, _) => "A server never became ready",
+            (Symptom::CrashLoop, _) => "Crash loop",
+            (Symptom::NoLeader, _) => "No leader was elected",
+            (Symptom::NoWork, _) => "The application stopped working",
+            (Symptom::Hanging, _) => "The workload hung",
+            (Symptom::OrphanedLock, _) => "Orphaned lock",
+            (Symptom::LostWakeUp, _) => "Lost wake-up",
+            (Symptom::StalledConsumers, _) => "Consumers stalled",
+            (Symptom::Behind, _) => "Stuck replica",
+            (Symptom::MissingData, _) => "Replicas differ",
+            (Symptom::Failing | Symptom::Degraded, subject) => match subject {
+                Subject::Server(_) => "A server never recovered",
+                Subject::Group(_) => "A group never recovered",
+                Subject::Key(_) => "A key never recovered",
+                Subject::Function(_) | Subject::Cluster => "A function never recovered",
+            },
+        }
+    }
+
+    /// The result of a checker that cannot pass because this suspicion was not decided.
+    pub(crate) fn undecided(&self) -> Checked {
+        Checked::unknown(Reason::Coverage(format!(
+            "{}: {}",
+            self.description,
+            self.remedy()
+        )))
+    }
+
+    /// What to do about a suspicion that the run neither cleared nor reported as a violation.
+    pub fn remedy(&self) -> &'static str {
+        match (&self.violation, self.is_open) {
+            (Some(_), _) => "leave out `asserts` to report this as a violation",
+            (None, true) => "use a less loaded host, or raise `settle` if it was still recovering",
+            (None, false) => "see the logs, or raise `settle`",
+        }
+    }
+}
+
+/// The bounds and the clock of a run's experiments.
+pub(crate) struct Experiment<'h> {
+    pub(crate) bounds: Bounds,
+    /// The event with which the experiments began.
+    pub(crate) begin: EventRef<'h>,
+    pub(crate) runnable: RunnableTime,
+}
+
+impl<'h> Experiment<'h> {
+    /// `None` for a history without experiments, such as an imported one.
+    pub(crate) fn of(history: &'h History) -> Option<Experiment<'h>> {
+        let mut events = history.events();
+        let begin = events.find(|event| event.is_observer() && event.f() == BOUNDS)?;
+        Some(Experiment {
+            bounds: serde_json::from_value(begin.value().to_json()).ok()?,
+            begin,
+            runnable: RunnableTime::of(history),
+        })
+    }
+}
+
+/// Builds a counterexample from events with their notes, and the latest faults.
+pub(crate) fn story_of<'h>(rows: impl IntoIterator<Item = (EventRef<'h>, &'static str)>) -> Story {
+    let (mut story, mut last) = (Story::default(), None);
+    for (event, note) in rows {
+        story.add(event, note);
+        last = Some(event);
+    }
+    if let Some(last) = last {
+        let earlier = (0..last.index()).rev().map(|at| last.history().event(at));
+        for fault in earlier.filter(|event| event.is_nemesis()).take(4) {
+            story.add(fault, words::fault(fault));
+        }
+    }
+    story
+}

@@ -1,0 +1,80 @@
+//! The one way in which a run waits after healing: it repeats some requests for as long as the
+//! history shows a suspicion that they may still clear or confirm.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use checkers::suspicions::{Bounds, Suspicion};
+use history::History;
+use history::clock::Clock;
+use tokio::sync::watch;
+
+use super::context::RunContext;
+
+/// The pause between two rounds is this share of the time so far, within the next two limits.
+const PAUSE_DIVISOR: u32 = 10;
+const PAUSE_MIN: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A pause is also this many times as long as the analysis before it, to spare the nodes' CPU.
+const IDLE_FACTOR: u32 = 3;
+/// An experiment ends undecided after this many times its longest bound.
+const LIMIT_FACTOR: u64 = 4;
+
+pub(super) struct Experiment {
+    path: PathBuf,
+    clock: Clock,
+    limit_ns: u64,
+    cancel: watch::Receiver<bool>,
+}
+
+impl Experiment {
+    pub fn start(run: &RunContext) -> Experiment {
+        let Bounds { start_ns, .. } = run.cell.recovery_bounds();
+        Experiment {
+            path: run.history_path(),
+            clock: Clock::start(),
+            limit_ns: LIMIT_FACTOR * start_ns.max(run.cell.progress_timeout_ns()),
+            cancel: run.cancel.clone(),
+        }
+    }
+
+    /// Analyzes the history file, and returns the result with the time that this took.
+    pub async fn analyze<T: Send + 'static>(
+        &self,
+        analysis: impl FnOnce(&History) -> T + Send + 'static,
+    ) -> (Option<T>, Duration) {
+        let (path, clock) = (self.path.clone(), Clock::start());
+        let read = move || Some(analysis(&history::read_path(&path).ok()?.history));
+        let result = tokio::task::spawn_blocking(read).await.ok().flatten();
+        (result, Duration::from_nanos(clock.now()))
+    }
+
+    /// Whether another round is needed for the suspicions that `find` lists; if so, pauses first.
+    pub async fn continues(
+        &self,
+        find: impl FnOnce(&History) -> Vec<Suspicion> + Send + 'static,
+    ) -> bool {
+        let (found, took) = self.analyze(find).await;
+        found.is_some_and(|all| is_undecided(&all)) && self.pause(took).await
+    }
+
+    /// Pauses after an analysis that `took` this long. False if there must be no further round.
+    pub async fn pause(&self, took: Duration) -> bool {
+        if self.elapsed_ns() > self.limit_ns || *self.cancel.borrow() {
+            return false;
+        }
+        let share = Duration::from_nanos(self.elapsed_ns()) / PAUSE_DIVISOR;
+        tokio::time::sleep(share.clamp(PAUSE_MIN, PAUSE_MAX).max(IDLE_FACTOR * took)).await;
+        true
+    }
+
+    pub fn elapsed_ns(&self) -> u64 {
+        self.clock.now()
+    }
+}
+
+/// Whether a suspicion is open, and none has already decided the run.
+pub(super) fn is_undecided(suspicions: &[Suspicion]) -> bool {
+    let is_final = |one: &Suspicion| one.violation.is_some() && !one.is_open;
+    suspicions.iter().any(|one| one.is_open) && !suspicions.iter().any(is_final)
+}

@@ -1,0 +1,55 @@
+//! How long a cell's system may take to recover after its faults are healed.
+
+use checkers::suspicions::Bounds;
+use nemeses::Effect;
+
+use super::Cell;
+
+const SECOND: u64 = 1_000_000_000;
+/// How long a replica, lock or consumer may be stuck in a system without a `recovery-time`. It
+/// outlasts the usual retry backoffs and session timeouts.
+const STUCK_NS: u64 = 30 * SECOND;
+/// TCP's longest retransmission timeout on Linux.
+const RETRANSMIT_TIMEOUT_MAX_NS: u64 = 120 * SECOND;
+
+impl Cell {
+    /// The system's parameter `recovery-time`.
+    pub fn declared_recovery_ns(&self) -> Option<u64> {
+        self.system.recovery_time_ns(&self.system_params)
+    }
+
+    /// How long a healthy cluster may refuse requests after healing: it must recover, and an
+    /// abandoned lease must expire. A short `settle` must not turn a slow restart into a violation.
+    pub fn progress_timeout_ns(&self) -> u64 {
+        let declared_ns = self.declared_recovery_ns().unwrap_or(0);
+        self.settle.max(10 * SECOND).max(declared_ns) + self.effective_timing().ttl_ns.unwrap_or(0)
+    }
+
+    pub fn recovery_bounds(&self) -> Bounds {
+        let (declared_ns, mut bounds) = (self.declared_recovery_ns(), Bounds::default());
+        let lease_ns = self.effective_timing().ttl_ns.unwrap_or(0);
+        // An abandoned lease must expire, or an unacknowledged message be delivered again.
+        let timer_ns = lease_ns.max(self.workload_declaration().op_timeout_min_ns);
+        bounds.settle_ns = self.settle.max(declared_ns.unwrap_or(0));
+        let stuck_ns = self.settle.max(declared_ns.unwrap_or(STUCK_NS));
+        bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;
+        bounds.start_ns = bounds
+            .stuck_ns
+            .max(declared_ns.unwrap_or(self.start_within));
+        bounds
+    }
+
+    /// How long a connection may stay silent after the plan's partitions. TCP doubles its
+    /// retransmission timeout, so that is as long again as they lasted.
+    pub(super) fn retransmission_ns(&self) -> u64 {
+        let partitions = self.faults.iter().filter(|one| one.effect() == Effect::Cut);
+        let rest = |at_ns| self.time_limit.saturating_sub(at_ns);
+        match partitions
+            .map(|one| one.for_ns.unwrap_or(rest(one.at_ns)))
+            .sum::<u64>()
+        {
+            0 => 0,
+            cut_ns => cut_ns.min(RETRANSMIT_TIMEOUT_MAX_NS) + self.effective_timing().longest_ns(),
+        }
+    }
+}
