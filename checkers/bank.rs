@@ -15,12 +15,15 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
+    Subject, Violation, ViolationKind,
 };
+
+const WRONG_BALANCES: ViolationKind = ViolationKind::new("wrong-balances", "Wrong balances");
 
 const READS: &[&str] = &["read", "final-read"];
 
-pub(crate) static BANK: Property = Property {
+pub(crate) static BANK: Property<Violation> = Property {
     name: "bank",
     aliases: &[],
     promise: "Every read of all accounts sums to the same total despite concurrent transfers; no \
@@ -76,7 +79,7 @@ pub(crate) static BANK: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let rules = BalanceRules::of(history);
     let mut found = BalanceFindings::default();
     let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
@@ -110,13 +113,13 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
     let result = match (&found.first, malformed) {
         (Some(wrong), _) => wrong.explain(history),
-        (_, Some(read)) => Checked::unknown(Reason::Coverage(format!(
+        (_, Some(read)) => Findings::unknown(Reason::Coverage(format!(
             "a read by {} returned {} instead of the balances; a client must answer `fail` if it has none",
             words::who(read),
             words::value(read.value())
         ))),
-        _ if found.reads > 0 => ledger::check_ledger(history).unwrap_or_else(Checked::valid),
-        _ if found.tried => Checked::unknown(Reason::Coverage("no balances were read".to_owned())),
+        _ if found.reads > 0 => ledger::check_ledger(history).unwrap_or_else(Findings::valid),
+        _ if found.tried => Findings::unknown(Reason::Coverage("no balances were read".to_owned())),
         _ => not_applicable("there are no accounts"),
     };
     result
@@ -330,7 +333,7 @@ fn describe_missing_accounts<'n>(
 }
 
 impl InvalidRead<'_> {
-    fn explain(&self, history: &History) -> Checked {
+    fn explain(&self, history: &History) -> Findings {
         let mut story = Story::default();
         let read = self.read;
         let invoke = read.partner().unwrap_or(read);
@@ -360,10 +363,13 @@ impl InvalidRead<'_> {
             story.add(event, format!("{} {what}", words::who(event)));
         }
         story.add_faults_within(history);
-        Checked::invalid(story.finish(format!(
-            "Wrong balances{of} read by {who}: {}",
-            self.description
-        )))
+        let subject = Subject::key(history, op_key_id(read));
+        let kind = match subject {
+            Subject::System => WRONG_BALANCES.of("read"),
+            _ => WRONG_BALANCES,
+        };
+        let summary = format!("{WRONG_BALANCES}{of} read by {who}: {}", self.description);
+        Findings::invalid(story.violation(kind, subject, summary))
     }
 }
 
@@ -371,7 +377,7 @@ impl InvalidRead<'_> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         BANK.check(&script::history("bank", text), &Budget::unlimited())

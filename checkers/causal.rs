@@ -9,8 +9,8 @@ use crate::shared::registers::{self, Registers};
 use crate::shared::sessions;
 use crate::shared::unknown::not_applicable;
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
-    Situation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
+    Violation,
 };
 
 const LEVEL: Param = Param {
@@ -21,7 +21,7 @@ const LEVEL: Param = Param {
             `cc`: causal consistency, they need not",
 };
 
-pub(crate) static CAUSAL: Property = Property {
+pub(crate) static CAUSAL: Property<Violation> = Property {
     name: "causal",
     aliases: &[],
     promise: "No read returns a value overwritten in its causal past (its session's earlier operations \
@@ -74,10 +74,10 @@ pub(crate) static CAUSAL: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(reason) => return Checked::unknown(reason),
+        Err(reason) => return Findings::unknown(reason),
     };
     let level = match LEVEL.word(&history.header) {
         "cc" => Level::Causal,
@@ -91,7 +91,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     } else {
         let of = Sessions::of(&registers);
         match causality::causal_order(&registers, &of, level, budget) {
-            Err(limit) => Checked::unknown(Reason::exhausted(
+            Err(limit) => Findings::unknown(Reason::exhausted(
                 limit,
                 format!(
                     "{} sessions, {} reads and writes",
@@ -103,8 +103,8 @@ fn check(history: &History, budget: &Budget) -> Checked {
                 orders = found.missed;
                 match (&found.violation, registers.describe_ambiguity(history)) {
                     (Some(violation), _) => causality::explain(history, &registers, &of, violation),
-                    (None, Some(why)) => Checked::unknown(Reason::Coverage(why)),
-                    (None, None) => Checked::valid(),
+                    (None, Some(why)) => Findings::unknown(Reason::Coverage(why)),
+                    (None, None) => Findings::valid(),
                 }
             }
         }
@@ -112,7 +112,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     registers.add_counts(result).count("orders_told", orders)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &CAUSAL, history, budget,
     ))
@@ -122,7 +122,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         CAUSAL.check(&script::history("register", text), &Budget::unlimited())

@@ -10,11 +10,14 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation,
+};
 
 const WRITES: &[&str] = &["write", "insert", "add"];
 
-pub(crate) static CAUSAL_REVERSE: Property = Property {
+pub(crate) static CAUSAL_REVERSE: Property<Violation> = Property {
     name: "causal-reverse",
     aliases: &["comments"],
     promise: "A read of all values that observes a write also observes every write acknowledged before \
@@ -57,7 +60,7 @@ pub(crate) static CAUSAL_REVERSE: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let header = &history.header;
     let more = param_names(header, params::READS.name);
     let names: Vec<&str> = ["read", "final-read"].into_iter().chain(more).collect();
@@ -71,7 +74,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
         };
         if let Err(limit) = budget.spend(1 + list.as_list().map_or(0, |items| items.len() as u64)) {
             let text = format!("{} reads checked", scan.reads);
-            return Checked::unknown(Reason::exhausted(limit, text));
+            return Findings::unknown(Reason::exhausted(limit, text));
         }
         scan.check_read(op, list);
     }
@@ -79,7 +82,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
         return not_applicable("no read returned a list of written values");
     }
     let result = match scan.first {
-        None => Checked::valid(),
+        None => Findings::valid(),
         Some(reversal) => explain_reversal(history, &reversal),
     };
     let acknowledged = written
@@ -239,7 +242,7 @@ impl<'w, 'h> ReadScan<'w, 'h> {
     }
 }
 
-fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Checked {
+fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Findings {
     let mut story = Story::default();
     let [missing, seen] = reversal.invoke;
     let (reader, writer) = (words::who(reversal.read), words::who(seen));
@@ -258,17 +261,19 @@ fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Checked {
         format!("{reader} reads {second} but not {first}"),
     );
     story.add_faults_within(history);
-    Checked::invalid(story.finish(format!(
+    let kind = story.kind_involving(history, &["read", "write"]);
+    let summary = format!(
         "{reader} read {second} but not {first}, whose write was acknowledged before that of {second} \
          began"
-    )))
+    );
+    Findings::invalid(story.violation(kind, Subject::client(reversal.read), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         CAUSAL_REVERSE.check(&script::history("set", text), &Budget::unlimited())

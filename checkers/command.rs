@@ -7,13 +7,17 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation, ViolationKind,
 };
+
+const COMMAND_FAILED: ViolationKind =
+    ViolationKind::new("the-command-failed", "The command failed");
 
 /// The function of an execution of the command.
 pub const EXECUTE: &str = "execute";
 
-pub(crate) static COMMAND: Property = Property {
+pub(crate) static COMMAND: Property<Violation> = Property {
     name: "command",
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",
@@ -43,20 +47,20 @@ fn failures(history: &History) -> impl Iterator<Item = Op<'_>> {
     all.filter(|op| op.outcome() == Outcome::Fail)
 }
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let executions = Vec::from_iter(history.ops_of(&[EXECUTE]));
     if executions.is_empty() {
         return not_applicable("no command was executed");
     }
     let undecided = executions.iter().find(|op| op.outcome() == Outcome::Info);
     let mut result = match (failures(history).next(), undecided) {
-        (Some(failed), _) => Checked::invalid(explain(failed)),
-        (None, Some(op)) => Checked::unknown(Reason::Coverage(format!(
+        (Some(failed), _) => Findings::invalid(explain(failed)),
+        (None, Some(op)) => Findings::unknown(Reason::Coverage(format!(
             "execution {} has no result: {}",
             words::value(op.input()),
             op.error().unwrap_or("it did not finish")
         ))),
-        (None, None) => Checked::valid(),
+        (None, None) => Findings::valid(),
     };
     let uncovered = faults(history).into_iter().find(|fault| {
         let is_within = |op: &Op<'_>| {
@@ -76,7 +80,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("failed", failures(history).count() as u64)
 }
 
-fn explain(failed: Op<'_>) -> Counterexample {
+fn explain(failed: Op<'_>) -> Violation {
     let (mut story, end) = (Story::default(), failed.completion.unwrap_or(failed.invoke));
     let error = failed.error().unwrap_or("no reason was recorded");
     // The first line identifies the failure, and the others vary between runs.
@@ -84,7 +88,8 @@ fn explain(failed: Op<'_>) -> Counterexample {
     story.add(failed.invoke, "the command starts");
     story.add(end, details);
     story.add_faults(end.history(), failed.invoke.index()..end.index());
-    story.finish(format!("The command failed: `{what}`"))
+    let summary = format!("{COMMAND_FAILED}: `{what}`");
+    story.violation(COMMAND_FAILED.of(what), Subject::System, summary)
 }
 
 #[cfg(test)]

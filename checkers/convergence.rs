@@ -11,13 +11,16 @@ use crate::shared::membership::Membership;
 use crate::shared::property::Property;
 use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::shared::unknown::not_applicable;
-use crate::shared::{exits, host};
+use crate::shared::{exits, host_findings};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Declaration, Evidence, Example, Functions, Metric, Reason, Situation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
+    Subject, Violation, ViolationKind,
 };
 
-pub(crate) static CONVERGENCE: Property = Property {
+const FINAL_READS: ViolationKind = ViolationKind::new("final-reads", "Final reads");
+
+pub(crate) static CONVERGENCE: Property<Violation> = Property {
     name: "convergence",
     aliases: &[],
     promise: "The final reads of all nodes agree.",
@@ -53,7 +56,7 @@ pub(crate) static CONVERGENCE: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let reads: Vec<Op<'_>> = history
         .ops_of(&["final-read"])
         .filter(|op| op.is_ok() && op.node().is_some() && !op.is_member_read())
@@ -85,16 +88,17 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        let diverged = host::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
+        let diverged =
+            host_findings::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
         require_confirmation(history, diverged)
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
         not_applicable("there is only one node")
     } else if let Some(missing) = describe_missing_reads(history, &nodes) {
-        Checked::unknown(Reason::Coverage(missing))
+        Findings::unknown(Reason::Coverage(missing))
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     result
         .count("final_reads", reads.len() as u64)
@@ -225,7 +229,7 @@ fn describe_difference(a: Op<'_>, b: Op<'_>) -> String {
     )
 }
 
-fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
+fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Findings {
     let mut story = Story::default();
     let mut end = 0;
     for read in [a, b] {
@@ -242,17 +246,20 @@ fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
     }
     story.add_faults(history, 0..end);
     let of = words::of_key(history, a.key_id().unwrap_or(NONE));
-    Checked::invalid(story.finish(format!(
-        "Final reads{of} differ: {}",
-        describe_difference(a, b)
-    )))
+    let subject = Subject::key(history, a.key_id());
+    let kind = match subject {
+        Subject::System => FINAL_READS.of("differ"),
+        _ => FINAL_READS,
+    };
+    let summary = format!("{FINAL_READS}{of} differ: {}", describe_difference(a, b));
+    Findings::invalid(story.violation(kind, subject, summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         CONVERGENCE.check(&script::history("set", text), &Budget::unlimited())

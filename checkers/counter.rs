@@ -20,9 +20,11 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Declaration, Evidence, Example, Exhausted, Functions, Law, Metric, Reason,
-    Situation,
+    Budget, Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Reason,
+    Situation, Subject, Violation, ViolationKind,
 };
+
+const WRONG_COUNT: ViolationKind = ViolationKind::new("wrong-count", "Wrong count");
 
 const READS: &[&str] = &["read", FINAL_READ];
 const FINAL_READ: &str = "final-read";
@@ -35,7 +37,7 @@ pub(crate) const LAGGING_READS: Param = Param {
     about: "`allowed`: only a `final-read` must include all earlier acknowledged additions",
 };
 
-pub(crate) static COUNTER: Property = Property {
+pub(crate) static COUNTER: Property<Violation> = Property {
     name: "counter",
     aliases: &[],
     promise: "Every counter read is consistent with the preceding and concurrent additions.",
@@ -81,32 +83,32 @@ pub(crate) static COUNTER: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     ties::check(history, budget, |history| check_counters(history, budget))
 }
 
 /// Checks all reads, taking the order of events as real-time order.
-fn check_counters(history: &History, budget: &Budget) -> Checked {
+fn check_counters(history: &History, budget: &Budget) -> Findings {
     if history.ops_of(&["add"]).next().is_none() {
         return not_applicable("nothing was added");
     }
     let mut found = match CounterFindings::of(history, budget) {
         Ok(found) => found,
-        Err(reason) => return Checked::unknown(reason),
+        Err(reason) => return Findings::unknown(reason),
     };
     let result = match (found.first.take(), found.exhausted) {
         (Some(wrong), _) => wrong.explain(history),
-        (_, Some(limit)) => Checked::unknown(Reason::exhausted(
+        (_, Some(limit)) => Findings::unknown(Reason::exhausted(
             limit,
             "all reads are within their bounds, but not all sums were verified".to_owned(),
         )),
         _ if found.reads == 0 => {
-            Checked::unknown(Reason::Coverage("the counter was never read".to_owned()))
+            Findings::unknown(Reason::Coverage("the counter was never read".to_owned()))
         }
-        _ if allows_lagging_reads(history) && !found.has_final_read => Checked::unknown(
+        _ if allows_lagging_reads(history) && !found.has_final_read => Findings::unknown(
             Reason::Coverage("lagging reads are allowed, and there is no final read".to_owned()),
         ),
-        _ => Checked::valid().note(
+        _ => Findings::valid().note(
             "not exact: each read was checked independently; `linearizable` \
              with the model `counter` checks them together",
         ),
@@ -327,7 +329,7 @@ fn non_integer_reason(event: EventRef<'_>) -> Reason {
 }
 
 impl BoundedRead<'_> {
-    fn explain(&self, history: &History) -> Checked {
+    fn explain(&self, history: &History) -> Findings {
         let mut story = Story::default();
         let BoundedRead {
             read,
@@ -381,9 +383,12 @@ impl BoundedRead<'_> {
         } else {
             format!("{low} to {high}")
         };
-        Checked::invalid(story.finish(format!(
-            "Wrong count{of}: {who} read {value} instead of {bounds}"
-        )))
+        let summary = format!("{WRONG_COUNT}{of}: {who} read {value} instead of {bounds}");
+        Findings::invalid(story.violation(
+            WRONG_COUNT,
+            Subject::key(history, op_key_id(read)),
+            summary,
+        ))
     }
 }
 
@@ -391,7 +396,7 @@ impl BoundedRead<'_> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         COUNTER.check(&script::history("counter", text), &Budget::unlimited())

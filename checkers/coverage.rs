@@ -16,7 +16,9 @@ use crate::shared::fields::{bool_field, param_names};
 use crate::shared::leaders::{Leaders, views};
 use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
-use crate::{Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason};
+use crate::{
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Violation,
+};
 
 /// A function that never succeeded in this many attempts counts as untested.
 const FAILED_ATTEMPTS_MIN: u64 = 20;
@@ -26,7 +28,7 @@ pub const BLIND_SPOT: &str = "blind-spot";
 /// The function of the observer event that counts the operations which a condensed history omits.
 pub const CONDENSED: &str = "condensed";
 
-pub(crate) static COVERAGE: Property = Property {
+pub(crate) static COVERAGE: Property<Violation> = Property {
     name: "coverage",
     aliases: &[],
     promise: "Enough operations succeeded, in total and during faults, and all required events \
@@ -116,18 +118,18 @@ pub(crate) static COVERAGE: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let coverage = CoverageCounts::of(history);
     let shortfalls = coverage.shortfalls(history);
     let result = if shortfalls.is_empty() {
-        Checked::valid()
+        Findings::valid()
     } else {
-        Checked::unknown(Reason::Coverage(shortfalls.join("; ")))
+        Findings::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
     let result = coverage.add_counts(result, handovers(history));
-    let result = describe_restarts(history).fold(result, Checked::blind_spot);
+    let result = describe_restarts(history).fold(result, Findings::blind_spot);
     let recorded = observations(history, BLIND_SPOT).filter_map(ValueRef::as_str);
-    let mut result = recorded.fold(result, Checked::blind_spot);
+    let mut result = recorded.fold(result, Findings::blind_spot);
     if coverage.condensed_ok > 0 {
         result = result.note(format!(
             "{} operations were found linearizable during the run and are only in the full \
@@ -344,7 +346,7 @@ impl<'h> CoverageCounts<'h> {
         shortfalls
     }
 
-    fn add_counts(&self, result: Checked, handovers: u64) -> Checked {
+    fn add_counts(&self, result: Findings, handovers: u64) -> Findings {
         let mut result = result
             .count("ok", self.ok())
             .count("fail", self.fail)
@@ -445,7 +447,7 @@ fn describe_restarts(history: &History) -> impl Iterator<Item = String> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_with_params(params: &str) -> Checked {
         let text = format!(

@@ -6,17 +6,19 @@ use history::{EventRef, History, Rule};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::shared::exits::{Cause, classify_exits, describe_exit, text_field, unexplained_exits};
+use crate::shared::exits::{
+    Cause, UNEXPECTED_EXIT, classify_exits, describe_exit, text_field, unexplained_exits,
+};
 use crate::shared::host;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
-    Scope,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope, Subject,
+    Violation,
 };
 
-pub(crate) static CRASH: Property = Property {
+pub(crate) static CRASH: Property<Violation> = Property {
     name: "crash",
     aliases: &[],
     promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
@@ -61,7 +63,7 @@ pub(crate) static CRASH: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let observed = || history.events().filter(|event| event.is_observer());
     let watched: FxHashSet<(&str, &str)> = observed()
         .filter(|event| event.f() == "start")
@@ -77,26 +79,26 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .filter(|&&exit| is_checked_exit(exit))
         .partition(|&&exit| host::problem_causing_exit(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
-        Checked::invalid(explain_crash(history, first))
+        Findings::invalid(explain_crash(history, first))
     } else if let Some(&first) = by_host.first() {
         let why = host::problem_causing_exit(history, first).unwrap_or_default();
-        Checked::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))
+        Findings::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))
     } else if let Some((exit, _)) = causes
         .iter()
         .find(|(_, cause)| matches!(cause, Cause::PossibleDamage))
     {
-        Checked::unknown(Reason::Coverage(format!(
+        Findings::unknown(Reason::Coverage(format!(
             "{}; the server had accepted wiped or older data earlier, which may or may not be the cause: see its log",
             describe_exit(*exit)
         )))
     } else if watched.is_empty() {
         not_applicable("process exits were not monitored")
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     describe_excused_exits(history, &causes)
         .into_iter()
-        .fold(result, Checked::blind_spot)
+        .fold(result, Findings::blind_spot)
         .count("watched", watched.len() as u64)
         .count("exits", causes.len() as u64)
         .count("by_faults", (causes.len() - unexplained.len()) as u64)
@@ -104,7 +106,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("crashes", crashes.len() as u64)
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let mut services = FxHashSet::default();
     unexplained_exits(history)
         .into_iter()
@@ -181,20 +183,27 @@ fn is_checked_exit(exit: EventRef<'_>) -> bool {
     asserts_all != Some(&Value::Bool(true)) || !is_client_exit(exit)
 }
 
-fn explain_crash(history: &History, exit: EventRef<'_>) -> Counterexample {
+fn explain_crash(history: &History, exit: EventRef<'_>) -> Violation {
     let mut story = Story::default();
     let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     story.add(exit, format!("{service} on {node} exits: {how}"));
     story.add_faults(history, 0..exit.index());
-    story.finish(describe_exit(exit))
+    let summary = describe_exit(exit);
+    story
+        .violation(
+            UNEXPECTED_EXIT.of(service),
+            Subject::node(exit.node()),
+            summary,
+        )
+        .with_detail(words::slug(how))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         CRASH.check(&script::history("register", text), &Budget::unlimited())

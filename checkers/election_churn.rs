@@ -3,16 +3,23 @@
 use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
-use crate::shared::host::{self, Host};
+use crate::shared::host::Host;
+use crate::shared::host_findings;
 use crate::shared::leaders::{Leaders, View, views};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Metric, Scope};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject, Violation,
+    ViolationKind,
+};
+
+const TOO_MANY_ELECTIONS: ViolationKind =
+    ViolationKind::new("too-many-elections", "Too many elections");
 
 const MINUTE: u64 = 60_000_000_000;
 
-pub(crate) static ELECTION_CHURN: Property = Property {
+pub(crate) static ELECTION_CHURN: Property<Violation> = Property {
     name: "election-churn",
     aliases: &[],
     promise: "New terms and leader changes per minute stay within their limits.",
@@ -62,11 +69,11 @@ pub(crate) static ELECTION_CHURN: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check_time_bounds(history, |host| check_election_rates(history, host))
+fn check(history: &History, _budget: &Budget) -> Findings {
+    host_findings::check_time_bounds(history, |host| check_election_rates(history, host))
 }
 
-fn check_election_rates(history: &History, host: &Host) -> Checked {
+fn check_election_rates(history: &History, host: &Host) -> Findings {
     let observations = views(history).count() as u64;
     if observations == 0 {
         return not_applicable("the history has no leader observations");
@@ -99,7 +106,7 @@ fn check_election_rates(history: &History, host: &Host) -> Checked {
     } else if max_terms.is_none() && max_changes.is_none() {
         not_applicable("neither max_terms nor max_leader_changes was given")
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     result
         .count("observations", observations)
@@ -162,7 +169,7 @@ fn explain_churn(
     window: &PeakWindow,
     what: &str,
     max: u64,
-) -> Checked {
+) -> Findings {
     let mut story = Story::default();
     let within = &steps[window.from..window.to];
     for &(_, _, event) in within.iter().take(4).chain(within.iter().rev().take(4)) {
@@ -183,18 +190,19 @@ fn explain_churn(
     }
     story.add_faults_within(history);
     let lasted = within[within.len() - 1].0 - within[0].0;
-    Checked::invalid(story.finish(format!(
-        "Too many elections: {} {what} within {} (limit {max} per minute)",
+    let summary = format!(
+        "{TOO_MANY_ELECTIONS}: {} {what} within {} (limit {max} per minute)",
         window.sum,
         words::span(lasted)
-    )))
+    );
+    Findings::invalid(story.violation(TOO_MANY_ELECTIONS, Subject::System, summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
     use std::fmt::Write as _;
 
     fn check_with_params(params: &str, gap_ms: u64) -> Checked {

@@ -7,9 +7,14 @@ use crate::ident::Ident;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Situation};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
+    Violation, ViolationKind,
+};
 
-pub(crate) static JOB_ONCE: Property = Property {
+const DUPLICATE_RUN: ViolationKind = ViolationKind::new("duplicate-run", "Duplicate run");
+
+pub(crate) static JOB_ONCE: Property<Violation> = Property {
     name: "job-once",
     aliases: &[],
     promise: "No job runs twice for the same firing time.",
@@ -36,7 +41,7 @@ pub(crate) static JOB_ONCE: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let mut first_run: FxHashMap<(u32, Ident), Op<'_>> = FxHashMap::default();
     let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut runs, mut repeated, mut unanswered) = (0, 0, 0, 0);
@@ -61,7 +66,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         return not_applicable("no job was run");
     }
     let result = match duplicate {
-        None => Checked::valid(),
+        None => Findings::valid(),
         Some((first, second)) => explain_duplicate_run(history, first, second),
     };
     result
@@ -85,7 +90,7 @@ pub(crate) fn job_name(history: &History, run: Op<'_>) -> String {
     })
 }
 
-fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
+fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Findings {
     let mut story = Story::default();
     let firing = firing_time(first).map_or_else(String::new, words::value);
     let job = job_name(history, first);
@@ -97,11 +102,16 @@ fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Ch
         }
     }
     story.add_faults(history, 0..second.invoke.index());
-    Checked::invalid(story.finish(format!(
-        "Duplicate run: {job} ran twice for {firing}, by {} and by {}",
+    let summary = format!(
+        "{DUPLICATE_RUN}: {job} ran twice for {firing}, by {} and by {}",
         words::who(first.invoke),
         words::who(second.invoke)
-    )))
+    );
+    Findings::invalid(story.violation(
+        DUPLICATE_RUN,
+        Subject::key(history, first.key_id()),
+        summary,
+    ))
 }
 
 #[cfg(test)]
@@ -109,7 +119,7 @@ mod tests {
     use super::*;
     use crate::shared::assertions::*;
     use crate::shared::oracle;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         JOB_ONCE.check(&script::history("job", text), &Budget::unlimited())

@@ -8,9 +8,14 @@ use crate::job_once::{firing_time, job_name};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Situation};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
+    Violation, ViolationKind,
+};
 
-pub(crate) static JOB_SKIPPED: Property = Property {
+const SKIPPED_FIRING: ViolationKind = ViolationKind::new("skipped-firing", "Skipped firing");
+
+pub(crate) static JOB_SKIPPED: Property<Violation> = Property {
     name: "job-skipped",
     aliases: &[],
     promise: "A job runs for every firing between its first and its last successful run.",
@@ -40,7 +45,7 @@ pub(crate) static JOB_SKIPPED: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     // The firings that may have run, each with a successful run if it has one.
     let mut firings: BTreeMap<(u32, i64), Option<Op<'_>>> = BTreeMap::new();
     for op in history
@@ -80,12 +85,12 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         }
     }
     result
-        .unwrap_or_else(Checked::valid)
+        .unwrap_or_else(Findings::valid)
         .count("intervals", intervals)
         .count("skipped", skipped)
 }
 
-fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Checked {
+fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Findings {
     let mut story = Story::default();
     for (firing, op) in runs {
         let note = format!("{} runs firing {firing}", words::who(op.invoke));
@@ -93,10 +98,11 @@ fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u6
     }
     story.add_faults_within(history);
     let [(from, op), (to, _)] = runs;
-    Checked::invalid(story.finish(format!(
-        "Skipped firing: {} did not run for {missing} of the firings between {from} and {to}",
+    let summary = format!(
+        "{SKIPPED_FIRING}: {} did not run for {missing} of the firings between {from} and {to}",
         job_name(history, op)
-    )))
+    );
+    Findings::invalid(story.violation(SKIPPED_FIRING, Subject::key(history, op.key_id()), summary))
 }
 
 #[cfg(test)]

@@ -16,10 +16,13 @@ use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Law, Metric, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
+    Violation, ViolationKind, actors,
 };
 
-pub(crate) static LEASE_EARLY: Property = Property {
+const EARLY_EXPIRY: ViolationKind = ViolationKind::new("lease", "Lease");
+
+pub(crate) static LEASE_EARLY: Property<Violation> = Property {
     name: "lease-early",
     aliases: &[],
     promise: "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \
@@ -92,7 +95,7 @@ pub(crate) static LEASE_EARLY: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let holds = Holds::of(history);
     let drift = Drift::of_header(history);
     let leases = holds.holds.iter().filter(|hold| hold.ttl.is_some()).count();
@@ -333,7 +336,7 @@ fn find_early_expiries<'h>(
     found
 }
 
-fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpiry<'_>) -> Checked {
+fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpiry<'_>) -> Findings {
     let hold = &holds.holds[early.hold];
     let holder = words::who(hold.granted);
     let on = words::on_key(history, hold.key);
@@ -375,7 +378,7 @@ fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpir
             );
             story.add(other.granted, format!("{taker} gets it, {by} too early"));
             format!(
-                "Lease{on} expired at least {by} early: {taker} got it while {holder} still held it"
+                "{EARLY_EXPIRY}{on} expired at least {by} early: {taker} got it while {holder} still held it"
             )
         }
         None => {
@@ -383,11 +386,11 @@ fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpir
                 early.event,
                 format!("a renewal is refused as not held, {by} before the lease's deadline"),
             );
-            format!("Lease{on} expired at least {by} early: {holder} could not renew it")
+            format!("{EARLY_EXPIRY}{on} expired at least {by} early: {holder} could not renew it")
         }
     };
     story.add_faults(history, hold.granted.index()..early.event.index());
-    Checked::invalid(story.finish(summary))
+    Findings::invalid(story.violation(EARLY_EXPIRY, Subject::key(history, hold.key), summary))
 }
 
 #[cfg(test)]

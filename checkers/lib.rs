@@ -55,19 +55,20 @@ pub use ::linearizable;
 pub use command::EXECUTE;
 pub use coverage::{BLIND_SPOT, CONDENSED, handovers};
 pub use crash::client_crashes;
-pub use shared::anomalies::register_anomalies;
+pub use shared::anomalies::{register_anomalies, register_violations};
 pub use shared::autodetect::suited;
 pub use shared::groups::SERVED_BY_GROUP;
 pub use shared::hints::mapping_hint;
-pub use shared::interpretations::{run, run_beside};
+pub use shared::interpretations::{findings_beside, run, run_beside};
 pub use shared::membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use shared::registry::{CHECKERS, declaration, find, needs};
 pub use shared::vocabulary::functions;
-pub use shared::{docs, leaders, params, progress, suspicions};
+pub use shared::{docs, leaders, params, progress, prose, suspicions};
 pub use split_brain::rivals::rival_leaders_limit;
 pub use transactions::{Edge as TransactionEdge, Finding as TransactionFinding};
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{
-    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Exhausted,
-    Functions, Law, Metric, Param, Reason, Row, Scope, Setting, Situation, Unit, Verdict,
+    Budget, CheckResult, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example,
+    Exhausted, Findings, Functions, Law, Metric, Param, Reason, Row, Scope, Setting, Situation,
+    Subject, Unit, Verdict, Violation, ViolationKind, Witness,
 };

@@ -9,13 +9,17 @@ use rustc_hash::FxHashSet;
 use verdict::params::{Param, Takes};
 
 use crate::shared::fields::{list_items, param_names};
-use crate::shared::host;
+use crate::shared::host_findings;
 use crate::shared::unknown::not_applicable;
 use crate::words::Story;
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason, Scope,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Functions,
+    Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
 };
+
+const FORBIDDEN_PATTERN: ViolationKind =
+    ViolationKind::new("forbidden-pattern", "Forbidden pattern");
+const REQUIRED_PATTERN: ViolationKind = ViolationKind::new("required-pattern", "Required pattern");
 
 /// The `log-pattern` checker: node logs match every required pattern and no forbidden one.
 pub struct LogPattern;
@@ -115,7 +119,16 @@ impl Checker for LogPattern {
         &[]
     }
 
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
+    fn check(&self, history: &History, budget: &Budget) -> Checked {
+        self.findings(history, budget).convert()
+    }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        let all = self.typed_violations(history, budget);
+        all.into_iter().map(Into::into).collect()
+    }
+
+    fn findings(&self, history: &History, _budget: &Budget) -> Findings {
         let lists =
             [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| param_names(&history.header, param));
         let count: usize = lists.iter().map(Vec::len).sum();
@@ -125,9 +138,9 @@ impl Checker for LogPattern {
         let logs = latest_logs(history);
         let findings = PatternFindings::of(history, &logs);
         let result = match findings.violations.into_iter().next() {
-            Some(violation) => Checked::invalid(violation),
-            None if findings.gaps.is_empty() => Checked::valid(),
-            None => Checked::unknown(Reason::Coverage(findings.gaps.join("; "))),
+            Some(violation) => Findings::invalid(violation),
+            None if findings.gaps.is_empty() => Findings::valid(),
+            None => Findings::unknown(Reason::Coverage(findings.gaps.join("; "))),
         };
         let explained = logs
             .iter()
@@ -139,14 +152,14 @@ impl Checker for LogPattern {
                 log.file, log.node
             ))
         });
-        let result = excused.fold(result, Checked::blind_spot);
+        let result = excused.fold(result, Findings::blind_spot);
         let result = match explained.fold(0, u64::saturating_add) {
             0 => result,
             matches => result.note(format!(
                 "matches of fatal patterns that faults explain: {matches}"
             )),
         };
-        host::downgrade_if_disk_full(history, result)
+        host_findings::downgrade_if_disk_full(history, result)
             .count("logs", logs.len() as u64)
             .count("lines", logs.iter().map(|log| log.lines).sum())
             .count("patterns", count as u64)
@@ -154,7 +167,7 @@ impl Checker for LogPattern {
             .count("nodes_without_log", findings.nodes_without_log)
     }
 
-    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    fn typed_violations(&self, history: &History, _budget: &Budget) -> Vec<Violation> {
         PatternFindings::of(history, &latest_logs(history)).violations
     }
 }
@@ -162,7 +175,7 @@ impl Checker for LogPattern {
 #[derive(Default)]
 struct PatternFindings {
     /// One counterexample per pattern and distinct log line.
-    violations: Vec<Counterexample>,
+    violations: Vec<Violation>,
     /// Descriptions of the logs and patterns that were not searched.
     gaps: Vec<String>,
     matches: u64,
@@ -358,7 +371,7 @@ impl<'h> Log<'h> {
         self.pattern_matches().any(|found| found.pattern == pattern)
     }
 
-    fn explain(&self, history: &History, found: &PatternMatches<'_>) -> Counterexample {
+    fn explain(&self, history: &History, found: &PatternMatches<'_>) -> Violation {
         let mut story = Story::default();
         let (node, file) = (self.node, self.file);
         story.add(
@@ -370,22 +383,28 @@ impl<'h> Log<'h> {
             1 => "in one line".to_owned(),
             count => format!("in {count} lines"),
         };
-        story.finish(format!(
-            "Forbidden pattern `{}` found in {file} on {node}, {times}",
+        let summary = format!(
+            "{FORBIDDEN_PATTERN} `{}` found in {file} on {node}, {times}",
             found.pattern
-        ))
+        );
+        story
+            .violation(
+                FORBIDDEN_PATTERN.of(found.pattern),
+                Subject::node(node),
+                summary,
+            )
+            .with_detail(normalize(found.text))
     }
 }
 
-fn explain_missing_pattern(node: &str, pattern: &str, own: &[&Log<'_>]) -> Counterexample {
+fn explain_missing_pattern(node: &str, pattern: &str, own: &[&Log<'_>]) -> Violation {
     let mut story = Story::default();
     for log in own {
         let note = format!("{} of {node}: {} lines, none matches", log.file, log.lines);
         story.add(log.event, note);
     }
-    story.finish(format!(
-        "Required pattern `{pattern}` not found in the logs of {node}"
-    ))
+    let summary = format!("{REQUIRED_PATTERN} `{pattern}` not found in the logs of {node}");
+    story.violation(REQUIRED_PATTERN.of(pattern), Subject::node(node), summary)
 }
 
 #[cfg(test)]

@@ -13,14 +13,19 @@ use crate::shared::fields::list_items;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation, ViolationKind,
+};
+
+const FORK: ViolationKind = ViolationKind::new("long-fork", "Long fork");
 
 const FUNCTIONS: &[&str] = &["txn", "read", "write"];
 
 /// Reads of more keys are not checked, because the observed writes are stored as a 64-bit set.
 const KEYS_MAX: usize = 64;
 
-pub(crate) static LONG_FORK: Property = Property {
+pub(crate) static LONG_FORK: Property<Violation> = Property {
     name: "long-fork",
     aliases: &[],
     promise: "Of two reads of the same keys, one observes every write the other does: no two readers \
@@ -70,7 +75,7 @@ pub(crate) static LONG_FORK: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let mut found = ForkAnalysis::default();
     let mut mops: Vec<MicroOp<'_>> = Vec::new();
     let mut ops = 0u64;
@@ -97,12 +102,12 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         not_applicable("there are no transactions of reads and writes")
     } else if let Some(key) = &found.rewritten {
         let why = format!("key {key} is written more than once");
-        Checked::unknown(Reason::NotApplicable(why))
+        Findings::unknown(Reason::NotApplicable(why))
     } else if found.count_groups_with_several_reads() == 0 {
         let why = "no keys were read together more than once";
-        Checked::unknown(Reason::Coverage(why.to_owned()))
+        Findings::unknown(Reason::Coverage(why.to_owned()))
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     result
         .count("writes", found.writes)
@@ -338,7 +343,7 @@ fn keys_seen_only_by(a: &[MicroOp<'_>], b: &[MicroOp<'_>]) -> Vec<String> {
         .collect()
 }
 
-fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Checked {
+fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Findings {
     let mut story = Story::default();
     let (mut of_a, mut of_b) = (Vec::new(), Vec::new());
     for (response, mops) in [(a, &mut of_a), (b, &mut of_b)] {
@@ -376,20 +381,21 @@ fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Ch
         }
     }
     story.add_faults_within(history);
-    Checked::invalid(story.finish(format!(
-        "Long fork: {who_a} saw the write to {of_a} before that to {of_b}, {who_b} the other way round"
-    )))
+    let summary = format!(
+        "{FORK}: {who_a} saw the write to {of_a} before that to {of_b}, {who_b} the other way round"
+    );
+    Findings::invalid(story.violation(FORK, Subject::System, summary))
 }
 
 impl UnwrittenRead<'_> {
-    fn explain(&self) -> Checked {
+    fn explain(&self) -> Findings {
         let mut story = Story::default();
         let who = words::who(self.read);
         let (key, value) = (&self.key, &self.value);
         story.add(self.read, format!("{who} reads {value} of key {key}"));
-        Checked::invalid(story.finish(format!(
-            "{who} read {value} of key {key}, which nobody wrote"
-        )))
+        let kind = story.kind_involving(self.read.history(), &["read"]);
+        let summary = format!("{who} read {value} of key {key}, which nobody wrote");
+        Findings::invalid(story.violation(kind, Subject::client(self.read), summary))
     }
 }
 
@@ -397,7 +403,7 @@ impl UnwrittenRead<'_> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         LONG_FORK.check(&script::history("txn", text), &Budget::unlimited())

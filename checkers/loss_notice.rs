@@ -8,16 +8,22 @@ use verdict::params::{Param, Takes};
 
 use crate::gravity::{InForce, gravest};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::host::{self, Host};
+use crate::shared::host::Host;
+use crate::shared::host_findings;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, actors};
+use crate::{
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Subject, Violation,
+    ViolationKind, actors,
+};
+
+const LOST_LOCK: ViolationKind = ViolationKind::new("lost-lock", "Lost lock");
 
 const BOUND_DEFAULT: u64 = 10_000_000_000;
 
-pub(crate) static LOSS_NOTICE: Property = Property {
+pub(crate) static LOSS_NOTICE: Property<Violation> = Property {
     name: "loss-notice",
     aliases: &[],
     promise: "A holder stops claiming and using a lock within a bound after it expires or is granted to \
@@ -76,11 +82,11 @@ pub(crate) static LOSS_NOTICE: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
+fn check(history: &History, _budget: &Budget) -> Findings {
+    host_findings::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 
-fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
+fn check_by_holder_kind(history: &History, host: &Host) -> Findings {
     let check = |evidence: FindLastUse| check_notice_delays(history, host, evidence);
     match history.header.param_str("holder") {
         None => check(last_lock_use),
@@ -121,7 +127,7 @@ fn last_lock_use<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
         .max_by_key(|event| event.index())
 }
 
-fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) -> Checked {
+fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) -> Findings {
     let holds = Holds::of(history);
     if holds.holds.is_empty() {
         return holds::verdict_without_grants(history, "no lock was granted");
@@ -175,7 +181,7 @@ fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) ->
         faults.gravity((late.granted.time(), late.evidence.time()), late.running_ns)
     });
     let result = match worst {
-        None => Checked::valid(),
+        None => Findings::valid(),
         Some(found) => explain_late_notice(history, &found),
     };
     result
@@ -231,7 +237,7 @@ fn next_holder_indices(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usiz
     next
 }
 
-fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Checked {
+fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Findings {
     let mut story = Story::default();
     let holder = words::who(late.granted);
     let on = words::on_key(history, late.key);
@@ -264,16 +270,17 @@ fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Checked {
     };
     story.add(late.evidence, note);
     story.add_faults(history, late.granted.index()..late.evidence.index());
-    Checked::invalid(story.finish(format!(
-        "Lost lock{on} noticed too late: {holder} kept using it for {running_ns}{frozen} after {lost}"
-    )))
+    let summary = format!(
+        "{LOST_LOCK}{on} noticed too late: {holder} kept using it for {running_ns}{frozen} after {lost}"
+    );
+    Findings::invalid(story.violation(LOST_LOCK, Subject::key(history, late.key), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Reason, Verdict, script};
+    use crate::{Checked, Checker, Reason, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         LOSS_NOTICE.check(&script::history("lock", text), &Budget::unlimited())

@@ -11,7 +11,7 @@ use verdict::params;
 
 use crate::ident::Ident;
 use crate::shared::elements::{self, event_index};
-use crate::shared::host;
+use crate::shared::host_findings;
 use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
@@ -20,11 +20,14 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason, Situation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
+    Subject, Violation, ViolationKind,
 };
 
-pub(crate) static LOST_WRITES: Property = Property {
+const UNWRITTEN_VALUE: ViolationKind = ViolationKind::new("final-read", "Final read");
+const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
+
+pub(crate) static LOST_WRITES: Property<Violation> = Property {
     name: "lost-writes",
     aliases: &["set"],
     promise: "Each node's last final read contains every write acknowledged before it began, and no \
@@ -94,7 +97,7 @@ pub(crate) static LOST_WRITES: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let checked = ties::check(history, budget, |history| check_anomalies(history, None));
     match checked.counted("unexpected") {
         Some(0) => require_confirmation(history, checked),
@@ -102,7 +105,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     }
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     let find = |kind| {
         ties::check(history, budget, |history| {
             check_anomalies(history, Some(kind))
@@ -120,7 +123,7 @@ enum Anomaly {
 
 /// Checks for `only` one kind of anomaly or for both, taking the order of events as real-time
 /// order.
-fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
     let mut found = LossFindings {
         only,
         ..LossFindings::default()
@@ -135,7 +138,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     }
     let reads = final_reads(history);
     if reads.is_empty() {
-        return Checked::unknown(Reason::Coverage("there is no final read".to_owned()))
+        return Findings::unknown(Reason::Coverage("there is no final read".to_owned()))
             .count("acknowledged", acknowledged as u64)
             .count("final_reads", 0);
     }
@@ -149,10 +152,10 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     );
     check_registers(history, &reads, &mut found);
     let result = match &found.first {
-        None => Checked::valid(),
+        None => Findings::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            host::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss))
+            host_findings::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss))
         }
         Some(loss) => explain_anomaly(history, loss),
     };
@@ -477,7 +480,7 @@ fn check_final_register_read<'h>(
     }
 }
 
-fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Checked {
+fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Findings {
     let mut story = Story::default();
     let on = loss
         .read
@@ -486,9 +489,8 @@ fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Checked {
     let value = words::value(loss.value);
     let Some(write) = loss.write else {
         story.add(loss.read, format!("the final read{on} returns {value}"));
-        return Checked::invalid(story.finish(format!(
-            "Final read{on} returned {value}, which nobody wrote"
-        )));
+        let summary = format!("{UNWRITTEN_VALUE}{on} returned {value}, which nobody wrote");
+        return Findings::invalid(story.violation(UNWRITTEN_VALUE, Subject::Value(value), summary));
     };
     let who = words::who(write);
     if let Some(invoked) = write.partner() {
@@ -499,19 +501,19 @@ fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Checked {
         Some(instead) => (
             format!("the final read{on} returns {instead}"),
             format!(
-                "Lost write: {value} was acknowledged to {who}, and the final read{on} returned the older {instead}"
+                "{LOST_WRITE}: {value} was acknowledged to {who}, and the final read{on} returned the older {instead}"
             ),
         ),
         None => (
             format!("the final read{on} lacks {value}"),
             format!(
-                "Lost write: {value} was acknowledged to {who} and is missing from the final read{on}"
+                "{LOST_WRITE}: {value} was acknowledged to {who} and is missing from the final read{on}"
             ),
         ),
     };
     story.add(loss.read, note);
     story.add_faults(history, 0..write.index());
-    Checked::invalid(story.finish(summary))
+    Findings::invalid(story.violation(LOST_WRITE, Subject::Value(value), summary))
 }
 
 #[cfg(test)]

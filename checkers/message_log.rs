@@ -20,14 +20,14 @@ use crate::shared::deliveries::DELIVERY;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason, Situation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
+    Violation,
 };
 
 use crate::shared::log_operations::{FUNCTIONS, ISOLATION, OFFSETS, sends_and_polls};
 use log::Logs;
 
-pub(crate) static MESSAGE_LOG: Property = Property {
+pub(crate) static MESSAGE_LOG: Property<Violation> = Property {
     name: "message-log",
     aliases: &["kafka"],
     promise: "Every acknowledged message has one offset (unless delivery is `at-least-once`) and is \
@@ -113,14 +113,14 @@ pub(crate) static MESSAGE_LOG: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let logs = reconstruct_and_check_logs(history);
     if logs.messages.is_empty() {
         return not_applicable("no messages were sent or polled");
     }
     let found = &logs.found;
     let result = match found.anomalies().next() {
-        Some(anomaly) => Checked::invalid(counterexample::explain(history, &logs, anomaly)),
+        Some(anomaly) => Findings::invalid(counterexample::explain(history, &logs, anomaly)),
         None => check_replicas(history, &logs)
             .unwrap_or_else(|| verdict_without_anomalies(history, &logs)),
     };
@@ -142,7 +142,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("unexpected", found.unexpected)
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let logs = reconstruct_and_check_logs(history);
     let (anomalies, replica) = (logs.found.anomalies(), check_replicas(history, &logs));
     anomalies
@@ -152,7 +152,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 }
 
 /// Checks that every server has all messages. Applies only to histories recorded by the harness.
-fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
+fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Findings> {
     let header = &history.header;
     let applies = header.is_of_run()
         && header.follows(Rule::COMPLETE_LOG_REPLICAS)
@@ -176,9 +176,9 @@ fn reconstruct_and_check_logs(history: &History) -> Logs<'_> {
 }
 
 /// The verdict of a history without anomalies: `unknown` if some messages are unaccounted for.
-fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Checked {
+fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Findings {
     let found = &logs.found;
-    let unknown = |why: String| Checked::unknown(Reason::Coverage(why));
+    let unknown = |why: String| Findings::unknown(Reason::Coverage(why));
     if found.missing > 0 {
         return unknown(format!(
             "{} acknowledged messages are missing; {} indeterminate polls may have consumed them",
@@ -205,7 +205,7 @@ fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Checked {
             found.unconsumed
         ));
     }
-    Checked::valid()
+    Findings::valid()
 }
 
 pub(crate) fn has_log_operations(history: &History) -> bool {
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
     use crate::shared::assertions::*;
     use crate::shared::oracle;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         let history = script::history("log", text);

@@ -17,7 +17,15 @@ use crate::shared::constraints::{Before, Constraints};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation, ViolationKind,
+};
+
+const NO_ORDER: ViolationKind = ViolationKind::new(
+    "counters-grow-in-no-one-order",
+    "Counters grow in no one order",
+);
 
 const READS: &[&str] = &["read", "final-read"];
 const FUNCTIONS: &[&str] = &["read", "final-read", "inc", "increment"];
@@ -30,7 +38,7 @@ const ORDER: Param = Param {
             are allowed",
 };
 
-pub(crate) static MONOTONIC_COUNTERS: Property = Property {
+pub(crate) static MONOTONIC_COUNTERS: Property<Violation> = Property {
     name: "monotonic-counters",
     aliases: &[],
     promise: "Operations have a total order in which no counter decreases, consistent with real time \
@@ -62,7 +70,7 @@ pub(crate) static MONOTONIC_COUNTERS: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let mut observations = CounterObservations::of(history);
     let increments = history
         .ops_of(FUNCTIONS)
@@ -79,14 +87,14 @@ fn check(history: &History, budget: &Budget) -> Checked {
     let constraints =
         observations.build_order_constraints(ORDER.word(&history.header) == "realtime");
     let result = match constraints.find_cycle(budget) {
-        Ok(None) => Checked::valid(),
+        Ok(None) => Findings::valid(),
         Ok(Some(cycle)) => observations.explain(history, &cycle),
         Err(limit) => {
             let text = format!(
                 "searching {} operations for a cycle",
                 observations.ops.len()
             );
-            Checked::unknown(Reason::exhausted(limit, text))
+            Findings::unknown(Reason::exhausted(limit, text))
         }
     };
     result
@@ -209,7 +217,7 @@ impl<'h> CounterObservations<'h> {
         integer(response.get(self.names[counter as usize])?)
     }
 
-    fn explain(&self, history: &History, cycle: &[Before<Dependency>]) -> Checked {
+    fn explain(&self, history: &History, cycle: &[Before<Dependency>]) -> Findings {
         let is_op = |node: u32| (node as usize) < self.ops.len();
         let ops: Vec<(u32, Dependency)> = cycle
             .iter()
@@ -242,10 +250,8 @@ impl<'h> CounterObservations<'h> {
             reasons.push(format!("{more} more dependencies close the cycle"));
         }
         story.add_faults_within(history);
-        Checked::invalid(story.finish(format!(
-            "Counters grow in no one order: {}",
-            reasons.join(", but ")
-        )))
+        let summary = format!("{NO_ORDER}: {}", reasons.join(", but "));
+        Findings::invalid(story.violation(NO_ORDER, Subject::System, summary))
     }
 
     fn response(&self, op: u32) -> EventRef<'h> {
@@ -268,6 +274,7 @@ impl<'h> CounterObservations<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Checked;
     use crate::script;
     use crate::shared::assertions::*;
     use crate::shared::oracle;

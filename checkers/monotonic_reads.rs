@@ -4,9 +4,9 @@ use history::History;
 
 use crate::shared::property::Property;
 use crate::shared::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static MONOTONIC_READS: Property = Property {
+pub(crate) static MONOTONIC_READS: Property<Violation> = Property {
     name: "monotonic-reads",
     aliases: &[],
     promise: "Once a session has read a value of a key, it never reads an earlier one in that key's \
@@ -35,11 +35,11 @@ pub(crate) static MONOTONIC_READS: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     sessions::check_guarantee(history, budget, Guarantee::MonotonicReads)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &MONOTONIC_READS,
         history,
@@ -51,7 +51,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         MONOTONIC_READS.check(&script::history("register", text), &Budget::unlimited())

@@ -5,9 +5,9 @@ use history::History;
 use crate::shared::property::Property;
 use crate::shared::registers;
 use crate::shared::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static MONOTONIC_WRITES: Property = Property {
+pub(crate) static MONOTONIC_WRITES: Property<Violation> = Property {
     name: "monotonic-writes",
     aliases: &[],
     promise: "A session's writes to a key take effect in session order: no session reads a later one \
@@ -36,11 +36,11 @@ pub(crate) static MONOTONIC_WRITES: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     sessions::check_guarantee(history, budget, Guarantee::MonotonicWrites)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &MONOTONIC_WRITES,
         history,
@@ -52,7 +52,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         MONOTONIC_WRITES.check(&script::history("register", text), &Budget::unlimited())

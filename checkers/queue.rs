@@ -13,10 +13,16 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation, ViolationKind,
 };
 
-pub(crate) static QUEUE: Property = Property {
+const UNEXPECTED_ELEMENT: ViolationKind =
+    ViolationKind::new("unexpected-element", "Unexpected element");
+const DUPLICATE_DELIVERY: ViolationKind =
+    ViolationKind::new("duplicate-delivery-to", "Duplicate delivery to");
+
+pub(crate) static QUEUE: Property<Violation> = Property {
     name: "queue",
     aliases: &[],
     promise: "No element is delivered before its enqueue is invoked or, unless delivery is \
@@ -57,16 +63,16 @@ pub(crate) static QUEUE: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     ties::check(history, budget, |history| check_anomalies(history, None))
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     deliveries::violations_by_kind(history, budget, check_anomalies)
 }
 
 /// Checks for `only` one kind of anomaly or for all, taking the order of events as real-time order.
-fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
     let guarantees = DeliveryGuarantees::of(&history.header);
     let mut elements = Elements::of(history, FUNCTIONS);
     let mut counts: Vec<(u32, u32)> = Vec::new();
@@ -130,14 +136,14 @@ struct DeliveryFindings {
 }
 
 impl DeliveryFindings {
-    fn to_verdict(&self, history: &History, elements: &mut Elements) -> Checked {
+    fn to_verdict(&self, history: &History, elements: &mut Elements) -> Findings {
         let result = match &self.first {
             Some(invalid) => invalid.explain(history, elements),
             None if !self.tried => not_applicable("the history has no queue operations"),
             None if self.delivered == 0 => {
-                Checked::unknown(Reason::Coverage("nothing was delivered".to_owned()))
+                Findings::unknown(Reason::Coverage("nothing was delivered".to_owned()))
             }
-            None => Checked::valid(),
+            None => Findings::valid(),
         };
         result
             .count("enqueues", self.enqueues)
@@ -148,22 +154,29 @@ impl DeliveryFindings {
 }
 
 impl InvalidDelivery {
-    fn explain(&self, history: &History, elements: &mut Elements) -> Checked {
+    fn explain(&self, history: &History, elements: &mut Elements) -> Findings {
         let mut story = Story::default();
         deliveries::add_element_rows(&mut story, history, elements, self.element, self.event);
         story.add_faults_within(history);
         let who = words::who(history.event(self.event));
         let value = &self.value;
-        Checked::invalid(story.finish(if self.enqueued == 0 {
-            format!("Unexpected element: {value} was delivered to {who} and never enqueued before")
+        let kind = match self.enqueued {
+            0 => UNEXPECTED_ELEMENT,
+            _ => DUPLICATE_DELIVERY,
+        };
+        let summary = if self.enqueued == 0 {
+            format!(
+                "{UNEXPECTED_ELEMENT}: {value} was delivered to {who} and never enqueued before"
+            )
         } else {
             format!(
-                "Duplicate delivery to {who}: {value} was delivered {} times, but was enqueued at \
+                "{DUPLICATE_DELIVERY} {who}: {value} was delivered {} times, but was enqueued at \
                  most {}",
                 self.delivered,
                 format_occurrence_count(self.enqueued)
             )
-        }))
+        };
+        Findings::invalid(story.violation(kind, Subject::Value(value.clone()), summary))
     }
 }
 
@@ -178,7 +191,7 @@ fn format_occurrence_count(number: u32) -> String {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         QUEUE.check(&script::history("queue", text), &Budget::unlimited())

@@ -4,9 +4,9 @@ use history::History;
 
 use crate::shared::property::Property;
 use crate::shared::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static READ_YOUR_WRITES: Property = Property {
+pub(crate) static READ_YOUR_WRITES: Property<Violation> = Property {
     name: "read-your-writes",
     aliases: &[],
     promise: "After writing a key, a session reads that value or a later one in the key's write order.",
@@ -34,11 +34,11 @@ pub(crate) static READ_YOUR_WRITES: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     sessions::check_guarantee(history, budget, Guarantee::ReadYourWrites)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &READ_YOUR_WRITES,
         history,
@@ -50,7 +50,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         READ_YOUR_WRITES.check(&script::history("register", text), &Budget::unlimited())

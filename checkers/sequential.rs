@@ -17,9 +17,11 @@ use crate::shared::unknown::not_applicable;
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,
-    Metric, Reason, Situation, Verdict,
+    Budget, Checker, Declaration, Evidence, Example, Exhausted, Findings, Functions, Metric,
+    Reason, Situation, Subject, Verdict, Violation, ViolationKind,
 };
+
+const NO_ORDER: ViolationKind = ViolationKind::new("no-order-of-these", "No order of these");
 
 const SCOPE: Param = Param {
     name: "scope",
@@ -38,7 +40,7 @@ const WINDOW_FIRST: usize = 8;
 /// Counterexamples with more accesses are not minimized with `ddmin`.
 const SHRINKABLE_MAX: usize = 256;
 
-pub(crate) static SEQUENTIAL: Property = Property {
+pub(crate) static SEQUENTIAL: Property<Violation> = Property {
     name: "sequential",
     aliases: &["sequential-consistency"],
     promise: "Operations have a total order, consistent with session order, in which every read \
@@ -99,10 +101,10 @@ pub(crate) static SEQUENTIAL: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(reason) => return Checked::unknown(reason),
+        Err(reason) => return Findings::unknown(reason),
     };
     let mut choices = 0;
     let is_linearizable = registers.unwritten.is_none() && is_linearizable(history, budget);
@@ -111,7 +113,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     } else if registers.is_empty() {
         return not_applicable("no register was read or written");
     } else if is_linearizable {
-        Checked::valid()
+        Findings::valid()
     } else {
         check_registers(history, &registers, budget, &mut choices)
     };
@@ -121,7 +123,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
         .count("choices", choices)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &SEQUENTIAL,
         history,
@@ -146,7 +148,7 @@ enum Decision {
     /// A valid total order exists.
     Sequential,
     /// A causality violation rules out every order.
-    Causality(causality::Violation),
+    Causality(causality::Inconsistency),
     /// An exhaustive search found no order.
     NoOrder,
 }
@@ -182,7 +184,7 @@ fn check_registers(
     registers: &Registers,
     budget: &Budget,
     choices: &mut u64,
-) -> Checked {
+) -> Findings {
     let by_key = SCOPE.word(&history.header) == "key";
     let parts: Vec<Registers> = if by_key {
         let indices = registers.by_key();
@@ -207,7 +209,7 @@ fn check_registers(
                 } else {
                     "not decided".to_owned()
                 };
-                return Checked::unknown(Reason::exhausted(
+                return Findings::unknown(Reason::exhausted(
                     limit,
                     format!("{of}, {choices} choices tried"),
                 ));
@@ -215,14 +217,14 @@ fn check_registers(
         }
     }
     match registers.describe_ambiguity(history) {
-        Some(why) => Checked::unknown(Reason::Coverage(why)),
-        None => Checked::valid(),
+        Some(why) => Findings::unknown(Reason::Coverage(why)),
+        None => Findings::valid(),
     }
 }
 
 /// Shrinks a set of accesses that has no valid order, and builds the counterexample. Omitting
 /// accesses only removes constraints, provided that the writes of the remaining reads are kept.
-fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -> Checked {
+fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -> Findings {
     let fails_in = |part: &Registers, indices: &[u32]| {
         budget.spend(0).ok()?;
         let closed = part.with_observed_writes(indices);
@@ -258,10 +260,11 @@ fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -
         story.add(access.last_event(history), note);
     }
     story.add_faults_within(history);
-    let result = Checked::invalid(story.finish(format!(
-        "No order of these {} operations keeps that of each session and explains the reads",
+    let summary = format!(
+        "{NO_ORDER} {} operations keeps that of each session and explains the reads",
         small.len()
-    )));
+    );
+    let result = Findings::invalid(story.violation(NO_ORDER, Subject::System, summary));
     if small.len() > ROWS_MAX {
         result.note(format!(
             "of the {} operations, the last {ROWS_MAX} are shown",
@@ -310,6 +313,7 @@ fn shortest_failing_suffix(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Checked;
     use crate::script;
     use crate::shared::assertions::*;
 

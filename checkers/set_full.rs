@@ -16,9 +16,16 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
+    Subject, Violation, ViolationKind,
 };
+
+const DUPLICATE_ELEMENT: ViolationKind =
+    ViolationKind::new("duplicate-element", "Duplicate element");
+const UNEXPECTED_ELEMENT: ViolationKind =
+    ViolationKind::new("unexpected-element", "Unexpected element");
+const LOST_ELEMENT: ViolationKind = ViolationKind::new("lost-element", "Lost element");
+const STALE_READ: ViolationKind = ViolationKind::new("stale-read", "Stale read");
 
 const READS: &[&str] = &["read", "final-read"];
 
@@ -30,7 +37,7 @@ const STALE_READS: Param = Param {
     about: "whether a read may omit an element that is read later",
 };
 
-pub(crate) static SET_FULL: Property = Property {
+pub(crate) static SET_FULL: Property<Violation> = Property {
     name: "set-full",
     aliases: &[],
     promise: "An element, once acknowledged or read, never disappears permanently (or temporarily, if \
@@ -101,18 +108,18 @@ pub(crate) static SET_FULL: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     ties::check(history, budget, check_sets)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     let of_kind = |kind: usize| {
         ties::check(history, budget, |history| {
             let found = first_anomaly_of_each_kind(history)
                 .into_iter()
                 .nth(kind)
                 .flatten();
-            found.unwrap_or_else(Checked::valid)
+            found.unwrap_or_else(Findings::valid)
         })
     };
     (0..KINDS)
@@ -123,7 +130,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 const KINDS: usize = 4;
 
 /// The first lost, stale, unexpected and duplicated element.
-fn first_anomaly_of_each_kind(history: &History) -> [Option<Checked>; KINDS] {
+fn first_anomaly_of_each_kind(history: &History) -> [Option<Findings>; KINDS] {
     let mut sets = Sets::of(history);
     let reads = Reads::of(history, &mut sets);
     let mut found = SetFindings::default();
@@ -152,7 +159,7 @@ fn first_anomaly_of_each_kind(history: &History) -> [Option<Checked>; KINDS] {
 }
 
 /// Checks all sets, taking the order of events as real-time order.
-fn check_sets(history: &History) -> Checked {
+fn check_sets(history: &History) -> Findings {
     if !Removals::of(history).is_empty() {
         return not_applicable("the history removes elements; use `lost-writes`");
     }
@@ -477,7 +484,7 @@ impl<'h> SetFindings<'h> {
         by_node
     }
 
-    fn verdict(&self, history: &History, reads: &Reads<'h>, is_strict: bool) -> Checked {
+    fn verdict(&self, history: &History, reads: &Reads<'h>, is_strict: bool) -> Findings {
         if let Some(missing) = &self.first_lost {
             return missing.explain(history, reads, true);
         }
@@ -489,31 +496,32 @@ impl<'h> SetFindings<'h> {
         }
         if self.stable == 0 {
             let why = "no read returned an added element";
-            return Checked::unknown(Reason::Coverage(why.to_owned()));
+            return Findings::unknown(Reason::Coverage(why.to_owned()));
         }
-        Checked::valid()
+        Findings::valid()
     }
 }
 
 impl InvalidElement<'_> {
-    fn explain(&self, history: &History) -> Checked {
+    fn explain(&self, history: &History) -> Findings {
         let mut story = Story::default();
         let (who, value) = (words::who(self.read), &self.value);
-        let (title, what) = match self.is_duplicate {
-            true => ("Duplicate element", format!("{value} twice")),
+        let (kind, what) = match self.is_duplicate {
+            true => (DUPLICATE_ELEMENT, format!("{value} twice")),
             false => (
-                "Unexpected element",
+                UNEXPECTED_ELEMENT,
                 format!("{value}, which had not been added"),
             ),
         };
         story.add(self.read, format!("the read by {who} has {what}"));
         story.add_faults(history, 0..self.read.index());
-        Checked::invalid(story.finish(format!("{title}: the read by {who} has {what}")))
+        let summary = format!("{kind}: the read by {who} has {what}");
+        Findings::invalid(story.violation(kind, Subject::Value(value.clone()), summary))
     }
 }
 
 impl MissingElement<'_> {
-    fn explain(&self, history: &History, reads: &Reads<'_>, is_lost: bool) -> Checked {
+    fn explain(&self, history: &History, reads: &Reads<'_>, is_lost: bool) -> Findings {
         let mut story = Story::default();
         let known = history.event(self.known);
         let response = self.read.completion.unwrap_or(self.read.invoke);
@@ -547,13 +555,12 @@ impl MissingElement<'_> {
             "add" => format!("{value} was acknowledged to {who}"),
             _ => format!("{value} was read by {who}"),
         };
-        let title = match is_lost {
-            true => "Lost element",
-            false => "Stale read",
+        let kind = match is_lost {
+            true => LOST_ELEMENT,
+            false => STALE_READ,
         };
-        Checked::invalid(story.finish(format!(
-            "{title}: {how} and is missing from the later read by {reader}{on}"
-        )))
+        let summary = format!("{kind}: {how} and is missing from the later read by {reader}{on}");
+        Findings::invalid(story.violation(kind, Subject::Value(value), summary))
     }
 
     /// The formatted value of an element whose add was never acknowledged.
@@ -571,7 +578,7 @@ impl MissingElement<'_> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {
         SET_FULL.check(&script::history("set", text), &Budget::unlimited())

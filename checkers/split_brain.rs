@@ -29,13 +29,17 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason, Scope, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Scope,
+    Subject, Violation, ViolationKind, actors,
 };
+
+const SHARED_TERM: ViolationKind = ViolationKind::new("two-leaders-in", "Two leaders in");
+const LEADERS_AT_ONCE: ViolationKind =
+    ViolationKind::new("two-leaders-at-once", "Two leaders at once");
 
 const LEADERS_BOUND: &str = "overlapping_leaders_bound_ms";
 
-pub(crate) static SPLIT_BRAIN: Property = Property {
+pub(crate) static SPLIT_BRAIN: Property<Violation> = Property {
     name: "split-brain",
     aliases: &[],
     promise: "Each term has at most one leader (node or process); no node is elected in an old term \
@@ -107,7 +111,7 @@ pub(crate) static SPLIT_BRAIN: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let holds = Holds::of(history);
     let terms = Terms::of(history, &holds);
     let (observations, grants) = (terms.observations, holds.holds.len() as u64);
@@ -116,13 +120,13 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let rivals = ClaimOverlaps::of(history, &claims.claims);
     let found = find_violations(history, &terms, &claims, &rivals);
     let result = if let Some(first) = found.into_iter().next() {
-        Checked::invalid(first)
+        Findings::invalid(first)
     } else if let Some(reason) = unknown_reason(history, &terms, &claims, &rivals) {
-        Checked::unknown(reason)
+        Findings::unknown(reason)
     } else if observations == 0 && terms.first.is_empty() {
         not_applicable("no node reported a leader, and no leadership was granted with a term")
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     let believed = holder_overlap(history, &holds);
     claims
@@ -143,7 +147,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("overlapping_holders_episodes", believed.episodes)
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let terms = Terms::of(history, &Holds::of(history));
     let claims = Claims::of(history);
     let rivals = ClaimOverlaps::of(history, &claims.claims);
@@ -156,8 +160,8 @@ fn find_violations(
     terms: &Terms<'_>,
     claims: &Claims<'_>,
     rivals: &ClaimOverlaps<'_, '_>,
-) -> Vec<Counterexample> {
-    let mut all: Vec<Counterexample> = terms
+) -> Vec<Violation> {
+    let mut all: Vec<Violation> = terms
         .first_split_terms()
         .map(|split| split.explain(history))
         .collect();
@@ -319,7 +323,7 @@ struct SplitTerm<'h> {
 }
 
 impl SplitTerm<'_> {
-    fn explain(&self, history: &History) -> Counterexample {
+    fn explain(&self, history: &History) -> Violation {
         let (group, _, term) = self.term;
         let mut story = Story::default();
         let word = if group == TermSource::Token {
@@ -345,11 +349,12 @@ impl SplitTerm<'_> {
             TermSource::Observed => View::of(self.first).group_suffix(),
             TermSource::Granted | TermSource::Token => String::new(),
         };
-        story.finish(format!(
-            "Two leaders in {word} {term}: {} and {}{suffix}",
+        let summary = format!(
+            "{SHARED_TERM} {word} {term}: {} and {}{suffix}",
             name(self.first),
             name(self.second)
-        ))
+        );
+        story.violation(SHARED_TERM.of(word), Subject::System, summary)
     }
 }
 
@@ -401,7 +406,7 @@ impl<'h> Claims<'h> {
     }
 
     /// Adds a note about overlapping leadership claims, unless terms or a bound were checked.
-    fn add_overlap_note(&self, result: Checked, is_checked: bool) -> Checked {
+    fn add_overlap_note(&self, result: Findings, is_checked: bool) -> Findings {
         if self.overlap_total.episodes == 0 || is_checked {
             return result;
         }
@@ -412,7 +417,7 @@ impl<'h> Claims<'h> {
         ))
     }
 
-    fn explain(&self, history: &History, bound: u64) -> Counterexample {
+    fn explain(&self, history: &History, bound: u64) -> Violation {
         let (from, to) = self.overlap_total.longest;
         let lasted = |claim: &&Claim<'_>| {
             claim.first.key_id() == self.worst_group
@@ -430,12 +435,13 @@ impl<'h> Claims<'h> {
             story.add(claim.last, format!("{node} still claims leadership"));
         }
         story.add_faults_within(history);
-        story.finish(format!(
-            "Two leaders at once for {} (bound {}): {}{suffix}",
+        let summary = format!(
+            "{LEADERS_AT_ONCE} for {} (bound {}): {}{suffix}",
             words::span(to - from),
             words::span(bound),
             names.join(" and ")
-        ))
+        );
+        story.violation(LEADERS_AT_ONCE, Subject::System, summary)
     }
 }
 

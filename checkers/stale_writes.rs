@@ -25,11 +25,15 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason, Situation, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
+    Situation, Subject, Violation, ViolationKind, actors,
 };
 
-pub(crate) static STALE_WRITES: Property = Property {
+const STALE: ViolationKind = ViolationKind::new("stale", "Stale");
+const TOKEN_REUSED: ViolationKind = ViolationKind::new("fencing-token", "Fencing token");
+const TOKENS_WENT_BACK: ViolationKind = ViolationKind::new("fencing-tokens", "Fencing tokens");
+
+pub(crate) static STALE_WRITES: Property<Violation> = Property {
     name: "stale-writes",
     aliases: &["fencing"],
     promise: "A protected resource never accepts a fencing token after a larger one, and successive \
@@ -85,22 +89,22 @@ pub(crate) static STALE_WRITES: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     ties::check(history, budget, |history| check_fencing(history, None))
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     let meanings = history.meanings();
     let guarded = history
         .ops()
         .filter(|op| meanings[op.invoke.f_id() as usize] == Meaning::Guarded);
     let functions: BTreeSet<&str> = guarded.map(|op| op.f()).collect();
-    let stale = functions.into_iter().map(Violation::StaleWrite);
+    let stale = functions.into_iter().map(Anomaly::StaleWrite);
     stale
         .chain([
-            Violation::TokenRepeated,
-            Violation::TokenDecreased,
-            Violation::Ungranted,
+            Anomaly::TokenRepeated,
+            Anomaly::TokenDecreased,
+            Anomaly::Ungranted,
         ])
         .map(|kind| {
             ties::check(history, budget, |history| {
@@ -113,7 +117,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 
 /// The kinds of violation; each has its own fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Violation<'f> {
+enum Anomaly<'f> {
     /// A call of this function was accepted with a stale fencing token.
     StaleWrite(&'f str),
     TokenRepeated,
@@ -124,7 +128,7 @@ enum Violation<'f> {
 
 /// Checks for `only` one kind of violation or for all, taking the order of events as real-time
 /// order.
-fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
+fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> Findings {
     if fencing::declared_fencing(&history.header) == Some(false) {
         return not_applicable("the locks have no fencing tokens");
     }
@@ -154,11 +158,11 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
     stale.dedup_by_key(|found| found.op.invoke.index());
     let mut disorder = out_of_order_grants(&grants);
     if let Some(kind) = only {
-        stale.retain(|found| kind == Violation::StaleWrite(found.op.f()));
+        stale.retain(|found| kind == Anomaly::StaleWrite(found.op.f()));
         disorder.retain(|(first, second)| match kind {
-            Violation::StaleWrite(_) | Violation::Ungranted => false,
-            Violation::TokenRepeated => first.token == second.token,
-            Violation::TokenDecreased => first.token != second.token,
+            Anomaly::StaleWrite(_) | Anomaly::Ungranted => false,
+            Anomaly::TokenRepeated => first.token == second.token,
+            Anomaly::TokenDecreased => first.token != second.token,
         });
     }
     let accepted = writes
@@ -193,7 +197,7 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
         ))
     };
     let without_lock = || {
-        only.is_none_or(|kind| kind == Violation::Ungranted)
+        only.is_none_or(|kind| kind == Anomaly::Ungranted)
             .then(|| ungranted::check_accepted_writes(history, &writes, &grants))?
     };
     let found = explain_most_severe(history, &grants, &stale, &disorder).or_else(without_lock);
@@ -206,16 +210,16 @@ fn check_fencing(history: &History, only: Option<Violation<'_>>) -> Checked {
     } else if let Some(why) =
         describe_suspect().or_else(|| undecided::describe_misnumbered_grant(history, &holds))
     {
-        Checked::unknown(Reason::Coverage(why))
+        Findings::unknown(Reason::Coverage(why))
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     let notes = sequences.keys_with_invalid_seq().map(|key| {
         let of = words::of_key(history, key);
         format!("the `seq` numbers{of} contradict real time or repeat, and were not used")
     });
     notes
-        .fold(result, Checked::note)
+        .fold(result, Findings::note)
         .count("guarded_ok", accepted.count() as u64)
         .count("stale_accepted", stale.len() as u64)
         .count("stale_refused", refused as u64)
@@ -234,7 +238,7 @@ fn explain_most_severe(
     grants: &[&Hold<'_>],
     stale: &[StaleWrite<'_>],
     disorder: &[(&Hold<'_>, &Hold<'_>)],
-) -> Option<Checked> {
+) -> Option<Findings> {
     let faults = InForce::of(history);
     let worst = gravest(stale, |found| {
         let (since, now) = (found.since, found.event.time());
@@ -294,7 +298,11 @@ fn out_of_order_grants<'a, 'h>(grants: &[&'a Hold<'h>]) -> Vec<(&'a Hold<'h>, &'
     found
 }
 
-fn explain_stale_write(history: &History, grants: &[&Hold<'_>], found: &StaleWrite<'_>) -> Checked {
+fn explain_stale_write(
+    history: &History,
+    grants: &[&Hold<'_>],
+    found: &StaleWrite<'_>,
+) -> Findings {
     let mut story = Story::default();
     let on = words::on_key(history, found.op.key_id().unwrap_or(NONE));
     let (old, new) = (found.token, found.newer.token);
@@ -358,10 +366,12 @@ fn explain_stale_write(history: &History, grants: &[&Hold<'_>], found: &StaleWri
         true => format!("under grant {old} after one under grant {new}"),
         false => format!("with fencing token {old} after token {new}"),
     };
-    Checked::invalid(story.finish(format!("Stale {what} accepted: {who} {action} {under}")))
+    let kind = STALE.of(&format!("{what} accepted"));
+    let summary = format!("{STALE} {what} accepted: {who} {action} {under}");
+    Findings::invalid(story.violation(kind, Subject::key(history, found.op.key_id()), summary))
 }
 
-fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> Checked {
+fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> Findings {
     let mut story = Story::default();
     let on = words::on_key(history, second.key);
     let (before, after) = (words::number(first.token), words::number(second.token));
@@ -382,19 +392,21 @@ fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -
         format!("{} gets it with token{after}", words::who(second.granted)),
     );
     story.add_faults(history, first.granted.index()..second.granted.index());
-    Checked::invalid(story.finish(if same {
+    let kind = if same { TOKEN_REUSED } else { TOKENS_WENT_BACK };
+    let summary = if same {
         format!(
-            "Fencing token{after}{on} granted twice: to {} and to {}",
+            "{TOKEN_REUSED}{after}{on} granted twice: to {} and to {}",
             words::who(first.granted),
             words::who(second.granted)
         )
     } else {
         format!(
-            "Fencing tokens{on} went back: {} got{after} after {} got{before}",
+            "{TOKENS_WENT_BACK}{on} went back: {} got{after} after {} got{before}",
             words::who(second.granted),
             words::who(first.granted)
         )
-    }))
+    };
+    Findings::invalid(story.violation(kind, Subject::key(history, second.key), summary))
 }
 
 #[cfg(test)]

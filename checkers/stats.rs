@@ -10,13 +10,14 @@ use verdict::params::{Param, Takes};
 
 use crate::shared::property::Property;
 use crate::{
-    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason, Scope,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope,
+    Violation,
 };
 
 const MIN_OK: &str = "min_ok_per_function";
 const MIN_SHARE: &str = "min_ok_percent";
 
-pub(crate) static STATS: Property = Property {
+pub(crate) static STATS: Property<Violation> = Property {
     name: "stats",
     aliases: &[],
     promise: "Every invoked function has enough successful operations.",
@@ -57,7 +58,7 @@ pub(crate) static STATS: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let mut by_function: BTreeMap<&str, [u64; 3]> = BTreeMap::new();
     for op in history.ops() {
         let outcome = match op.outcome() {
@@ -69,11 +70,11 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     }
     let shortfalls = describe_shortfalls(history, &by_function);
     let mut result = if by_function.is_empty() {
-        Checked::unknown(Reason::Coverage("no operations were invoked".to_owned()))
+        Findings::unknown(Reason::Coverage("no operations were invoked".to_owned()))
     } else if shortfalls.is_empty() {
-        Checked::valid()
+        Findings::valid()
     } else {
-        Checked::unknown(Reason::Coverage(shortfalls.join("; ")))
+        Findings::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
     for (name, outcome) in [("ok", 0), ("fail", 1), ("info", 2)] {
         let sum = by_function.values().map(|counts| counts[outcome]).sum();
@@ -111,7 +112,7 @@ fn describe_shortfalls(history: &History, by_function: &BTreeMap<&str, [u64; 3]>
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, Verdict, script};
+    use crate::{Checked, Checker, Verdict, script};
 
     fn check_with_params(params: &str) -> Checked {
         let text = r#"

@@ -12,13 +12,20 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation, ViolationKind,
 };
+
+const UNEXPECTED_ELEMENT: ViolationKind =
+    ViolationKind::new("unexpected-element", "Unexpected element");
+const DUPLICATE_DELIVERY: ViolationKind =
+    ViolationKind::new("duplicate-delivery", "Duplicate delivery");
+const LOST_ELEMENT: ViolationKind = ViolationKind::new("lost-element", "Lost element");
 
 /// Errors of a `dequeue` that found the queue empty.
 const EMPTY: &[&str] = &["empty", "exhausted"];
 
-pub(crate) static TOTAL_QUEUE: Property = Property {
+pub(crate) static TOTAL_QUEUE: Property<Violation> = Property {
     name: "total-queue",
     aliases: &[],
     promise: "Every element whose enqueue was acknowledged is delivered, unless delivery is \
@@ -76,16 +83,16 @@ pub(crate) static TOTAL_QUEUE: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     ties::check(history, budget, |history| check_anomalies(history, None))
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     deliveries::violations_by_kind(history, budget, check_anomalies)
 }
 
 /// Checks for `only` one kind of anomaly or for all, taking the order of events as real-time order.
-fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
     let guarantees = DeliveryGuarantees::of(&history.header);
     let mut queues = queue_states(history);
     let mut elements = Elements::of(history, FUNCTIONS);
@@ -276,13 +283,13 @@ fn verdict_without_violation(
     history: &History,
     guarantees: DeliveryGuarantees,
     sums: &QueueTotals,
-) -> Checked {
+) -> Findings {
     if history.ops_of(&["enqueue"]).next().is_none() {
         return not_applicable("nothing was enqueued");
     }
     if sums.acknowledged == 0 && sums.delivered == 0 {
         let nothing = "no enqueue was acknowledged and nothing was delivered";
-        return Checked::unknown(Reason::Coverage(nothing.to_owned()));
+        return Findings::unknown(Reason::Coverage(nothing.to_owned()));
     }
     let mut reasons = Vec::new();
     if guarantees.no_loss && sums.unaccounted > 0 {
@@ -298,8 +305,8 @@ fn verdict_without_violation(
         ));
     }
     match reasons.is_empty() {
-        true => Checked::valid(),
-        false => Checked::unknown(Reason::Coverage(reasons.join("; "))),
+        true => Findings::valid(),
+        false => Findings::unknown(Reason::Coverage(reasons.join("; "))),
     }
 }
 
@@ -308,19 +315,24 @@ fn explain_excess_delivery(
     elements: &mut Elements,
     element: usize,
     account: ElementCounts,
-) -> Checked {
+) -> Findings {
     let mut story = Story::default();
     let mut value = String::new();
     let last = last_delivery_index(history, elements, element, &mut value);
     deliveries::add_element_rows(&mut story, history, elements, element, last);
     story.add_faults_within(history);
-    Checked::invalid(story.finish(match account.enqueued {
-        0 => format!("Unexpected element: {value} was delivered and never enqueued"),
+    let kind = match account.enqueued {
+        0 => UNEXPECTED_ELEMENT,
+        _ => DUPLICATE_DELIVERY,
+    };
+    let summary = match account.enqueued {
+        0 => format!("{UNEXPECTED_ELEMENT}: {value} was delivered and never enqueued"),
         enqueued => format!(
-            "Duplicate delivery: {value} was enqueued at most {enqueued} times and delivered {} times",
+            "{DUPLICATE_DELIVERY}: {value} was enqueued at most {enqueued} times and delivered {} times",
             account.delivered
         ),
-    }))
+    };
+    Findings::invalid(story.violation(kind, Subject::Value(value), summary))
 }
 
 /// The event index of an element's last delivery. Stores the formatted element in `name`.
@@ -351,7 +363,7 @@ fn explain_loss(
     elements: &mut Elements,
     queue: &Queue,
     element: usize,
-) -> Checked {
+) -> Findings {
     let mut story = Story::default();
     let end = queue.emptied.unwrap_or(0);
     let enqueues_element = |op: &Op<'_>, elements: &mut Elements| {
@@ -377,16 +389,17 @@ fn explain_loss(
             queue.missing
         ),
     };
-    Checked::invalid(story.finish(format!(
-        "Lost element: the enqueue of {value} was acknowledged, and it was never delivered{others}"
-    )))
+    let summary = format!(
+        "{LOST_ELEMENT}: the enqueue of {value} was acknowledged, and it was never delivered{others}"
+    );
+    Findings::invalid(story.violation(LOST_ELEMENT, Subject::Value(value), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         TOTAL_QUEUE.check(&script::history("queue", text), &Budget::unlimited())

@@ -7,9 +7,14 @@ use crate::ident::Ident;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject, Violation,
+    ViolationKind,
+};
 
-pub(crate) static UNIQUE_IDS: Property = Property {
+const DUPLICATE_ID: ViolationKind = ViolationKind::new("duplicate-id", "Duplicate ID");
+
+pub(crate) static UNIQUE_IDS: Property<Violation> = Property {
     name: "unique-ids",
     aliases: &[],
     promise: "Every `generate` returns a unique id.",
@@ -33,7 +38,7 @@ pub(crate) static UNIQUE_IDS: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let mut first_by_id: FxHashMap<Ident, Op<'_>> = FxHashMap::default();
     let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) = (0, 0, 0, 0, 0);
@@ -56,7 +61,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         return not_applicable("no id was requested");
     }
     let result = match duplicate {
-        None => Checked::valid(),
+        None => Findings::valid(),
         Some((first, second)) => explain_duplicate_id(history, first, second),
     };
     result
@@ -66,7 +71,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("unanswered", unanswered)
 }
 
-fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
+fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> Findings {
     let mut story = Story::default();
     let id = second.output().map_or_else(String::new, words::value);
     let mut end = 0;
@@ -76,11 +81,12 @@ fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> Che
         end = end.max(event.index());
     }
     story.add_faults(history, first.invoke.index()..end);
-    Checked::invalid(story.finish(format!(
-        "Duplicate ID: {id} was given to {} and to {}",
+    let summary = format!(
+        "{DUPLICATE_ID}: {id} was given to {} and to {}",
         words::who(first.invoke),
         words::who(second.invoke)
-    )))
+    );
+    Findings::invalid(story.violation(DUPLICATE_ID, Subject::Value(id), summary))
 }
 
 #[cfg(test)]
@@ -88,7 +94,7 @@ mod tests {
     use super::*;
     use crate::shared::assertions::*;
     use crate::shared::oracle;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         UNIQUE_IDS.check(&script::history("ids", text), &Budget::unlimited())

@@ -9,7 +9,12 @@ use crate::actors::{Actors, THREADS};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
+use crate::{
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation, ViolationKind,
+};
+
+const HERD_EFFECT: ViolationKind = ViolationKind::new("herd-effect", "Herd effect");
 
 const LIMIT: Param = Param {
     name: "max_wake_ups",
@@ -21,7 +26,7 @@ const LIMIT: Param = Param {
 /// How many wake-ups a counterexample shows.
 const SHOWN: usize = 5;
 
-pub(crate) static WAKE_UPS: Property = Property {
+pub(crate) static WAKE_UPS: Property<Violation> = Property {
     name: "wake-ups",
     aliases: &[],
     promise: "A failover wakes no more waiting candidates than the limit.",
@@ -60,7 +65,7 @@ pub(crate) static WAKE_UPS: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let actors = Actors::of(history);
     let mut candidates = BTreeSet::new();
     let mut departures: BTreeMap<(u32, i64), Vec<EventRef<'_>>> = BTreeMap::new();
@@ -92,11 +97,11 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         Some((&(_, token), woken)) if woken.len() as u64 > limit => {
             explain_excess_wake_ups(token, woken, limit)
         }
-        _ if candidates <= limit => Checked::unknown(Reason::Coverage(format!(
+        _ if candidates <= limit => Findings::unknown(Reason::Coverage(format!(
             "too few candidates waited ({candidates}) to exceed `max_wake_ups` ({limit}); lower \
              it, or use more `processes`"
         ))),
-        _ => Checked::valid(),
+        _ => Findings::valid(),
     };
     result
         .count("candidates", candidates)
@@ -115,15 +120,16 @@ fn election_and_token(op: Op<'_>) -> Option<(u32, i64)> {
     Some((op.key_id().unwrap_or(NONE), token))
 }
 
-fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> Checked {
+fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> Findings {
     let mut story = Story::default();
     for &event in woken.iter().take(SHOWN) {
         story.add(event, format!("{} wakes up", words::who(event)));
     }
-    Checked::invalid(story.finish(format!(
-        "Herd effect: {} wake-ups after the candidate with token {token} left; the limit is {limit}",
+    let summary = format!(
+        "{HERD_EFFECT}: {} wake-ups after the candidate with token {token} left; the limit is {limit}",
         woken.len()
-    )))
+    );
+    Findings::invalid(story.violation(HERD_EFFECT, Subject::System, summary))
 }
 
 #[cfg(test)]

@@ -22,14 +22,15 @@ use verdict::params::{Param, Takes};
 use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Violation,
 };
 
-use guarantees::{Expected, GUARANTEES, Guarantee, GuaranteeFindings, Violation};
+use guarantees::{Breach, Expected, GUARANTEES, Guarantee, GuaranteeFindings};
 use stream::{Commits, ItemKind, Stream, key_and_value, streams};
 use writes::Writes;
 
-pub(crate) static WATCH: Property = Property {
+pub(crate) static WATCH: Property<Violation> = Property {
     name: "watch",
     aliases: &[],
     promise: "A watcher receives changes in revision order, once each and without gaps, even across \
@@ -119,11 +120,11 @@ pub(crate) static WATCH: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     check_watches(history, budget).0
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     check_watches(history, budget).1
 }
 
@@ -132,7 +133,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 struct GuaranteeTotals<'s> {
     count: u64,
     is_exercised: bool,
-    first: Option<(&'s Stream, Violation)>,
+    first: Option<(&'s Stream, Breach)>,
 }
 
 impl<'s> GuaranteeTotals<'s> {
@@ -146,21 +147,24 @@ impl<'s> GuaranteeTotals<'s> {
 }
 
 /// The result, and the first violation of each guarantee, earliest first.
-fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexample>) {
+fn check_watches(history: &History, budget: &Budget) -> (Findings, Vec<Violation>) {
     let known = Commits::of(history);
     let writes = Writes::of(history);
     let all = streams(history);
     let events: usize = all.iter().map(Stream::event_count).sum();
     if events == 0 {
         let reason = Reason::NotApplicable("no watcher saw an event".to_owned());
-        return (Checked::unknown(reason), Vec::new());
+        return (Findings::unknown(reason), Vec::new());
     }
     let mut totals: [GuaranteeTotals<'_>; GUARANTEES.len()] = Default::default();
     let mut at_end = 0;
     for (index, stream) in all.iter().enumerate() {
         if let Err(limit) = budget.spend((GUARANTEES.len() * stream.items.len()) as u64) {
             let text = format!("{index} of {} streams checked", all.len());
-            return (Checked::unknown(Reason::exhausted(limit, text)), Vec::new());
+            return (
+                Findings::unknown(Reason::exhausted(limit, text)),
+                Vec::new(),
+            );
         }
         let expected = Expected {
             revisions: &known.expected_revisions(history, stream),
@@ -185,7 +189,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
     let misread = is_run.then(|| old_reads::find_wrong_old_read(history));
     let silent = (is_run && history.header.follows(Rule::SILENT_WATCHES))
         .then(|| silence::find_silent_watch(history));
-    let violations: Vec<Counterexample> = broken
+    let violations: Vec<Violation> = broken
         .into_iter()
         .map(|(guarantee, (stream, violation))| {
             explain_violation(history, guarantee, stream, violation)
@@ -195,14 +199,14 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         .chain(silent.flatten())
         .collect();
     let mut result = match violations.first() {
-        Some(first) => Checked::invalid(first.clone()),
+        Some(first) => Findings::invalid(first.clone()),
         None if is_run => (describe_malformed_event(history, &all)
             .or_else(|| silence::describe_ambiguous_silence(history))
             .or_else(|| end_marker::describe_undelivered_marker(history)))
-        .map_or_else(Checked::valid, |why| {
-            Checked::unknown(Reason::Coverage(why))
+        .map_or_else(Findings::valid, |why| {
+            Findings::unknown(Reason::Coverage(why))
         }),
-        None => Checked::valid(),
+        None => Findings::valid(),
     };
     if known.is_empty() {
         result = result.note("no committed revision is known: completeness was not checked");
@@ -244,8 +248,8 @@ fn explain_violation(
     history: &History,
     guarantee: &Guarantee,
     stream: &Stream,
-    violation: &Violation,
-) -> Counterexample {
+    violation: &Breach,
+) -> Violation {
     let mut story = Story::default();
     let event = history.event(violation.item.event as usize);
     let who = words::who(event);
@@ -277,10 +281,12 @@ fn explain_violation(
     story.add(event, note);
     let from = before.map_or(0, |before| before.event as usize);
     story.add_faults(history, from..event.index());
-    let mut counterexample = story.finish(format!(
+    let summary = format!(
         "{}: {who} {}, which violates {}: \"{}\" ({})",
-        guarantee.title, violation.words, guarantee.name, guarantee.promise, guarantee.source
-    ));
+        guarantee.kind, violation.words, guarantee.name, guarantee.promise, guarantee.source
+    );
+    let mut counterexample =
+        story.violation(guarantee.kind.clone(), Subject::client(event), summary);
     if let Some(revision) = violation.missed {
         missed_write::add_missed_write(&mut counterexample, history, stream.key, revision);
     }

@@ -5,9 +5,9 @@ use history::History;
 use crate::shared::property::Property;
 use crate::shared::registers;
 use crate::shared::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static WRITES_FOLLOW_READS: Property = Property {
+pub(crate) static WRITES_FOLLOW_READS: Property<Violation> = Property {
     name: "writes-follow-reads",
     aliases: &[],
     promise: "A write is ordered after any value of that key its session read earlier: no session reads \
@@ -37,11 +37,11 @@ pub(crate) static WRITES_FOLLOW_READS: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     sessions::check_guarantee(history, budget, Guarantee::WritesFollowReads)
 }
 
-fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     Vec::from_iter(sessions::recheck_without_unwritten_reads(
         &WRITES_FOLLOW_READS,
         history,
@@ -53,7 +53,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 mod tests {
     use super::*;
     use crate::shared::assertions::*;
-    use crate::{Checker, script};
+    use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {
         WRITES_FOLLOW_READS.check(&script::history("register", text), &Budget::unlimited())

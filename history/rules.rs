@@ -43,4 +43,6 @@ rules! {
     4 FAR_OUTAGES            "Neither a suspended bound nor a busy host hides a gap far beyond it."
     4 STARTING_SERVERS       "A restarted server counts toward a majority once it answers."
     4 FORMER_OWNERS          "A lock must not accept its former owner after another's hold."
+    4 TYPED_FINGERPRINTS     "A fingerprint comes from the kind of violation, not from its summary."
+    4 REPEATED_WRITES        "A write that was applied twice is not a lost write."
 }

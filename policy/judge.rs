@@ -47,6 +47,9 @@ pub fn judge(
     run: &RunStatus<'_>,
 ) -> Judgement {
     Known::mark(&mut properties, run.known, run.day);
+    if let Some(history) = history {
+        Known::mark_by_summary(&mut properties, run.known, run.day, history);
+    }
     let at = properties
         .iter()
         .position(|property| property.name == "coverage");

@@ -1,32 +1,25 @@
 //! Fingerprints, which identify the same violation across runs.
 //!
-//! A fingerprint is the property and the kind of violation: `split-brain:two-leaders-at-once`. A
-//! counterexample's summary begins with its kind, so the fingerprint takes the words before the
-//! first one that varies between runs: a number, node, client or key. If that leaves nothing, it
-//! uses the functions that the summary names: `linearizable:read+write`.
+//! A fingerprint is the property, the kind of violation and, for some kinds, a detail:
+//! `split-brain:two-leaders-at-once`, `crash:unexpected-exit-of-db:signal-11`.
 
-use std::collections::BTreeSet;
+use checkers::{Counterexample, Violation, prose};
+use history::{History, Rule};
 
-use checkers::{Counterexample, log_pattern};
-use history::{History, Process, Rule};
-
-/// Filler words that are dropped from the end of a fingerprint.
-const FILLER_WORDS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "the", "with"];
-/// Words that introduce a name or number, which varies between runs.
-const BEFORE_NAMES: &[&str] = &["key", "process"];
-
-/// The fingerprint of a violation of this property.
-pub fn fingerprint(property: &str, counterexample: &Counterexample, history: &History) -> String {
-    let kind = violation_kind(&counterexample.summary, history);
-    let suffix = if kind.is_empty() {
-        Vec::from_iter(functions_in_summary(counterexample, history)).join("+")
-    } else {
-        kind
-    };
-    match suffix.as_str() {
-        "" => property.to_owned(),
-        suffix => format!("{property}:{suffix}"),
+/// The fingerprint of a violation of this property. Without a kind, or in a run that predates
+/// kinds, it is the [`precise_fingerprint`].
+pub fn violation_fingerprint(property: &str, violation: &Violation, history: &History) -> String {
+    match &violation.kind {
+        Some(kind) if history.header.follows(Rule::TYPED_FINGERPRINTS) => {
+            refine(kind.fingerprint(property), violation.detail.clone())
+        }
+        _ => precise_fingerprint(property, &violation.clone().into(), history),
     }
+}
+
+/// The fingerprint that a counterexample's summary suggests.
+pub fn fingerprint(property: &str, counterexample: &Counterexample, history: &History) -> String {
+    prose::kind(counterexample, history).fingerprint(property)
 }
 
 /// The [`fingerprint`], refined by the normalized log line, the exit status, or the rest of a custom
@@ -36,21 +29,12 @@ pub fn precise_fingerprint(
     counterexample: &Counterexample,
     history: &History,
 ) -> String {
-    const SHOWN_CHARS: usize = 80;
-    let detail = match property {
-        "log-pattern" => log_pattern::matched_line(counterexample).map(log_pattern::normalize),
-        "crash" => counterexample
-            .summary
-            .rsplit_once(": ")
-            .map(|(_, how)| slug(how)),
-        _ if checkers::find(property).is_none()
-            && history.header.follows(Rule::CUSTOM_FINGERPRINTS) =>
-        {
-            Some(normalize_custom_message(&counterexample.summary, history))
-        }
-        _ => None,
-    };
     let coarse = fingerprint(property, counterexample, history);
+    refine(coarse, prose::detail(property, counterexample, history))
+}
+
+fn refine(coarse: String, detail: Option<String>) -> String {
+    const SHOWN_CHARS: usize = 80;
     match detail.filter(|detail| !detail.is_empty()) {
         None => coarse,
         Some(detail) if detail.chars().count() <= SHOWN_CHARS => format!("{coarse}:{detail}"),
@@ -59,89 +43,6 @@ pub fn precise_fingerprint(
             crate::results::digest_of(detail.as_bytes())
         ),
     }
-}
-
-/// The words of a custom checker's message after its [`violation_kind`], without numbers, ids and
-/// names. Lines that differ only in those count once, in any order.
-fn normalize_custom_message(message: &str, history: &History) -> String {
-    let is_fixed = |word: &&str| {
-        !word.contains(|c: char| c.is_ascii_digit()) && !is_node_client_or_key(word, history)
-    };
-    let wording = |line: &str| {
-        let words = line
-            .split_whitespace()
-            .map(|word| word.trim_matches(|c: char| !c.is_alphanumeric()));
-        slug(&words.filter(is_fixed).collect::<Vec<_>>().join(" "))
-    };
-    let lines: BTreeSet<String> = message.lines().map(wording).collect();
-    let whole = slug(&Vec::from_iter(lines).join(" "));
-    let rest = whole
-        .strip_prefix(&violation_kind(message, history))
-        .filter(|rest| rest.is_empty() || rest.starts_with('-'));
-    slug(rest.unwrap_or(&whole))
-}
-
-/// The kind of violation: the summary's words before the first one that varies between runs.
-fn violation_kind(summary: &str, history: &History) -> String {
-    // A quoted pattern comes from the configuration, so it is the same in every run.
-    if let Some((title, rest)) = summary.split_once(" `")
-        && let Some((pattern, _)) = rest.split_once('`')
-    {
-        return slug(&format!("{title} {pattern}"));
-    }
-    let title = summary.split(": ").next().unwrap_or_default();
-    let words = title.split_whitespace().take_while(|word| {
-        let word = word.trim_matches(|c: char| !c.is_alphanumeric());
-        !word.starts_with(|c: char| c.is_ascii_digit())
-            && !word.is_empty()
-            && !BEFORE_NAMES.contains(&word)
-            && !is_node_client_or_key(word, history)
-    });
-    let mut words: Vec<&str> = words.collect();
-    while words.last().is_some_and(|word| FILLER_WORDS.contains(word)) {
-        words.pop();
-    }
-    slug(&words.join(" "))
-}
-
-fn is_node_client_or_key(word: &str, history: &History) -> bool {
-    let clients = history.header.params.get("clients");
-    let mut clients = clients
-        .and_then(|clients| clients.as_object())
-        .into_iter()
-        .flatten();
-    let ids = |count| (0..count).filter_map(|id| u32::try_from(id).ok());
-    let is_process = |id| matches!(history.process_name(id), Process::Name(name) if name == word);
-    checkers::servers(history).contains(&word)
-        || clients.any(|(_, client)| client == word)
-        || ids(history.process_count()).any(is_process)
-        || ids(history.key_count()).any(|id| history.key_value(id).as_str() == Some(word))
-}
-
-/// The client functions that occur in both the counterexample's events and its summary.
-fn functions_in_summary<'h>(
-    counterexample: &Counterexample,
-    history: &'h History,
-) -> BTreeSet<&'h str> {
-    let events = counterexample
-        .rows
-        .iter()
-        .filter(|row| row.event < history.len());
-    let events = events.map(|row| history.event(row.event));
-    let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
-    let words = counterexample.summary.split_whitespace();
-    let is_named = |f: &&str| words.clone().any(|word| word == *f);
-    of_clients.map(|event| event.f()).filter(is_named).collect()
-}
-
-/// Converts text to lowercase words joined by single dashes.
-fn slug(text: &str) -> String {
-    let words = text.split(|c: char| !c.is_alphanumeric());
-    let words: Vec<String> = words
-        .filter(|word| !word.is_empty())
-        .map(str::to_lowercase)
-        .collect();
-    words.join("-")
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //! | [`index::render`], [`index::markdown`] | a suite on one page, related cells side by side |
 //! | [`terminal::suite`], [`terminal::properties`], [`terminal::story`] | tables and counterexamples for a terminal |
 //! | [`sentence()`] | the outcome of a run in one sentence |
-//! | [`fingerprint()`] | whether two runs show the same violation |
+//! | [`violation_fingerprint`] | whether two runs show the same violation |
 //! | [`Label`] | the outcome in a word or two |
 //! | [`result::Exit`] | the exit code that CI sees |
 //! | [`night`] | a stored suite run, and its machine-readable summaries |
@@ -60,7 +60,7 @@ pub mod trends;
 #[cfg(test)]
 mod fixtures;
 
-pub use fingerprint::{fingerprint, precise_fingerprint};
+pub use fingerprint::{fingerprint, precise_fingerprint, violation_fingerprint};
 pub use label::Label;
 pub use sentence::sentence;
 pub use text::{format_thousands, plural, printable};

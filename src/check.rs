@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checkers::{Budget, Checked, Checker, Reason};
+use checkers::{Budget, Checker, Findings, Reason};
 use history::clock::Clock;
 use history::{Header, History};
 use policy::{Expect, Judgement, Property, RunStatus};
@@ -113,8 +113,8 @@ fn run_checker(
     requested: &[&dyn Checker],
     history: &History,
     budget: &Budget,
-) -> Vec<Checked> {
-    let mut first = checkers::run_beside(checker, requested, history, budget);
+) -> Vec<Findings> {
+    let mut first = checkers::findings_beside(checker, requested, history, budget);
     let Some(found) = first
         .counterexample
         .take_if(|_| history.header.asserts.is_some())
@@ -122,16 +122,16 @@ fn run_checker(
         return vec![first];
     };
     let mut violations = match checker.name() {
-        "linearizable" => checkers::register_anomalies(history),
+        "linearizable" => checkers::register_violations(history),
         _ => Vec::new(),
     };
     if violations.is_empty() {
         violations.push(found);
-        violations.extend(checker.violations(history, budget));
+        violations.extend(checker.typed_violations(history, budget));
     }
     let mut seen = BTreeSet::new();
     violations.retain(|violation| {
-        seen.insert(report::precise_fingerprint(
+        seen.insert(report::violation_fingerprint(
             checker.name(),
             violation,
             history,
@@ -140,7 +140,7 @@ fn run_checker(
     let mut violations = violations.into_iter();
     first.counterexample = violations.next();
     std::iter::once(first)
-        .chain(violations.map(Checked::invalid))
+        .chain(violations.map(Findings::invalid))
         .collect()
 }
 
@@ -174,11 +174,11 @@ pub async fn run_checkers(
     for (checker, task, watchdog) in running {
         let (checked, took) = match tokio::time::timeout_at(deadline, task).await {
             Ok(Ok(done)) => done,
-            Ok(Err(error)) => (vec![Checked::unknown(Reason::Bug(error.to_string()))], 0),
+            Ok(Err(error)) => (vec![Findings::unknown(Reason::Bug(error.to_string()))], 0),
             // The thread is abandoned. It exits at its next budget check, or with the process.
             Err(_) => {
                 let why = "time limit reached; no violation found so far".to_owned();
-                (vec![Checked::unknown(Reason::Budget(why))], clock.now())
+                (vec![Findings::unknown(Reason::Budget(why))], clock.now())
             }
         };
         watchdog.abort();
@@ -198,7 +198,7 @@ pub async fn run_checkers(
 fn to_property_result(
     name: &str,
     asserted: bool,
-    checked: Checked,
+    checked: Findings,
     took_ns: u64,
     history: &History,
 ) -> Property {
@@ -209,8 +209,8 @@ fn to_property_result(
         fingerprint: checked
             .counterexample
             .as_ref()
-            .map(|found| report::precise_fingerprint(name, found, history)),
+            .map(|found| report::violation_fingerprint(name, found, history)),
         known: None,
-        checked,
+        checked: checked.convert(),
     }
 }

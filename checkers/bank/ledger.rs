@@ -10,12 +10,15 @@ use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
-use crate::shared::host;
+use crate::shared::host_findings;
 use crate::shared::host_problems::workload_stop_event;
 use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
-use crate::{Checked, Reason};
+use crate::{Findings, Reason, Subject, ViolationKind};
+
+const WRONG_TRANSFERS: ViolationKind =
+    ViolationKind::new("lost-or-repeated-transfers", "Lost or repeated transfers");
 
 /// How many partial sums the search may visit.
 const STEPS_MAX: usize = 2_000_000;
@@ -39,7 +42,7 @@ struct Ledger<'h> {
 }
 
 /// Checks the final balances; `None` unless the history is a complete harness run.
-pub(super) fn check_ledger(history: &History) -> Option<Checked> {
+pub(super) fn check_ledger(history: &History) -> Option<Findings> {
     let header = &history.header;
     if !header.follows(Rule::BANK_LEDGER) {
         return None;
@@ -55,7 +58,7 @@ pub(super) fn check_ledger(history: &History) -> Option<Checked> {
 }
 
 impl<'h> Ledger<'h> {
-    fn check_final_balances(&self, stopped: EventRef<'h>) -> Checked {
+    fn check_final_balances(&self, stopped: EventRef<'h>) -> Findings {
         let reads = self
             .history
             .ops_of(&["read"])
@@ -64,28 +67,30 @@ impl<'h> Ledger<'h> {
         let last: BTreeMap<Option<&str>, Op<'h>> = reads.map(|op| (op.node(), op)).collect();
         if last.is_empty() {
             let why = "the balances were not read after healing, so transfers may have been lost";
-            return Checked::unknown(Reason::Coverage(why.to_owned()));
+            return Findings::unknown(Reason::Coverage(why.to_owned()));
         }
-        let wrong: Vec<Checked> = last
+        let wrong: Vec<Findings> = last
             .values()
             .filter_map(|&read| self.check_final_read(read))
             .collect();
         let may_lag = wrong.len() < last.len();
         match wrong.into_iter().next() {
-            Some(wrong) if may_lag => return host::downgrade_if_nodes_lagged(self.history, wrong),
+            Some(wrong) if may_lag => {
+                return host_findings::downgrade_if_nodes_lagged(self.history, wrong);
+            }
             Some(wrong) => return wrong,
             None => {}
         }
         if let Some(member) = self.find_member_with_inconsistent_read() {
-            return Checked::unknown(Reason::Coverage(format!(
+            return Findings::unknown(Reason::Coverage(format!(
                 "before its removal, {member} returned balances that match no recent state: it lost transfers, or lags by more than {}",
                 params::format_ns(LAG_MAX_NS)
             )));
         }
         let transfers = self.history.ops_of(&["transfer"]);
         match transfers.filter(|op| op.outcome() == Outcome::Info).count() {
-            ..MASKING_MIN => Checked::valid(),
-            count => Checked::valid().blind_spot(format!(
+            ..MASKING_MIN => Findings::valid(),
+            count => Findings::valid().blind_spot(format!(
                 "{count} transfers have an unknown outcome, which may hide a few lost ones"
             )),
         }
@@ -111,7 +116,7 @@ impl<'h> Ledger<'h> {
     }
 
     /// Checks a read made after the last transfer, and returns its violation, if any.
-    fn check_final_read(&self, read: Op<'h>) -> Option<Checked> {
+    fn check_final_read(&self, read: Op<'h>) -> Option<Findings> {
         let (found, response) = (self.balances(read)?, read.completion?);
         let mut expected = vec![self.opening; found.len()];
         let (mut acknowledged, mut last, mut uncertain) = (0, None, Vec::new());
@@ -151,10 +156,15 @@ impl<'h> Ledger<'h> {
             format!("{who} reads {} through {server}", list(&found)),
         );
         story.add_faults(self.history, 0..response.index());
-        Some(Checked::invalid(story.finish(format!(
-            "Lost or repeated transfers: the final balances read through {server} do not follow from \
+        let summary = format!(
+            "{WRONG_TRANSFERS}: the final balances read through {server} do not follow from \
              the {acknowledged} acknowledged transfers and any of the {count} indeterminate ones"
-        ))))
+        );
+        Some(Findings::invalid(story.violation(
+            WRONG_TRANSFERS,
+            Subject::node(read.node()),
+            summary,
+        )))
     }
 
     /// A removed member whose last read matches no recent state of the accounts.

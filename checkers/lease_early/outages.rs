@@ -22,7 +22,10 @@ use crate::shared::holds::{ClockError, Drift, Hold, Holds};
 use crate::shared::host_problems;
 use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::words::{self, Story};
-use crate::{Checked, Counterexample, Reason, Verdict};
+use crate::{Findings, Reason, Subject, Verdict, Violation, ViolationKind};
+
+const LOST_IN_OUTAGE: ViolationKind =
+    ViolationKind::new("lease-lost-in-an-outage", "Lease lost in an outage");
 
 pub(super) const SURVIVES_OUTAGES: Param = Param {
     name: "survives_outages",
@@ -37,7 +40,7 @@ pub(super) struct LeaseSurvival {
     survived: u64,
     lost: u64,
     /// The first proven loss.
-    violation: Option<Counterexample>,
+    violation: Option<Violation>,
     /// The time of a loss that was seen too late to be attributed to its outage.
     undecided: Option<u64>,
 }
@@ -69,16 +72,16 @@ impl LeaseSurvival {
     }
 
     /// Merges these outcomes into the result of checking the ordinary deadlines.
-    pub(super) fn merge_into(self, ordinary: Checked) -> Checked {
+    pub(super) fn merge_into(self, ordinary: Findings) -> Findings {
         let result = match (&ordinary.verdict, self.violation, self.undecided) {
             (Verdict::Invalid, ..) | (Verdict::Unknown(_), None, _) => ordinary,
-            (_, Some(violation), _) => Checked::invalid(violation),
-            (_, None, Some(at)) => Checked::unknown(Reason::Coverage(format!(
+            (_, Some(violation), _) => Findings::invalid(violation),
+            (_, None, Some(at)) => Findings::unknown(Reason::Coverage(format!(
                 "a lease was found lost at {}, but may have expired after the quorum returned; \
                  raise `ttl`, or lower `op-timeout` and `renew-every`",
                 words::at(at)
             ))),
-            _ if self.survived == 0 => Checked::unknown(Reason::Coverage(
+            _ if self.survived == 0 => Findings::unknown(Reason::Coverage(
                 "no holder kept renewing through a loss of quorum that outlasted its lease; kill, \
                  pause or partition a majority for longer than `ttl`, raise `writes-per-hold`, and \
                  do not use `holder = \"deadline\"`"
@@ -256,7 +259,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         hold: &Hold<'h>,
         (from, to): (u64, u64),
         loss: EventRef<'h>,
-    ) -> Counterexample {
+    ) -> Violation {
         let (holder, on) = (
             words::who(hold.granted),
             words::on_key(self.history, hold.key),
@@ -288,10 +291,15 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         };
         story.add(loss, outcome.clone());
         story.add_faults(self.history, hold.granted.index()..loss.index());
-        story.finish(format!(
-            "Lease lost in an outage: {holder} kept renewing its lease{on} through {} without a quorum, but {outcome}",
+        let summary = format!(
+            "{LOST_IN_OUTAGE}: {holder} kept renewing its lease{on} through {} without a quorum, but {outcome}",
             words::span(to.min(loss.time()).saturating_sub(from))
-        ))
+        );
+        story.violation(
+            LOST_IN_OUTAGE,
+            Subject::key(self.history, hold.key),
+            summary,
+        )
     }
 }
 

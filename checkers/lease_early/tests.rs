@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::shared::assertions::*;
-use crate::{Checker, script};
+use crate::{Checked, Checker, script};
 
 fn check_script(text: &str) -> Checked {
     LEASE_EARLY.check(&script::history("lock", text), &Budget::unlimited())

@@ -31,6 +31,9 @@ pub(crate) trait FailingSubhistory {
         shown: &[CounterexampleOp<()>],
     ) -> Option<String>;
 
+    /// See [`Model::summarize`].
+    fn core_summary(&self, indices: &[usize], shown: &[CounterexampleOp<()>]) -> Option<String>;
+
     /// The operations invoked before the event `end`.
     fn prefix(&self, end: u32) -> Box<dyn HistoryPrefix + '_>;
 }
@@ -93,13 +96,13 @@ impl<M: Model> FailingSubhistory for ModelSubhistory<'_, M> {
         indices: &[usize],
         shown: &[CounterexampleOp<()>],
     ) -> Option<String> {
-        let ops = indices.iter().map(|&index| &self.part.ops[index].op);
-        let shown: Vec<CounterexampleOp<M::Op>> = shown
-            .iter()
-            .zip(ops)
-            .map(|(shown, op)| shown.clone().with_op(op.clone()))
-            .collect();
-        self.model.why(&shown, &self.part.ops)
+        self.model
+            .why(&with_ops(&self.part.ops, indices, shown), &self.part.ops)
+    }
+
+    fn core_summary(&self, indices: &[usize], shown: &[CounterexampleOp<()>]) -> Option<String> {
+        self.model
+            .summarize(&with_ops(&self.part.ops, indices, shown))
     }
 
     fn prefix(&self, end: u32) -> Box<dyn HistoryPrefix + '_> {
@@ -200,4 +203,16 @@ impl<M: Model> HistoryPrefix for ModelPrefix<'_, M> {
         let found = search::search_linearization(self.model, &ops, &state, limits);
         matches!(found, SearchOutcome::At(_))
     }
+}
+
+/// Attaches the parsed operations at `indices` to their descriptions.
+fn with_ops<O: Clone>(
+    all: &[Timed<O>],
+    indices: &[usize],
+    shown: &[CounterexampleOp<()>],
+) -> Vec<CounterexampleOp<O>> {
+    let pairs = shown.iter().zip(indices);
+    pairs
+        .map(|(shown, &index)| shown.clone().with_op(all[index].op.clone()))
+        .collect()
 }

@@ -4,7 +4,7 @@
 
 use history::{History, Op, Outcome};
 use verdict::words::{self, ROWS_MAX, Story};
-use verdict::{Budget, Checked};
+use verdict::{Budget, Findings, Subject, ViolationKind};
 
 use crate::decide::Decision;
 use crate::erased::{FailingSubhistory, ModelSubhistory};
@@ -19,7 +19,7 @@ pub(crate) fn explain_failure<M: Model>(
     part: &Subhistory<M::Op>,
     failure: &Decision,
     budget: &Budget,
-) -> Checked {
+) -> Findings {
     let part = ModelSubhistory {
         history,
         model,
@@ -34,44 +34,61 @@ fn explain_failure_erased(
     part: &dyn FailingSubhistory,
     failure: &Decision,
     budget: &Budget,
-) -> Checked {
-    let mut denied = Vec::new();
-    let (indices, why) = match failure {
-        Decision::NotLinearizable(core) => {
-            let descriptions: Vec<String> = core
-                .places
-                .iter()
-                .map(|&index| describe_op(lookup_op_in_history(history, part.op_interval(index))))
-                .collect();
-            (core.places.clone(), (core.why)(&descriptions))
-        }
-        Decision::At(_) | Decision::Answers(_) | Decision::Shown(_) => {
-            let smallest = |known: Vec<usize>| {
-                let returns = known.iter().map(|&index| part.op_interval(index).ret);
-                let end = returns.max().unwrap_or(NEVER);
-                CounterexampleMinimizer::new(&*part.prefix(end), end)
-                    .minimal_failing_ops(known, budget)
-            };
-            let mut indices = match failure {
-                Decision::Shown(indices) => indices.clone(),
-                Decision::Answers(indices) => smallest(indices.clone()),
-                Decision::At(index) => smallest(vec![*index]),
-                _ => Vec::new(),
-            };
-            add_writes_of_values_read(part, &mut indices);
-            let shown: Vec<CounterexampleOp<()>> = indices
-                .iter()
-                .map(|&index| to_counterexample_op(history, part, index))
-                .collect();
-            denied.extend(shown.iter().filter_map(|shown| shown.denied));
-            let why = part
-                .model_explanation(&indices, &shown)
-                .unwrap_or_else(|| generic_explanation(&shown));
-            (indices, why)
-        }
-        Decision::Linearizable | Decision::Exhausted { .. } => (Vec::new(), String::new()),
+) -> Findings {
+    let smallest = |known: Vec<usize>| {
+        let returns = known.iter().map(|&index| part.op_interval(index).ret);
+        let end = returns.max().unwrap_or(NEVER);
+        CounterexampleMinimizer::new(&*part.prefix(end), end).minimal_failing_ops(known, budget)
     };
-    build_counterexample(history, part, &indices, &denied, &why)
+    let (mut indices, core) = match failure {
+        Decision::NotLinearizable(core) => (core.places.clone(), Some(core)),
+        Decision::Shown(indices) => (indices.clone(), None),
+        Decision::Answers(indices) => (smallest(indices.clone()), None),
+        Decision::At(index) => (smallest(vec![*index]), None),
+        Decision::Linearizable | Decision::Exhausted { .. } => (Vec::new(), None),
+    };
+    if core.is_none() {
+        add_writes_of_values_read(part, &mut indices);
+    }
+    let show = |&index: &usize| {
+        let denied = match core {
+            Some(_) => None,
+            None => find_observed_failed_write(history, part, index),
+        };
+        to_counterexample_op(history, part.op_interval(index), denied)
+    };
+    let shown = Vec::from_iter(indices.iter().map(show));
+    let explain = |shown: &[CounterexampleOp<()>]| match core {
+        Some(core) => part.core_summary(&indices, shown).unwrap_or_else(|| {
+            (core.why)(&Vec::from_iter(shown.iter().map(|op| op.words.clone())))
+        }),
+        None => part
+            .model_explanation(&indices, shown)
+            .unwrap_or_else(|| generic_explanation(shown)),
+    };
+    // A model returns only text. Explaining operations that have nothing but a function shows which
+    // functions it blames, whatever the keys, clients and values are called.
+    let outline = explain(&Vec::from_iter(shown.iter().map(only_function)));
+    let functions = Vec::from_iter(outline.split_whitespace());
+    let denied = Vec::from_iter(shown.iter().filter_map(|op| op.denied));
+    build_counterexample(
+        history,
+        part,
+        &indices,
+        &denied,
+        &functions,
+        &explain(&shown),
+    )
+}
+
+fn only_function(op: &CounterexampleOp<()>) -> CounterexampleOp<()> {
+    CounterexampleOp {
+        words: format!(" {} ", op.f),
+        who: String::new(),
+        input: String::new(),
+        output: String::new(),
+        ..op.clone()
+    }
 }
 
 fn generic_explanation(shown: &[CounterexampleOp<()>]) -> String {
@@ -135,11 +152,9 @@ fn find_observed_failed_write<'h>(
 
 fn to_counterexample_op(
     history: &History,
-    part: &dyn FailingSubhistory,
-    index: usize,
+    timed: Timed<()>,
+    denied: Option<Op<'_>>,
 ) -> CounterexampleOp<()> {
-    let timed = part.op_interval(index);
-    let denied = find_observed_failed_write(history, part, index);
     let op = lookup_op_in_history(history, timed);
     CounterexampleOp {
         denied: denied.map(|failed| failed.invoke.index()),
@@ -160,9 +175,9 @@ fn lookup_op_in_history(history: &History, timed: Timed<()>) -> Op<'_> {
 
 /// Describes an operation: `A's enqueue of 4`, `B's dequeue (returned 4)`.
 ///
-/// Stored results constrain this text and every summary that is built from it. A fingerprint lists
-/// the functions that occur in the summary as whitespace-separated words, so no punctuation may
-/// follow a description directly. `schism verify` compares the numbers in reports of other
+/// Stored results constrain this text and every summary that is built from it. Their fingerprints
+/// list the functions that occur in the summary as whitespace-separated words, so no punctuation
+/// may follow a description directly. `schism verify` compares the numbers in reports of other
 /// versions, so they must keep their order.
 fn describe_op(op: Op<'_>) -> String {
     let mut text = format!("{}'s {}", words::who(op.invoke), op.f());
@@ -200,8 +215,9 @@ fn build_counterexample(
     part: &dyn FailingSubhistory,
     indices: &[usize],
     failed_writes: &[usize],
+    functions: &[&str],
     why: &str,
-) -> Checked {
+) -> Findings {
     let mut rows = Story::default();
     let mut why = why.to_owned();
     for &invocation in failed_writes {
@@ -251,10 +267,13 @@ fn build_counterexample(
     };
     let to = ends.map(last_event).max();
     rows.add_faults(history, from as usize..to.unwrap_or(0) as usize);
-    let result = Checked::invalid(rows.finish(format!(
-        "{}: {why}",
-        parts::describe_key(history, part.key())
-    )));
+    let kind = match part.key() {
+        Some(_) => rows.kind_involving(history, functions),
+        None => ViolationKind::named("the-object"),
+    };
+    let summary = format!("{}: {why}", parts::describe_key(history, part.key()));
+    let result =
+        Findings::invalid(rows.violation(kind, Subject::key(history, part.key()), summary));
     if in_order.len() > ROWS_MAX {
         result.note(format!(
             "the counterexample has {} operations; the last {ROWS_MAX} are shown",

@@ -86,8 +86,8 @@ pub type Why = ExplainFn;
 
 use history::{Header, History};
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Param, Situation,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Functions,
+    Law, Metric, Param, Situation, Violation,
 };
 
 /// An object behaves as if there were one copy of it.
@@ -173,10 +173,19 @@ impl Checker for Linearizable {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        (models::of_header(&history.header).check)(history, budget)
+        self.findings(history, budget).convert()
     }
 
     fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        let all = self.typed_violations(history, budget);
+        all.into_iter().map(Into::into).collect()
+    }
+
+    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+        (models::of_header(&history.header).check)(history, budget)
+    }
+
+    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
         (models::of_header(&history.header).violations)(history, budget)
     }
 }

@@ -102,6 +102,11 @@ pub trait Model: Sized + Sync {
         None
     }
 
+    /// Replaces the explanation of a [`Core`] that has too many operations to describe each.
+    fn summarize(&self, _core: &[CounterexampleOp<Self::Op>]) -> Option<String> {
+        None
+    }
+
     /// Explains a counterexample in one sentence, if the model recognizes its pattern. `shown` has
     /// the writers of observed values first, and then the other operations in completion order.
     /// `all` has every operation of the subhistory, in invocation order.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use history::{History, Meaning};
 use verdict::ties::Ties;
-use verdict::{Budget, Counterexample};
+use verdict::{Budget, Violation};
 
 use crate::check::explain_worst_violation;
 use crate::decide::{self, Decision};
@@ -15,7 +15,7 @@ use crate::parts::{self, Subhistory};
 /// Finds one counterexample for each kind of violation. Each key is checked without reads, and then
 /// with the reads of each function, so that stale reads cannot hide a broken `cas` or another kind
 /// of read. Omitting reads never creates a violation.
-pub(crate) fn find_violations<M: Model>(history: &History, budget: &Budget) -> Vec<Counterexample> {
+pub(crate) fn find_violations<M: Model>(history: &History, budget: &Budget) -> Vec<Violation> {
     let late = match Ties::of(&history.header) {
         Ties::Ordered => None,
         Ties::Concurrent { error_ns } => Some(history.answered_late_by_clocks(error_ns)),
@@ -44,9 +44,7 @@ pub(crate) fn find_violations<M: Model>(history: &History, budget: &Budget) -> V
             let Some(mut found) = find_counterexample(history, &model, &part, budget) else {
                 continue;
             };
-            let is_named = |f: &&str| found.summary.split_whitespace().any(|word| word == *f);
-            let functions = found.rows.iter().map(|row| history.event(row.event).f());
-            if kinds.insert(functions.filter(is_named).collect::<BTreeSet<_>>()) {
+            if kinds.insert(found.kind.clone()) {
                 for row in &mut found.rows {
                     row.event = history.event(row.event).recorded();
                 }
@@ -63,7 +61,7 @@ fn find_counterexample<M: Model>(
     model: &M,
     part: &Subhistory<M::Op>,
     budget: &Budget,
-) -> Option<Counterexample> {
+) -> Option<Violation> {
     match decide::check_subhistory(model, part, budget) {
         Decision::Linearizable | Decision::Exhausted { .. } => None,
         failure => {

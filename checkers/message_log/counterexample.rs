@@ -3,17 +3,32 @@
 use history::{EventRef, History, Op, Outcome};
 
 use super::log::{Anomaly, Logs};
-use crate::Counterexample;
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
 
-pub(super) fn explain(history: &History, logs: &Logs<'_>, anomaly: Anomaly<'_>) -> Counterexample {
+const LOST: ViolationKind = ViolationKind::new("lost-message", "Lost message");
+const CONFLICT: ViolationKind =
+    ViolationKind::new("two-messages-at-offset", "Two messages at offset");
+const ABORTED: ViolationKind = ViolationKind::new("aborted-message", "Aborted message");
+const REPEATED: ViolationKind = ViolationKind::new("duplicate-message", "Duplicate message");
+const REORDERED: ViolationKind = ViolationKind::new("out-of-order", "Out of order");
+const SKIPPED: ViolationKind = ViolationKind::new("skipped-message", "Skipped message");
+const WENT_BACK: ViolationKind = ViolationKind::new("poll-went-back", "Poll went back");
+const UNCOMMITTED: ViolationKind = ViolationKind::new("uncommitted-message", "Uncommitted message");
+const CYCLE: ViolationKind = ViolationKind::new("write-read-cycle", "Write-read cycle");
+const RECONSUMED: ViolationKind = ViolationKind::new("consumed-twice", "Consumed twice");
+const GROUP_SKIPPED: ViolationKind =
+    ViolationKind::new("skipped-by-the-group", "Skipped by the group");
+
+pub(super) fn explain(history: &History, logs: &Logs<'_>, anomaly: Anomaly<'_>) -> Violation {
     let mut explainer = Explainer {
         logs,
         story: Story::default(),
     };
+    let (kind, subject) = explainer.classify(&anomaly);
     let summary = explainer.explain(anomaly);
     explainer.story.add_faults_within(history);
-    explainer.story.finish(summary)
+    explainer.story.violation(kind, subject, summary)
 }
 
 struct Explainer<'l, 'h> {
@@ -22,6 +37,23 @@ struct Explainer<'l, 'h> {
 }
 
 impl<'h> Explainer<'_, 'h> {
+    fn classify(&self, anomaly: &Anomaly<'h>) -> (ViolationKind, Subject) {
+        let value = |message| Subject::Value(self.format_value(message));
+        match *anomaly {
+            Anomaly::Lost(message) => (LOST, value(message)),
+            Anomaly::Conflict { messages, .. } => (CONFLICT, value(messages[1])),
+            Anomaly::Aborted(message) => (ABORTED, value(message)),
+            Anomaly::Repeated { message, .. } => (REPEATED, value(message)),
+            Anomaly::Reordered { messages, .. } => (REORDERED, value(messages[1])),
+            Anomaly::Skipped { message, .. } => (SKIPPED, value(message)),
+            Anomaly::WentBack { polls, .. } => (WENT_BACK, Subject::client(polls[1])),
+            Anomaly::Uncommitted { message, .. } => (UNCOMMITTED, value(message)),
+            Anomaly::Cycle => (CYCLE, Subject::System),
+            Anomaly::Reconsumed { message, .. } => (RECONSUMED, value(message)),
+            Anomaly::GroupSkipped { message, .. } => (GROUP_SKIPPED, value(message)),
+        }
+    }
+
     fn explain(&mut self, anomaly: Anomaly<'h>) -> String {
         match anomaly {
             Anomaly::Lost(message) => self.explain_lost(message),
@@ -35,13 +67,13 @@ impl<'h> Explainer<'_, 'h> {
                     self.add_offset_row(message, offset, response);
                 }
                 let log = self.log_name_of(messages[0]);
-                format!("Two messages at offset {offset} of {log}: {first} and {second}")
+                format!("{CONFLICT} {offset} of {log}: {first} and {second}")
             }
             Anomaly::Aborted(message) => {
                 self.add_send_row(message);
                 self.add_delivery_row(message);
                 let (value, log) = (self.format_value(message), self.log_name_of(message));
-                format!("Aborted message: {value} of {log} was delivered, although its send failed")
+                format!("{ABORTED}: {value} of {log} was delivered, although its send failed")
             }
             Anomaly::Repeated {
                 message,
@@ -54,7 +86,7 @@ impl<'h> Explainer<'_, 'h> {
                 let (value, log) = (self.format_value(message), self.log_name_of(message));
                 let first = self.logs.messages[message as usize].offset.unwrap_or(0);
                 format!(
-                    "Duplicate message: {value} of {log} was sent once, and is at offsets {first} and {offset}"
+                    "{REPEATED}: {value} of {log} was sent once, and is at offsets {first} and {offset}"
                 )
             }
             Anomaly::Reordered {
@@ -69,7 +101,7 @@ impl<'h> Explainer<'_, 'h> {
                 let [first, second] = messages.map(|message| self.format_value(message));
                 let (who, log) = (words::who(response[1]), self.log_name_of(messages[0]));
                 format!(
-                    "Out of order: {who} sent {first} and then {second} to {log}, which stored \
+                    "{REORDERED}: {who} sent {first} and then {second} to {log}, which stored \
                      them in reverse order"
                 )
             }
@@ -85,7 +117,7 @@ impl<'h> Explainer<'_, 'h> {
                 let (who, value) = (words::who(polls[1]), self.format_value(message));
                 let [from, to] = offsets;
                 format!(
-                    "Skipped message: {who} advanced from offset {from} to {to} of {log} without \
+                    "{SKIPPED}: {who} advanced from offset {from} to {to} of {log} without \
                      receiving {value}"
                 )
             }
@@ -98,7 +130,7 @@ impl<'h> Explainer<'_, 'h> {
                 self.add_poll_rows(&log, offsets, polls);
                 let [from, to] = offsets;
                 let who = words::who(polls[1]);
-                format!("Poll went back: {who} received offset {to} of {log} after offset {from}")
+                format!("{WENT_BACK}: {who} received offset {to} of {log} after offset {from}")
             }
             Anomaly::Uncommitted { message, poll } => {
                 let (who, value) = (words::who(poll), self.format_value(message));
@@ -110,7 +142,7 @@ impl<'h> Explainer<'_, 'h> {
                     ),
                 );
                 format!(
-                    "Uncommitted message: {value} of {log} was delivered to the transaction that \
+                    "{UNCOMMITTED}: {value} of {log} was delivered to the transaction that \
                      sent it"
                 )
             }
@@ -135,7 +167,7 @@ impl<'h> Explainer<'_, 'h> {
             self.story.add(reader, note);
         }
         format!(
-            "Write-read cycle: {} transactions each received a message of the next, before it could commit",
+            "{CYCLE}: {} transactions each received a message of the next, before it could commit",
             cycle.len()
         )
     }
@@ -154,7 +186,7 @@ impl<'h> Explainer<'_, 'h> {
             true => format!("{first} twice received"),
             false => format!("{first} and {second} both received"),
         };
-        format!("Consumed twice: {received} {value} of {log}, and committed its offset")
+        format!("{RECONSUMED}: {received} {value} of {log}, and committed its offset")
     }
 
     fn explain_group_skipped(&mut self, message: u32, offset: u64, poll: EventRef<'h>) -> String {
@@ -166,7 +198,7 @@ impl<'h> Explainer<'_, 'h> {
             poll,
             format!("{who} consumes offset {offset} of {log} for the group"),
         );
-        format!("Skipped by the group: it consumed offset {offset} of {log}, but never {value}")
+        format!("{GROUP_SKIPPED}: it consumed offset {offset} of {log}, but never {value}")
     }
 
     fn explain_lost(&mut self, message: u32) -> String {
@@ -180,7 +212,7 @@ impl<'h> Explainer<'_, 'h> {
                 .add(poll, format!("{who} receives offset {later} of {log}"));
         }
         format!(
-            "Lost message: {value} was acknowledged at offset {offset} of {log} and never \
+            "{LOST}: {value} was acknowledged at offset {offset} of {log} and never \
              delivered"
         )
     }

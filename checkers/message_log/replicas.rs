@@ -13,7 +13,10 @@ use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::spans::covered_ns;
 use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
-use crate::{Checked, Reason};
+use crate::{Findings, Reason, Subject, ViolationKind};
+
+const INCOMPLETE_REPLICA: ViolationKind =
+    ViolationKind::new("incomplete-replica", "Incomplete replica");
 
 /// A server that returns nothing new for this long has stopped catching up.
 const STUCK_NS: u64 = 3_000_000_000;
@@ -36,7 +39,7 @@ struct Replay<'h> {
 pub(super) fn find_incomplete_replica<'h>(
     history: &'h History,
     logs: &Logs<'h>,
-) -> Option<Checked> {
+) -> Option<Findings> {
     // Each server may have been catching up until its last replay.
     let mut finals: BTreeMap<&str, Vec<Op<'h>>> = BTreeMap::new();
     for op in history
@@ -100,7 +103,7 @@ fn replays_by_log<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str,
 }
 
 impl<'h> Replay<'h> {
-    fn check_completeness(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<Checked> {
+    fn check_completeness(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<Findings> {
         let history = self.marker.history();
         let order = &logs.order[logs.names.iter().position(|name| name == log)?];
         let mut due = order.iter().filter_map(|&(offset, message)| {
@@ -127,7 +130,7 @@ impl<'h> Replay<'h> {
                     self.last.start(),
                 );
                 if idle_ns < STUCK_NS || stalled_ns > idle_ns / 5 {
-                    return Some(Checked::unknown(Reason::Coverage(format!(
+                    return Some(Findings::unknown(Reason::Coverage(format!(
                         "{node} was not read up to offset {offset} of {log}: see its logs, or raise `settle`"
                     ))));
                 }
@@ -144,9 +147,14 @@ impl<'h> Replay<'h> {
         );
         story.add(poll.completion?, format!("{node} {output}"));
         story.add_faults_within(history);
-        Some(Checked::invalid(story.finish(format!(
-            "Incomplete replica: {node} lacks the acknowledged message {value} at offset {offset} of {log}"
-        ))))
+        let summary = format!(
+            "{INCOMPLETE_REPLICA}: {node} lacks the acknowledged message {value} at offset {offset} of {log}"
+        );
+        Some(Findings::invalid(story.violation(
+            INCOMPLETE_REPLICA,
+            Subject::node(node),
+            summary,
+        )))
     }
 }
 

@@ -10,9 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use history::{History, Op, Outcome, ValueRef};
 
-use crate::Counterexample;
 use crate::shared::fields::param_names;
 use crate::words::{self, Story};
+use crate::{Counterexample, Subject, Violation, ViolationKind};
+
+const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
+const REPEATED_WRITE: ViolationKind = ViolationKind::new("repeated-write", "Repeated write");
+const STALE_READ: ViolationKind = ViolationKind::new("stale-read", "Stale read");
+const STALE_SERIALIZABLE_READ: ViolationKind =
+    ViolationKind::new("stale-serializable-read", "Stale serializable read");
+const UNWRITTEN_VALUE: ViolationKind = ViolationKind::new("unwritten-value", "Unwritten value");
 
 /// Parameters that change what the operations of a register mean.
 const REINTERPRETING: &[&str] = &[
@@ -26,10 +33,15 @@ const REINTERPRETING: &[&str] = &[
 ];
 /// A server that accepts an update this soon after a read was not merely partitioned.
 const LIVE_WITHIN_NS: u64 = 500_000_000;
-const LOST_WRITE: &str = "Lost write";
+
+/// The counterexamples of [`register_violations`].
+pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
+    let all = register_violations(history);
+    all.into_iter().map(Into::into).collect()
+}
 
 /// The first occurrence of each kind of anomaly, earliest first; nothing for other workloads.
-pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
+pub fn register_violations(history: &History) -> Vec<Violation> {
     let header = &history.header;
     if header.workload != "register"
         || REINTERPRETING
@@ -61,7 +73,7 @@ pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
         .collect();
     named.sort_by_key(|(_, anomaly)| anomaly.observer.end());
     let mut seen = BTreeSet::new();
-    named.retain(|(kind, _)| seen.insert(*kind));
+    named.retain(|(kind, _)| seen.insert(kind.clone()));
     named
         .into_iter()
         .map(|(kind, anomaly)| anomaly.explain(history, kind))
@@ -214,7 +226,7 @@ impl<'h> ServerEvidence<'h> {
         }
     }
 
-    fn classify_read(&self, anomaly: &AnomalousRead<'h>) -> &'static str {
+    fn classify_read(&self, anomaly: &AnomalousRead<'h>) -> ViolationKind {
         let (node, at) = (anomaly.observer.node(), anomaly.observer.start());
         let is_live = self
             .accepted
@@ -230,10 +242,10 @@ impl<'h> ServerEvidence<'h> {
                 .is_some()
         });
         match anomaly.observer.f() {
-            _ if anomaly.overwriter.is_none() => "Unwritten value",
-            "read-serializable" => "Stale serializable read",
+            _ if anomaly.overwriter.is_none() => UNWRITTEN_VALUE,
+            "read-serializable" => STALE_SERIALIZABLE_READ,
             f if f == "cas" || is_gone || is_fork => LOST_WRITE,
-            _ => "Stale read",
+            _ => STALE_READ,
         }
     }
 }
@@ -244,7 +256,7 @@ impl<'h> AnomalousRead<'h> {
         (self.writer?.node()? == own && own != other).then_some((own, other, self.observer.start()))
     }
 
-    fn explain(&self, history: &History, kind: &str) -> Counterexample {
+    fn explain(&self, history: &History, kind: ViolationKind) -> Violation {
         let (observer, value) = (self.observer, observed_value(self.observer));
         let mut story = Story::default();
         let mut add = |op: Op<'_>, note: String| {
@@ -294,10 +306,11 @@ impl<'h> AnomalousRead<'h> {
         let server = observer
             .node()
             .map_or_else(String::new, |node| format!(" at {node}"));
-        story.finish(format!(
+        let summary = format!(
             "{kind}: a {}{key}{server} saw {value}, {contradiction}",
             observer.f()
-        ))
+        );
+        story.violation(kind, Subject::key(history, observer.key_id()), summary)
     }
 }
 

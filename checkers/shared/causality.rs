@@ -40,7 +40,7 @@ pub(crate) enum Link {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Violation {
+pub(crate) enum Inconsistency {
     /// A read saw the initial value, and a write of its key is in its past.
     Initial { write: u32, read: u32 },
     /// A cycle of ordering constraints.
@@ -61,7 +61,7 @@ pub(crate) struct CausalOrder {
     pub(crate) constraints: Constraints<Link>,
     /// How many write-order constraints were inferred from reads.
     pub(crate) missed: u64,
-    pub(crate) violation: Option<Violation>,
+    pub(crate) violation: Option<Inconsistency>,
 }
 
 /// Computes the causal order: O(n s) for s sessions, plus as much for comparing each read with the
@@ -87,6 +87,9 @@ pub(crate) fn causal_order(
             found.constraints.add_edge(write, index, Link::ReadsFrom);
         }
     }
-    found.violation = found.constraints.find_cycle(budget)?.map(Violation::Cycle);
+    found.violation = found
+        .constraints
+        .find_cycle(budget)?
+        .map(Inconsistency::Cycle);
     Ok(found)
 }

@@ -6,7 +6,7 @@ use verdict::params::{self, Param, Takes};
 use crate::shared::elements::{self, Elements};
 use crate::shared::fields::list_items;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Counterexample, ties};
+use crate::{Budget, Findings, Violation, ties};
 
 pub(crate) const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
 
@@ -40,8 +40,8 @@ impl Anomaly {
 pub(crate) fn violations_by_kind(
     history: &History,
     budget: &Budget,
-    check: fn(&History, Option<Anomaly>) -> Checked,
-) -> Vec<Counterexample> {
+    check: fn(&History, Option<Anomaly>) -> Findings,
+) -> Vec<Violation> {
     [Anomaly::Unexpected, Anomaly::Duplicate, Anomaly::Lost]
         .into_iter()
         .filter_map(|kind| {

@@ -3,11 +3,15 @@
 use history::{EventRef, History, Rule, ValueRef, is_crash_signal};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::ViolationKind;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::{Fault, faults};
 use crate::shared::host_problems;
 use crate::shared::spans::covered_ns;
 use crate::words;
+
+pub(crate) const UNEXPECTED_EXIT: ViolationKind =
+    ViolationKind::new("unexpected-exit-of", "Unexpected exit of");
 
 /// How long after a fault's end the exit of its target may still be recorded, in nanoseconds.
 const RECORDING_DELAY_MAX: u64 = 1_000_000_000;
@@ -182,5 +186,5 @@ pub(crate) fn describe_exit(exit: EventRef<'_>) -> String {
     let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     let at = words::at(exit.time());
-    format!("Unexpected exit of {service} on {node} at {at}: {how}")
+    format!("{UNEXPECTED_EXIT} {service} on {node} at {at}: {how}")
 }

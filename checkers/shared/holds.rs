@@ -26,7 +26,7 @@ use crate::shared::error_codes::error_code;
 use crate::shared::faults::ClientFaults;
 use crate::shared::intervals::{Interval, LatestIntervals};
 use crate::ties::CLOCK_ERROR;
-use crate::{Checked, Reason, words};
+use crate::{CheckResult, Reason, words};
 
 /// The parameter with the default TTL of leases.
 pub(crate) const TTL: Param = Param {
@@ -312,13 +312,17 @@ impl<'h> Holds<'h> {
     }
 
     /// The verdict without a violation: `valid`, or `unknown` if no lease was ever certainly valid.
-    pub(crate) fn verdict_without_violation(&self, drift: Drift, clocks: ClockError) -> Checked {
+    pub(crate) fn verdict_without_violation<W>(
+        &self,
+        drift: Drift,
+        clocks: ClockError,
+    ) -> CheckResult<W> {
         if self
             .holds
             .iter()
             .any(|hold| hold.is_checkable(drift, clocks))
         {
-            return Checked::valid();
+            return CheckResult::valid();
         }
         let ttl = self
             .holds
@@ -326,7 +330,7 @@ impl<'h> Holds<'h> {
             .filter_map(|hold| hold.ttl)
             .max()
             .unwrap_or(0);
-        Checked::unknown(Reason::Coverage(format!(
+        CheckResult::unknown(Reason::Coverage(format!(
             "no lease was certainly valid at any time: a drift of {}, clock error and response \
              times use up the TTL of {}; lower `drift` (`drift_ms` in a history) or raise `ttl`",
             words::span(drift.max_drift_during(ttl)),
@@ -404,13 +408,13 @@ pub(crate) fn ttl_of(value: ValueRef<'_>) -> Option<u64> {
 
 /// The result for a history without the grants that a checker needs. If clients requested a lock
 /// and never got it, the property applies but was not tested.
-pub(crate) fn verdict_without_grants(history: &History, why: &str) -> Checked {
+pub(crate) fn verdict_without_grants<W>(history: &History, why: &str) -> CheckResult<W> {
     let meanings = history.meanings();
     let is_acquire = |op: &Op<'_>| meanings[op.invoke.f_id() as usize] == Meaning::Acquire;
     let mut acquires = history.ops().filter(is_acquire).peekable();
     let is_untested =
         acquires.peek().is_some() && !acquires.any(|op| op.output().is_some_and(is_grant));
-    Checked::unknown(if is_untested {
+    CheckResult::unknown(if is_untested {
         Reason::Coverage("no lock was granted: every acquire failed or got no response".to_owned())
     } else {
         Reason::NotApplicable(why.to_owned())

@@ -7,7 +7,7 @@
 use history::{History, HistoryBuilder};
 use serde_json::Value;
 use verdict::params::{INITIAL, STARTS_EMPTY};
-use verdict::{Budget, Checked, Checker, Verdict};
+use verdict::{Budget, Checked, Checker, Findings, Verdict};
 
 use crate::counter::LAGGING_READS;
 use crate::shared::deliveries::DELIVERY;
@@ -27,6 +27,16 @@ pub fn run_beside(
     history: &History,
     budget: &Budget,
 ) -> Checked {
+    findings_beside(checker, requested, history, budget).convert()
+}
+
+/// Like [`run_beside`], with the kind and subject of a violation.
+pub fn findings_beside(
+    checker: &dyn Checker,
+    requested: &[&dyn Checker],
+    history: &History,
+    budget: &Budget,
+) -> Findings {
     let found =
         lock_interpretations::check_all_interpretations(checker, history, budget, &|history| {
             let found = vocabulary::downgrade_if_ops_skipped(
@@ -45,7 +55,7 @@ pub fn run_beside(
 
 /// Runs a checker on a history, with the inferred initial state prepended if `starts_empty` is
 /// false.
-fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &Budget) -> Findings {
     let starts_empty = history.header.params.get(STARTS_EMPTY.name);
     let extended = match starts_empty == Some(&false.into())
         && uses_param(checker, history, STARTS_EMPTY.name)
@@ -55,8 +65,10 @@ fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &B
         false => None,
     };
     match extended {
-        Some((extended, before)) => verdict::find(checker, &extended, budget).without_first(before),
-        None => verdict::find(checker, history, budget),
+        Some((extended, before)) => {
+            verdict::findings(checker, &extended, budget).without_first(before)
+        }
+        None => verdict::findings(checker, history, budget),
     }
 }
 
@@ -75,8 +87,8 @@ fn recheck_violation(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
-    found: Checked,
-) -> Checked {
+    found: Findings,
+) -> Findings {
     let is_valid = |other: &History| {
         check_with_initial_state(checker, other, budget).verdict == Verdict::Valid
     };

@@ -3,16 +3,17 @@
 use history::History;
 
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Law, Metric, Param,
+    Budget, CheckResult, Checked, Checker, Counterexample, Declaration, Evidence, Example,
+    Findings, Law, Metric, Param, Violation, Witness,
 };
 
 /// See [`Checker::violations`].
-type FindViolations = fn(&History, &Budget) -> Vec<Counterexample>;
+type FindViolations<W> = fn(&History, &Budget) -> Vec<W>;
 
 /// A checker declared as data. Each field is documented on the [`Checker`] method of the same name.
 ///
 /// There are no defaults, so a checker that omits a field does not compile.
-pub(crate) struct Property {
+pub(crate) struct Property<W = Counterexample> {
     pub(crate) name: &'static str,
     pub(crate) aliases: &'static [&'static str],
     pub(crate) promise: &'static str,
@@ -23,12 +24,12 @@ pub(crate) struct Property {
     pub(crate) evidence: &'static [Evidence],
     pub(crate) example: Example,
     pub(crate) laws: &'static [Law],
-    pub(crate) check: fn(&History, &Budget) -> Checked,
+    pub(crate) check: fn(&History, &Budget) -> CheckResult<W>,
     /// `None` if the checker detects only one kind of violation.
-    pub(crate) violations: Option<FindViolations>,
+    pub(crate) violations: Option<FindViolations<W>>,
 }
 
-impl Checker for Property {
+impl<W: Witness> Checker for Property<W> {
     fn name(&self) -> &'static str {
         self.name
     }
@@ -70,11 +71,23 @@ impl Checker for Property {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        (self.check)(history, budget)
+        (self.check)(history, budget).convert()
+    }
+
+    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+        (self.check)(history, budget).convert()
     }
 
     fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        self.violations
-            .map_or_else(Vec::new, |find| find(history, budget))
+        let all = self.typed_violations(history, budget);
+        all.into_iter().map(Into::into).collect()
+    }
+
+    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
+        let all = self
+            .violations
+            .iter()
+            .flat_map(|find| find(history, budget));
+        all.map(Into::into).collect()
     }
 }

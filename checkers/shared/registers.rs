@@ -24,7 +24,7 @@ use crate::actors::{self, Actors};
 use crate::ident::Ident;
 use crate::shared::faults::{ClientFaults, faults};
 use crate::shared::fields::param_names;
-use crate::{Budget, Checked, Reason, words};
+use crate::{Budget, Findings, Reason, words};
 
 /// Identifies a write, and the reads that observed it. Writes are numbered from 1 in order of
 /// invocation.
@@ -204,7 +204,7 @@ impl Registers {
 
     /// Adds the counts of keys, sessions, reads, writes, indeterminate writes, and reads of another
     /// session's write.
-    pub(crate) fn add_counts(&self, result: Checked) -> Checked {
+    pub(crate) fn add_counts(&self, result: Findings) -> Findings {
         let count = |is: &dyn Fn(&Access) -> bool| {
             self.accesses.iter().filter(|&access| is(access)).count() as u64
         };

@@ -25,7 +25,7 @@ use crate::shared::registers::{self, Access, INITIAL, Registers};
 use crate::shared::unknown::not_applicable;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Exhausted, Metric, Reason};
+use crate::{Budget, Checker, Evidence, Exhausted, Findings, Metric, Reason, Subject, Violation};
 
 /// The parameter that says which order of writes may be assumed.
 pub(crate) const WRITE_ORDER: Param = Param {
@@ -111,10 +111,14 @@ enum Order {
 
 /// Checks one guarantee, key by key, in O(n log n). With `write_order` `any`, it is quadratic in
 /// one session's writes to one key.
-pub(crate) fn check_guarantee(history: &History, budget: &Budget, guarantee: Guarantee) -> Checked {
+pub(crate) fn check_guarantee(
+    history: &History,
+    budget: &Budget,
+    guarantee: Guarantee,
+) -> Findings {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(reason) => return Checked::unknown(reason),
+        Err(reason) => return Findings::unknown(reason),
     };
     if registers.is_empty() && registers.unwritten.is_none() {
         return not_applicable("no register was read or written");
@@ -182,9 +186,9 @@ impl<'r> GuaranteeCheck<'r> {
         }
     }
 
-    fn check_all_keys(&mut self) -> Checked {
+    fn check_all_keys(&mut self) -> Findings {
         let by_key = self.registers.by_key();
-        let mut result = Checked::valid();
+        let mut result = Findings::valid();
         let mut unknown_reason: Option<Reason> = None;
         for key in 0..self.registers.key_count() {
             if self.registers.ambiguous[key].is_some() {
@@ -227,8 +231,8 @@ impl<'r> GuaranteeCheck<'r> {
             .describe_ambiguity(self.history)
             .map(Reason::Coverage);
         match unknown_reason.or(ambiguous) {
-            Some(reason) => Checked::unknown(reason),
-            None if self.pairs == 0 => Checked::unknown(Reason::NotApplicable(
+            Some(reason) => Findings::unknown(reason),
+            None if self.pairs == 0 => Findings::unknown(Reason::NotApplicable(
                 self.guarantee.not_applicable_reason().to_owned(),
             )),
             None => result,
@@ -439,7 +443,7 @@ pub(crate) fn recheck_without_unwritten_reads(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
-) -> Option<Counterexample> {
+) -> Option<Violation> {
     let registers = Registers::of(history, budget).ok()?;
     registers.unwritten?;
     let mut builder = HistoryBuilder::new(history.header.clone());
@@ -457,7 +461,7 @@ pub(crate) fn recheck_without_unwritten_reads(
         }
         builder.push(&copy).ok()?;
     }
-    checker.check(&builder.finish(), budget).counterexample
+    checker.findings(&builder.finish(), budget).counterexample
 }
 
 /// The `invalid` verdict for a read of a value that was never written.
@@ -465,7 +469,7 @@ pub(crate) fn explain_unwritten_read(
     history: &History,
     registers: &Registers,
     read: &Access,
-) -> Checked {
+) -> Findings {
     let mut story = Story::default();
     let op = history.event(read.event as usize).op();
     let who = words::who(op.invoke);
@@ -475,5 +479,7 @@ pub(crate) fn explain_unwritten_read(
         op.completion.unwrap_or(op.invoke),
         format!("{who} reads {value} from {key}"),
     );
-    Checked::invalid(story.finish(format!("{who} read {value} of {key}, which nobody wrote")))
+    let kind = story.kind_involving(history, &["read"]);
+    let summary = format!("{who} read {value} of {key}, which nobody wrote");
+    Findings::invalid(story.violation(kind, Subject::key(history, op.key_id()), summary))
 }

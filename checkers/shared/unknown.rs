@@ -1,8 +1,8 @@
 //! Constructors for `unknown` verdicts.
 
-use crate::{Checked, Reason};
+use crate::{CheckResult, Reason};
 
 /// The verdict for a history that the property does not apply to.
-pub(crate) fn not_applicable(why: &str) -> Checked {
-    Checked::unknown(Reason::NotApplicable(why.to_owned()))
+pub(crate) fn not_applicable<W>(why: &str) -> CheckResult<W> {
+    CheckResult::unknown(Reason::NotApplicable(why.to_owned()))
 }

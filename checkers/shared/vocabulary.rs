@@ -11,7 +11,7 @@ use verdict::params::{FAILS, READS};
 use crate::shared::fields::param_names;
 use crate::shared::hints;
 use crate::shared::registry::CHECKERS;
-use crate::{Checked, Checker, Functions, Reason, Verdict};
+use crate::{Checker, Findings, Functions, Reason, Verdict};
 
 /// The lock functions that checkers understand without a declaration in the header.
 const LOCKS: &[&str] = &[
@@ -112,8 +112,8 @@ pub(crate) fn downgrade_if_ops_skipped(
     checker: &dyn Checker,
     requested: &[&dyn Checker],
     history: &History,
-    found: Checked,
-) -> Checked {
+    found: Findings,
+) -> Findings {
     // The workload of a run declares its functions and chooses what is checked.
     if history.header.is_of_run() {
         return found;
@@ -144,7 +144,7 @@ pub(crate) fn downgrade_if_ops_skipped(
     if skipped.is_empty() {
         return found;
     }
-    let found = Checked {
+    let found = Findings {
         counterexample: None,
         ..found
     };

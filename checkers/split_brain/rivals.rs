@@ -9,13 +9,16 @@ use history::History;
 use rustc_hash::FxHashMap;
 
 use super::LEADERS_BOUND;
-use crate::Counterexample;
 use crate::shared::faults::{ELECTION_TIMEOUT, faults};
 use crate::shared::host::{self, AFTERMATH};
 use crate::shared::host_problems;
 use crate::shared::leaders::{Claim, View, views};
 use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
+
+const TWO_LEADERS_PERSIST: ViolationKind =
+    ViolationKind::new("two-leaders-persist", "Two leaders persist");
 
 /// How long two leaders may coexist, in ns. Redis Sentinel takes up to 20 s to demote a primary.
 const PERSISTENCE_MIN: u64 = 30_000_000_000;
@@ -103,7 +106,7 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
 
     /// The counterexample for two leaders that persisted for longer than the cluster may take to
     /// recover.
-    pub(super) fn persistent_violation(&self) -> Option<Counterexample> {
+    pub(super) fn persistent_violation(&self) -> Option<Violation> {
         let limit = rival_leaders_limit(Some(self.step_down));
         let (rivalry, lasted) = self.all.iter().find_map(|rivalry| {
             let (from, to) = rivalry.longest_span_outside(&self.faults);
@@ -118,12 +121,13 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
             story.add(claim.last, format!("{node} still claims leadership"));
         }
         story.add_faults_within(self.history);
-        Some(story.finish(format!(
-            "Two leaders persist for {} with no fault active (bound {}): {}",
+        let summary = format!(
+            "{TWO_LEADERS_PERSIST} for {} with no fault active (bound {}): {}",
             words::span(lasted),
             words::span(limit),
             rivalry.format_rival_names()
-        )))
+        );
+        Some(story.violation(TWO_LEADERS_PERSIST, Subject::System, summary))
     }
 
     /// Describes two nodes that both still claimed to lead when the history of a healed cluster

@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use history::{EventRef, History, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::Counterexample;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::{Fault, faults};
 use crate::shared::leaders::{LeaderProofFilter, View, views};
 use crate::shared::membership::Membership;
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
+
+const FORGOTTEN_TERM: ViolationKind =
+    ViolationKind::new("a-term-was-forgotten", "A term was forgotten");
 
 /// How many followers a counterexample shows, within its limit of ten events.
 const FOLLOWERS_SHOWN: usize = 4;
@@ -47,7 +50,7 @@ impl<'h> TermRegression<'h> {
             .or_else(|| applies.then(|| search.find_majority_in_old_term())?)
     }
 
-    pub(super) fn explain(&self, history: &History) -> Counterexample {
+    pub(super) fn explain(&self, history: &History) -> Violation {
         let note = |event: EventRef<'_>, leads: &str| {
             let field = |name: &str| {
                 event
@@ -73,11 +76,12 @@ impl<'h> TermRegression<'h> {
             );
         }
         story.add_faults_within(history);
-        story.finish(format!(
-            "A term was forgotten: after a restart {}, though {} before",
+        let summary = format!(
+            "{FORGOTTEN_TERM}: after a restart {}, though {} before",
             note(self.older, "led"),
             note(self.newer, "had led")
-        ))
+        );
+        story.violation(FORGOTTEN_TERM, Subject::System, summary)
     }
 }
 

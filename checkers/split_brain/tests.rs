@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::*;
 use crate::shared::assertions::*;
 use crate::shared::leaders::MALFORMED_STATUS;
-use crate::{Checker, Verdict, script};
+use crate::{Checked, Checker, Verdict, script};
 
 fn check_script(workload: &str, text: &str) -> Checked {
     SPLIT_BRAIN.check(&script::history(workload, text), &Budget::unlimited())

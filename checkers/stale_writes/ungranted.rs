@@ -7,7 +7,12 @@ use super::writes::Write;
 use crate::shared::fields::bool_field;
 use crate::shared::holds::Hold;
 use crate::words::{self, Story};
-use crate::{Checked, Reason};
+use crate::{Findings, Reason, Subject, ViolationKind};
+
+const UNGRANTED_WRITE: ViolationKind = ViolationKind::new(
+    "write-accepted-without-the-lock",
+    "Write accepted without the lock",
+);
 
 fn ungranted_writes<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<'h>> {
     writes
@@ -20,7 +25,7 @@ pub(super) fn check_accepted_writes(
     history: &History,
     writes: &[Write<'_>],
     grants: &[&Hold<'_>],
-) -> Option<Checked> {
+) -> Option<Findings> {
     let (op, proof) = ungranted_writes(writes).find_map(|write| Some((write.op, write.proof?)))?;
     let (who, f) = (words::who(op.invoke), op.f());
     let on = words::on_key(history, op.key_id().unwrap_or(NONE));
@@ -36,15 +41,18 @@ pub(super) fn check_accepted_writes(
     }
     story.add(op.invoke, format!("{who} invokes {f}{on} without the lock"));
     story.add(proof, format!("that {f} is accepted"));
-    Some(Checked::invalid(story.finish(format!(
-        "Write accepted without the lock: {who} did {f}{on}, and had never been granted it"
-    ))))
+    let summary = format!("{UNGRANTED_WRITE}: {who} did {f}{on}, and had never been granted it");
+    Some(Findings::invalid(story.violation(
+        UNGRANTED_WRITE,
+        Subject::key(history, op.key_id()),
+        summary,
+    )))
 }
 
 /// The `unknown` verdict if a write without a grant may have been accepted.
-pub(super) fn check_possibly_accepted_writes(writes: &[Write<'_>]) -> Option<Checked> {
+pub(super) fn check_possibly_accepted_writes(writes: &[Write<'_>]) -> Option<Findings> {
     let write = ungranted_writes(writes).find(|write| write.may_be_accepted())?;
-    Some(Checked::unknown(Reason::Coverage(format!(
+    Some(Findings::unknown(Reason::Coverage(format!(
         "{} wrote without ever having been granted the lock, and it is unknown whether the write \
          was accepted",
         words::who(write.op.invoke)

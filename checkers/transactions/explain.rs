@@ -2,7 +2,7 @@
 
 use history::{EventRef, Mop, MopKind, MopValue, Outcome, Word};
 use verdict::words::{self, ROWS_MAX, Story};
-use verdict::{Counterexample, Row};
+use verdict::{Row, Subject, Violation, ViolationKind};
 
 use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::CycleAnomaly;
@@ -35,8 +35,8 @@ impl TxnNames {
     pub(crate) fn add_missing_rows(
         &self,
         txns: &Transactions<'_>,
-        mut counterexample: Counterexample,
-    ) -> Counterexample {
+        mut counterexample: Violation,
+    ) -> Violation {
         let rows = &mut counterexample.rows;
         for (&txn, number) in self.txns.iter().zip(1..) {
             let event = txns.event(txn);
@@ -103,13 +103,18 @@ pub(crate) fn anomaly_counterexample(
     case: &AnomalyInstance,
     action: &str,
     other: &str,
-) -> Counterexample {
+) -> Violation {
     let (mut names, mut story) = (TxnNames::default(), Story::default());
     for (txn, text) in std::iter::once((case.txn, action)).chain(case.other.zip(Some(other))) {
         let (event, name) = (txns.event(txn), names.name_of(txn));
         story.add(event, format!("{name} ({}) {text}", words::who(event)));
     }
-    story.finish(format!("{}: T1 {action}", Anomaly::from(kind)))
+    let summary = format!("{}: T1 {action}", Anomaly::from(kind));
+    story.violation(
+        ViolationKind::named(Anomaly::from(kind)),
+        Subject::System,
+        summary,
+    )
 }
 
 /// Explains a cycle. `why` describes the data dependency between two transactions.
@@ -117,7 +122,7 @@ pub(crate) fn explain_cycle(
     txns: &Transactions<'_>,
     found: &CycleAnomaly,
     why: impl Fn(&mut TxnNames, u32, u32, Dep) -> String,
-) -> Counterexample {
+) -> Violation {
     let steps = &found.cycle.steps;
     let mut names = TxnNames::default();
     let order = Vec::from_iter(
@@ -143,7 +148,12 @@ pub(crate) fn explain_cycle(
         story.add(event, format!("{a} ({client}): {reason}, so {a} < {b}"));
     }
     let (description, cycle) = (describe_cycle(found), short_cycle_text(order));
-    story.finish(format!("{}: {description}; {cycle}", found.anomaly))
+    let summary = format!("{}: {description}; {cycle}", found.anomaly);
+    story.violation(
+        ViolationKind::named(found.anomaly),
+        Subject::System,
+        summary,
+    )
 }
 
 /// Describes the length and the dependency kinds of a cycle.

@@ -17,6 +17,8 @@ use super::page::ANOMALIES;
 const ELIDED: &str = "...";
 /// The note of a transaction whose write a later one missed, although it was visible to it.
 pub(crate) const WROTE_FIRST: &str = "wrote first";
+/// The words before the other transaction in a lost update whose order of writes is known.
+pub(crate) const APPENDED_AFTER: &str = "appended to it after";
 
 /// Why one transaction precedes another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -208,7 +210,10 @@ fn implied_cycle(anomaly: Anomaly, counterexample: &Counterexample) -> Option<Ve
     let rows = rows.filter(|row| row.context_note().is_none());
     if anomaly.kind == AnomalyKind::LostUpdate {
         // Either T1 wrote after T2, or both read the same version.
-        let back = match counterexample.summary.ends_with(" after T2") {
+        let back = match counterexample
+            .summary
+            .ends_with(&format!("{APPENDED_AFTER} T2"))
+        {
             true => EdgeKind::Ww,
             false => EdgeKind::Rw,
         };

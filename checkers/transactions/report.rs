@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use history::{Header, Outcome, Word};
-use verdict::Counterexample;
 use verdict::params::{Param, Takes};
-use verdict::{Checked, Count, Exhausted, Metric, Reason};
+use verdict::{Count, Exhausted, Metric, Reason};
+use verdict::{Findings, Violation};
 
 use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::Cycles;
@@ -108,7 +108,7 @@ impl Criterion {
 
 struct Entry {
     count: u64,
-    example: Counterexample,
+    example: Violation,
 }
 
 #[derive(Default)]
@@ -120,7 +120,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn add_anomaly(&mut self, anomaly: Anomaly, count: u64, example: Counterexample) {
+    pub(crate) fn add_anomaly(&mut self, anomaly: Anomaly, count: u64, example: Violation) {
         self.entries.insert(anomaly, Entry { count, example });
     }
 
@@ -128,7 +128,7 @@ impl Report {
     pub(crate) fn add_cycles(
         &mut self,
         cycles: &Cycles,
-        explain: impl Fn(&super::cycles::CycleAnomaly) -> Counterexample,
+        explain: impl Fn(&super::cycles::CycleAnomaly) -> Violation,
     ) {
         for found in &cycles.found {
             self.add_anomaly(found.anomaly, found.components, explain(found));
@@ -164,17 +164,17 @@ impl Report {
     }
 
     /// One counterexample for each anomaly that the level forbids.
-    pub(crate) fn violations(&self, criterion: Criterion) -> Vec<Counterexample> {
+    pub(crate) fn violations(&self, criterion: Criterion) -> Vec<Violation> {
         let entries = self.entries.iter();
         let forbidden = entries.filter(|(anomaly, _)| criterion.forbids(**anomaly));
         forbidden.map(|(_, entry)| entry.example.clone()).collect()
     }
 
-    pub(crate) fn into_checked(self, criterion: Criterion) -> Checked {
+    pub(crate) fn into_checked(self, criterion: Criterion) -> Findings {
         let broken = |anomaly: &Anomaly| criterion.forbids(*anomaly);
         let worst = self.entries.keys().copied().find(broken);
         let mut result = match worst {
-            Some(worst) => Checked::invalid(self.entries[&worst].example.clone()),
+            Some(worst) => Findings::invalid(self.entries[&worst].example.clone()),
             None => self.verdict_without_violation(criterion),
         };
         for (anomaly, entry) in &self.entries {
@@ -197,16 +197,16 @@ impl Report {
         if let (Some(exhausted), Some(_)) = (self.exhausted, worst) {
             result = result.note(format!("{exhausted}; there may be more anomalies"));
         }
-        self.notes.into_iter().fold(result, Checked::note)
+        self.notes.into_iter().fold(result, Findings::note)
     }
 
-    fn verdict_without_violation(&self, criterion: Criterion) -> Checked {
+    fn verdict_without_violation(&self, criterion: Criterion) -> Findings {
         let undecided = self.undecided.iter().find(|open| criterion.forbids(**open));
-        Checked::unknown(match (self.exhausted, undecided) {
+        Findings::unknown(match (self.exhausted, undecided) {
             (Some(limit @ Exhausted::Memory(_)), _) => Reason::Memory(limit.to_string()),
             (Some(limit), _) => Reason::Budget(format!("{limit} while searching for cycles")),
             (None, Some(open)) => Reason::Budget(format!("the search for {open} was abandoned")),
-            (None, None) => return Checked::valid(),
+            (None, None) => return Findings::valid(),
         })
     }
 }
@@ -234,11 +234,11 @@ pub(crate) const fn common_metrics(keys: &'static str) -> [Metric; 8] {
 
 /// Adds the counts that both checkers report.
 pub(crate) fn with_common_counts(
-    checked: Checked,
+    checked: Findings,
     txns: &Transactions<'_>,
     reads: u64,
     edges: u64,
-) -> Checked {
+) -> Findings {
     let outcomes = |wanted: Outcome| {
         let same = txns.outcome.iter().filter(|&&outcome| outcome == wanted);
         same.count() as u64

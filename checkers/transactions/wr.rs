@@ -27,8 +27,8 @@ use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,
-    Law, Metric, Reason, Situation, Verdict,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Findings,
+    Functions, Law, Metric, Reason, Situation, Verdict, Violation,
 };
 
 use explain::Explainer;
@@ -115,23 +115,32 @@ impl Checker for Wr {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
+        self.findings(history, budget).convert()
+    }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        let all = self.typed_violations(history, budget);
+        all.into_iter().map(Into::into).collect()
+    }
+
+    fn findings(&self, history: &History, budget: &Budget) -> Findings {
         let txns = match Transactions::of_non_empty(history) {
             Ok(txns) => txns,
-            Err(reason) => return Checked::unknown(reason),
+            Err(reason) => return Findings::unknown(reason),
         };
         match check_level(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
-                Checked::unknown(Reason::Coverage(malformed.to_string()))
+                Findings::unknown(Reason::Coverage(malformed.to_string()))
             }
-            Err(CheckError::Exhausted(limit)) => Checked::unknown(Reason::exhausted(
+            Err(CheckError::Exhausted(limit)) => Findings::unknown(Reason::exhausted(
                 limit,
                 "no violation was found up to that point".to_owned(),
             )),
         }
     }
 
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
         let txns = Transactions::of(history).ok();
         let found = txns.and_then(|txns| check_level(&txns, budget).ok());
         found.map(|(_, violations)| violations).unwrap_or_default()
@@ -190,7 +199,7 @@ struct LevelCheck<'a, 'h> {
 fn check_level(
     txns: &Transactions<'_>,
     budget: &Budget,
-) -> Result<(Checked, Vec<Counterexample>), CheckError> {
+) -> Result<(Findings, Vec<Violation>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let header = &txns.history.header;

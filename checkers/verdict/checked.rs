@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Count, Exhausted};
+use crate::{Count, Exhausted, Violation};
 
 /// The prefix of a note about a tolerated failure or something that was not checked.
 const BLIND_SPOT: &str = "blind spot: ";
@@ -71,17 +71,23 @@ impl Reason {
     }
 }
 
-/// The result of one checker.
+/// The result of one checker, as it is stored and reported.
+pub type Checked = CheckResult<Counterexample>;
+
+/// The result of one checker, with the kind and subject of its violation.
+pub type Findings = CheckResult<Violation>;
+
+/// The result of one checker: [`Checked`] or [`Findings`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Checked {
+pub struct CheckResult<W> {
     /// The verdict.
     #[serde(flatten)]
     pub verdict: Verdict,
     /// The checker's counts, in a fixed order.
     pub counts: Vec<Count>,
     /// The evidence of the violation; only with [`Verdict::Invalid`].
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub counterexample: Option<Counterexample>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub counterexample: Option<W>,
     /// Caveats for the reader, such as assumptions and omissions.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub notes: Vec<String>,
@@ -133,27 +139,27 @@ impl Row {
     }
 }
 
-impl Checked {
+impl<W> CheckResult<W> {
     /// A result without a violation.
-    pub fn valid() -> Checked {
-        Checked::new(Verdict::Valid)
+    pub fn valid() -> Self {
+        Self::new(Verdict::Valid)
     }
 
     /// An inconclusive result.
-    pub fn unknown(reason: Reason) -> Checked {
-        Checked::new(Verdict::Unknown(reason))
+    pub fn unknown(reason: Reason) -> Self {
+        Self::new(Verdict::Unknown(reason))
     }
 
     /// A violation.
-    pub fn invalid(counterexample: Counterexample) -> Checked {
-        Checked {
+    pub fn invalid(counterexample: W) -> Self {
+        Self {
             counterexample: Some(counterexample),
-            ..Checked::new(Verdict::Invalid)
+            ..Self::new(Verdict::Invalid)
         }
     }
 
-    fn new(verdict: Verdict) -> Checked {
-        Checked {
+    fn new(verdict: Verdict) -> Self {
+        Self {
             verdict,
             counts: Vec::new(),
             counterexample: None,
@@ -162,22 +168,36 @@ impl Checked {
         }
     }
 
+    /// Converts between [`Checked`] and [`Findings`].
+    pub fn convert<T>(self) -> CheckResult<T>
+    where
+        W: Into<T>,
+    {
+        CheckResult {
+            verdict: self.verdict,
+            counts: self.counts,
+            counterexample: self.counterexample.map(Into::into),
+            notes: self.notes,
+            checked_with: self.checked_with,
+        }
+    }
+
     /// Adds a unitless count for the whole history.
     #[must_use]
-    pub fn count(self, name: &str, number: u64) -> Checked {
+    pub fn count(self, name: &str, number: u64) -> Self {
         self.with(Count::number(name, number))
     }
 
     /// Adds a count.
     #[must_use]
-    pub fn with(mut self, count: Count) -> Checked {
+    pub fn with(mut self, count: Count) -> Self {
         self.counts.push(count);
         self
     }
 
     /// Adds a note.
     #[must_use]
-    pub fn note(mut self, note: impl Into<String>) -> Checked {
+    pub fn note(mut self, note: impl Into<String>) -> Self {
         self.notes.push(note.into());
         self
     }
@@ -185,7 +205,7 @@ impl Checked {
     /// Adds a blind spot: a note about a tolerated failure or something that was not checked.
     /// Unlike other notes, blind spots are always shown with the verdict.
     #[must_use]
-    pub fn blind_spot(self, what: impl std::fmt::Display) -> Checked {
+    pub fn blind_spot(self, what: impl std::fmt::Display) -> Self {
         self.note(format!("{BLIND_SPOT}{what}"))
     }
 

@@ -6,7 +6,7 @@
 
 use history::{Damage, History};
 
-use crate::{Checked, Checker, Law, Reason, Verdict};
+use crate::{CheckResult, Checker, Law, Reason, Verdict, Witness};
 
 /// A minimum count that a `valid` verdict requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Evidence {
         about.join(", or ")
     }
 
-    fn observed_count(&self, checked: &Checked) -> u64 {
+    fn observed_count<W: Witness>(&self, checked: &CheckResult<W>) -> u64 {
         let counts = self.counts.iter();
         counts.filter_map(|name| checked.counted(name)).sum()
     }
@@ -40,7 +40,11 @@ impl Evidence {
 
 /// Downgrades a result to `unknown` if it has too little evidence or may be due to a truncated or
 /// corrupt history.
-pub fn weigh(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
+pub fn weigh<W: Witness>(
+    checker: &dyn Checker,
+    history: &History,
+    checked: CheckResult<W>,
+) -> CheckResult<W> {
     match checked.verdict {
         Verdict::Valid => downgrade_pass_without_evidence(checker, history, checked),
         Verdict::Invalid => downgrade_violation_if_history_damaged(checker, history, checked),
@@ -48,11 +52,11 @@ pub fn weigh(checker: &dyn Checker, history: &History, checked: Checked) -> Chec
     }
 }
 
-fn downgrade_pass_without_evidence(
+fn downgrade_pass_without_evidence<W: Witness>(
     checker: &dyn Checker,
     history: &History,
-    checked: Checked,
-) -> Checked {
+    checked: CheckResult<W>,
+) -> CheckResult<W> {
     if let Some(damage) = history.damage() {
         let why = format!("{damage}; the readable part contains no violation");
         return checked.open(why);
@@ -72,11 +76,11 @@ fn downgrade_pass_without_evidence(
     checked.open(why)
 }
 
-fn downgrade_violation_if_history_damaged(
+fn downgrade_violation_if_history_damaged<W: Witness>(
     checker: &dyn Checker,
     history: &History,
-    checked: Checked,
-) -> Checked {
+    checked: CheckResult<W>,
+) -> CheckResult<W> {
     let why = match history.damage() {
         Some(Damage::Garbled(_)) => "the corruption may explain the violation",
         Some(Damage::Cut(_)) if !checker.laws().contains(&Law::Lasting) => {
@@ -88,14 +92,14 @@ fn downgrade_violation_if_history_damaged(
     checked.open(format!("{}; {why}", damage.unwrap_or_default()))
 }
 
-impl Checked {
+impl<W: Witness> CheckResult<W> {
     /// Makes the verdict `unknown` for this reason. The summary of any counterexample becomes a
     /// note.
     #[must_use]
-    pub fn open(mut self, why: String) -> Checked {
+    pub fn open(mut self, why: String) -> Self {
         let counterexample = self.counterexample.take();
         self.notes
-            .extend(counterexample.map(|counterexample| counterexample.summary));
+            .extend(counterexample.map(|counterexample| counterexample.summary().to_owned()));
         self.verdict = Verdict::Unknown(Reason::Coverage(why));
         self
     }
@@ -103,10 +107,10 @@ impl Checked {
     /// Adjusts the counterexample for a history without its first `events` events: drops their rows
     /// and renumbers the others.
     #[must_use]
-    pub fn without_first(mut self, events: usize) -> Checked {
+    pub fn without_first(mut self, events: usize) -> Self {
         if let Some(counterexample) = &mut self.counterexample {
-            counterexample.rows.retain(|row| row.event >= events);
-            for row in &mut counterexample.rows {
+            counterexample.rows_mut().retain(|row| row.event >= events);
+            for row in counterexample.rows_mut() {
                 row.event -= events;
             }
         }

@@ -4,6 +4,7 @@
 //!   [`History`] and a [`Budget`], never a clock, a file or a cluster;
 //! - [`Checked`] is the result: `valid`, `invalid` with a [`Counterexample`], or `unknown` with a
 //!   [`Reason`]. Running out of budget is `unknown`, never `valid`;
+//! - [`Findings`] is the same result with a typed [`Violation`], whose kind gives its fingerprint;
 //! - [`run`] runs a checker as users do: it validates the parameters first, a panic is `unknown`,
 //!   and so is a pass for which there is too little [`Evidence`];
 //! - [`params`] declares the parameters that a history header can set.
@@ -49,18 +50,22 @@ pub mod ident;
 pub mod numbers;
 pub mod params;
 pub mod shrink;
+mod subject;
 pub mod ties;
+mod violation;
 pub mod words;
 
 use history::{Header, History};
 
 pub use budget::{Budget, Exhausted};
-pub use checked::{Checked, Counterexample, Reason, Row, Setting, Verdict};
+pub use checked::{CheckResult, Checked, Counterexample, Findings, Reason, Row, Setting, Verdict};
 pub use counts::{Count, Metric, Unit};
 pub use declaration::{Declaration, Functions, Scope, Situation};
 pub use evidence::{Evidence, weigh};
 pub use example::{Example, Law};
 pub use params::Param;
+pub use subject::Subject;
+pub use violation::{Violation, ViolationKind, Witness};
 
 /// A named property, and the function that checks a history for it.
 pub trait Checker: Sync {
@@ -122,6 +127,20 @@ pub trait Checker: Sync {
     fn violations(&self, _history: &History, _budget: &Budget) -> Vec<Counterexample> {
         Vec::new()
     }
+
+    /// Like [`check`](Self::check), with the kind and subject of a violation. By default it has no
+    /// kind, and its fingerprint is derived from its summary.
+    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+        self.check(history, budget).convert()
+    }
+
+    /// Like [`violations`](Self::violations), with their kinds and subjects.
+    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
+        self.violations(history, budget)
+            .into_iter()
+            .map(Into::into)
+            .collect()
+    }
 }
 
 /// Runs one checker with [`find`], and downgrades an unsupported verdict with [`weigh`].
@@ -132,11 +151,16 @@ pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked
 /// Runs one checker without the evidence check, and records its effective parameters. An invalid
 /// parameter gives `unknown`, and a panic gives `unknown(bug)` without affecting other checkers.
 pub fn find(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+    findings(checker, history, budget).convert()
+}
+
+/// Like [`find`], with the kind and subject of a violation.
+pub fn findings(checker: &dyn Checker, history: &History, budget: &Budget) -> Findings {
     if let Err(refused) = params::check(checker, &history.header) {
-        return Checked::unknown(Reason::Parameter(refused.to_string()));
+        return Findings::unknown(Reason::Parameter(refused.to_string()));
     }
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        checker.check(history, budget)
+        checker.findings(history, budget)
     }));
     let result = result.unwrap_or_else(|panic| {
         let message = panic
@@ -144,9 +168,9 @@ pub fn find(checker: &dyn Checker, history: &History, budget: &Budget) -> Checke
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("no message");
-        Checked::unknown(Reason::Bug(message.to_owned()))
+        Findings::unknown(Reason::Bug(message.to_owned()))
     });
-    Checked {
+    Findings {
         checked_with: params::in_force(checker, &history.header),
         ..result
     }

@@ -3,7 +3,7 @@
 use history::{EventRef, Header, History};
 
 use crate::params::{Param, Takes};
-use crate::{Budget, Checked, Reason, Verdict};
+use crate::{Budget, CheckResult, Reason, Verdict, Witness};
 
 /// How events that are close together are ordered in real time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,11 @@ impl Ties {
 /// The order within one process is known even where timestamps are ambiguous. If the verdict
 /// depends on that order, it is `unknown`, because no single event order expresses both
 /// constraints.
-pub fn check(history: &History, budget: &Budget, check: impl Fn(&History) -> Checked) -> Checked {
+pub fn check<W: Witness>(
+    history: &History,
+    budget: &Budget,
+    check: impl Fn(&History) -> CheckResult<W>,
+) -> CheckResult<W> {
     let found = check(history);
     let Ties::Concurrent { error_ns } = Ties::of(&history.header) else {
         return found;
@@ -84,15 +88,15 @@ pub fn check(history: &History, budget: &Budget, check: impl Fn(&History) -> Che
     }
     if let Err(limit) = budget.hold(history.heap_bytes() as u64) {
         let text = "rechecking in timestamp order".to_owned();
-        return Checked::unknown(Reason::exhausted(limit, text));
+        return CheckResult::unknown(Reason::exhausted(limit, text));
     }
     let late = history.answered_late_by_clocks(error_ns);
     let mut by_clocks = check(&late);
     if let Some(counterexample) = &mut by_clocks.counterexample {
-        for row in &mut counterexample.rows {
+        for row in counterexample.rows_mut() {
             row.event = late.event(row.event).recorded();
         }
-        counterexample.rows.sort_by_key(|row| row.event);
+        counterexample.rows_mut().sort_by_key(|row| row.event);
     }
     if by_clocks.verdict != Verdict::Valid {
         return by_clocks;
@@ -103,7 +107,7 @@ pub fn check(history: &History, budget: &Budget, check: impl Fn(&History) -> Che
     }
     let undecided = "some operations are too close to order by timestamp, and the verdict depends \
      on their order within a process, which this checker cannot combine with clock error";
-    Checked {
+    CheckResult {
         verdict: Verdict::Unknown(Reason::Coverage(undecided.to_owned())),
         ..by_clocks
     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use history::{EventRef, History, NONE, Process, ValueRef};
 
 use crate::actors;
-use crate::{Counterexample, Row};
+use crate::{Counterexample, Row, Subject, Violation, ViolationKind};
 
 /// The maximum number of rows in a counterexample.
 pub const ROWS_MAX: usize = 10;
@@ -110,6 +110,16 @@ pub fn fault(event: EventRef<'_>) -> String {
     format!("fault: {}{target}{phase}", event.f())
 }
 
+/// Converts text to lowercase words joined by single dashes.
+pub fn slug(text: &str) -> String {
+    let words = text.split(|c: char| !c.is_alphanumeric());
+    let words: Vec<String> = words
+        .filter(|word| !word.is_empty())
+        .map(str::to_lowercase)
+        .collect();
+    words.join("-")
+}
+
 /// Collects the rows of a counterexample in any order.
 #[derive(Default)]
 pub struct Story {
@@ -158,7 +168,27 @@ impl Story {
         }
     }
 
-    /// Builds the counterexample, with its rows in history order.
+    /// The kind that involves those of `functions` which a client invokes in one of the rows.
+    pub fn kind_involving(&self, history: &History, functions: &[&str]) -> ViolationKind {
+        let events = self.rows.iter().map(|row| history.event(row.event));
+        let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
+        ViolationKind::involving(
+            of_clients
+                .map(|event| event.f())
+                .filter(|f| functions.contains(f)),
+        )
+    }
+
+    /// Builds the violation, with its rows in history order.
+    pub fn violation(self, kind: ViolationKind, subject: Subject, summary: String) -> Violation {
+        Violation {
+            kind: Some(kind),
+            subject,
+            ..self.finish(summary).into()
+        }
+    }
+
+    /// Builds a counterexample without a kind, with its rows in history order.
     pub fn finish(mut self, summary: impl Into<String>) -> Counterexample {
         self.rows.sort_by_key(|row| row.event);
         Counterexample {

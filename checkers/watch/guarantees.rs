@@ -7,13 +7,14 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::stream::{Item, ItemKind, Request, Stream, is_delete, key_and_value, key_of};
 use super::writes::Writes;
+use crate::ViolationKind;
 use crate::ident::Ident;
 use crate::words;
 
 pub(super) struct Guarantee {
     pub(super) name: &'static str,
     /// The start of a violation's summary, and so its fingerprint.
-    pub(super) title: &'static str,
+    pub(super) kind: ViolationKind,
     /// The published wording of the guarantee.
     pub(super) promise: &'static str,
     pub(super) source: &'static str,
@@ -36,7 +37,7 @@ const REFERENCE: &str = "etcd API reference, Watch";
 pub(super) static GUARANTEES: [Guarantee; 10] = [
     Guarantee {
         name: "ordered",
-        title: "Reordered event",
+        kind: ViolationKind::new("reordered-event", "Reordered event"),
         promise: "events are ordered by revision",
         source: PAGE,
         counted: "out_of_order",
@@ -44,7 +45,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "unique",
-        title: "Duplicate event",
+        kind: ViolationKind::new("duplicate-event", "Duplicate event"),
         promise: "an event will never appear on a watch twice",
         source: PAGE,
         counted: "repeated",
@@ -52,7 +53,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "reliable",
-        title: "Missing event",
+        kind: ViolationKind::new("missing-event", "Missing event"),
         promise: "a sequence of events will never drop any subsequence of events",
         source: PAGE,
         counted: "gaps",
@@ -60,7 +61,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "atomic",
-        title: "Split revision",
+        kind: ViolationKind::new("split-revision", "Split revision"),
         promise: "a list of events is guaranteed to encompass complete revisions",
         source: PAGE,
         counted: "split",
@@ -68,7 +69,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "resumable",
-        title: "Wrong first event",
+        kind: ViolationKind::new("wrong-first-event", "Wrong first event"),
         promise: "a broken watch can be resumed by establishing a new watch starting after the \
                   last revision received",
         source: PAGE,
@@ -77,7 +78,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "bookmarkable",
-        title: "Wrong progress notification",
+        kind: ViolationKind::new("wrong-progress-notification", "Wrong progress notification"),
         promise: "progress notification events guarantee that all events up to a revision have \
                   been already delivered",
         source: PAGE,
@@ -86,7 +87,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "filtered",
-        title: "Unrequested event",
+        kind: ViolationKind::new("unrequested-event", "Unrequested event"),
         promise: "filters filter the events at server side before it sends back to the watcher",
         source: REFERENCE,
         counted: "not_asked_for",
@@ -94,7 +95,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "prev-kv",
-        title: "Wrong previous value",
+        kind: ViolationKind::new("wrong-previous-value", "Wrong previous value"),
         promise: "if prev_kv is set, created watcher gets the previous KV before the event happens",
         source: REFERENCE,
         counted: "prev_wrong",
@@ -102,7 +103,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "is-create",
-        title: "Wrong create flag",
+        kind: ViolationKind::new("wrong-create-flag", "Wrong create flag"),
         promise: "a PUT event with kv.Version=1 indicates the creation of a key",
         source: REFERENCE,
         counted: "create_wrong",
@@ -110,7 +111,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
     },
     Guarantee {
         name: "written",
-        title: "Unwritten event",
+        kind: ViolationKind::new("unwritten-event", "Unwritten event"),
         promise: "an event has the key, value and revision of a write",
         source: "the workload watch",
         counted: "unwritten",
@@ -119,7 +120,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
 ];
 
 /// A stream item that violates a guarantee, with a description.
-pub(super) struct Violation {
+pub(super) struct Breach {
     pub(super) item: Item,
     pub(super) index: usize,
     /// A description of what the watcher received.
@@ -132,7 +133,7 @@ pub(super) struct Violation {
 #[derive(Default)]
 pub(super) struct GuaranteeFindings {
     pub(super) count: u64,
-    pub(super) first: Option<Violation>,
+    pub(super) first: Option<Breach>,
     pub(super) is_exercised: bool,
 }
 
@@ -145,7 +146,7 @@ impl GuaranteeFindings {
         words: impl FnOnce() -> String,
     ) {
         self.count += count as u64;
-        self.first.get_or_insert_with(|| Violation {
+        self.first.get_or_insert_with(|| Breach {
             item: stream.items[index],
             index,
             words: words(),

@@ -3,7 +3,7 @@
 use history::{History, NONE, Op};
 
 use crate::ident::integer_at;
-use crate::{Counterexample, Row, words};
+use crate::{Row, Violation, words};
 
 const WRITES: &[&str] = &[
     "write",
@@ -28,7 +28,7 @@ pub(super) fn kind_of_write(write: Op<'_>) -> &'static str {
 /// Adds the write that got `revision`, if the history has it. `key` is that of the watcher's
 /// stream.
 pub(super) fn add_missed_write(
-    counterexample: &mut Counterexample,
+    counterexample: &mut Violation,
     history: &History,
     key: u32,
     revision: i128,

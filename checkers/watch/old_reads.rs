@@ -6,9 +6,14 @@ use history::{History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::writes::{WRITE_READ_AT, WRITES, written_value};
-use crate::Counterexample;
 use crate::ident::{Ident, integer_at};
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
+
+const WRONG_OLD_VALUE: ViolationKind = ViolationKind::new(
+    "wrong-value-at-an-old-revision",
+    "Wrong value at an old revision",
+);
 
 /// The successful reads at a revision, alone or in a transaction.
 pub(super) fn old_reads(history: &History) -> impl Iterator<Item = Op<'_>> {
@@ -25,7 +30,7 @@ struct KeyWrites<'h> {
 }
 
 /// The first read that returned a value which its key cannot have had at the requested revision.
-pub(super) fn find_wrong_old_read(history: &History) -> Option<Counterexample> {
+pub(super) fn find_wrong_old_read(history: &History) -> Option<Violation> {
     old_reads(history).next()?;
     let mut by_key: FxHashMap<Option<u32>, KeyWrites<'_>> = FxHashMap::default();
     let mut taken = BTreeSet::new();
@@ -65,7 +70,7 @@ fn explain(
     revision: i128,
     result: Option<ValueRef<'_>>,
     latest: Option<(i128, Op<'_>)>,
-) -> Counterexample {
+) -> Violation {
     let describe = |value: Option<ValueRef<'_>>| value.map_or("nothing".to_owned(), words::value);
     let (key, who) = (describe(read.invoke.key()), words::who(read.invoke));
     let result = describe(result);
@@ -89,8 +94,13 @@ fn explain(
         None => "it had not been written".to_owned(),
     };
     story.add_faults_within(history);
-    story.finish(format!(
-        "Wrong value at an old revision: {who} read {result} for key {key} at revision {revision}, \
+    let summary = format!(
+        "{WRONG_OLD_VALUE}: {who} read {result} for key {key} at revision {revision}, \
          but {expected}"
-    ))
+    );
+    story.violation(
+        WRONG_OLD_VALUE,
+        Subject::key(history, read.key_id()),
+        summary,
+    )
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::shared::assertions::*;
-use crate::{Checker, script};
+use crate::{Checked, Checker, script};
 
 const WRITES: &str = r#"1-2 p write a 1 -> {"revision":10}
     3-4 p write b 2 -> {"revision":11}

@@ -4,12 +4,15 @@ use history::History;
 use rustc_hash::FxHashMap;
 
 use super::writes::WRITES;
-use crate::Counterexample;
 use crate::ident::integer_at;
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
+
+pub(super) const REUSED_REVISION: ViolationKind =
+    ViolationKind::new("reused-revision", "Reused revision");
 
 /// The first two writes that were acknowledged with the same revision.
-pub(super) fn find_shared_revision(history: &History) -> Option<Counterexample> {
+pub(super) fn find_shared_revision(history: &History) -> Option<Violation> {
     let mut by_revision = FxHashMap::default();
     history.ops_of(WRITES).find_map(|write| {
         let (revision, event) = (integer_at(write.output()?, "revision")?, write.completion?);
@@ -23,8 +26,7 @@ pub(super) fn find_shared_revision(history: &History) -> Option<Counterexample> 
             );
         }
         story.add_faults_within(history);
-        Some(story.finish(format!(
-            "Reused revision: two writes got revision {revision}"
-        )))
+        let summary = format!("{REUSED_REVISION}: two writes got revision {revision}");
+        Some(story.violation(REUSED_REVISION, Subject::System, summary))
     })
 }

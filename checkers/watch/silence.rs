@@ -7,13 +7,15 @@ use verdict::params::{Param, Takes};
 
 use super::end_marker::{ends_watch, last_revision};
 use super::missed_write::kind_of_write;
-use crate::Counterexample;
 use crate::ident::integer_at;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::faults::{Effect, faults};
 use crate::shared::host_problems;
 use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
+
+const SILENT_WATCH: ViolationKind = ViolationKind::new("silent-watch", "Silent watch");
 
 pub(super) const SILENCE_BOUND: Param = Param {
     name: "silence_bound_ms",
@@ -22,7 +24,6 @@ pub(super) const SILENCE_BOUND: Param = Param {
     about: "how long, outside faults, an open watch of a run may deliver nothing before it never delivers again",
 };
 const DEFAULT_BOUND_MS: u64 = 8_000;
-const SUMMARY_PREFIX: &str = "Silent watch: ";
 
 /// One watch, as of its latest poll.
 struct Watch<'h> {
@@ -38,10 +39,23 @@ struct Watch<'h> {
     has_extra_watches: bool,
 }
 
+/// A watch that stopped delivering.
+struct Silence {
+    client: Subject,
+    description: String,
+    story: Story,
+}
+
 /// The first watch with its own connection that was silent for longer than the bound, and never
 /// delivered again.
-pub(super) fn find_silent_watch(history: &History) -> Option<Counterexample> {
-    find_silence(history, |watch| !watch.has_extra_watches)
+pub(super) fn find_silent_watch(history: &History) -> Option<Violation> {
+    let silence = find_silence(history, |watch| !watch.has_extra_watches)?;
+    let summary = format!("{SILENT_WATCH}: {}", silence.description);
+    Some(
+        silence
+            .story
+            .violation(SILENT_WATCH, silence.client, summary),
+    )
 }
 
 /// Describes the first watch that was either silent or waiting behind its extra watches.
@@ -49,11 +63,11 @@ pub(super) fn describe_ambiguous_silence(history: &History) -> Option<String> {
     let silence = find_silence(history, |watch| watch.has_extra_watches)?;
     Some(format!(
         "{}. It may have been waiting behind its extra watches: lower `extra-watches` or `rate`",
-        silence.summary.trim_start_matches(SUMMARY_PREFIX)
+        silence.description
     ))
 }
 
-fn find_silence(history: &History, selects: fn(&Watch<'_>) -> bool) -> Option<Counterexample> {
+fn find_silence(history: &History, selects: fn(&Watch<'_>) -> bool) -> Option<Silence> {
     // A watch may still deliver while the workload runs.
     host_problems::workload_stop_event(history)?;
     let bound_ms = history.header.param_u64(SILENCE_BOUND.name);
@@ -92,11 +106,16 @@ fn find_silence(history: &History, selects: fn(&Watch<'_>) -> bool) -> Option<Co
                 format!("the watch of {who} is still open, and has not delivered it"),
             );
             story.add_faults_within(history);
-            Some(story.finish(format!(
-            "{SUMMARY_PREFIX}the watch of {who} on {node} stayed open but never delivered revision \
-             {revision}, in {} without a fault",
-            params::format_ns(silent_ns - silent_ns % 100_000_000)
-        )))
+            let description = format!(
+                "the watch of {who} on {node} stayed open but never delivered revision \
+                 {revision}, in {} without a fault",
+                params::format_ns(silent_ns - silent_ns % 100_000_000)
+            );
+            Some(Silence {
+                client: Subject::Client(who),
+                description,
+                story,
+            })
         })
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::shared::assertions::*;
-use crate::{Checker, Verdict, script};
+use crate::{Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {
     WATCH.check(&script::history("watch", text), &Budget::unlimited())

@@ -3,9 +3,10 @@
 use history::{EventRef, History, Kind, Op, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::Counterexample;
+use super::revisions::REUSED_REVISION;
 use crate::ident::{Ident, integer_at};
 use crate::words::{self, Story};
+use crate::{Subject, Violation};
 
 /// The transaction that writes a key and reads it at an old revision.
 pub(super) const WRITE_READ_AT: &str = "write-read-at";
@@ -57,7 +58,7 @@ impl Writes {
 
 /// The first write whose revision is not above one that was acknowledged before it was sent.
 /// Watchers never see such a write, because they resume after that revision.
-pub(super) fn find_reused_revision(history: &History) -> Option<Counterexample> {
+pub(super) fn find_reused_revision(history: &History) -> Option<Violation> {
     let mut highest: Option<(i128, EventRef<'_>)> = None;
     let mut at_invocation = FxHashMap::default();
     for event in history.events().filter(|event| WRITES.contains(&event.f())) {
@@ -80,10 +81,11 @@ pub(super) fn find_reused_revision(history: &History) -> Option<Counterexample> 
                 );
             }
             story.add_faults_within(history);
-            return Some(story.finish(format!(
-                "Reused revision: a write got revision {revision} after revision {known} was \
+            let summary = format!(
+                "{REUSED_REVISION}: a write got revision {revision} after revision {known} was \
                  acknowledged"
-            )));
+            );
+            return Some(story.violation(REUSED_REVISION, Subject::System, summary));
         }
         if highest.is_none_or(|(known, _)| known < revision) {
             highest = Some((revision, event));

@@ -117,7 +117,7 @@ pub async fn run_checkers(
         properties.push(super::to_property_result(
             name,
             asserts.contains(name),
-            checked,
+            checked.convert(),
             clock.now(),
             history,
         ));

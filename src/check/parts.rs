@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checkers::{Checked, Count, Reason, Scope, Verdict};
+use checkers::{CheckResult, Count, Reason, Scope, Verdict, Witness};
 use history::{History, WorkloadPart};
 
 /// Whether a built-in checker examines the run as a whole, whatever its workloads.
@@ -13,11 +13,11 @@ pub fn sees_all_workloads(checker: &str) -> bool {
 
 /// Runs a checker on each workload that lists it, or else on the first. Returns its violations, or
 /// one other result.
-pub fn check_each_workload(
+pub fn check_each_workload<W: Witness>(
     checker: &str,
     history: &History,
-    mut check: impl FnMut(&History) -> Vec<Checked>,
-) -> Vec<Checked> {
+    mut check: impl FnMut(&History) -> Vec<CheckResult<W>>,
+) -> Vec<CheckResult<W>> {
     let mut parts = WorkloadPart::all_of(&history.header);
     if parts.is_empty() || sees_all_workloads(checker) {
         return check(history);
@@ -31,13 +31,13 @@ pub fn check_each_workload(
     for part in &parts {
         let (own, indices) = match part.history(history) {
             Ok(own) => own,
-            Err(error) => return vec![Checked::unknown(Reason::Bug(error.to_string()))],
+            Err(error) => return vec![CheckResult::unknown(Reason::Bug(error.to_string()))],
         };
         for mut checked in check(&own) {
             let rows = checked
                 .counterexample
                 .iter_mut()
-                .flat_map(|it| &mut it.rows);
+                .flat_map(Witness::rows_mut);
             rows.for_each(|row| row.event = indices[row.event]);
             results.push((part.name.as_str(), checked));
         }
@@ -45,8 +45,8 @@ pub fn check_each_workload(
     combine_results(results)
 }
 
-fn combine_results(results: Vec<(&str, Checked)>) -> Vec<Checked> {
-    let mut by_rank: BTreeMap<u8, Vec<Checked>> = BTreeMap::new();
+fn combine_results<W>(results: Vec<(&str, CheckResult<W>)>) -> Vec<CheckResult<W>> {
+    let mut by_rank: BTreeMap<u8, Vec<CheckResult<W>>> = BTreeMap::new();
     let (mut counts, mut notes): (Vec<Count>, _) = (Vec::new(), Vec::new());
     let is_shared = results.iter().any(|(name, _)| *name != results[0].0);
     for (workload, mut checked) in results {

@@ -47,6 +47,10 @@ impl Model for Mutex {
         check_permits_fast_path(ops, 1, |op| *op)
     }
 
+    fn summarize(&self, core: &[CounterexampleOp<LockOp>]) -> Option<String> {
+        summarize_over_capacity(core, |op| *op)
+    }
+
     fn why(&self, ops: &[CounterexampleOp<LockOp>], _: &[Timed<LockOp>]) -> Option<String> {
         explain_impossible_lock_op(ops, "the lock", |op| *op)
     }
@@ -133,6 +137,24 @@ pub(super) fn check_permits_fast_path<O>(
 /// Explanations that involve more operations than this give counts instead of descriptions.
 const DESCRIBED_MAX: usize = 4;
 
+/// Counts the grants and releases before an impossible grant, if they are too many to describe.
+pub(super) fn summarize_over_capacity<O>(
+    core: &[CounterexampleOp<O>],
+    kind: impl Fn(&O) -> LockOp,
+) -> Option<String> {
+    let (failing, others) = core.split_first()?;
+    let is_grant = |shown: &CounterexampleOp<O>| kind(&shown.op) == LockOp::Acquire;
+    let grants = others.iter().filter(|shown| is_grant(shown)).count();
+    let releases = others.len() - grants;
+    (is_grant(failing) && grants >= DESCRIBED_MAX && releases > 0).then(|| {
+        format!(
+            "{} succeeded although no permit was free: it closely followed {grants} grants and at \
+             most {releases} releases",
+            failing.words
+        )
+    })
+}
+
 /// Explains why the operation at `failing` is impossible, given the operations shortly before it.
 fn explain_over_capacity(
     op: LockOp,
@@ -170,18 +192,6 @@ fn explain_over_capacity(
                 "{} succeeded although nothing was left to release after {}",
                 ops_text[0],
                 words::all_of(&ops_text[1..])
-            )
-        },
-        (LockOp::Acquire, false) if interval.happened.len() > DESCRIBED_MAX => |ops_text| {
-            let granted = ops_text[1..]
-                .iter()
-                .filter(|op| op.contains(" acquire"))
-                .count();
-            format!(
-                "{} succeeded although no permit was free: it closely followed {granted} \
-                 grants and at most {} releases",
-                ops_text[0],
-                ops_text.len() - 1 - granted
             )
         },
         (LockOp::Acquire, false) => |ops_text| {

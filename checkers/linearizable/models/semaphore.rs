@@ -77,6 +77,10 @@ impl Model for Semaphore {
         mutex::check_permits_fast_path(ops, self.permits, |op| op.0)
     }
 
+    fn summarize(&self, core: &[CounterexampleOp<(LockOp, u64)>]) -> Option<String> {
+        mutex::summarize_over_capacity(core, |op| op.0)
+    }
+
     fn why(
         &self,
         ops: &[CounterexampleOp<(LockOp, u64)>],

@@ -2,34 +2,43 @@
 
 use history::History;
 
-use super::{Link, Sessions, Violation};
-use crate::Checked;
+use super::{Inconsistency, Link, Sessions};
 use crate::shared::constraints::Before;
 use crate::shared::registers::Registers;
 use crate::words::{self, ROWS_MAX, Story};
+use crate::{Findings, Subject, ViolationKind};
+
+const CYCLIC_READS: ViolationKind = ViolationKind::new(
+    "reads-saw-writes-that-depend-on-them",
+    "Reads saw writes that depend on them",
+);
+const CONTRADICTORY_ORDERS: ViolationKind =
+    ViolationKind::new("sessions-saw-the-writes-to", "Sessions saw the writes to");
 
 /// The `invalid` verdict for a violation, with the accesses that show it.
 pub(crate) fn explain(
     history: &History,
     registers: &Registers,
     sessions: &Sessions,
-    violation: &Violation,
-) -> Checked {
+    violation: &Inconsistency,
+) -> Findings {
     let explainer = Explainer {
         history,
         registers,
         sessions,
     };
     match violation {
-        Violation::Initial { write, read } => {
+        Inconsistency::Initial { write, read } => {
             let summary = format!(
                 "{}, the initial value, although the write of {} was in its causal past",
                 explainer.describe_access(*read),
                 explainer.format_value(*write)
             );
-            explainer.build_verdict(&explainer.causal_path(*write, *read), summary)
+            let kind = |story: &Story| story.kind_involving(history, &["read", "write"]);
+            let path = explainer.causal_path(*write, *read);
+            explainer.build_verdict(&path, kind, explainer.client(*read), summary)
         }
-        Violation::Cycle(cycle) => explainer.explain_cycle(cycle),
+        Inconsistency::Cycle(cycle) => explainer.explain_cycle(cycle),
     }
 }
 
@@ -43,6 +52,11 @@ impl Explainer<'_> {
     fn format_value(&self, index: u32) -> String {
         self.registers
             .format_value(self.history, &self.registers.accesses[index as usize])
+    }
+
+    fn client(&self, index: u32) -> Subject {
+        let access = self.registers.accesses[index as usize];
+        Subject::client(self.history.event(access.event as usize))
     }
 
     fn format_key(&self, index: u32) -> String {
@@ -62,9 +76,9 @@ impl Explainer<'_> {
         }
     }
 
-    fn explain_cycle(&self, cycle: &[Before<Link>]) -> Checked {
+    fn explain_cycle(&self, cycle: &[Before<Link>]) -> Findings {
         let missed = |edge: &&Before<Link>| matches!(edge.why, Link::Missed(_));
-        let summary = match (
+        let (kind, subject, summary) = match (
             cycle.iter().find(missed),
             cycle.iter().filter(missed).count(),
         ) {
@@ -75,15 +89,27 @@ impl Explainer<'_> {
                     ..
                 }),
                 1,
-            ) => format!(
-                "{}, although {}, which was written after it, was in its causal past",
-                self.describe_access(*read),
-                self.format_value(*from)
+            ) => (
+                None,
+                self.client(*read),
+                format!(
+                    "{}, although {}, which was written after it, was in its causal past",
+                    self.describe_access(*read),
+                    self.format_value(*from)
+                ),
             ),
-            (None, _) => "Reads saw writes that depend on them".to_owned(),
-            (Some(one), _) => format!(
-                "Sessions saw the writes to {} in contradictory orders",
-                self.format_key(one.from)
+            (None, _) => (
+                Some(CYCLIC_READS),
+                Subject::System,
+                CYCLIC_READS.to_string(),
+            ),
+            (Some(one), _) => (
+                Some(CONTRADICTORY_ORDERS),
+                Subject::System,
+                format!(
+                    "{CONTRADICTORY_ORDERS} {} in contradictory orders",
+                    self.format_key(one.from)
+                ),
             ),
         };
         let mut indices: Vec<u32> = Vec::new();
@@ -99,6 +125,8 @@ impl Explainer<'_> {
         }
         self.build_verdict(
             &self.without_intermediate_accesses(&indices, cycle),
+            |story| kind.unwrap_or_else(|| story.kind_involving(self.history, &["read"])),
+            subject,
             summary,
         )
     }
@@ -172,14 +200,21 @@ impl Explainer<'_> {
         vec![from, to]
     }
 
-    fn build_verdict(&self, indices: &[u32], summary: String) -> Checked {
+    fn build_verdict(
+        &self,
+        indices: &[u32],
+        kind: impl FnOnce(&Story) -> ViolationKind,
+        subject: Subject,
+        summary: String,
+    ) -> Findings {
         let mut story = Story::default();
         for &index in indices {
             let access = self.registers.accesses[index as usize];
             story.add(access.last_event(self.history), self.describe_access(index));
         }
         story.add_faults_within(self.history);
-        let result = Checked::invalid(story.finish(summary));
+        let kind = kind(&story);
+        let result = Findings::invalid(story.violation(kind, subject, summary));
         if indices.len() > ROWS_MAX {
             result.note(format!(
                 "showing {ROWS_MAX} of the {} operations involved",

@@ -6,7 +6,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{CausalOrder, Level, Link, Violation};
+use super::{CausalOrder, Inconsistency, Level, Link};
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::registers::{Access, INITIAL, Registers};
 use crate::{Budget, Exhausted};
@@ -129,7 +129,7 @@ struct CausalWalk<'r> {
     steps: u64,
     constraints: Constraints<Link>,
     missed: u64,
-    violation: Option<Violation>,
+    violation: Option<Inconsistency>,
 }
 
 /// Visits all accesses in causal order, and collects the write-order constraints and the first
@@ -318,7 +318,7 @@ impl<'r> CausalWalk<'r> {
                 continue;
             };
             let Some(seen) = seen else {
-                self.violation = Some(Violation::Initial { write, read: index });
+                self.violation = Some(Inconsistency::Initial { write, read: index });
                 return;
             };
             let is_before = |one: u32, other: u32, clock: Option<&[u32]>| {
@@ -342,7 +342,7 @@ impl<'r> CausalWalk<'r> {
             }
             let version = registers.accesses[write as usize].version;
             if is_before(seen, write, self.of_write[version as usize].as_deref()) {
-                self.violation = Some(Violation::Cycle(vec![
+                self.violation = Some(Inconsistency::Cycle(vec![
                     Before {
                         from: seen,
                         to: write,
@@ -362,7 +362,7 @@ impl<'r> CausalWalk<'r> {
 
     /// Finds a cycle of blocked sessions, each waiting for a write that follows another's blocked
     /// read.
-    fn find_wait_cycle(&self) -> Option<Violation> {
+    fn find_wait_cycle(&self) -> Option<Inconsistency> {
         let first = (0..self.done.len()).find(|&session| self.waits[session])?;
         let mut reads: Vec<u32> = Vec::new();
         let mut at = u32::try_from(first).ok()?;
@@ -391,7 +391,7 @@ impl<'r> CausalWalk<'r> {
                 why: Link::ReadsFrom,
             });
         }
-        Some(Violation::Cycle(cycle))
+        Some(Inconsistency::Cycle(cycle))
     }
 
     fn observed_write(&self, read: u32) -> Option<u32> {

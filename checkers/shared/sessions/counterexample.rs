@@ -3,17 +3,17 @@
 use history::History;
 
 use super::Dependency;
-use crate::Checked;
 use crate::shared::constraints::Before;
 use crate::shared::registers::{Access, Registers};
 use crate::words::{self, Story};
+use crate::{Findings, Subject};
 
 /// Builds the counterexample for a cycle of constraints.
 pub(super) fn explain(
     history: &History,
     registers: &Registers,
     cycle: &[Before<Dependency>],
-) -> Checked {
+) -> Findings {
     let explainer = Explainer { history, registers };
     // Start the explanation at the stale read; at the last one if there are several.
     let read_of = |edge: &Before<Dependency>| match edge.why {
@@ -38,7 +38,15 @@ pub(super) fn explain(
         }
     };
     story.add_faults_within(history);
-    Checked::invalid(story.finish(summary))
+    let subject = read_of(&rotated[0]).map_or(Subject::System, |read| {
+        Subject::Client(explainer.process_name(read))
+    });
+    let functions: &[&str] = match writes_in_real_time_order(&rotated[1..]) {
+        Some(_) => &["read", "write"],
+        None => &["read"],
+    };
+    let kind = story.kind_involving(history, functions);
+    Findings::invalid(story.violation(kind, subject, summary))
 }
 
 struct Explainer<'r> {
@@ -144,27 +152,26 @@ impl Explainer<'_> {
         match path {
             [] => String::new(),
             [one] => format!(", although {}", self.describe_dependency(one.why, "")),
-            [
-                Before {
-                    why: Dependency::Acknowledged(first),
-                    ..
-                },
-                ..,
-                Before {
-                    why: Dependency::Invoked(second),
-                    ..
-                },
-            ] if path[1..path.len() - 1]
-                .iter()
-                .all(|edge| edge.why == Dependency::Moment) =>
-            {
-                format!(
+            _ => match writes_in_real_time_order(path) {
+                Some((first, second)) => format!(
                     ", although the write of {} was acknowledged before that of {} was asked for",
-                    self.format_value(*first),
-                    self.format_value(*second)
-                )
-            }
-            _ => ", although that comes after it by what the other rows say".to_owned(),
+                    self.format_value(first),
+                    self.format_value(second)
+                ),
+                None => ", although that comes after it by what the other rows say".to_owned(),
+            },
         }
     }
+}
+
+/// The two writes at the ends of a path, if only the passage of time connects them.
+fn writes_in_real_time_order(path: &[Before<Dependency>]) -> Option<(u32, u32)> {
+    let [first, between @ .., last] = path else {
+        return None;
+    };
+    let (Dependency::Acknowledged(first), Dependency::Invoked(last)) = (first.why, last.why) else {
+        return None;
+    };
+    let is_direct = between.iter().all(|edge| edge.why == Dependency::Moment);
+    is_direct.then_some((first, last))
 }

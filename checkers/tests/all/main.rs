@@ -6,6 +6,7 @@ mod determinism;
 mod evidence;
 mod examples;
 mod fault_effects;
+mod fingerprints;
 mod levels;
 mod malformed;
 mod metamorphic;

@@ -34,7 +34,8 @@ fn to_kebab_case(name: &str) -> String {
 /// The checkers in a source file: statics of type `Property`, and types that implement `Checker`.
 fn defined_checkers(text: &str) -> Vec<String> {
     let name = |line: &str| {
-        if let Some(start) = line.strip_suffix(": Property = Property {") {
+        if let Some(start) = line.strip_suffix(" = Property {") {
+            let (start, _) = start.split_once(": Property")?;
             return Some(start.rsplit(' ').next()?.to_lowercase().replace('_', "-"));
         }
         let implementor = line.strip_prefix("impl Checker for ")?.split(' ').next()?;

@@ -1,11 +1,12 @@
 //! Renders list-append anomalies as text.
 
 use history::{MopKind, MopValue, Word};
-use verdict::Counterexample;
+use verdict::Violation;
 
 use super::lists::ListVersions;
 use crate::anomalies::AnomalyKind;
 use crate::explain::{TxnNames, anomaly_counterexample};
+use crate::finding::APPENDED_AFTER;
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::report::AnomalyInstance;
@@ -17,11 +18,7 @@ pub(crate) struct Explainer<'a, 'h> {
 }
 
 impl<'h> Explainer<'_, 'h> {
-    pub(crate) fn explain_anomaly(
-        self,
-        kind: AnomalyKind,
-        case: &AnomalyInstance,
-    ) -> Counterexample {
+    pub(crate) fn explain_anomaly(self, kind: AnomalyKind, case: &AnomalyInstance) -> Violation {
         let txns = self.txns;
         let mut names = TxnNames::default();
         let (txn, other) = (
@@ -64,7 +61,7 @@ impl<'h> Explainer<'_, 'h> {
                 format!("read {key} up to {element}, as {other} did, and appended to it")
             }
             AnomalyKind::LostUpdate => {
-                format!("read {key} up to {element}, and appended to it after {other}")
+                format!("read {key} up to {element}, and {APPENDED_AFTER} {other}")
             }
             _ => format!(
                 "read {key} up to {element}, contradicting its own earlier reads or appends"

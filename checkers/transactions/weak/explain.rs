@@ -1,7 +1,7 @@
 //! Renders a violation of a weak isolation level as text.
 
-use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
+use verdict::{Subject, Violation, ViolationKind};
 
 use super::query::{Step, StepReason, VersionOrder, Visibility};
 use crate::anomalies::OrderKind;
@@ -28,7 +28,7 @@ impl Explainer<'_, '_> {
         visibility: Visibility,
         needs: OrderKind,
         steps: &[Step],
-    ) -> Counterexample {
+    ) -> Violation {
         let anomaly = visibility.anomaly_kind().with_order(needs);
         let mut names = TxnNames::default();
         let mut story = Story::default();
@@ -39,7 +39,11 @@ impl Explainer<'_, '_> {
             let text = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
             self.add_txn_note(&mut story, &mut names, step.txn, WROTE_FIRST);
             let note = self.add_txn_note(&mut story, &mut names, reader, &text);
-            return names.add_missing_rows(self.txns, story.finish(format!("{anomaly}: {note}")));
+            let summary = format!("{anomaly}: {note}");
+            return names.add_missing_rows(
+                self.txns,
+                story.violation(ViolationKind::named(anomaly), Subject::System, summary),
+            );
         }
         let order = Vec::from_iter(steps.iter().map(|step| {
             let kind = match step.why {
@@ -67,7 +71,10 @@ impl Explainer<'_, '_> {
         }
         let cycle = short_cycle_text(order);
         let summary = format!("{anomaly}: each would have to commit before the next: {cycle}");
-        names.add_missing_rows(self.txns, story.finish(summary))
+        names.add_missing_rows(
+            self.txns,
+            story.violation(ViolationKind::named(anomaly), Subject::System, summary),
+        )
     }
 
     /// Adds a row that describes `txn`, and returns its text.

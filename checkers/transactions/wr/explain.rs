@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use history::MopKind;
-use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
+use verdict::{Subject, Violation, ViolationKind};
 
 use super::points::{OrderQuery, TxnModel};
 use super::proof::{self, Proof, Step, StepReason};
@@ -26,11 +26,7 @@ pub(super) struct Explainer<'a, 'h> {
 }
 
 impl Explainer<'_, '_> {
-    pub(super) fn explain_anomaly(
-        self,
-        kind: AnomalyKind,
-        case: &AnomalyInstance,
-    ) -> Counterexample {
+    pub(super) fn explain_anomaly(self, kind: AnomalyKind, case: &AnomalyInstance) -> Violation {
         let mut names = TxnNames::default();
         let (txn, other) = (
             names.name_of(case.txn),
@@ -67,7 +63,7 @@ impl Explainer<'_, '_> {
         self,
         versions: &Versions<'_>,
         assumptions: VersionAssumptions,
-    ) -> Vec<(AnomalyKind, u64, Counterexample)> {
+    ) -> Vec<(AnomalyKind, u64, Violation)> {
         let mut found = Vec::new();
         let updates = versions.updates.chunk_by(|a, b| a.0 == b.0);
         let mut lost = updates.filter(|group| group.len() > 1);
@@ -87,7 +83,7 @@ impl Explainer<'_, '_> {
         found
     }
 
-    fn explain_lost_update(self, key: u32, group: &[(u32, u32)]) -> Counterexample {
+    fn explain_lost_update(self, key: u32, group: &[(u32, u32)]) -> Violation {
         let (first, second) = (group[0].1, group[1].1);
         let mut names = TxnNames::default();
         let mut story = Story::default();
@@ -105,10 +101,9 @@ impl Explainer<'_, '_> {
                 format!("{name} ({who}) read {what}, as {other} did, and wrote {wrote}");
             story.add(event, description);
         }
-        story.finish(format!(
-            "{}: {a} and {b} both read {what} and wrote to it",
-            Anomaly::from(AnomalyKind::LostUpdate)
-        ))
+        let anomaly = Anomaly::from(AnomalyKind::LostUpdate);
+        let summary = format!("{anomaly}: {a} and {b} both read {what} and wrote to it",);
+        story.violation(ViolationKind::named(anomaly), Subject::System, summary)
     }
 
     fn explain_cyclic_versions(
@@ -116,7 +111,7 @@ impl Explainer<'_, '_> {
         versions: &Versions<'_>,
         cycle: &[u32],
         assumptions: VersionAssumptions,
-    ) -> Counterexample {
+    ) -> Violation {
         let mut story = Story::default();
         let mut rendered = Vec::new();
         for &version in cycle.iter().take(ROWS_MAX) {
@@ -135,11 +130,12 @@ impl Explainer<'_, '_> {
             (false, true) => "sessions and transactions",
             (false, false) => "transactions",
         };
-        story.finish(format!(
-            "{}: {of} order {} in a cycle",
-            Anomaly::from(AnomalyKind::CyclicVersions),
+        let anomaly = Anomaly::from(AnomalyKind::CyclicVersions);
+        let summary = format!(
+            "{anomaly}: {of} order {} in a cycle",
             rendered.join(" and ")
-        ))
+        );
+        story.violation(ViolationKind::named(anomaly), Subject::System, summary)
     }
 
     pub(super) fn explain_edge(self, names: &mut TxnNames, from: u32, to: u32, dep: Dep) -> String {
@@ -208,7 +204,7 @@ pub(super) fn explain_unorderable_txns(
     txns: &Transactions<'_>,
     subset: &TxnSubset,
     query: OrderQuery<'_>,
-) -> Counterexample {
+) -> Violation {
     let anomaly = query.points.anomaly_kind().with_order(query.needs);
     if let Some(proof) = proof::find_proof(query) {
         let explainer = ProofExplainer {
@@ -233,10 +229,11 @@ pub(super) fn explain_unorderable_txns(
         TxnModel::One => "the latest write",
         TxnModel::Disjoint | TxnModel::Two => "from one snapshot",
     };
-    story.finish(format!(
+    let summary = format!(
         "{anomaly}: these {} transactions have no order{kept} in which each reads {what}",
         subset.txns.len()
-    ))
+    );
+    story.violation(ViolationKind::named(anomaly), Subject::System, summary)
 }
 
 fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
@@ -254,7 +251,7 @@ struct ProofExplainer<'a, 'h> {
 }
 
 impl ProofExplainer<'_, '_> {
-    fn explain_proof(&self, proof: &Proof) -> Counterexample {
+    fn explain_proof(&self, proof: &Proof) -> Violation {
         let mut names = TxnNames::default();
         let pairs = proof.cycle.iter().zip(proof.cycle.iter().cycle().skip(1));
         let cycle = Vec::from_iter(pairs.map(|(&from, &to)| {
@@ -278,14 +275,17 @@ impl ProofExplainer<'_, '_> {
             let (client, actions) = (words::who(event), description.join("; it "));
             story.add(event, format!("{name} ({client}) {actions}"));
         }
-        let counterexample = story.finish(format!(
-            "{}: each would have to be before the next: {}",
-            self.query
-                .points
-                .anomaly_kind()
-                .with_order(self.query.needs),
+        let anomaly = self
+            .query
+            .points
+            .anomaly_kind()
+            .with_order(self.query.needs);
+        let summary = format!(
+            "{anomaly}: each would have to be before the next: {}",
             cycle_text(&cycle)
-        ));
+        );
+        let counterexample =
+            story.violation(ViolationKind::named(anomaly), Subject::System, summary);
         names.add_missing_rows(self.txns, counterexample)
     }
 
