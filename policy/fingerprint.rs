@@ -25,6 +25,7 @@ pub fn covers(written: &str, found: &str) -> bool {
         Some("stale-read") => involves(&["read"]),
         Some("stale-serializable-read") => involves(&["read-serializable"]),
         Some("lost-write") => involves(&["write", "cas"]),
+        Some("repeated-write") => kind == "lost-write" || involves(&["write", "cas"]),
         Some("unwritten-value") => {
             !kind.contains('+') && involves(&["read", "read-serializable", "cas"])
         }
@@ -44,6 +45,8 @@ mod tests {
         assert!(covers("linearizable:read+write", lost));
         assert!(!covers("linearizable:read-serializable+write", stale));
         assert!(!covers(stale, lost));
+        assert!(covers(lost, "linearizable:repeated-write"));
+        assert!(!covers("linearizable:repeated-write", lost));
         assert!(covers("log-pattern:panic", wal));
         assert!(!covers(wal, "log-pattern:panic:wal-sync"));
         assert!(!covers("log-pattern", "log-pattern:panic"));

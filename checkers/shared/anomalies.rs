@@ -4,11 +4,14 @@
 //! one fingerprint and different bugs get different ones. An operation that sees an overwritten
 //! value shows a *lost write* if the newer value is gone while the server keeps accepting updates,
 //! and a *stale read* if the server is only behind. That distinction is a heuristic, but the
-//! operations shown always violate linearizability.
+//! operations shown always violate linearizability. [`repeats`] finds the apparent losses that a
+//! *repeated write* explains.
+
+mod repeats;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{History, Op, Outcome, ValueRef};
+use history::{History, Op, Outcome, Rule, ValueRef};
 
 use crate::shared::fields::param_names;
 use crate::words::{self, Story};
@@ -72,6 +75,14 @@ pub fn register_violations(history: &History) -> Vec<Violation> {
         .map(|anomaly| (servers.classify_read(anomaly), anomaly))
         .collect();
     named.sort_by_key(|(_, anomaly)| anomaly.observer.end());
+    if header.follows(Rule::REPEATED_WRITES) {
+        let repeated = repeats::reads_of_repeated_writes(history, &registers, &anomalous_reads);
+        for (kind, anomaly) in &mut named {
+            if *kind == LOST_WRITE && repeated.contains(&anomaly.observer.invoke.index()) {
+                *kind = REPEATED_WRITE;
+            }
+        }
+    }
     let mut seen = BTreeSet::new();
     named.retain(|(kind, _)| seen.insert(kind.clone()));
     named
@@ -273,14 +284,21 @@ impl<'h> AnomalousRead<'h> {
             ),
         );
         if let Some(writer) = self.writer {
-            add(writer, format!("writes {value}"));
+            let note = match kind == REPEATED_WRITE {
+                true => format!(
+                    "writes {value}: invoked at {}, and applied twice",
+                    words::at(writer.start())
+                ),
+                false => format!("writes {value}"),
+            };
+            add(writer, note);
         }
         let is_denied = |op: &Op<'_>| {
             op.outcome() == Outcome::Fail
                 && op.key_id() == observer.key_id()
                 && written_value(*op) == value
         };
-        let contradiction = if let Some(update) = self.overwriter {
+        let mut contradiction = if let Some(update) = self.overwriter {
             add(
                 update,
                 format!("replaces it with {}", written_value(update)),
@@ -298,6 +316,18 @@ impl<'h> AnomalousRead<'h> {
         } else {
             "which was never written".to_owned()
         };
+        if kind == REPEATED_WRITE {
+            let saw_it = |op: &Op<'_>| {
+                op.is_ok()
+                    && op.f() != "write"
+                    && op.key_id() == observer.key_id()
+                    && observed_value(*op) == value
+            };
+            if let Some(first) = history.ops().find(saw_it) {
+                add(first, format!("sees {value} before it is replaced"));
+            }
+            contradiction += "; its write had no reply yet and took effect again, as after a retry";
+        }
         story.add_faults_within(history);
         let key = observer
             .invoke
