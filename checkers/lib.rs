@@ -68,7 +68,7 @@ pub use split_brain::rivals::rival_leaders_limit;
 pub use transactions::{Edge as TransactionEdge, Finding as TransactionFinding};
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{
-    Budget, CheckResult, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example,
-    Exhausted, Findings, Functions, Law, Metric, Param, Reason, Row, Scope, Setting, Situation,
-    Subject, Unit, Verdict, Violation, ViolationKind, Witness,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Checked, Checker, Count, Counterexample,
+    Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Param, Reason,
+    Row, Scope, Setting, Situation, Subject, Unit, Verdict, Violation, ViolationKind, Witness,
 };

@@ -5,7 +5,7 @@ pub(crate) mod optional;
 #[cfg(test)]
 mod tests;
 
-use checkers::Checked;
+use checkers::{BlindSpot, Checked};
 use history::{RecordedFault, ValueRef};
 use params::format_ns;
 
@@ -24,7 +24,10 @@ pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
         let (stopped, planned) = (format_ns(evidence.stopped_ns), format_ns(planned_ns));
         unmet.push(format!("the workload stopped after {stopped} of {planned}"));
     }
-    unmet.extend(required_faults(evidence).filter_map(|fault| describe_miss(evidence, fault)));
+    unmet.extend(
+        required_faults(evidence)
+            .filter_map(|fault| numbered(fault, describe_miss(evidence, fault))),
+    );
     unmet
 }
 
@@ -32,7 +35,9 @@ pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
 /// system, and a plan of optional faults of which none took effect.
 pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let incomplete = required_faults(evidence).filter_map(|fault| {
-        describe_unmet_condition(evidence, fault).or_else(|| describe_too_short(evidence, fault))
+        let gap = describe_unmet_condition(evidence, fault)
+            .or_else(|| describe_too_short(evidence, fault));
+        numbered(fault, gap)
     });
     let mut unmet: Vec<String> = incomplete.collect();
     let took_effect = |fault: &FaultObligation| {
@@ -45,6 +50,7 @@ pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String
         && !faults.iter().any(took_effect)
     {
         let why = describe_miss(evidence, first).or_else(|| describe_too_short(evidence, first));
+        let why = numbered(first, why);
         unmet.extend(why.map(|why| format!("none of the optional faults took effect; {why}")));
     }
     unmet.extend(contact::find_faults_without_effect(evidence).unmet);
@@ -55,17 +61,19 @@ pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String
 /// take effect or did not affect the system.
 pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let faults = &evidence.obligations.faults;
+    let weak =
+        |fault: &FaultObligation, gap: Option<String>| Some(BlindSpot::weak_fault(fault.id, &gap?));
     let tolerated = faults.iter().filter_map(|fault| {
         let optional = describe_miss(evidence, fault)
             .or_else(|| describe_unmet_condition(evidence, fault))
             .or_else(|| describe_too_short(evidence, fault))
             .filter(|_| evidence.optional.contains(&fault.id));
-        let optional = optional.map(|why| format!("optional {why}"));
-        optional.or_else(|| describe_incomplete_occurrences(evidence, fault))
+        let optional = optional.map(|why| BlindSpot::missed_fault(fault.id, &why));
+        optional.or_else(|| weak(fault, describe_incomplete_occurrences(evidence, fault)))
     });
     let restarted = faults
         .iter()
-        .filter_map(|fault| describe_early_restart(evidence, fault));
+        .filter_map(|fault| weak(fault, describe_early_restart(evidence, fault)));
     let blind_spots = tolerated
         .chain(restarted)
         .chain(contact::find_faults_without_effect(evidence).blind_spots);
@@ -88,6 +96,11 @@ pub(crate) fn is_optional_and_too_short(evidence: &Evidence<'_>, fault: &FaultOb
     evidence.optional.contains(&fault.id) && describe_too_short(evidence, fault).is_some()
 }
 
+/// Prefixes the description of one fault, which begins with its label, with its number.
+fn numbered(fault: &FaultObligation, description: Option<String>) -> Option<String> {
+    Some(format!("fault {} {}", fault.id, description?))
+}
+
 fn required_faults<'a>(evidence: &'a Evidence<'_>) -> impl Iterator<Item = &'a FaultObligation> {
     let faults = evidence.obligations.faults.iter();
     faults.filter(|fault| !evidence.optional.contains(&fault.id))
@@ -104,10 +117,7 @@ fn describe_miss(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<Str
         return None;
     }
     let reason = missed.map_or("it was not verified", |missed| &missed.reason);
-    Some(format!(
-        "fault {} ({}) did not take effect: {reason}",
-        fault.id, fault.label
-    ))
+    Some(format!("({}) did not take effect: {reason}", fault.label))
 }
 
 /// Describes a fault whose `until` condition was never met, unless a kill ended it first.
@@ -128,8 +138,7 @@ fn describe_unmet_condition(evidence: &Evidence<'_>, fault: &FaultObligation) ->
     let lasted_ns = recorded.end_time().min(evidence.stopped_ns);
     let lasted_ns = lasted_ns.saturating_sub(recorded.begin_time());
     Some(format!(
-        "fault {} ({}) ended after {} without {condition}{}: check `until`, or raise `{limit}`",
-        fault.id,
+        "({}) ended after {} without {condition}{}: check `until`, or raise `{limit}`",
         fault.label,
         format_ns(lasted_ns - lasted_ns % 1_000_000),
         failure.map(|why| format!(" ({why})")).unwrap_or_default(),
@@ -140,8 +149,7 @@ fn describe_too_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> Optio
     let lasted =
         duration_ns_if_ended_early(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
     Some(format!(
-        "fault {} ({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
-        fault.id,
+        "({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
         fault.label,
         format_ns(lasted),
         format_ns(fault.effective_ns),
@@ -157,8 +165,7 @@ fn describe_early_restart(evidence: &Evidence<'_>, fault: &FaultObligation) -> O
         .max()
         .filter(|&ns| fault.for_ns.is_none_or(|for_ns| ns < for_ns))?;
     Some(format!(
-        "fault {} ({}): Kubernetes restarted its target after {}, so a longer outage was not tested",
-        fault.id,
+        "({}): Kubernetes restarted its target after {}, so a longer outage was not tested",
         fault.label,
         format_ns(longest_ns - longest_ns % TOLERANCE_NS),
     ))
@@ -175,8 +182,8 @@ fn describe_incomplete_occurrences(
     let incomplete = evidence.occurrences(fault).filter(is_incomplete).count();
     (1..all).contains(&incomplete).then(|| {
         format!(
-            "fault {} ({}): {incomplete} of {all} occurrences did not complete",
-            fault.id, fault.label
+            "({}): {incomplete} of {all} occurrences did not complete",
+            fault.label
         )
     })
 }

@@ -1,6 +1,6 @@
 //! Combines checker results, obligations, harness failures and `expect` into one outcome.
 
-use checkers::{Checked, Reason, Verdict};
+use checkers::{BlindSpot, Checked, Reason, Verdict};
 use chrono::NaiveDate;
 use history::History;
 
@@ -135,7 +135,7 @@ fn waive_inapplicable_assertions(
             None => has_default_asserts(history),
         };
         if is_optional && let Some(why) = property.not_applicable() {
-            let what = format!("{} was not checked: {why}", property.name);
+            let what = BlindSpot::unchecked_property(&property.name, why);
             *coverage = coverage.clone().blind_spot(what);
             property.asserted = false;
         }

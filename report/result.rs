@@ -8,7 +8,7 @@ mod migration;
 
 use std::collections::BTreeMap;
 
-use checkers::Checked;
+use checkers::{BlindSpot, Checked};
 use chrono::{DateTime, TimeDelta, Utc};
 pub use policy::{Exit, Known, Outcome, Property, Stage};
 use serde::{Deserialize, Serialize};
@@ -129,6 +129,11 @@ impl RunResult {
         all
     }
 
+    /// The [blind spots](Self::blind_spots), with their kinds and subjects.
+    pub fn typed_blind_spots(&self) -> impl Iterator<Item = BlindSpot> {
+        self.blind_spots().into_iter().map(BlindSpot::from_stored)
+    }
+
     /// The blind spots, each as a line for a report.
     pub(crate) fn blind_spot_lines(&self) -> impl Iterator<Item = String> {
         let spots = self.blind_spots().into_iter();
@@ -137,11 +142,7 @@ impl RunResult {
 
     /// The notes of `coverage` that are not blind spots.
     pub(crate) fn coverage_notes(&self) -> impl Iterator<Item = &String> {
-        let is_spot = |note: &String| self.coverage.blind_spots().any(|spot| note.ends_with(spot));
-        self.coverage
-            .notes
-            .iter()
-            .filter(move |note| !is_spot(note))
+        self.coverage.other_notes()
     }
 
     /// The notes that recommend a change to the suite.

@@ -4,7 +4,9 @@
 //! they are not wanted. No information is conveyed by colour alone.
 
 use anstyle::{AnsiColor, Style};
-use checkers::{Checked, Counterexample, TransactionFinding, Verdict};
+use checkers::{
+    BlindSpot, BlindSpotKind, Checked, Counterexample, Subject, TransactionFinding, Verdict,
+};
 use history::History;
 use tabled::builder::Builder;
 use tabled::settings::Style as Border;
@@ -274,8 +276,10 @@ fn caveat_lines(run: &RunResult) -> Vec<String> {
         .filter(|note| !run.warnings().any(|warning| warning == *note));
     lines.extend(notes.map(|note| text::truncate_long(note)));
     for fault in run.faults.iter().filter(|fault| !fault.landed) {
-        let is_optional = |spot: &&str| spot.starts_with(&format!("optional fault {} ", fault.id));
-        if !run.sentence.contains(&fault.evidence) && !run.blind_spots().iter().any(is_optional) {
+        let is_optional = |spot: BlindSpot| {
+            spot.kind == BlindSpotKind::MissedFault && spot.subject == Subject::Fault(fault.id)
+        };
+        if !run.sentence.contains(&fault.evidence) && !run.typed_blind_spots().any(is_optional) {
             let (id, name, why) = (fault.id, &fault.fault, text::truncate_long(&fault.evidence));
             lines.push(format!(
                 "fault {id} ({name} {}) not verified: {why}",

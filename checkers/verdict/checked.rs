@@ -215,6 +215,13 @@ impl<W> CheckResult<W> {
         notes.filter_map(|note| note.strip_prefix(BLIND_SPOT))
     }
 
+    /// The notes that are not blind spots.
+    pub fn other_notes(&self) -> impl Iterator<Item = &String> {
+        self.notes
+            .iter()
+            .filter(|note| !note.starts_with(BLIND_SPOT))
+    }
+
     /// The named count for the whole history.
     pub fn counted(&self, name: &str) -> Option<u64> {
         self.find_count(None, name)

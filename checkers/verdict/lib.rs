@@ -39,6 +39,7 @@
 //! threads) and [`ties`] (real-time order).
 
 pub mod actors;
+mod blind_spot;
 mod budget;
 mod checked;
 mod counts;
@@ -57,6 +58,7 @@ pub mod words;
 
 use history::{Header, History};
 
+pub use blind_spot::{BlindSpot, BlindSpotKind};
 pub use budget::{Budget, Exhausted};
 pub use checked::{CheckResult, Checked, Counterexample, Findings, Reason, Row, Setting, Verdict};
 pub use counts::{Count, Metric, Unit};

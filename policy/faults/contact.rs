@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use checkers::BlindSpot;
 use history::ValueRef;
 use serde::Deserialize;
 
@@ -38,7 +39,7 @@ struct MeasuredFault<'a> {
 #[derive(Default)]
 pub(crate) struct IneffectiveFaults {
     pub(crate) unmet: Vec<String>,
-    pub(crate) blind_spots: Vec<String>,
+    pub(crate) blind_spots: Vec<BlindSpot>,
 }
 
 /// Finds the faults that did not affect the system. Each is an unmet obligation, unless the suite
@@ -74,8 +75,9 @@ pub(crate) fn find_faults_without_effect(evidence: &Evidence<'_>) -> Ineffective
             0 => String::new(),
             _ => format!(", and likewise {more} more"),
         };
-        let text = format!("fault {} ({}){more}: {gap}", first.id, first.label);
-        gaps.blind_spots.push(text);
+        let text = format!("({}){more}: {gap}", first.label);
+        gaps.blind_spots
+            .push(BlindSpot::weak_fault(first.id, &text));
     }
     gaps
 }

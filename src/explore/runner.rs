@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
-use checkers::{Counterexample, log_pattern};
+use checkers::{Counterexample, Subject, log_pattern};
 use history::clock::Clock;
 use history::{History, ValueRef};
 use params::Params;
@@ -102,9 +102,8 @@ fn observe(result: &RunResult, scratch: ScratchDir) -> Observation {
     let mut behaviours = log_templates(&scratch.0.join("nodes"));
     behaviours.extend(history.into_iter().flat_map(client_and_leader_behaviours));
     let hash = |text: &String| u32::from_str_radix(&digest_of(text.as_bytes())[..8], 16).ok();
-    let blind_spots = result.blind_spots().into_iter();
-    let blind_spots = blind_spots
-        .filter(|spot| !spot.starts_with("fault ") && !spot.starts_with("optional fault "));
+    let blind_spots = result.typed_blind_spots();
+    let blind_spots = blind_spots.filter(|spot| !matches!(spot.subject, Subject::Fault(_)));
     let (faults, uncounted) = history.map(effective_faults).unwrap_or_default();
     let trial = Trial {
         number: 0,
@@ -113,7 +112,10 @@ fn observe(result: &RunResult, scratch: ScratchDir) -> Observation {
         faults,
         outcome: result.outcome,
         sentence: unless_passed(&result.sentence),
-        blind_spots: blind_spots.map(str::to_owned).chain(uncounted).collect(),
+        blind_spots: blind_spots
+            .map(|spot| spot.to_string())
+            .chain(uncounted)
+            .collect(),
         at_ms: 0,
         duration_ms: result.duration_ms,
         faulty_ms: history.map_or(0, time_under_faults_ns) / 1_000_000,
