@@ -56,8 +56,8 @@ impl Known {
         }
     }
 
-    /// Marks the violations of built-in checkers that match by the fingerprint that releases without
-    /// kinds derived from their summary, which could depend on the name of a key.
+    /// Marks the violations of built-in checkers that match by the fingerprint that releases
+    /// without kinds derived from their summary, which could depend on the name of a key.
     pub(crate) fn mark_by_summary(
         properties: &mut [Property],
         known: &[Known],

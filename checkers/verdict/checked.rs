@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Count, Exhausted, Violation};
+use crate::{Count, Exhausted};
 
 /// The prefix of a note about a tolerated failure or something that was not checked.
 const BLIND_SPOT: &str = "blind spot: ";
@@ -74,10 +74,7 @@ impl Reason {
 /// The result of one checker, as it is stored and reported.
 pub type Checked = CheckResult<Counterexample>;
 
-/// The result of one checker, with the kind and subject of its violation.
-pub type Findings = CheckResult<Violation>;
-
-/// The result of one checker: [`Checked`] or [`Findings`].
+/// The result of one checker: [`Checked`] or `Findings`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CheckResult<W> {
     /// The verdict.
@@ -168,7 +165,7 @@ impl<W> CheckResult<W> {
         }
     }
 
-    /// Converts between [`Checked`] and [`Findings`].
+    /// Converts between [`Checked`] and `Findings`.
     pub fn convert<T>(self) -> CheckResult<T>
     where
         W: Into<T>,

@@ -60,14 +60,14 @@ use history::{Header, History};
 
 pub use blind_spot::{BlindSpot, BlindSpotKind};
 pub use budget::{Budget, Exhausted};
-pub use checked::{CheckResult, Checked, Counterexample, Findings, Reason, Row, Setting, Verdict};
+pub use checked::{CheckResult, Checked, Counterexample, Reason, Row, Setting, Verdict};
 pub use counts::{Count, Metric, Unit};
 pub use declaration::{Declaration, Functions, Scope, Situation};
 pub use evidence::{Evidence, weigh};
 pub use example::{Example, Law};
 pub use params::Param;
 pub use subject::Subject;
-pub use violation::{Violation, ViolationKind, Witness};
+pub use violation::{Findings, Violation, ViolationKind, Witness};
 
 /// A named property, and the function that checks a history for it.
 pub trait Checker: Sync {

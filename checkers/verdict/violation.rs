@@ -4,8 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::words::slug;
-use crate::{Counterexample, Row, Subject};
+use history::History;
+
+use crate::words::{Story, slug};
+use crate::{CheckResult, Counterexample, Row, Subject};
+
+/// The result of one checker, with the kind and subject of its violation.
+pub type Findings = CheckResult<Violation>;
 
 /// One way to violate a property. It is displayed as its title.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +67,7 @@ impl fmt::Display for ViolationKind {
     }
 }
 
-/// A counterexample with its kind and subject; see [`Story::violation`](crate::words::Story::violation).
+/// A counterexample with its kind and subject; see [`Story::violation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
@@ -84,6 +89,28 @@ impl Violation {
     pub fn with_detail(mut self, detail: String) -> Violation {
         self.detail = Some(detail);
         self
+    }
+}
+
+impl Story {
+    /// The kind that involves those of `functions` which a client invokes in one of the rows.
+    pub fn kind_involving(&self, history: &History, functions: &[&str]) -> ViolationKind {
+        let events = self.rows.iter().map(|row| history.event(row.event));
+        let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
+        ViolationKind::involving(
+            of_clients
+                .map(|event| event.f())
+                .filter(|f| functions.contains(f)),
+        )
+    }
+
+    /// Builds the violation, with its rows in history order.
+    pub fn violation(self, kind: ViolationKind, subject: Subject, summary: String) -> Violation {
+        Violation {
+            kind: Some(kind),
+            subject,
+            ..self.finish(summary).into()
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use history::{EventRef, History, NONE, Process, ValueRef};
 
 use crate::actors;
-use crate::{Counterexample, Row, Subject, Violation, ViolationKind};
+use crate::{Counterexample, Row};
 
 /// The maximum number of rows in a counterexample.
 pub const ROWS_MAX: usize = 10;
@@ -123,7 +123,7 @@ pub fn slug(text: &str) -> String {
 /// Collects the rows of a counterexample in any order.
 #[derive(Default)]
 pub struct Story {
-    rows: Vec<Row>,
+    pub(crate) rows: Vec<Row>,
 }
 
 impl Story {
@@ -165,26 +165,6 @@ impl Story {
         let events = || self.rows.iter().map(|row| row.event);
         if let (Some(from), Some(to)) = (events().min(), events().max()) {
             self.add_faults(history, from..to);
-        }
-    }
-
-    /// The kind that involves those of `functions` which a client invokes in one of the rows.
-    pub fn kind_involving(&self, history: &History, functions: &[&str]) -> ViolationKind {
-        let events = self.rows.iter().map(|row| history.event(row.event));
-        let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
-        ViolationKind::involving(
-            of_clients
-                .map(|event| event.f())
-                .filter(|f| functions.contains(f)),
-        )
-    }
-
-    /// Builds the violation, with its rows in history order.
-    pub fn violation(self, kind: ViolationKind, subject: Subject, summary: String) -> Violation {
-        Violation {
-            kind: Some(kind),
-            subject,
-            ..self.finish(summary).into()
         }
     }
 

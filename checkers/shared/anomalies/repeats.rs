@@ -9,8 +9,8 @@ use history::{History, Op};
 
 use super::{AnomalousRead, Register, acknowledgement_time, observed_value, written_value};
 
-/// The reads that a repeated write explains, by the index of their invocation. Once the history shows
-/// one such write, it is the simpler explanation wherever a retry is possible.
+/// The reads that a repeated write explains, by the index of their invocation. Once the history
+/// shows one such write, it is the simpler explanation wherever a retry is possible.
 pub(super) fn reads_of_repeated_writes(
     history: &History,
     registers: &BTreeMap<Option<u32>, Register<'_>>,
