@@ -6,10 +6,10 @@ use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
 use crate::shared::faults::faults;
+use crate::shared::host_findings::require_confirmation;
 use crate::shared::leaders::views;
 use crate::shared::membership::Membership;
 use crate::shared::property::Property;
-use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::shared::unknown::not_applicable;
 use crate::shared::{exits, host_findings};
 use crate::words::{self, Story};

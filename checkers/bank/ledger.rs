@@ -11,9 +11,9 @@ use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
 use crate::shared::host_findings;
+use crate::shared::host_findings::require_confirmation;
 use crate::shared::host_problems::workload_stop_event;
 use crate::shared::membership::undisturbed_member_reads;
-use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
 

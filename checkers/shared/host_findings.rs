@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use history::History;
 
 use crate::shared::host::{self, Host};
+use crate::shared::suspicions::final_reads;
 use crate::{Checked, Findings, Violation};
 
 pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -> Findings {
@@ -30,6 +31,14 @@ pub(crate) fn downgrade_if_nodes_lagged(history: &History, found: Findings) -> F
     let violation = found.counterexample.clone();
     restore(
         host::downgrade_if_nodes_lagged(history, found.convert()),
+        violation,
+    )
+}
+
+pub(crate) fn require_confirmation(history: &History, found: Findings) -> Findings {
+    let violation = found.counterexample.clone();
+    restore(
+        final_reads::require_confirmation(history, found.convert()),
         violation,
     )
 }

@@ -13,6 +13,7 @@ const UNTYPED: &[&str] = &[
     "lease-stuck",
     "mutual-exclusion",
     "replicas",
+    "server-recovery",
 ];
 
 fn typed_checkers() -> impl Iterator<Item = &'static dyn Checker> {
