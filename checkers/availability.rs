@@ -33,9 +33,19 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Metric,
-    Reason, Scope, Verdict, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope,
+    Subject, Verdict, Violation, ViolationKind, actors,
 };
+
+const GROUP_GAP: ViolationKind = ViolationKind::new(
+    "one-group-completed-no-write",
+    "One group completed no write",
+);
+const WRITE_GAP: ViolationKind = ViolationKind::new("no-write-completed", "No write completed");
+const LEADERLESS: ViolationKind = ViolationKind::new(
+    "no-leader-known-to-a-majority",
+    "No leader known to a majority",
+);
 
 const LEADERLESS_BOUND: &str = "leaderless_bound_ms";
 
@@ -189,13 +199,13 @@ pub(crate) static AVAILABILITY: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let Some(analysis) = AvailabilityAnalysis::of(history) else {
         let stalls = progress::violations_for(AVAILABILITY.name, history, &Host::default());
         let stall = stalls
             .into_iter()
             .find(|_| history.header.follows(Rule::EXPERIMENTS));
-        return stall.map_or_else(|| not_applicable("nothing was written"), Checked::invalid);
+        return stall.map_or_else(|| not_applicable("nothing was written"), Findings::invalid);
     };
     let checked = host::check_time_bounds(history, |host| check_gaps(history, &analysis, host));
     let is_doubtful = matches!(checked.verdict, Verdict::Unknown(Reason::Host(_)))
@@ -204,9 +214,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .then(|| find_gap_despite_host(history, &analysis))
         .flatten()
     {
-        Some(outage) => Checked {
+        Some(outage) => Findings {
             counts: checked.counts,
-            ..Checked::invalid(outage)
+            ..Findings::invalid(outage)
         },
         None => checked,
     }
@@ -216,7 +226,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 fn find_gap_despite_host(
     history: &History,
     analysis: &AvailabilityAnalysis<'_>,
-) -> Option<Counterexample> {
+) -> Option<Violation> {
     let gap = analysis
         .measure_gaps(&host::with_full_stalls_excluded(history))
         .gap;
@@ -230,7 +240,7 @@ fn find_gap_despite_host(
     (length > far).then(|| explain_gap(history, &analysis.writes, Gap { length, ..gap }, bound))
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let host = host::with_all_problems_excluded(history);
     AvailabilityAnalysis::of(history).map_or_else(Vec::new, |analysis| {
         find_violations(history, &analysis, &analysis.measure_gaps(&host), &host)
@@ -242,7 +252,7 @@ fn find_violations(
     analysis: &AvailabilityAnalysis<'_>,
     measured: &GapMeasurements<'_, '_>,
     host: &Host,
-) -> Vec<Counterexample> {
+) -> Vec<Violation> {
     let (gap, leaderless) = (measured.gap, measured.leaderless);
     let exceeded = analysis
         .gaps
@@ -258,7 +268,7 @@ fn find_violations(
     outage.into_iter().chain(no_leader).chain(stall).collect()
 }
 
-fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Host) -> Checked {
+fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Host) -> Findings {
     let (writes, measured) = (&analysis.writes, analysis.measure_gaps(host));
     let gap = measured.gap;
     let bound = analysis.gaps.max_allowed_length(gap);
@@ -266,13 +276,13 @@ fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Hos
         .into_iter()
         .next()
     {
-        Some(violation) => Checked::invalid(violation),
+        Some(violation) => Findings::invalid(violation),
         None if bound
             .or(history.header.param_ms(LEADERLESS_BOUND))
             .or(history.header.param_ms(outage::OUTAGE_BOUND))
             .is_some() =>
         {
-            Checked::valid()
+            Findings::valid()
         }
         None => not_applicable(
             "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`",
@@ -354,18 +364,22 @@ fn start_gap_counterexample(
     (story, range)
 }
 
-fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexample {
+fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Violation {
     let (mut story, range) = start_gap_counterexample(history, group.served, group.gap);
     story.add_faults(history, range);
-    story.finish(format!(
-        "One group completed no write: {} was unavailable for {} while it had a quorum (bound {})",
-        group.name,
-        words::span(group.gap.length),
-        words::span(group.bound)
-    ))
+    story.violation(
+        GROUP_GAP,
+        Subject::Group(group.name.to_owned()),
+        format!(
+            "{GROUP_GAP}: {} was unavailable for {} while it had a quorum (bound {})",
+            group.name,
+            words::span(group.gap.length),
+            words::span(group.bound)
+        ),
+    )
 }
 
-fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Counterexample {
+fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Violation {
     let (mut story, range) = start_gap_counterexample(history, &writes.served, gap);
     let next = writes
         .invoked
@@ -378,14 +392,18 @@ fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> 
         );
     }
     story.add_faults(history, range);
-    story.finish(format!(
-        "No write completed for {} while a majority of servers was connected (bound {})",
-        words::span(gap.length),
-        words::span(bound)
-    ))
+    story.violation(
+        WRITE_GAP,
+        Subject::System,
+        format!(
+            "{WRITE_GAP} for {} while a majority of servers was connected (bound {})",
+            words::span(gap.length),
+            words::span(bound)
+        ),
+    )
 }
 
-fn explain_leaderless(history: &History, gap: Gap, bound: u64) -> Counterexample {
+fn explain_leaderless(history: &History, gap: Gap, bound: u64) -> Violation {
     let mut story = Story::default();
     let mut range = 0..history.len();
     let before = |view: &View<'_>| view.event.time() <= gap.from;
@@ -398,11 +416,15 @@ fn explain_leaderless(history: &History, gap: Gap, bound: u64) -> Counterexample
         range.end = view.event.index();
     }
     story.add_faults(history, range);
-    story.finish(format!(
-        "No leader known to a majority for {} (bound {})",
-        words::span(gap.length),
-        words::span(bound)
-    ))
+    story.violation(
+        LEADERLESS,
+        Subject::System,
+        format!(
+            "{LEADERLESS} for {} (bound {})",
+            words::span(gap.length),
+            words::span(bound)
+        ),
+    )
 }
 
 #[cfg(test)]

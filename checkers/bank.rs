@@ -23,7 +23,7 @@ const WRONG_BALANCES: ViolationKind = ViolationKind::new("wrong-balances", "Wron
 
 const READS: &[&str] = &["read", "final-read"];
 
-pub(crate) static BANK: Property<Violation> = Property {
+pub(crate) static BANK: Property = Property {
     name: "bank",
     aliases: &[],
     promise: "Every read of all accounts sums to the same total despite concurrent transfers; no \

@@ -21,7 +21,7 @@ const LEVEL: Param = Param {
             `cc`: causal consistency, they need not",
 };
 
-pub(crate) static CAUSAL: Property<Violation> = Property {
+pub(crate) static CAUSAL: Property = Property {
     name: "causal",
     aliases: &[],
     promise: "No read returns a value overwritten in its causal past (its session's earlier operations \

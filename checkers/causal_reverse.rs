@@ -17,7 +17,7 @@ use crate::{
 
 const WRITES: &[&str] = &["write", "insert", "add"];
 
-pub(crate) static CAUSAL_REVERSE: Property<Violation> = Property {
+pub(crate) static CAUSAL_REVERSE: Property = Property {
     name: "causal-reverse",
     aliases: &["comments"],
     promise: "A read of all values that observes a write also observes every write acknowledged before \

@@ -17,7 +17,7 @@ const COMMAND_FAILED: ViolationKind =
 /// The function of an execution of the command.
 pub const EXECUTE: &str = "execute";
 
-pub(crate) static COMMAND: Property<Violation> = Property {
+pub(crate) static COMMAND: Property = Property {
     name: "command",
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",

@@ -6,12 +6,12 @@ use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
 use crate::shared::faults::faults;
-use crate::shared::host_findings::require_confirmation;
 use crate::shared::leaders::views;
 use crate::shared::membership::Membership;
 use crate::shared::property::Property;
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::shared::unknown::not_applicable;
-use crate::shared::{exits, host_findings};
+use crate::shared::{exits, host};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
@@ -20,7 +20,7 @@ use crate::{
 
 const FINAL_READS: ViolationKind = ViolationKind::new("final-reads", "Final reads");
 
-pub(crate) static CONVERGENCE: Property<Violation> = Property {
+pub(crate) static CONVERGENCE: Property = Property {
     name: "convergence",
     aliases: &[],
     promise: "The final reads of all nodes agree.",
@@ -88,8 +88,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        let diverged =
-            host_findings::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
+        let diverged = host::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
         require_confirmation(history, diverged)
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")

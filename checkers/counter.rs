@@ -37,7 +37,7 @@ pub(crate) const LAGGING_READS: Param = Param {
     about: "`allowed`: only a `final-read` must include all earlier acknowledged additions",
 };
 
-pub(crate) static COUNTER: Property<Violation> = Property {
+pub(crate) static COUNTER: Property = Property {
     name: "counter",
     aliases: &[],
     promise: "Every counter read is consistent with the preceding and concurrent additions.",

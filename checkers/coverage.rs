@@ -28,7 +28,7 @@ pub const BLIND_SPOT: &str = "blind-spot";
 /// The function of the observer event that counts the operations which a condensed history omits.
 pub const CONDENSED: &str = "condensed";
 
-pub(crate) static COVERAGE: Property<Violation> = Property {
+pub(crate) static COVERAGE: Property = Property {
     name: "coverage",
     aliases: &[],
     promise: "Enough operations succeeded, in total and during faults, and all required events \

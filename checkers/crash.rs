@@ -18,7 +18,7 @@ use crate::{
     Violation,
 };
 
-pub(crate) static CRASH: Property<Violation> = Property {
+pub(crate) static CRASH: Property = Property {
     name: "crash",
     aliases: &[],
     promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \

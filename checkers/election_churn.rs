@@ -3,8 +3,7 @@
 use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
-use crate::shared::host::Host;
-use crate::shared::host_findings;
+use crate::shared::host::{self, Host};
 use crate::shared::leaders::{Leaders, View, views};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
@@ -19,7 +18,7 @@ const TOO_MANY_ELECTIONS: ViolationKind =
 
 const MINUTE: u64 = 60_000_000_000;
 
-pub(crate) static ELECTION_CHURN: Property<Violation> = Property {
+pub(crate) static ELECTION_CHURN: Property = Property {
     name: "election-churn",
     aliases: &[],
     promise: "New terms and leader changes per minute stay within their limits.",
@@ -70,7 +69,7 @@ pub(crate) static ELECTION_CHURN: Property<Violation> = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
-    host_findings::check_time_bounds(history, |host| check_election_rates(history, host))
+    host::check_time_bounds(history, |host| check_election_rates(history, host))
 }
 
 fn check_election_rates(history: &History, host: &Host) -> Findings {

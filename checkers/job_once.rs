@@ -14,7 +14,7 @@ use crate::{
 
 const DUPLICATE_RUN: ViolationKind = ViolationKind::new("duplicate-run", "Duplicate run");
 
-pub(crate) static JOB_ONCE: Property<Violation> = Property {
+pub(crate) static JOB_ONCE: Property = Property {
     name: "job-once",
     aliases: &[],
     promise: "No job runs twice for the same firing time.",

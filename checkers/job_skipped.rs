@@ -15,7 +15,7 @@ use crate::{
 
 const SKIPPED_FIRING: ViolationKind = ViolationKind::new("skipped-firing", "Skipped firing");
 
-pub(crate) static JOB_SKIPPED: Property<Violation> = Property {
+pub(crate) static JOB_SKIPPED: Property = Property {
     name: "job-skipped",
     aliases: &[],
     promise: "A job runs for every firing between its first and its last successful run.",

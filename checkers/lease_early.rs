@@ -22,7 +22,7 @@ use crate::{
 
 const EARLY_EXPIRY: ViolationKind = ViolationKind::new("lease", "Lease");
 
-pub(crate) static LEASE_EARLY: Property<Violation> = Property {
+pub(crate) static LEASE_EARLY: Property = Property {
     name: "lease-early",
     aliases: &[],
     promise: "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \

@@ -22,7 +22,8 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
+    Subject, ViolationKind,
 };
 
 const SLACK_DEFAULT: u64 = 10_000_000_000;
@@ -104,22 +105,22 @@ pub(crate) static LEASE_STUCK: Property = Property {
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let checked = host::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
     });
     let orphans = || progress::violations_for(LEASE_STUCK.name, history, &Host::default()).pop();
     match checked.counterexample.is_none().then(orphans).flatten() {
-        Some(orphan) => Checked {
+        Some(orphan) => Findings {
             counts: checked.counts,
-            ..Checked::invalid(orphan)
+            ..Findings::invalid(orphan)
         },
         None => checked,
     }
 }
 
 /// Checks every refusal, taking the order of events as real-time order.
-fn check_refusals(history: &History, host: &Host) -> Checked {
+fn check_refusals(history: &History, host: &Host) -> Findings {
     if RENEWS.word(&history.header) == "background" {
         let why = "clients renew their leases in the background, so expiry times are unknown";
         return not_applicable(why);
@@ -129,7 +130,7 @@ fn check_refusals(history: &History, host: &Host) -> Checked {
     let Some(factor) = configured.as_f64().filter(|&factor| factor >= 1.0) else {
         let name = EXPIRY_FACTOR.name;
         let why = format!("`{name}`: expected a number, 1 or more, found {configured}");
-        return Checked::unknown(Reason::Parameter(why));
+        return Findings::unknown(Reason::Parameter(why));
     };
     let mut sweep = LockSweep::new(history, host, factor);
     for event in history.events() {
@@ -147,13 +148,13 @@ fn check_refusals(history: &History, host: &Host) -> Checked {
             "if the system keeps expired locks by design, declare that with the params \
              `lease-expiry-factor` and `lock-delay` in its system.toml",
         ),
-        (None, Some((by, key))) => Checked::unknown(Reason::Coverage(format!(
+        (None, Some((by, key))) => Findings::unknown(Reason::Coverage(format!(
             "the lock{} was still refused {} after its lease expired, but the history ends within \
              the default slack; lengthen the fault and `time-limit`, or set `slack_ms`",
             words::on_key(history, key),
             words::span(by)
         ))),
-        (None, None) => Checked::valid(),
+        (None, None) => Findings::valid(),
     };
     result
         .count("grants", sweep.grants)
@@ -450,7 +451,7 @@ fn extend_outages_to_next_response(history: &History, mut outages: Spans) -> Spa
     outages
 }
 
-fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> Checked {
+fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> Findings {
     let mut story = Story::default();
     let on = words::on_key(history, stuck.key);
     let mut from = stuck.refused.invoke.index();
@@ -495,8 +496,15 @@ fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> Checked {
         0 => String::new(),
         ttl => format!("TTL {}, ", words::span(ttl)),
     };
-    Checked::invalid(story.finish(format!(
-        "Lock{on} stuck: refused to {who} {late} after its last grant or renewal ({ttl}slack {})",
+    let kind = ViolationKind::new(
+        if stuck.key == NONE {
+            "lock-stuck"
+        } else {
+            "lock"
+        },
+        "Lock",
+    );
+    Findings::invalid(story.violation(kind.clone(), Subject::key(history, stuck.key), format!("{kind}{on} stuck: refused to {who} {late} after its last grant or renewal ({ttl}slack {})",
         words::span(stuck.slack)
     )))
 }

@@ -9,7 +9,7 @@ use rustc_hash::FxHashSet;
 use verdict::params::{Param, Takes};
 
 use crate::shared::fields::{list_items, param_names};
-use crate::shared::host_findings;
+use crate::shared::host;
 use crate::shared::unknown::not_applicable;
 use crate::words::Story;
 use crate::{
@@ -159,7 +159,7 @@ impl Checker for LogPattern {
                 "matches of fatal patterns that faults explain: {matches}"
             )),
         };
-        host_findings::downgrade_if_disk_full(history, result)
+        host::downgrade_if_disk_full(history, result)
             .count("logs", logs.len() as u64)
             .count("lines", logs.iter().map(|log| log.lines).sum())
             .count("patterns", count as u64)

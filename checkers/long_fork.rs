@@ -25,7 +25,7 @@ const FUNCTIONS: &[&str] = &["txn", "read", "write"];
 /// Reads of more keys are not checked, because the observed writes are stored as a 64-bit set.
 const KEYS_MAX: usize = 64;
 
-pub(crate) static LONG_FORK: Property<Violation> = Property {
+pub(crate) static LONG_FORK: Property = Property {
     name: "long-fork",
     aliases: &[],
     promise: "Of two reads of the same keys, one observes every write the other does: no two readers \

@@ -8,8 +8,7 @@ use verdict::params::{Param, Takes};
 
 use crate::gravity::{InForce, gravest};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::host::Host;
-use crate::shared::host_findings;
+use crate::shared::host::{self, Host};
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::ties::CLOCK_ERROR;
@@ -23,7 +22,7 @@ const LOST_LOCK: ViolationKind = ViolationKind::new("lost-lock", "Lost lock");
 
 const BOUND_DEFAULT: u64 = 10_000_000_000;
 
-pub(crate) static LOSS_NOTICE: Property<Violation> = Property {
+pub(crate) static LOSS_NOTICE: Property = Property {
     name: "loss-notice",
     aliases: &[],
     promise: "A holder stops claiming and using a lock within a bound after it expires or is granted to \
@@ -83,7 +82,7 @@ pub(crate) static LOSS_NOTICE: Property<Violation> = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
-    host_findings::check_time_bounds(history, |host| check_by_holder_kind(history, host))
+    host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 
 fn check_by_holder_kind(history: &History, host: &Host) -> Findings {

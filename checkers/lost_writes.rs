@@ -11,11 +11,11 @@ use verdict::params;
 
 use crate::ident::Ident;
 use crate::shared::elements::{self, event_index};
-use crate::shared::host_findings;
-use crate::shared::host_findings::require_confirmation;
+use crate::shared::host;
 use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
@@ -27,7 +27,7 @@ use crate::{
 const UNWRITTEN_VALUE: ViolationKind = ViolationKind::new("final-read", "Final read");
 const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
 
-pub(crate) static LOST_WRITES: Property<Violation> = Property {
+pub(crate) static LOST_WRITES: Property = Property {
     name: "lost-writes",
     aliases: &["set"],
     promise: "Each node's last final read contains every write acknowledged before it began, and no \
@@ -155,7 +155,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
         None => Findings::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            host_findings::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss))
+            host::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss))
         }
         Some(loss) => explain_anomaly(history, loss),
     };

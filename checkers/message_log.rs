@@ -27,7 +27,7 @@ use crate::{
 use crate::shared::log_operations::{FUNCTIONS, ISOLATION, OFFSETS, sends_and_polls};
 use log::Logs;
 
-pub(crate) static MESSAGE_LOG: Property<Violation> = Property {
+pub(crate) static MESSAGE_LOG: Property = Property {
     name: "message-log",
     aliases: &["kafka"],
     promise: "Every acknowledged message has one offset (unless delivery is `at-least-once`) and is \

@@ -38,7 +38,7 @@ const ORDER: Param = Param {
             are allowed",
 };
 
-pub(crate) static MONOTONIC_COUNTERS: Property<Violation> = Property {
+pub(crate) static MONOTONIC_COUNTERS: Property = Property {
     name: "monotonic-counters",
     aliases: &[],
     promise: "Operations have a total order in which no counter decreases, consistent with real time \

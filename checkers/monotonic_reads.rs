@@ -6,7 +6,7 @@ use crate::shared::property::Property;
 use crate::shared::sessions::{self, Guarantee};
 use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static MONOTONIC_READS: Property<Violation> = Property {
+pub(crate) static MONOTONIC_READS: Property = Property {
     name: "monotonic-reads",
     aliases: &[],
     promise: "Once a session has read a value of a key, it never reads an earlier one in that key's \

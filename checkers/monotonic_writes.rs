@@ -7,7 +7,7 @@ use crate::shared::registers;
 use crate::shared::sessions::{self, Guarantee};
 use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static MONOTONIC_WRITES: Property<Violation> = Property {
+pub(crate) static MONOTONIC_WRITES: Property = Property {
     name: "monotonic-writes",
     aliases: &[],
     promise: "A session's writes to a key take effect in session order: no session reads a later one \

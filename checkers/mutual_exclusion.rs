@@ -18,9 +18,12 @@ use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason, Situation, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
+    Situation, Subject, Violation, ViolationKind, actors,
 };
+
+const TWO_HOLDERS: ViolationKind =
+    ViolationKind::new("two-holders-of-the-lock", "Two holders of the lock");
 
 pub(crate) static MUTUAL_EXCLUSION: Property = Property {
     name: "mutual-exclusion",
@@ -76,14 +79,14 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     check_selected_violations(history, |_| true)
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let kinds = [
-        check_selected_violations(history, |found| matches!(found, Violation::Holds(..))),
-        check_selected_violations(history, |found| matches!(found, Violation::Act(..))),
+        check_selected_violations(history, |found| matches!(found, Conflict::Holds(..))),
+        check_selected_violations(history, |found| matches!(found, Conflict::Act(..))),
     ];
     kinds
         .into_iter()
@@ -92,7 +95,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 }
 
 /// Checks a history, and reports the most severe violation that `is_wanted` selects.
-fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checked {
+fn check_selected_violations(history: &History, is_wanted: fn(&Conflict<'_>) -> bool) -> Findings {
     let holds = Holds::of(history);
     let acts = guarded_ops_by_key(&holds.acts);
     if holds.holds.is_empty() {
@@ -102,7 +105,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
     let clocks = ClockError::of_header(history);
     let (mut overlaps, mut overlap_ns, mut intrusions) = (0, 0, 0);
     let faults = InForce::of(history);
-    let mut found: Vec<(Gravity, Reverse<usize>, Violation<'_>)> = Vec::new();
+    let mut found: Vec<(Gravity, Reverse<usize>, Conflict<'_>)> = Vec::new();
     for group in holds.by_key() {
         let certain = hold_intervals(&holds, &group, |hold| hold.certain_end(drift), clocks);
         let both = measure_overlap(&clip_intervals(&certain, history.end()));
@@ -112,7 +115,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
             let both = (b.start, a.end.min(b.end).min(history.end()));
             let gravity = faults.gravity(both, both.1.saturating_sub(both.0));
             let at = Reverse(holds.holds[b.tag].granted.index());
-            (gravity, at, Violation::Holds(a.tag, b.tag))
+            (gravity, at, Conflict::Holds(a.tag, b.tag))
         }));
         let key = holds.holds[group[0]].key;
         let lookup = HoldIndex::of(&certain);
@@ -121,7 +124,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
                 intrusions += 1;
                 let gravity = faults.gravity((act.start(), act.start()), 0);
                 let at = Reverse(act.invoke.index());
-                found.push((gravity, at, Violation::Act((act, actor), holder)));
+                found.push((gravity, at, Conflict::Act((act, actor), holder)));
             }
         }
     }
@@ -131,7 +134,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Violation<'_>) ->
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
         None => former_owners::find_accepted_request(history, &holds, clocks)
-            .map(Checked::invalid)
+            .map(Findings::invalid)
             .or_else(|| check_uncertain_hold_ends(&holds, &acts, drift, clocks))
             .unwrap_or_else(|| holds.verdict_without_violation(drift, clocks)),
         Some((.., violation)) => explain_violation(history, &holds, (drift, clocks), &violation),
@@ -152,7 +155,7 @@ fn check_uncertain_hold_ends(
     acts: &FxHashMap<u32, Vec<Act<'_>>>,
     drift: Drift,
     clocks: ClockError,
-) -> Option<Checked> {
+) -> Option<Findings> {
     let has_uncertain_end = |hold: &Hold<'_>| hold.latest_end(drift) > hold.certain_end(drift);
     if !holds.holds.iter().any(has_uncertain_end) {
         return None;
@@ -178,12 +181,12 @@ fn check_uncertain_hold_ends(
             end.f()
         ),
     };
-    Some(Checked::unknown(Reason::Coverage(format!(
+    Some(Findings::unknown(Reason::Coverage(format!(
         "{who} may still have held the lock when another node used it: {remedy}"
     ))))
 }
 
-enum Violation<'h> {
+enum Conflict<'h> {
     /// Two overlapping holds, by index.
     Holds(usize, usize),
     /// An `act`, and the index of another process's hold that contains it.
@@ -283,8 +286,8 @@ fn explain_violation(
     history: &History,
     holds: &Holds<'_>,
     (drift, clocks): (Drift, ClockError),
-    violation: &Violation<'_>,
-) -> Checked {
+    violation: &Conflict<'_>,
+) -> Findings {
     let mut story = Story::default();
     let lasts = |index: usize| {
         let hold = &holds.holds[index];
@@ -327,7 +330,7 @@ fn explain_violation(
         }
     };
     match *violation {
-        Violation::Holds(first, second) => {
+        Conflict::Holds(first, second) => {
             if let Some(before) = holds.holds[first].after {
                 add_hold_rows(before);
             }
@@ -344,15 +347,19 @@ fn explain_violation(
             let both = clocks
                 .earliest_local_time(end)
                 .saturating_sub(b.granted.time());
-            Checked::invalid(story.finish(format!(
-                "Two holders of the lock{} for {}: {} got it while {} still held it",
-                on(second),
-                words::span(both),
-                who(second),
-                who(first)
-            )))
+            Findings::invalid(story.violation(
+                TWO_HOLDERS,
+                Subject::key(history, b.key),
+                format!(
+                    "{TWO_HOLDERS}{} for {}: {} got it while {} still held it",
+                    on(second),
+                    words::span(both),
+                    who(second),
+                    who(first)
+                ),
+            ))
         }
-        Violation::Act((act, actor_id), holder) => {
+        Conflict::Act((act, actor_id), holder) => {
             add_hold_rows(holder);
             let actor = words::who(act.invoke);
             let own = holds
@@ -383,11 +390,15 @@ fn explain_violation(
                 history,
                 holds.holds[from].granted.index()..act.invoke.index(),
             );
-            Checked::invalid(story.finish(format!(
-                "{actor} acted under the lock{} while {} held it",
-                on(holder),
-                who(holder)
-            )))
+            Findings::invalid(story.violation(
+                ViolationKind::involving([]),
+                Subject::client(act.invoke),
+                format!(
+                    "{actor} acted under the lock{} while {} held it",
+                    on(holder),
+                    who(holder)
+                ),
+            ))
         }
     }
 }
@@ -395,6 +406,7 @@ fn explain_violation(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Checked;
     use crate::shared::assertions::*;
     use crate::{Checker, script};
 

@@ -22,7 +22,7 @@ const UNEXPECTED_ELEMENT: ViolationKind =
 const DUPLICATE_DELIVERY: ViolationKind =
     ViolationKind::new("duplicate-delivery-to", "Duplicate delivery to");
 
-pub(crate) static QUEUE: Property<Violation> = Property {
+pub(crate) static QUEUE: Property = Property {
     name: "queue",
     aliases: &[],
     promise: "No element is delivered before its enqueue is invoked or, unless delivery is \

@@ -6,7 +6,7 @@ use crate::shared::property::Property;
 use crate::shared::sessions::{self, Guarantee};
 use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static READ_YOUR_WRITES: Property<Violation> = Property {
+pub(crate) static READ_YOUR_WRITES: Property = Property {
     name: "read-your-writes",
     aliases: &[],
     promise: "After writing a key, a session reads that value or a later one in the key's write order.",

@@ -16,9 +16,11 @@ use crate::shared::suspicions::suspicion::{Experiment, Symptom};
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
-    Scope, Situation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope, Situation,
+    Subject, Violation, ViolationKind,
 };
+
+const DIVERGENCE: ViolationKind = ViolationKind::new("replicas-differ", "Replicas differ");
 
 pub(crate) static REPLICAS: Property = Property {
     name: "replicas",
@@ -67,7 +69,7 @@ enum Cause {
     Unexplained,
 }
 
-fn check(history: &History, _budget: &Budget) -> Checked {
+fn check(history: &History, _budget: &Budget) -> Findings {
     let last: BTreeMap<&str, EventRef<'_>> = answers(history).collect();
     if last.is_empty() {
         return not_applicable(
@@ -109,7 +111,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         {
             report_divergence(history, a, b)
         }
-        (_, Some(one)) => (one.violation.clone()).map_or_else(|| one.undecided(), Checked::invalid),
+        (_, Some(one)) => one
+            .confirmed()
+            .map_or_else(|| one.undecided(), Findings::invalid),
         (_, None) => report_omissions(&omissions, compared),
     };
     let entries = last.values().map(|&event| number(event, "entries")).max();
@@ -172,7 +176,7 @@ fn find_contradiction<'r, 'h>(
     })
 }
 
-fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Checked {
+fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Findings {
     let describe = |one: &Omission<'_>| format!("{} was not compared: {}", one.node, one.why);
     let with_cause = |cause| {
         let matching = omissions.iter().filter(|one| one.cause == cause);
@@ -180,7 +184,7 @@ fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Checked {
         (!all.is_empty()).then(|| all.join("; "))
     };
     let checked = if let Some(why) = with_cause(Cause::Unexplained) {
-        Checked::unknown(Reason::Coverage(format!(
+        Findings::unknown(Reason::Coverage(format!(
             "{why}; see its log, or raise `settle`"
         )))
     } else if let Some(why) = with_cause(Cause::Busy) {
@@ -188,14 +192,14 @@ fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Checked {
     } else if compared == 0 {
         not_applicable("no two running servers store the same data")
     } else {
-        Checked::valid()
+        Findings::valid()
     };
     with_cause(Cause::Excused)
         .into_iter()
-        .fold(checked, Checked::blind_spot)
+        .fold(checked, Findings::blind_spot)
 }
 
-fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> Checked {
+fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> Findings {
     let counterexample = explain_divergence(history, a, b);
     let until = a.event.time();
     let from = until.saturating_sub(a.unchanged_ns.min(b.unchanged_ns));
@@ -204,15 +208,15 @@ fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) ->
         && host::with_all_problems_excluded(history).running_time(from, until)
             < IDLE_NS.min(until - from)
     {
-        return Checked::unknown(Reason::Host(format!(
+        return Findings::unknown(Reason::Host(format!(
             "{}; but a host problem may have kept nodes from catching up",
             counterexample.summary
         )));
     }
-    host::downgrade_if_disk_full(history, Checked::invalid(counterexample))
+    host::downgrade_if_disk_full(history, Findings::invalid(counterexample))
 }
 
-fn explain_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> Counterexample {
+fn explain_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> Violation {
     const NAMED_MAX: usize = 3;
     let names = a.differing_names(b);
     let entry = |replica: &Replica<'_>, name: &str| {
@@ -242,18 +246,22 @@ fn explain_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -
         ),
     };
     let (name, more) = (names[0], names.len() > 1);
-    story.finish(format!(
-        "Replicas differ: {when}, {name} is {} on {} and {} on {}{}",
-        entry(a, name),
-        a.node,
-        entry(b, name),
-        b.node,
-        if more {
-            ", among other differences"
-        } else {
-            ""
-        }
-    ))
+    story.violation(
+        DIVERGENCE,
+        Subject::System,
+        format!(
+            "{DIVERGENCE}: {when}, {name} is {} on {} and {} on {}{}",
+            entry(a, name),
+            a.node,
+            entry(b, name),
+            b.node,
+            if more {
+                ", among other differences"
+            } else {
+                ""
+            }
+        ),
+    )
 }
 
 #[cfg(test)]
@@ -263,6 +271,7 @@ mod tests {
     use testing::made::build;
 
     use super::*;
+    use crate::Checked;
     use crate::shared::assertions::*;
     use crate::shared::oracle;
     use crate::{Checker, Verdict, script};

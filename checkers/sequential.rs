@@ -40,7 +40,7 @@ const WINDOW_FIRST: usize = 8;
 /// Counterexamples with more accesses are not minimized with `ddmin`.
 const SHRINKABLE_MAX: usize = 256;
 
-pub(crate) static SEQUENTIAL: Property<Violation> = Property {
+pub(crate) static SEQUENTIAL: Property = Property {
     name: "sequential",
     aliases: &["sequential-consistency"],
     promise: "Operations have a total order, consistent with session order, in which every read \

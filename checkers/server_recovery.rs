@@ -6,7 +6,7 @@ use crate::shared::property::Property;
 use crate::shared::suspicions::readiness::{rounds, unready_servers};
 use crate::shared::unknown::not_applicable;
 use crate::{
-    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Scope,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Violation,
 };
 
 pub(crate) static SERVER_RECOVERY: Property = Property {
@@ -40,20 +40,20 @@ pub(crate) static SERVER_RECOVERY: Property = Property {
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check(history: &History, budget: &Budget) -> Findings {
     let rounds = rounds(history);
     let violation = violations(history, budget).into_iter().next();
     let checked = match (violation, rounds.last().map(|last| last.1.first())) {
-        (Some(violation), _) => Checked::invalid(violation),
+        (Some(violation), _) => Findings::invalid(violation),
         (None, None) => not_applicable("the run did not wait for a recovery"),
-        (None, Some(None)) => Checked::valid(),
+        (None, Some(None)) => Findings::valid(),
         // Recovery is also an obligation, so the policy decides whether the run can pass.
         (None, Some(Some(reason))) => not_applicable(&reason.why),
     };
     checked.count("checks", rounds.len() as u64)
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let suspicions = unready_servers(history).into_iter();
-    suspicions.filter_map(|one| one.violation).collect()
+    suspicions.filter_map(|one| one.confirmed()).collect()
 }

@@ -37,7 +37,7 @@ const STALE_READS: Param = Param {
     about: "whether a read may omit an element that is read later",
 };
 
-pub(crate) static SET_FULL: Property<Violation> = Property {
+pub(crate) static SET_FULL: Property = Property {
     name: "set-full",
     aliases: &[],
     promise: "An element, once acknowledged or read, never disappears permanently (or temporarily, if \

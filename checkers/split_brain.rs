@@ -39,7 +39,7 @@ const LEADERS_AT_ONCE: ViolationKind =
 
 const LEADERS_BOUND: &str = "overlapping_leaders_bound_ms";
 
-pub(crate) static SPLIT_BRAIN: Property<Violation> = Property {
+pub(crate) static SPLIT_BRAIN: Property = Property {
     name: "split-brain",
     aliases: &[],
     promise: "Each term has at most one leader (node or process); no node is elected in an old term \

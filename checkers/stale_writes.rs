@@ -33,7 +33,7 @@ const STALE: ViolationKind = ViolationKind::new("stale", "Stale");
 const TOKEN_REUSED: ViolationKind = ViolationKind::new("fencing-token", "Fencing token");
 const TOKENS_WENT_BACK: ViolationKind = ViolationKind::new("fencing-tokens", "Fencing tokens");
 
-pub(crate) static STALE_WRITES: Property<Violation> = Property {
+pub(crate) static STALE_WRITES: Property = Property {
     name: "stale-writes",
     aliases: &["fencing"],
     promise: "A protected resource never accepts a fencing token after a larger one, and successive \

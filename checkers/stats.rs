@@ -17,7 +17,7 @@ use crate::{
 const MIN_OK: &str = "min_ok_per_function";
 const MIN_SHARE: &str = "min_ok_percent";
 
-pub(crate) static STATS: Property<Violation> = Property {
+pub(crate) static STATS: Property = Property {
     name: "stats",
     aliases: &[],
     promise: "Every invoked function has enough successful operations.",

@@ -25,7 +25,7 @@ const LOST_ELEMENT: ViolationKind = ViolationKind::new("lost-element", "Lost ele
 /// Errors of a `dequeue` that found the queue empty.
 const EMPTY: &[&str] = &["empty", "exhausted"];
 
-pub(crate) static TOTAL_QUEUE: Property<Violation> = Property {
+pub(crate) static TOTAL_QUEUE: Property = Property {
     name: "total-queue",
     aliases: &[],
     promise: "Every element whose enqueue was acknowledged is delivered, unless delivery is \

@@ -14,7 +14,7 @@ use crate::{
 
 const DUPLICATE_ID: ViolationKind = ViolationKind::new("duplicate-id", "Duplicate ID");
 
-pub(crate) static UNIQUE_IDS: Property<Violation> = Property {
+pub(crate) static UNIQUE_IDS: Property = Property {
     name: "unique-ids",
     aliases: &[],
     promise: "Every `generate` returns a unique id.",

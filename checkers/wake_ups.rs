@@ -26,7 +26,7 @@ const LIMIT: Param = Param {
 /// How many wake-ups a counterexample shows.
 const SHOWN: usize = 5;
 
-pub(crate) static WAKE_UPS: Property<Violation> = Property {
+pub(crate) static WAKE_UPS: Property = Property {
     name: "wake-ups",
     aliases: &[],
     promise: "A failover wakes no more waiting candidates than the limit.",

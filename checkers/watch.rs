@@ -30,7 +30,7 @@ use guarantees::{Breach, Expected, GUARANTEES, Guarantee, GuaranteeFindings};
 use stream::{Commits, ItemKind, Stream, key_and_value, streams};
 use writes::Writes;
 
-pub(crate) static WATCH: Property<Violation> = Property {
+pub(crate) static WATCH: Property = Property {
     name: "watch",
     aliases: &[],
     promise: "A watcher receives changes in revision order, once each and without gaps, even across \

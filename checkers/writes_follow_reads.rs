@@ -7,7 +7,7 @@ use crate::shared::registers;
 use crate::shared::sessions::{self, Guarantee};
 use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
-pub(crate) static WRITES_FOLLOW_READS: Property<Violation> = Property {
+pub(crate) static WRITES_FOLLOW_READS: Property = Property {
     name: "writes-follow-reads",
     aliases: &[],
     promise: "A write is ordered after any value of that key its session read earlier: no session reads \

@@ -36,4 +36,4 @@ pub use observed::EVENT_SOURCES;
 pub use outcome::{Exit, Outcome};
 pub use phases::PhaseProgress;
 pub use property::{Known, Property, Stage};
-pub use recovery::is_serving;
+pub use recovery::{has_failed_recovery, is_serving};

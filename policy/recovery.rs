@@ -9,8 +9,8 @@ use checkers::suspicions::unready_servers;
 use history::{History, Meaning, Op};
 use params::format_ns;
 
-use crate::Recovery;
 use crate::evidence::Evidence;
+use crate::{Observation, Recovery, RefusedHeal};
 
 /// The system must have served a request this close to the end of the workload, or later.
 const RECENT_NS: u64 = 3_000_000_000;
@@ -51,6 +51,12 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
 /// Whether a history, which may still be growing, shows the system serving requests after healing.
 pub fn is_serving(history: &History) -> bool {
     matches!(Evidence::read(history), Ok(Some(evidence)) if served_request_after_faults(&evidence))
+}
+
+/// Whether a run ended with a server that was not ready, or with a heal that the system refused.
+pub fn has_failed_recovery(history: &History) -> bool {
+    Recovery::read(history).is_ok_and(|all| matches!(all.last(), Some(Recovery::Failed(_))))
+        || RefusedHeal::read(history).is_ok_and(|all| !all.is_empty())
 }
 
 /// When the last fault was healed, or the last permanent one began.

@@ -4,14 +4,14 @@
 use super::analysis::GapMeasurements;
 use super::gaps::GapMeter;
 use crate::words::{self, span};
-use crate::{Checked, Count, Reason, Verdict};
+use crate::{Count, Findings, Reason, Verdict};
 
 /// Notes unchecked periods in the result, and makes it `unknown` if one may hide an outage.
 pub(super) fn add_blind_spots(
-    mut result: Checked,
+    mut result: Findings,
     measured: &GapMeasurements<'_, '_>,
     gaps: &GapMeter,
-) -> Checked {
+) -> Findings {
     let Some(far) = gaps.inconclusive_gap_length() else {
         return result;
     };

@@ -4,18 +4,16 @@ use history::History;
 
 use super::gaps::Gap;
 use super::writes::Writes;
-use crate::Counterexample;
 use crate::shared::host::Host;
 use crate::words;
+use crate::{Subject, Violation, ViolationKind};
+
+const OUTAGE: ViolationKind = ViolationKind::new("outage", "Outage");
 
 pub(super) const OUTAGE_BOUND: &str = "outage_bound_ms";
 
 /// The longest time from a write's invocation until any write completed, if it exceeds the bound.
-pub(super) fn violation(
-    history: &History,
-    writes: &Writes<'_>,
-    host: &Host,
-) -> Option<Counterexample> {
+pub(super) fn violation(history: &History, writes: &Writes<'_>, host: &Host) -> Option<Violation> {
     let bound = history.header.param_ms(OUTAGE_BOUND)?;
     let served = || writes.served.iter().map(|event| event.time());
     let starts = std::iter::once(0).chain(served());
@@ -32,11 +30,15 @@ pub(super) fn violation(
     let first = writes.invoked.iter().find(|event| event.time() >= from)?;
     story.add(*first, "the first write of the outage is invoked");
     story.add_faults(history, range);
-    Some(story.finish(format!(
-        "Outage: no write completed for {} (bound {})",
-        words::span(length),
-        words::span(bound)
-    )))
+    Some(story.violation(
+        OUTAGE,
+        Subject::System,
+        format!(
+            "{OUTAGE}: no write completed for {} (bound {})",
+            words::span(length),
+            words::span(bound)
+        ),
+    ))
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@ use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
-use crate::shared::host_findings;
-use crate::shared::host_findings::require_confirmation;
+use crate::shared::host;
 use crate::shared::host_problems::workload_stop_event;
 use crate::shared::membership::undisturbed_member_reads;
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
 
@@ -76,7 +76,7 @@ impl<'h> Ledger<'h> {
         let may_lag = wrong.len() < last.len();
         match wrong.into_iter().next() {
             Some(wrong) if may_lag => {
-                return host_findings::downgrade_if_nodes_lagged(self.history, wrong);
+                return host::downgrade_if_nodes_lagged(self.history, wrong);
             }
             Some(wrong) => return wrong,
             None => {}

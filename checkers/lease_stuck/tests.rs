@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::shared::assertions::*;
-use crate::{Checker, Verdict, script};
+use crate::{Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {
     LEASE_STUCK.check(&script::history("lock", text), &Budget::unlimited())

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Op};
 
 use super::log::Logs;
-use crate::shared::host_findings::require_confirmation;
 use crate::shared::host_problems;
 use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
 use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::spans::covered_ns;
+use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
 

@@ -4,10 +4,13 @@ use history::{History, Meaning, NONE, Outcome, Rule};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{Param, Takes};
 
-use crate::Counterexample;
 use crate::actors::Actors;
 use crate::shared::holds::{ClockError, End, Hold, Holds};
 use crate::words::{self, Story};
+use crate::{Subject, Violation, ViolationKind};
+
+const FORMER_OWNER: ViolationKind =
+    ViolationKind::new("former-owner-accepted", "Former owner accepted");
 
 pub(super) const RELEASE: Param = Param {
     name: "release",
@@ -23,7 +26,7 @@ pub(super) fn find_accepted_request(
     history: &History,
     holds: &Holds<'_>,
     clocks: ClockError,
-) -> Option<Counterexample> {
+) -> Option<Violation> {
     let header = &history.header;
     let checks_release = RELEASE.word(header) == "checks-owner";
     let checks_renewal = header.is_of_run() && header.follows(Rule::FORMER_OWNERS);
@@ -37,12 +40,16 @@ pub(super) fn find_accepted_request(
     // The owners that an indeterminate acquire may have given the lock again.
     let mut uncertain = FxHashSet::default();
     history.ops().find_map(|op| {
-        let precedes = |hold: &&Hold<'_>| clocks.latest_local_time(hold.granted.time()) < op.start();
+        let precedes =
+            |hold: &&Hold<'_>| clocks.latest_local_time(hold.granted.time()) < op.start();
         while let Some(hold) = grants.next_if(precedes) {
             of_owner.insert((hold.owner, hold.key), hold);
             of_lock.insert(hold.key, hold);
         }
-        let owner = (actors.of_process(op.process_id()), op.key_id().unwrap_or(NONE));
+        let owner = (
+            actors.of_process(op.process_id()),
+            op.key_id().unwrap_or(NONE),
+        );
         let meaning = meanings[op.invoke.f_id() as usize];
         if meaning == Meaning::Acquire {
             of_owner.remove(&owner);
@@ -63,11 +70,18 @@ pub(super) fn find_accepted_request(
         let (mut story, on) = (Story::default(), words::on_key(history, own.key));
         story.add(own.granted, format!("{who} gets the lock{on}"));
         story.add(other.granted, format!("{successor} gets it"));
-        story.add(op.completion?, format!("{who} is still treated as its owner"));
+        story.add(
+            op.completion?,
+            format!("{who} is still treated as its owner"),
+        );
         story.add_faults_within(history);
-        Some(story.finish(format!(
-            "Former owner accepted: the {} by {who} succeeded after {successor} had got the lock{on}",
-            op.f()
-        )))
+        Some(story.violation(
+            FORMER_OWNER,
+            Subject::key(history, own.key),
+            format!(
+                "{FORMER_OWNER}: the {} by {who} succeeded after {successor} had got the lock{on}",
+                op.f()
+            ),
+        ))
     })
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::Subject;
 use history::{EventRef, History};
 
 use super::replica::{Replica, answers, group_of};
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::final_state::FinalState;
-use crate::shared::suspicions::suspicion::{Experiment, Subject, Suspicion, Symptom, story_of};
+use crate::shared::suspicions::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use crate::words;
 
 /// The replicas whose last answers cannot be compared with those of their group.
@@ -27,7 +28,7 @@ pub fn lagging_replicas(history: &History) -> Vec<Suspicion> {
     );
     let is_intact = |node| damaged.damaged_since(node).is_none();
     let suspect = |(&node, &event): (&&str, &EventRef<'_>)| {
-        let new = |symptom, text| Suspicion::new(symptom, Subject::Server(node.to_owned()), text);
+        let new = |symptom, text| Suspicion::new(symptom, Subject::Node(node.to_owned()), text);
         let not_compared = new(Symptom::Unobserved, format!("{node} was not compared")).unprovable(
             event.time().saturating_sub(first[node].time()),
             experiment.bounds.settle_ns,

@@ -27,7 +27,7 @@ use history::{EventRef, History, MemberRead, Rule, ValueRef};
 use crate::shared::exits::unexplained_exits;
 use crate::shared::host_problems::{HostProblem, problems, workload_end_time};
 use crate::shared::spans::{Spans, covered_ns, join};
-use crate::{Checked, Counterexample, Reason, Verdict, words};
+use crate::{Findings, Reason, Verdict, Violation, words};
 
 /// A stall of this length may depose a leader, so the service needs time to recover from it.
 const DISRUPTIVE_STALL: u64 = 300_000_000;
@@ -157,7 +157,7 @@ impl Host {
 /// The check first runs with all host problems excused; a violation then is real. If it passes, it
 /// runs again, excluding only the time in which nothing ran at all. A violation or a doubt in the
 /// second run cannot be attributed to the system or to the host.
-pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
+pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -> Findings {
     let timeline = HostTimeline::of(history);
     let excused = check(&timeline.with_all_problems_excluded());
     let keeps_doubts = history.header.follows(Rule::DOUBTS_DESPITE_HOST);
@@ -184,7 +184,7 @@ pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Chec
 }
 
 /// Turns a violation into `unknown`, with the host problem that may explain it.
-pub(crate) fn downgrade_for_host_problem(mut checked: Checked, problem: &str) -> Checked {
+pub(crate) fn downgrade_for_host_problem(mut checked: Findings, problem: &str) -> Findings {
     if let Some(violation) = checked.counterexample.take() {
         let why = format!("{}; but {problem}", violation.summary);
         checked.verdict = Verdict::Unknown(Reason::Host(why));
@@ -229,7 +229,7 @@ pub(crate) fn problem_causing_exit(history: &History, exit: EventRef<'_>) -> Opt
 }
 
 /// Turns a violation into `unknown` if the host's disk was full.
-pub(crate) fn downgrade_if_disk_full(history: &History, checked: Checked) -> Checked {
+pub(crate) fn downgrade_if_disk_full(history: &History, checked: Findings) -> Findings {
     let was_full = || problems(history).any(|problem| problem.why == "disk-full");
     match &checked.counterexample {
         Some(_) if checked.verdict == Verdict::Invalid && was_full() => {
@@ -242,12 +242,12 @@ pub(crate) fn downgrade_if_disk_full(history: &History, checked: Checked) -> Che
 /// Turns a violation into `unknown` if a host problem may have kept nodes from catching up. Final
 /// reads count only if the nodes ran undisturbed for [`AFTERMATH`], and for at least four fifths of
 /// the time since the workload stopped. A run with experiments decides this itself.
-pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Checked) -> Checked {
+pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Findings) -> Findings {
     if history.header.is_of_run() && history.header.follows(Rule::EXPERIMENTS) {
         return checked;
     }
     let end = workload_end_time(history).unwrap_or(0);
-    let may_lag = |violation: &Counterexample| {
+    let may_lag = |violation: &Violation| {
         let shown = violation.rows.iter().map(|row| history.event(row.event));
         let reads = shown.filter(|event| matches!(event.f(), "final-read" | "read"));
         let invoked = reads.map(|read| read.partner().unwrap_or(read).time().min(read.time()));
@@ -425,6 +425,7 @@ fn full_stalls(stalls: &Spans, mut pauses: Spans) -> Spans {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Checked;
     use crate::availability::AVAILABILITY;
     use crate::shared::assertions::*;
     use crate::{Budget, Checker, script};

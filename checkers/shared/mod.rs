@@ -24,7 +24,6 @@ pub(crate) mod groups;
 pub(crate) mod hints;
 pub(crate) mod holds;
 pub(crate) mod host;
-pub(crate) mod host_findings;
 pub(crate) mod host_problems;
 pub(crate) mod initial_state;
 pub(crate) mod initial_values;

@@ -110,7 +110,7 @@ pub(crate) fn violations_for(checker: &str, history: &History, host: &Host) -> V
     });
     stalls
         .into_iter()
-        .filter_map(|stall| stall.violation)
+        .filter_map(|stall| stall.confirmed())
         .collect()
 }
 

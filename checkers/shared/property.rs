@@ -3,17 +3,17 @@
 use history::History;
 
 use crate::{
-    Budget, CheckResult, Checked, Checker, Counterexample, Declaration, Evidence, Example,
-    Findings, Law, Metric, Param, Violation, Witness,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Law,
+    Metric, Param, Violation,
 };
 
 /// See [`Checker::violations`].
-type FindViolations<W> = fn(&History, &Budget) -> Vec<W>;
+type FindViolations = fn(&History, &Budget) -> Vec<Violation>;
 
 /// A checker declared as data. Each field is documented on the [`Checker`] method of the same name.
 ///
 /// There are no defaults, so a checker that omits a field does not compile.
-pub(crate) struct Property<W = Counterexample> {
+pub(crate) struct Property {
     pub(crate) name: &'static str,
     pub(crate) aliases: &'static [&'static str],
     pub(crate) promise: &'static str,
@@ -24,12 +24,12 @@ pub(crate) struct Property<W = Counterexample> {
     pub(crate) evidence: &'static [Evidence],
     pub(crate) example: Example,
     pub(crate) laws: &'static [Law],
-    pub(crate) check: fn(&History, &Budget) -> CheckResult<W>,
+    pub(crate) check: fn(&History, &Budget) -> Findings,
     /// `None` if the checker detects only one kind of violation.
-    pub(crate) violations: Option<FindViolations<W>>,
+    pub(crate) violations: Option<FindViolations>,
 }
 
-impl<W: Witness> Checker for Property<W> {
+impl Checker for Property {
     fn name(&self) -> &'static str {
         self.name
     }
@@ -75,7 +75,7 @@ impl<W: Witness> Checker for Property<W> {
     }
 
     fn findings(&self, history: &History, budget: &Budget) -> Findings {
-        (self.check)(history, budget).convert()
+        (self.check)(history, budget)
     }
 
     fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
@@ -84,10 +84,7 @@ impl<W: Witness> Checker for Property<W> {
     }
 
     fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
-        let all = self
-            .violations
-            .iter()
-            .flat_map(|find| find(history, budget));
-        all.map(Into::into).collect()
+        self.violations
+            .map_or_else(Vec::new, |find| find(history, budget))
     }
 }

@@ -4,7 +4,7 @@ use history::{EventRef, History, NONE};
 
 use crate::words;
 
-/// The part of a run that a violation or a blind spot concerns.
+/// The part of a run that a violation, a suspicion or a blind spot concerns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Subject {
@@ -14,6 +14,10 @@ pub enum Subject {
     Key(String),
     /// A node, by name.
     Node(String),
+    /// A consensus group or shard.
+    Group(String),
+    /// A client function.
+    Function(String),
     /// A client, as [`words::who`] names it.
     Client(String),
     /// An element, message or id, as reports print it.

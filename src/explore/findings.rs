@@ -298,6 +298,7 @@ pub(super) mod tests {
             },
             sentence: String::new(),
             blind_spots: Vec::new(),
+            is_unrecovered: false,
             at_ms: 0,
             duration_ms: 1,
             faulty_ms: 0,

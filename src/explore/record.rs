@@ -79,6 +79,9 @@ pub struct Trial {
     /// The verdict's blind spots, except those about faults that did not take effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blind_spots: Vec<String>,
+    /// Whether the trial is inconclusive, and its system had not recovered when it ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unrecovered: bool,
     /// The time of the search at which the trial ended.
     pub at_ms: u64,
     pub duration_ms: u64,

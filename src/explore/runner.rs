@@ -116,6 +116,8 @@ fn observe(result: &RunResult, scratch: ScratchDir) -> Observation {
             .map(|spot| spot.to_string())
             .chain(uncounted)
             .collect(),
+        is_unrecovered: result.outcome == Outcome::Inconclusive
+            && history.is_some_and(policy::has_failed_recovery),
         at_ms: 0,
         duration_ms: result.duration_ms,
         faulty_ms: history.map_or(0, time_under_faults_ns) / 1_000_000,
@@ -144,7 +146,8 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
     violated.sort_by_key(|property| match property.name.as_str() {
         "log-pattern" => 0,
         "crash" => 1,
-        "availability" => 3,
+        "server-recovery" => 3,
+        "availability" => 4,
         _ => 2,
     });
     let after_ms = violation_time_ms(dir, result).unwrap_or(result.duration_ms);

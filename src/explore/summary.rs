@@ -49,6 +49,11 @@ impl Search {
                 "{decided} of {} with {feature} reached a verdict, which may be a bug",
                 plural(all as u64, "trial")
             ))
+        } else if let Some(trial) = self.trials.iter().find(|trial| trial.is_unrecovered) {
+            inconclusive(format!(
+                "the system did not recover in trial {}, which may be a bug",
+                trial.number
+            ))
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
         } else if !untested.is_empty() {
@@ -230,7 +235,8 @@ mod tests {
             search.verdict().0
         };
         let undecide = |trial: &mut Trial| trial.outcome = Outcome::Inconclusive;
-        let inconclusive: [&dyn Fn(&mut Search); 5] = [
+        let inconclusive: [&dyn Fn(&mut Search); 6] = [
+            &|search| search.trials[1].is_unrecovered = true,
             &|search| search.is_complete = false,
             &|search| search.trials.clear(),
             &|search| search.workloads.push("set".to_owned()),

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use checkers::progress::{self, Window};
 use checkers::suspicions::{self, Suspicion};
 use checkers::{Budget, Reason, Situation, Verdict};
 use history::History;
@@ -86,12 +85,14 @@ pub(super) async fn settle_and_read(
         probe_until_serving(run, driver, generators).await;
     }
     journal.record_success("settle");
-    let round_ns = if is_ready {
-        FINAL_WITHIN
-    } else {
-        run.cell.settle
-    };
-    run_final_reads(run, driver, generators, round_ns, journal).await;
+    run_final_reads(
+        run,
+        driver,
+        generators,
+        is_ready && !healed.is_stuck,
+        journal,
+    )
+    .await;
     journal.interrupted |= driver.stats().cancelled;
     let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
     if is_ready && !journal.interrupted && header.checkers.iter().any(needs_states) {
@@ -191,13 +192,13 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver, generators: 
     }
 }
 
-/// Runs the final reads, each round for at most `round_ns`. A server may still be catching up, so
+/// Runs the final reads. A server may still be catching up, so
 /// failed or incomplete reads are repeated.
 async fn run_final_reads(
     run: &RunContext,
     driver: &mut Driver,
     generators: &Generators,
-    round_ns: u64,
+    has_recovered: bool,
     journal: &mut Journal,
 ) {
     let Some(reads) = generators.final_reads(run) else {
@@ -205,6 +206,11 @@ async fn run_final_reads(
     };
     journal.announce_stage("final-reads");
     let experiment = Experiment::start(run);
+    let round_ns = if has_recovered {
+        FINAL_WITHIN
+    } else {
+        run.cell.settle
+    };
     let mut checkers = run.cell.checkers();
     checkers.retain(|name| checkers::needs(name, Situation::CaughtUp));
     loop {
@@ -217,14 +223,18 @@ async fn run_final_reads(
             .await;
         driver.flush_history();
         let (is_answered, checkers) = (driver.stats().ok > before, checkers.clone());
+        let find = move |history: &History| {
+            let mut found = suspect_final_reads(history, &checkers);
+            // A system that is known to be stuck explains refusals.
+            if has_recovered {
+                found.extend(suspicions::refused_final_reads(history));
+            }
+            found
+        };
         let continues = async {
-            match !is_answered && experiment.elapsed_ns() < run.cell.settle {
+            match has_recovered && !is_answered && experiment.elapsed_ns() < run.cell.settle {
                 true => experiment.pause(Duration::ZERO).await,
-                false => {
-                    experiment
-                        .continues(move |history| suspect_final_reads(history, &checkers))
-                        .await
-                }
+                false => experiment.continues(find).await,
             }
         };
         if !driver.record_events_until(continues).await {
@@ -234,7 +244,7 @@ async fn run_final_reads(
     journal.record_success("final-reads");
 }
 
-/// The final reads that were refused, or in which one of these checkers misses data.
+/// The final reads in which one of these checkers misses data.
 fn suspect_final_reads(history: &History, checkers: &[&str]) -> Vec<Suspicion> {
     let budget = Budget::new(u64::MAX, Budget::DEFAULT_BYTES);
     let mut found = Vec::new();
@@ -250,16 +260,6 @@ fn suspect_final_reads(history: &History, checkers: &[&str]) -> Vec<Suspicion> {
             }
             Vec::new()
         });
-    }
-    let refused = suspicions::refused_final_reads(history);
-    // A workload that was shown to be stuck explains them.
-    let stalls = Window::of(history).filter(|_| !refused.is_empty());
-    let stalls = stalls.map_or(Vec::new(), |window| progress::stalls(history, window));
-    if !stalls
-        .iter()
-        .any(|one| one.violation.is_some() && !one.is_open)
-    {
-        found.extend(refused);
     }
     found
 }

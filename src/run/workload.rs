@@ -36,6 +36,8 @@ const FIRST_GRANT_WITHIN: u64 = 2_000_000_000;
 pub(super) struct Healed {
     pub outcomes: Vec<FaultOutcome>,
     pub events: FaultEvents,
+    /// Whether the workload was shown to be stuck afterwards.
+    pub is_stuck: bool,
 }
 
 /// Runs the workload and shows its progress. The returned nemesis must be passed to [`heal`].
@@ -251,7 +253,11 @@ pub(super) async fn heal(
         let exited = shared.system.exited_service(node).await;
         events.down.extend(exited.map(|_| node.clone()));
     }
-    Healed { outcomes, events }
+    Healed {
+        outcomes,
+        events,
+        is_stuck: nemesis.is_stuck,
+    }
 }
 
 fn show_progress(

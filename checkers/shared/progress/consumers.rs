@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::Subject;
 use history::{Access, EventRef, History, Op, Operations, Outcome, split_function};
 
 use super::streak::Streak;
 use crate::shared::error_codes::error_code;
 use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
-use crate::shared::suspicions::suspicion::{Subject, Symptom};
+use crate::shared::suspicions::suspicion::Symptom;
 
 /// What has happened to a queue or to a workload's logs since the last delivery.
 #[derive(Default)]

@@ -8,11 +8,11 @@ use super::units::{Scope, Unit};
 use crate::shared::final_state::FinalState;
 use crate::shared::host::Host;
 use crate::shared::leaders::views;
-use crate::shared::suspicions::suspicion::{Experiment, Suspicion, Symptom, story_of};
+use crate::shared::suspicions::suspicion::{Experiment, MARGIN_NS, Suspicion, Symptom, story_of};
 use crate::words::{self, Story};
 
 /// How long an experiment lasts at least: a server may have become ready just before it.
-const EXPERIMENT_MIN: u64 = 3_000_000_000;
+const EXPERIMENT_MIN: u64 = 2_000_000_000;
 
 /// Times are in nanoseconds.
 pub(super) struct StallDetector<'a> {
@@ -143,12 +143,16 @@ impl StallDetector<'_> {
             (false, _) => self.within_ns.max(bounds.start_ns),
         };
         // A server that never becomes ready excuses failures only for as long as it may take.
-        match tested_ns >= bound_ns.max(bounds.start_ns) && since < experiment.begin.time() {
-            true if self.now.saturating_sub(self.unready_ns) < EXPERIMENT_MIN => {
-                suspicion.decide(tested_ns, bound_ns.max(bounds.start_ns), story)
-            }
-            _ => suspicion.decide(runnable_since(since.max(self.unready_ns)), bound_ns, story),
-        }
+        let longest_ns = bound_ns.max(bounds.start_ns);
+        let never_started = tested_ns >= longest_ns
+            && since < experiment.begin.time()
+            && self.now.saturating_sub(self.unready_ns) < EXPERIMENT_MIN;
+        let mut decided = match never_started {
+            true => suspicion.decide(tested_ns, longest_ns, story),
+            false => suspicion.decide(runnable_since(since.max(self.unready_ns)), bound_ns, story),
+        };
+        decided.is_open |= tested_ns < EXPERIMENT_MIN + MARGIN_NS;
+        decided
     }
 
     fn failure_story(&self, stats: &RequestStats<'_>) -> Option<Story> {

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::Subject;
 use history::{EventRef, History, Op, Operations, split_function};
 
 use super::units::{NOTHING_TO_DO, REDIRECT};
 use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
 use crate::shared::faults::faults;
 use crate::shared::spans::{Spans, complement, covered_ns, join, within};
-use crate::shared::suspicions::suspicion::{Experiment, Subject, Suspicion, Symptom, story_of};
+use crate::shared::suspicions::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use crate::words;
 
 /// A request that is unanswered for this long hangs. All times are in nanoseconds.
@@ -83,7 +84,7 @@ pub(super) fn find_hangs(
                 (completion.unwrap_or(invoke), "it ends without success"),
             ]
         }));
-        let suspicion = Suspicion::new(Symptom::Hanging, Subject::Cluster, description);
+        let suspicion = Suspicion::new(Symptom::Hanging, Subject::System, description);
         Some(suspicion.decide(gaps.iter().map(|gap| runnable(gap)).sum(), bound_ns, story))
     };
     let find = |writes: Vec<Op<'_>>| {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::Subject;
 use history::{EventRef, History, Meaning, NONE, Op, Outcome, ValueRef};
 
 use super::streak::Streak;
 use crate::shared::holds::{Holds, is_refused_as_held};
-use crate::shared::suspicions::suspicion::{Subject, Symptom};
+use crate::shared::suspicions::suspicion::Symptom;
 use crate::words;
 
 /// The function with which a candidate waits in an election queue.
@@ -54,11 +55,10 @@ pub(super) fn refusals_of_free_locks(history: &History, healed: u64, now: u64) -
             true => (Symptom::LostWakeUp, "its candidates kept waiting"),
             false => (Symptom::OrphanedLock, "every acquire was refused"),
         };
-        let name = requests[0].invoke.key().map(words::value);
         let on = words::on_key(history, key);
         Streak {
             symptom,
-            subject: name.map_or(Subject::Cluster, Subject::Key),
+            subject: Subject::key(history, key),
             what: format!("no client held the lock{on}, but {outcome}"),
             cause: (held[&key].1, "the last hold ends"),
             requests,

@@ -1,8 +1,9 @@
 //! Requests that are all answered, but get their client nowhere.
 
+use crate::Subject;
 use history::{EventRef, Op};
 
-use crate::shared::suspicions::suspicion::{Subject, Symptom};
+use crate::shared::suspicions::suspicion::Symptom;
 
 const SECOND: u64 = 1_000_000_000;
 /// Fewer requests, or those of less than a second, may have lost a race.

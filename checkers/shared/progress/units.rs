@@ -8,13 +8,13 @@ use history::{
 use rustc_hash::FxHashMap;
 
 use super::stats::RequestStats;
+use crate::Subject;
 use crate::shared::error_codes::{
     CLIENT_BLOCKED, error_code, has_definite_result, is_client_side_error,
 };
 use crate::shared::final_state::FinalState;
 use crate::shared::groups::GroupNames;
 use crate::shared::holds::is_refused_as_held;
-use crate::shared::suspicions::suspicion::Subject;
 
 /// Error codes that mean that there was nothing to consume or read, rather than a failure.
 pub(super) const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate", "compacted"];
@@ -58,7 +58,7 @@ impl Unit<'_> {
         match self.scope {
             Scope::Anywhere => Subject::Function(self.function.to_owned()),
             Scope::Group(group) => Subject::Group(group.to_owned()),
-            Scope::Server(server) => Subject::Server(server.to_owned()),
+            Scope::Server(server) => Subject::Node(server.to_owned()),
             Scope::Key(Key::Number(key)) => Subject::Key(key.to_string()),
             Scope::Key(Key::Text(key)) => Subject::Key(key.to_owned()),
         }

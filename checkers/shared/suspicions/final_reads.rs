@@ -7,7 +7,7 @@ use history::{Access, History, Op, Operations, Outcome, ValueRef};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 
 use super::readiness::rounds;
-use super::suspicion::{Experiment, Subject, Suspicion, Symptom, story_of};
+use super::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use crate::ident::Ident;
 use crate::shared::error_codes::error_code;
 use crate::shared::final_state::FinalState;
@@ -15,7 +15,7 @@ use crate::shared::host;
 use crate::shared::host_problems::{workload_end_time, workload_stop_event};
 use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
 use crate::words::{self, Story};
-use crate::{Checked, Verdict};
+use crate::{Findings, Subject, Verdict};
 
 /// The functions that return a server's whole state.
 const STATE_READS: &[&str] = &["final-read", "read"];
@@ -117,7 +117,7 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
     let unchanged = words::span(until_ns.saturating_sub(changed_ns));
     let description = format!("the final reads had not changed for {unchanged}");
     let runnable_ns = experiment.runnable.between(changed_ns, until_ns);
-    let suspicion = Suspicion::new(symptom, Subject::Cluster, description);
+    let suspicion = Suspicion::new(symptom, Subject::System, description);
     Some(suspicion.decide(runnable_ns, bound_ns, Story::default()))
 }
 
@@ -146,7 +146,7 @@ fn has_hole(history: &History, read: Op<'_>) -> bool {
 }
 
 /// Makes a violation that rests on final reads `unknown`, unless the run confirmed it.
-pub(crate) fn require_confirmation(history: &History, checked: Checked) -> Checked {
+pub(crate) fn require_confirmation(history: &History, checked: Findings) -> Findings {
     let Some(violation) = &checked.counterexample else {
         return checked;
     };

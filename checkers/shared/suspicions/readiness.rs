@@ -1,10 +1,11 @@
 //! Servers that are not ready after healing, from the run's `readiness` events.
 
+use crate::Subject;
 use history::{Event, EventRef, History, Kind, Process};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::suspicion::{Experiment, Subject, Suspicion, Symptom, story_of};
+use super::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use crate::shared::exits::unexplained_exits;
 use crate::shared::final_state::FinalState;
 use crate::words;
@@ -101,7 +102,7 @@ pub fn unready_servers(history: &History) -> Vec<Suspicion> {
             _ => 2,
         })?;
         let lasted_ns = last.time().saturating_sub(first.time());
-        let subject = node.map_or(Subject::Cluster, |node| Subject::Server(node.to_owned()));
+        let subject = Subject::node(node);
         let description = format!("{}; checked for {}", reason.why, words::span(lasted_ns));
         let suspicion = Suspicion::new(reason.symptom, subject, description);
         let is_excused = !must_recover || node.is_some_and(|node| state.down.contains(&node));

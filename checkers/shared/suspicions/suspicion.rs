@@ -7,12 +7,12 @@ use serde_json::json;
 
 use crate::shared::host::runnable::RunnableTime;
 use crate::words::{self, Story};
-use crate::{Checked, Counterexample, Reason};
+use crate::{Counterexample, Findings, Reason, Subject, Violation, ViolationKind};
 
 /// The function of the observer event that records the [`Bounds`].
 const BOUNDS: &str = "recovery-bounds";
 /// How late a host problem may be recorded. A run outlasts each bound by this much.
-const MARGIN_NS: u64 = 1_500_000_000;
+pub(crate) const MARGIN_NS: u64 = 1_500_000_000;
 
 /// How long a subject may make no progress after healing, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,22 +66,6 @@ pub enum Symptom {
     MissingData,
 }
 
-/// The part of the system that is under suspicion.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Subject {
-    /// The system as a whole.
-    Cluster,
-    /// A server, or its replica of the data.
-    Server(String),
-    /// A consensus group or shard.
-    Group(String),
-    /// A key or a lock.
-    Key(String),
-    /// A client function.
-    Function(String),
-}
-
 /// A subject that does not do what it should, and how far the experiment on it has come.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -123,7 +107,7 @@ impl Suspicion {
         self.is_open = runnable_ns < bound_ns.saturating_add(MARGIN_NS);
         let bound = words::span(bound_ns);
         if runnable_ns >= bound_ns {
-            let (title, description) = (self.title(), &self.description);
+            let (title, description) = (self.kind(), &self.description);
             self.violation =
                 Some(story.finish(format!("{title}: {description}; {bound} is allowed")));
         } else {
@@ -133,30 +117,43 @@ impl Suspicion {
         self
     }
 
-    fn title(&self) -> &'static str {
-        match (self.symptom, &self.subject) {
-            (Symptom::NotReady | Symptom::Unobserved, _) => "A server never became ready",
-            (Symptom::CrashLoop, _) => "Crash loop",
-            (Symptom::NoLeader, _) => "No leader was elected",
-            (Symptom::NoWork, _) => "The application stopped working",
-            (Symptom::Hanging, _) => "The workload hung",
-            (Symptom::OrphanedLock, _) => "Orphaned lock",
-            (Symptom::LostWakeUp, _) => "Lost wake-up",
-            (Symptom::StalledConsumers, _) => "Consumers stalled",
-            (Symptom::Behind, _) => "Stuck replica",
-            (Symptom::MissingData, _) => "Replicas differ",
+    /// The violation, if the suspicion is confirmed.
+    pub(crate) fn confirmed(&self) -> Option<Violation> {
+        let mut violation = Violation::from(self.violation.clone()?);
+        (violation.kind, violation.subject) = (Some(self.kind()), self.subject.clone());
+        Some(violation)
+    }
+
+    fn kind(&self) -> ViolationKind {
+        let (id, title) = match (self.symptom, &self.subject) {
+            (Symptom::NotReady | Symptom::Unobserved, _) => {
+                ("a-server-never-became-ready", "A server never became ready")
+            }
+            (Symptom::CrashLoop, _) => ("crash-loop", "Crash loop"),
+            (Symptom::NoLeader, _) => ("no-leader-was-elected", "No leader was elected"),
+            (Symptom::NoWork, _) => (
+                "the-application-stopped-working",
+                "The application stopped working",
+            ),
+            (Symptom::Hanging, _) => ("the-workload-hung", "The workload hung"),
+            (Symptom::OrphanedLock, _) => ("orphaned-lock", "Orphaned lock"),
+            (Symptom::LostWakeUp, _) => ("lost-wake-up", "Lost wake-up"),
+            (Symptom::StalledConsumers, _) => ("consumers-stalled", "Consumers stalled"),
+            (Symptom::Behind, _) => ("stuck-replica", "Stuck replica"),
+            (Symptom::MissingData, _) => ("replicas-differ", "Replicas differ"),
             (Symptom::Failing | Symptom::Degraded, subject) => match subject {
-                Subject::Server(_) => "A server never recovered",
-                Subject::Group(_) => "A group never recovered",
-                Subject::Key(_) => "A key never recovered",
-                Subject::Function(_) | Subject::Cluster => "A function never recovered",
+                Subject::Node(_) => ("a-server-never-recovered", "A server never recovered"),
+                Subject::Group(_) => ("a-group-never-recovered", "A group never recovered"),
+                Subject::Key(_) => ("a-key-never-recovered", "A key never recovered"),
+                _ => ("a-function-never-recovered", "A function never recovered"),
             },
-        }
+        };
+        ViolationKind::new(id, title)
     }
 
     /// The result of a checker that cannot pass because this suspicion was not decided.
-    pub(crate) fn undecided(&self) -> Checked {
-        Checked::unknown(Reason::Coverage(format!(
+    pub(crate) fn undecided(&self) -> Findings {
+        Findings::unknown(Reason::Coverage(format!(
             "{}: {}",
             self.description,
             self.remedy()

@@ -7,22 +7,6 @@ use proptest::test_runner::TestRunner;
 
 use crate::{made, script};
 
-/// The checkers whose violations are identified by their summaries.
-const UNTYPED: &[&str] = &[
-    "availability",
-    "lease-stuck",
-    "mutual-exclusion",
-    "replicas",
-    "server-recovery",
-];
-
-fn typed_checkers() -> impl Iterator<Item = &'static dyn Checker> {
-    CHECKERS
-        .iter()
-        .copied()
-        .filter(|checker| !UNTYPED.contains(&checker.name()))
-}
-
 fn violations(checker: &dyn Checker, history: &History) -> Vec<Violation> {
     let budget = Budget::unlimited();
     let found = checkers::findings_beside(checker, &[], history, &budget);
@@ -61,7 +45,7 @@ fn renamed(history: &History, name: &str) -> History {
 
 #[test]
 fn the_names_of_keys_and_clients_do_not_change_a_kind() {
-    for checker in typed_checkers() {
+    for &checker in CHECKERS {
         let history = script::history("", &checker.example().broken());
         let expected = identities(checker, &history);
         for violation in violations(checker, &history) {
@@ -84,7 +68,7 @@ fn the_names_of_keys_and_clients_do_not_change_a_kind() {
 /// Users' `known` entries have the fingerprints that earlier releases derived from summaries.
 #[test]
 fn every_violation_has_the_kind_and_detail_that_its_summary_suggests() {
-    for checker in typed_checkers() {
+    for &checker in CHECKERS {
         let (name, example) = (checker.name(), checker.example());
         let compare = |history: &History| {
             for violation in violations(checker, history) {

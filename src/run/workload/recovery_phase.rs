@@ -29,6 +29,8 @@ pub struct RecoveryPhase {
     healed: Option<NemesisReport>,
     /// The time window in which progress was checked, once the phase is complete.
     pub window: Option<Window>,
+    /// Whether the workload was shown to be stuck.
+    pub is_stuck: bool,
 }
 
 impl RecoveryPhase {
@@ -52,7 +54,10 @@ impl RecoveryPhase {
                 .analyze(move |history| find_stalls(history, now_ns))
                 .await;
             let (window, is_open) = match found.flatten() {
-                Some((window, stalls)) => (window, is_undecided(&stalls)),
+                Some((window, stalls)) => {
+                    self.is_stuck = stalls.iter().any(|stall| stall.violation.is_some());
+                    (window, is_undecided(&stalls))
+                }
                 None => (Window::new(now_ns, within_ns), true),
             };
             if !is_open || !experiment.pause(took).await {
