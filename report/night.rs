@@ -202,12 +202,14 @@ pub struct Run {
 
 impl Run {
     /// The sort key that selects which of a cell's attempts determines its outcome; the greatest
-    /// wins. A retry never hides a violation. A conclusive run outranks an inconclusive or failed
-    /// one, and an expected violation needs to occur only once. Ties go to the earliest run.
+    /// wins. A further run never hides a violation or an inconclusive run, but replaces a harness
+    /// failure. An expected violation needs to occur only once. Ties go to the earliest run.
     fn attempt_precedence(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
+        let is_control = self.result.is_control();
         let precedence = match self.result.counts_as() {
-            Outcome::Violation if self.result.missed_its_violation() => 3,
-            Outcome::Violation => 6,
+            Outcome::Violation if is_control && self.result.missed_its_violation() => 3,
+            Outcome::Violation => 7,
+            Outcome::Inconclusive if !is_control => 6,
             Outcome::KnownViolation => 5,
             Outcome::Passed => 4,
             Outcome::Inconclusive => 2,
@@ -360,23 +362,35 @@ impl Night {
         *self = Night::of(name, planned, runs, std::mem::take(&mut self.skipped));
     }
 
-    /// Treats a passing cell as having no result if it finished fewer than `repeat` runs.
+    /// Requires `repeat` runs with a verdict of each cell that has no violation. With fewer, a
+    /// harness failure among its runs decides the cell; without one, a passing cell has no result.
     pub fn require_runs(&mut self, repeat: usize) {
         if repeat < 2 {
             return;
         }
-        let (short, complete): (Vec<Run>, Vec<Run>) =
-            std::mem::take(&mut self.runs).into_iter().partition(|run| {
-                Exit::of([run.result.counts_as()]) == Exit::Passed
-                    && 1 + self.finished_attempt_count(&run.result.cell) < repeat
+        for run in std::mem::take(&mut self.runs) {
+            let (cell, exit) = (&run.result.cell, Exit::of([run.result.counts_as()]));
+            let is_short = matches!(exit, Exit::Passed | Exit::Inconclusive)
+                && 1 + self.finished_attempt_count(cell) < repeat;
+            let failed = self.attempts.iter_mut().find(|other| {
+                other.result.cell == *cell && other.result.outcome == Outcome::HarnessFailed
             });
-        self.runs = complete;
-        self.attempts.extend(short);
+            match failed {
+                Some(failed) if is_short => self.runs.push(std::mem::replace(failed, run)),
+                None if is_short && exit == Exit::Passed => self.attempts.push(run),
+                _ => self.runs.push(run),
+            }
+        }
     }
 
     fn finished_attempt_count(&self, cell: &str) -> usize {
         self.attempts_of(cell)
-            .filter(|run| run.result.outcome != Outcome::Interrupted)
+            .filter(|run| {
+                !matches!(
+                    run.result.outcome,
+                    Outcome::Interrupted | Outcome::HarnessFailed
+                )
+            })
             .count()
     }
 

@@ -88,6 +88,30 @@ fn a_retry_overrides_a_harness_failure_but_not_a_violation() {
 }
 
 #[test]
+fn repetitions_give_their_worst_outcome() {
+    use Outcome::{HarnessFailed, Inconclusive, KnownViolation, Passed, Violation};
+    for (outcomes, exit) in [
+        (&[Passed, Inconclusive][..], Exit::Inconclusive),
+        (&[KnownViolation, Inconclusive], Exit::Inconclusive),
+        (&[Passed, HarnessFailed], Exit::Harness),
+        (&[Inconclusive, HarnessFailed], Exit::Harness),
+        (&[Violation, HarnessFailed], Exit::Violation),
+        // Merged with a retry.
+        (&[Passed, HarnessFailed, Passed, Passed], Exit::Passed),
+        (
+            &[Inconclusive, HarnessFailed, Passed, Passed],
+            Exit::Inconclusive,
+        ),
+    ] {
+        let runs = outcomes.iter().enumerate();
+        let runs = runs.map(|(id, &outcome)| run_result("a", outcome, &id.to_string()));
+        let mut night = fixtures::suite_run_of(runs.collect());
+        night.require_runs(2);
+        assert_eq!((night.exit(), night.runs.len()), (exit, 1), "{outcomes:?}");
+    }
+}
+
+#[test]
 fn an_expected_violation_needs_to_occur_only_once() {
     let attempt = |id: &str, outcome, as_expected| RunResult {
         expect: Some("invalid:linearizable".to_owned()),
