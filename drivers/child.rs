@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::client::{Failure, OpTimeout};
 use crate::error::Error;
 use crate::lines::Lines;
-use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ServedBy};
+use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, Release, ServedBy};
 use crate::transport::{Message, Transport, TransportError};
 
 const READ_BYTES: usize = 64 << 10;
@@ -166,6 +166,11 @@ impl Child {
                 self.shared.stderr_tail()
             ))),
         }
+    }
+
+    /// The `release` key of the client's handshake.
+    pub(crate) fn release(&self) -> Option<Release> {
+        lock(&self.shared.state).transport.release()
     }
 
     /// Sends an operation with a fresh id and waits for its result.

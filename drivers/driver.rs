@@ -25,7 +25,7 @@ use tokio::task::LocalSet;
 use crate::client::{Client, Op, OpTimeout, Program, Setup};
 use crate::error::Error;
 use crate::outbox::{IN_FLIGHT_MAX, Outbox};
-use crate::protocol::{ClientHello, Hello, Reply, Request, ServedBy};
+use crate::protocol::{ClientHello, Hello, Release, Request, ServedBy};
 
 const READ_BYTES: usize = 64 << 10;
 
@@ -58,7 +58,10 @@ pub trait Greet {
 
 #[async_trait(?Send)]
 impl Greet for Program {
-    async fn greet(&self, hello: Hello, _: &Rc<Outbox>) -> Result<Handshake, Error> {
+    async fn greet(&self, hello: Hello, outbox: &Rc<Outbox>) -> Result<Handshake, Error> {
+        // conclave compares the session and the token. etcd's client only revokes its lease.
+        let checks_owner = self.name == crate::conclave::PROGRAM.name;
+        outbox.declare_release(checks_owner.then_some(Release::ChecksOwner));
         let setup = Rc::new(Setup::new(hello)?);
         let make = self.client;
         Ok(Handshake {
@@ -168,7 +171,7 @@ async fn dispatch_requests(
         return Err(Error::Client(problem.to_owned()));
     };
     let handshake = program.greet(*hello, outbox).await?;
-    outbox.enqueue_reply(&Reply::Hello(handshake.hello.clone()));
+    outbox.enqueue_hello(handshake.hello.clone());
     let mut workers: HashMap<u64, mpsc::UnboundedSender<Op>> = HashMap::new();
     while let Some(line) = read_line(&mut input, &mut buffer).await? {
         let invoke = match Request::parse(line).map_err(Error::Protocol)? {

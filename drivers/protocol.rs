@@ -198,6 +198,25 @@ pub enum Renews {
     Background,
 }
 
+/// What a successful `release` proves, as the `release` key of a client's handshake declares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Release {
+    /// It succeeds only if the client still owns the lock.
+    ChecksOwner,
+}
+
+impl Release {
+    /// Adds `release` to the last line of `out`, which must be a handshake response.
+    pub(crate) fn add_to_last_hello(self, out: &mut Vec<u8>) {
+        out.truncate(out.len() - b"}\n".len());
+        out.extend_from_slice(b",\"release\":");
+        write_json(out, &self);
+        out.extend_from_slice(b"}\n");
+    }
+}
+
 /// An unsolicited event from a client, such as a lost lock or a watch notification.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClientEvent<'a> {
@@ -269,6 +288,7 @@ struct ReplyLine<'a> {
     can: Option<Vec<String>>,
     max_in_flight: Option<u32>,
     renews: Option<Renews>,
+    release: Option<Release>,
     node: Option<String>,
     group: Option<String>,
 }
@@ -374,23 +394,25 @@ impl<'a> Reply<'a> {
     /// [`ProtocolError`] if the line is not a JSON object, has an unknown kind, or has a missing or
     /// unexpected key.
     pub fn parse(line: &'a [u8]) -> Result<Reply<'a>, ProtocolError> {
-        Reply::parse_with_served_by(line).map(|(reply, _)| reply)
+        Reply::parse_with_extensions(line).map(|(reply, ..)| reply)
     }
 
-    /// Parses a line, and also returns the server and group that it names.
-    pub(crate) fn parse_with_served_by(
+    /// Parses a line, and also returns the keys for which [`Reply`] has no field.
+    pub(crate) fn parse_with_extensions(
         line: &'a [u8],
-    ) -> Result<(Reply<'a>, ServedBy), ProtocolError> {
+    ) -> Result<(Reply<'a>, ServedBy, Option<Release>), ProtocolError> {
         let parsed: ReplyLine<'a> =
             serde_json::from_slice(line).map_err(|error| ProtocolError::new(error, line))?;
         let served_by = ServedBy {
             node: parsed.node.clone(),
             group: parsed.group.clone(),
         };
+        let release = parsed.release;
         let reply = parsed.into_reply();
         Ok((
             reply.map_err(|problem| ProtocolError::new(problem, line))?,
             served_by,
+            release,
         ))
     }
 }
@@ -419,6 +441,7 @@ impl<'a> ReplyLine<'a> {
                 ("can", !is_hello && self.can.is_some()),
                 ("max_in_flight", !is_hello && self.max_in_flight.is_some()),
                 ("renews", !is_hello && self.renews.is_some()),
+                ("release", !is_hello && self.release.is_some()),
                 ("node", (is_hello || is_event) && self.node.is_some()),
                 ("group", (is_hello || is_event) && self.group.is_some()),
             ],

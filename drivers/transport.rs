@@ -11,7 +11,9 @@ use serde_json::Value;
 
 use crate::client::Failure;
 use crate::lines::Lines;
-use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ProtocolError, Reply, ServedBy};
+use crate::protocol::{
+    ClientEvent, ClientHello, Hello, Invoke, ProtocolError, Release, Reply, ServedBy,
+};
 
 /// How a client violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +53,7 @@ pub struct Transport<T> {
     output: Vec<u8>,
     lines: Lines,
     has_hello: bool,
+    release: Option<Release>,
     pending: FxHashMap<u64, T>,
     received: VecDeque<Result<(Message<T>, ServedBy), TransportError>>,
 }
@@ -61,6 +64,7 @@ impl<T> Default for Transport<T> {
             output: Vec::new(),
             lines: Lines::default(),
             has_hello: false,
+            release: None,
             pending: FxHashMap::default(),
             received: VecDeque::new(),
         }
@@ -71,6 +75,11 @@ impl<T> Transport<T> {
     /// Queues the handshake.
     pub fn hello(&mut self, hello: &Hello) {
         hello.write(&mut self.output);
+    }
+
+    /// The `release` key of the client's handshake.
+    pub fn release(&self) -> Option<Release> {
+        self.release
     }
 
     /// Queues a request, whose id must be unique.
@@ -118,7 +127,10 @@ impl<T> Transport<T> {
         &mut self,
         line: Result<&[u8], ProtocolError>,
     ) -> Result<(Message<T>, ServedBy), TransportError> {
-        let (reply, served_by) = Reply::parse_with_served_by(line?)?;
+        let (reply, served_by, release) = Reply::parse_with_extensions(line?)?;
+        if !self.has_hello {
+            self.release = release;
+        }
         Ok((self.handle_reply(reply)?, served_by))
     }
 
@@ -149,6 +161,24 @@ impl<T> Transport<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_handshake_declares_what_a_release_proves() {
+        let hello = r#""x":"hello","client":"c","can":[],"max_in_flight":1"#;
+        for (keys, value, expected) in [
+            (hello, "checks-owner", Some(Release::ChecksOwner)),
+            (hello, "checks", None),
+            (r#""x":"event","f":"lost""#, "checks-owner", None),
+        ] {
+            let mut transport = Transport::<()>::default();
+            transport.receive(format!("{{{keys},\"release\":\"{value}\"}}\n").as_bytes());
+            assert_eq!(
+                transport.next_message().unwrap().is_ok(),
+                expected.is_some()
+            );
+            assert_eq!(transport.release(), expected);
+        }
+    }
 
     #[test]
     fn the_handshake_comes_first_and_once() {

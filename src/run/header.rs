@@ -7,9 +7,9 @@ use nemeses::PlannedFault;
 use params::Params;
 use policy::{ASSERTS_ALL, Obligations};
 use serde_json::{Map, Value, json};
-use systems::protocol::Renews;
 use workloads::{Placement, Workload};
 
+use super::clients::ClientLink;
 use super::context::RunContext;
 use crate::suite::{Cell, CellWorkload, Expect};
 
@@ -20,7 +20,7 @@ pub(super) fn history_header(
     run: &RunContext,
     placement: Placement,
     version: &str,
-    renews: Option<Renews>,
+    client: Option<&ClientLink>,
 ) -> Header {
     let cell = &run.cell;
     let params = &cell.workload_params;
@@ -52,7 +52,10 @@ pub(super) fn history_header(
     if !run.layout.roles.is_empty() {
         set(checkers::ROLE_NODES, json!(run.layout.roles));
     }
-    if let Some(renews) = renews {
+    if let Some(release) = client.and_then(|client| client.transport.release()) {
+        set("release", json!(release));
+    }
+    if let Some(renews) = client.and_then(|client| client.hello.renews) {
         set("renews", json!(renews));
     }
     if cell.asserts_all {

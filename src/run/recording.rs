@@ -100,8 +100,8 @@ impl<'a> Recording<'a> {
         let clock = Clock::start();
         journal.clock_zero = Some(results::wall_clock());
         let placement = run.cell.placement();
-        let renews = clients.links.first().and_then(|link| link.hello.renews);
-        let mut header = history_header(run, placement, &testbed.facts.version, renews);
+        let client = clients.links.first();
+        let mut header = history_header(run, placement, &testbed.facts.version, client);
         if let Some(observer) = observers.first()
             && !observer.lock().await.supports(REPLICA_STATE)
         {

@@ -96,4 +96,4 @@ class Client(Recipes):
         return {"leader": names.get(stats["consul"]["leader_addr"].split(":")[0]), "term": int(stats["raft"]["term"])}
 
 
-schism.serve(Client)
+schism.serve(Client, release="checks-owner")

@@ -27,6 +27,8 @@ final class Schism {
          * ever asked to acquire a lock.
          */
         KEEP_BLOCKED,
+        /** Declares that a release succeeds only if the client still owns the lock. */
+        RELEASE_CHECKS_OWNER,
     }
 
     /** An operation: run `f` on `node` with `key` and `value`, within `timeoutMs()`. */
@@ -110,6 +112,7 @@ final class Schism {
             nodes.put((String) ((Map<?, ?>) node).get("id"), (String) ((Map<?, ?>) node).get("addr"));
         var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java", "can", can, "max_in_flight", 64));
         if (options.contains(Option.RENEWS_IN_BACKGROUND)) reply.put("renews", "background");
+        if (options.contains(Option.RELEASE_CHECKS_OWNER)) reply.put("release", "checks-owner");
         send(reply);
         var keep = options.contains(Option.KEEP_BLOCKED);
         var workers = new HashMap<Long, Worker>();

@@ -48,4 +48,4 @@ class Client:
         return {"leader": "n1"}  # the only server that is used
 
 
-schism.serve(Client)
+schism.serve(Client, release="checks-owner")

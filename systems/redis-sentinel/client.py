@@ -106,4 +106,4 @@ class Client:
         return {"leader": leader, "ready": linked and knows_others and followed == named}
 
 
-schism.serve(Client)
+schism.serve(Client, release="checks-owner")

@@ -64,4 +64,4 @@ class Client(Recipes):
         return {"leader": "n1"}  # the only server that is used
 
 
-schism.serve(Client)
+schism.serve(Client, release="checks-owner")
