@@ -18,14 +18,17 @@ class Cluster:
 
     def _run(self, *arguments: str) -> Any:
         command = [SCHISM, *arguments, "--json", "--dir", str(self._directory)]
-        return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+        done = subprocess.run(command, check=False, capture_output=True, text=True)
+        if done.returncode != 0:
+            pytest.fail(f"schism {arguments[0]} exited with {done.returncode}: {done.stderr or done.stdout}")
+        return json.loads(done.stdout)
 
     def fault(self, fault: str) -> Any:
         """Returns once the fault is verified."""
         return self._run("fault", fault)
 
     def heal(self) -> Any:
-        """Returns once every fault is verified as healed."""
+        """Returns once every fault is healed and the cluster is ready. Fails the test if a server has crashed."""
         return self._run("heal")
 
     def leader(self) -> str | None:
@@ -45,4 +48,5 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
             yield Cluster(tmp_path)
         finally:
             up.terminate()
+    assert up.returncode != 1, "a server crashed, logged a fatal error or did not recover: see the captured stderr"
     assert up.returncode == 0, "the cluster was not healed and stopped"

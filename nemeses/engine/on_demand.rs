@@ -50,6 +50,18 @@ impl Nemesis {
         run.ended.notify_waiters();
     }
 
+    /// Whether every fault has ended and was healed.
+    pub fn is_all_healed(&self) -> bool {
+        let records = self.run.records();
+        records.faults.iter().all(|it| it.over && it.outcome.healed)
+    }
+
+    /// Whether a fault may be acting without having reported its beginning yet.
+    pub fn has_unreported_fault(&self) -> bool {
+        let records = self.run.records();
+        records.faults.iter().any(|it| !it.over && !it.open)
+    }
+
     /// Waits until a fault's injection has been verified or has failed.
     pub async fn wait_until_injected(&self, id: u64) -> FaultOutcome {
         self.wait_for_faults(&[id], |record| record.open || record.over)

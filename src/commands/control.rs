@@ -19,21 +19,22 @@ pub async fn control(request: Request, args: &ControlArgs) -> CommandResult {
         io::Result::Ok(serde_json::from_slice(&up::receive(&mut stream).await?.1)?)
     };
     let reply = exchange.await.map_err(|_| harness_error(up::CLOSED))?;
-    let faults = match reply {
+    let (faults, violations) = match reply {
         Reply::Refused(why) => {
             output::eprintln(why.trim_end());
             return Err(Exit::Usage);
         }
         Reply::Status(status) if args.json => {
             output::line(json!(status));
-            return Ok(Exit::Passed);
+            return Ok(report_violations(&status.violations, Exit::Passed));
         }
         Reply::Status(status) => {
             up::print_nodes(&status);
             print_faults(&status.faults);
-            return Ok(Exit::Passed);
+            return Ok(report_violations(&status.violations, Exit::Passed));
         }
-        Reply::Faults(faults) => faults,
+        Reply::Failed(why) => return Err(harness_error(why)),
+        Reply::Faults { faults, violations } => (faults, violations),
     };
     let is_injection = matches!(request, Request::Fault(_));
     match (args.json, &faults[..]) {
@@ -41,12 +42,27 @@ pub async fn control(request: Request, args: &ControlArgs) -> CommandResult {
         (true, _) => output::line(json!(faults)),
         (false, _) => print_faults(&faults),
     }
-    Ok(match is_injection {
+    let exit = match is_injection {
         true if faults.iter().all(|fault| fault.landed) => Exit::Passed,
         _ if faults.iter().any(|fault| !fault.healed) => Exit::Harness,
         true => Exit::Inconclusive,
         false => Exit::Passed,
-    })
+    };
+    Ok(report_violations(&violations, exit))
+}
+
+/// Prints the violations, and returns their exit code, or `otherwise` if there are none.
+pub(super) fn report_violations(violations: &[String], otherwise: Exit) -> Exit {
+    for violation in violations {
+        output::eprintln(format_args!(
+            "violation of {}",
+            report::printable(violation)
+        ));
+    }
+    match violations {
+        [] => otherwise,
+        _ => Exit::Violation,
+    }
 }
 
 fn print_faults(faults: &[FaultOutcome]) {

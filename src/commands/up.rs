@@ -16,6 +16,10 @@ use crate::{interrupt, output, preflight};
 
 /// Runs a cluster until a signal stops it.
 pub async fn up(args: &UpArgs) -> CommandResult {
+    let settle = super::parse_duration_flag("--settle", args.settle.as_deref())?;
+    if settle.is_some_and(|ns| ns < 100_000_000) {
+        return Err(usage_error("--settle: must be at least 100ms"));
+    }
     let mut interrupt = interrupt::listen();
     let (system, nodes, params) = (args.system.clone(), args.nodes, args.system_param.clone());
     let with_faults = move |flag: &str, faults: &[String]| {
@@ -34,7 +38,8 @@ pub async fn up(args: &UpArgs) -> CommandResult {
             args.dir.display()
         ))
     })?;
-    let cell = prepare_cell(suite, args).await?;
+    let mut cell = prepare_cell(suite, args).await?;
+    cell.settle = settle.unwrap_or(cell.settle.max(cell.start_within));
     let dir = args.dir.join(format!(
         "{}-{}",
         results::wall_clock().format("%Y%m%dT%H%M%SZ"),
@@ -59,13 +64,14 @@ pub async fn up(args: &UpArgs) -> CommandResult {
         mutation_score: None,
         cancel,
     };
-    let errors = run::keep_up(spec, listener, resolve_fault, args.publish).await;
+    let (violations, errors) = run::keep_up(spec, listener, resolve_fault, args.publish).await;
     errors.iter().for_each(output::error);
-    Ok(if errors.is_empty() {
+    let exit = if errors.is_empty() {
         Exit::Passed
     } else {
         Exit::Harness
-    })
+    };
+    Ok(super::control::report_violations(&violations, exit))
 }
 
 async fn prepare_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, Exit> {

@@ -67,6 +67,13 @@ impl RunContext {
         actions
     }
 
+    /// Whether the servers and each role have a quorum while these nodes are down.
+    pub fn has_quorum_without(&self, down: &[String]) -> bool {
+        let up = |nodes: &[String]| nodes.iter().filter(|node| !down.contains(node)).count();
+        let (servers, roles) = (&self.layout.servers, self.cell.system.roles());
+        up(servers) > servers.len() / 2 && roles.iter().all(|role| up(&role.nodes) >= role.quorum)
+    }
+
     pub fn history_path(&self) -> PathBuf {
         self.dir.join("history.jsonl")
     }

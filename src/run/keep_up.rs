@@ -1,7 +1,9 @@
 //! The run behind `schism up`: the usual startup and teardown, with commands and faults on request
 //! in place of a workload.
 
+mod events;
 mod faults;
+mod health;
 
 use std::collections::BTreeMap;
 
@@ -12,9 +14,12 @@ use history::clock::Clock;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
+use self::events::EventLog;
 use self::faults::{FaultControl, FaultResolver};
+use self::health::HealthCheck;
 use super::context::{RunContext, RunSpec};
 use super::exits::describe_exit;
+use super::host::HostMonitor;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::SharedState;
 use super::state::RunState;
@@ -25,14 +30,16 @@ use crate::up::control::{NodeStatus, Status};
 use crate::up::publish::Publisher;
 use crate::up::{self, Kind, Listener, session};
 
-/// Keeps the cluster of a cell running until it is cancelled, and returns the errors of its stages.
-/// The nodes are only prepared for the cell's faults. `publish` is the first loopback port, or 0.
+/// Keeps the cluster of a cell running until it is cancelled, and returns the violations and the
+/// errors of its stages. The nodes are only prepared for the cell's faults. `publish` is
+/// the first loopback port, or 0.
 pub async fn keep_up(
     spec: RunSpec,
     listener: Listener,
     resolve_fault: FaultResolver,
     publish: Option<u16>,
-) -> Vec<String> {
+) -> (Vec<String>, Vec<String>) {
+    let mut violations = Vec::new();
     let mut run = RunContext::new(spec);
     let mut journal = Journal::new(&run);
     match Testbed::create(&run, &mut journal).await {
@@ -47,19 +54,21 @@ pub async fn keep_up(
                 journal,
             )
             .await;
-            testbed.destroy(run, journal, served.err()).await;
+            match served {
+                Ok(found) => violations = found,
+                Err(abort) => journal.record_abort(abort),
+            }
+            testbed.destroy(run, journal, None).await;
         }
         Err(abort) => journal.record_abort(abort),
     }
     secrets::redact(&run, &mut journal, &mut [], None);
-    journal
-        .stages
-        .into_iter()
-        .filter_map(|stage| stage.error)
-        .collect()
+    let errors = journal.stages.into_iter().filter_map(|stage| stage.error);
+    (violations, errors.collect())
 }
 
-/// Starts the system, serves requests until the run is cancelled, and heals the faults.
+/// Starts the system, serves requests until the run is cancelled, heals the faults, and returns the
+/// violations.
 async fn serve(
     run: &mut RunContext,
     testbed: &mut Testbed,
@@ -67,7 +76,7 @@ async fn serve(
     resolve_fault: FaultResolver,
     publish: Option<u16>,
     journal: &mut Journal,
-) -> Result<(), Abort> {
+) -> Result<Vec<String>, Abort> {
     let system = system::start(run, testbed, journal).await?;
     let prepared = run.cell.clone();
     run.cell.faults.clear();
@@ -76,17 +85,17 @@ async fn serve(
         .await
         .map_err(abort_in_stage("cluster"))?;
     let (clock, state) = (Clock::start(), RunState::default());
-    let (sink, mut observed) = mpsc::unbounded_channel();
+    let (sink, observed) = mpsc::unbounded_channel();
     let sources = (&system.observers, BTreeMap::new());
     let shared = SharedState::new(run, testbed, sources, (clock, state.clone(), sink)).await?;
-    let observer = tokio::spawn(async move {
-        while let Some(mut event) = observed.recv().await {
-            event.time = clock.now();
-            state.observe(&event);
-        }
-    });
-    let control = FaultControl::new(run, prepared, &shared, resolve_fault, status.clone());
-    let control = control.map_err(abort_in_stage("drive"))?;
+    let events = EventLog::start(observed, clock, state);
+    let health = HealthCheck::new(run, &shared, &system.observers, events, &status.version);
+    let health = health.map_err(abort_in_stage("drive"))?;
+    // Its events tell an out-of-memory kill or a full disk from a crash.
+    let monitored = [&run.layout.servers[..], &run.layout.roles].concat();
+    let host_monitor =
+        HostMonitor::start(cluster, &monitored, &run.dir, clock, shared.sink.clone());
+    let control = FaultControl::new(&health, prepared, &shared, resolve_fault, status.clone());
     up::print_nodes(&status);
     output::line(format_args!(
         "{} is ready (version {}). Use `schism exec n1 -- COMMAND` and `schism fault`; Ctrl-C stops the cluster.",
@@ -96,9 +105,20 @@ async fn serve(
     if let Err(why) = control.finish().await {
         journal.record_failure("heal", why);
     }
+    match served {
+        Ok(()) => {
+            output::eprintln("checking the cluster before it stops");
+            journal.record_result("logs", &health.check().await);
+            if !health.nemesis().is_all_healed() {
+                let why = "a fault failed to heal, so readiness and the logs were not checked";
+                journal.record_failure("heal", why.to_owned());
+            }
+        }
+        Err(abort) => journal.record_abort(abort),
+    }
+    host_monitor.finish().await;
     shared.system.stop_observers();
-    observer.abort();
-    served
+    Ok(health.violations())
 }
 
 async fn serve_requests(

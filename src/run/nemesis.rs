@@ -59,6 +59,12 @@ pub(super) struct BuiltNemesis {
     fault_events: Arc<Mutex<FaultEvents>>,
 }
 
+impl BuiltNemesis {
+    pub fn fault_events(&self) -> MutexGuard<'_, FaultEvents> {
+        lock_fault_events(&self.fault_events)
+    }
+}
+
 /// Builds the plan and its nemesis.
 pub(super) fn build_nemesis(
     run: &RunContext,

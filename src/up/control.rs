@@ -18,10 +18,15 @@ pub enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
     /// The faults that the request injected or healed.
-    Faults(Vec<FaultOutcome>),
+    Faults {
+        faults: Vec<FaultOutcome>,
+        violations: Vec<String>,
+    },
     Status(Box<Status>),
     /// The request is invalid, for this reason.
     Refused(String),
+    /// The cluster could not be checked, for this reason.
+    Failed(String),
 }
 
 /// The output of `schism status --json`.
@@ -34,6 +39,8 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// Every fault so far.
     pub faults: Vec<FaultOutcome>,
+    /// The crashes, fatal log lines and failed recoveries so far.
+    pub violations: Vec<String>,
     pub ledger: PathBuf,
 }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::adhoc::BackgroundProcess;
 use crate::assertions::{assert_contains, assert_exit_and_output, assert_exits, split_args};
-use crate::files::{dir_with_suite, read, read_json_lines};
+use crate::files::{dir_with_suite, read, read_json_lines, write};
 use crate::support::{program_command, run_to_exit, suite_run_dir};
 
 /// A suite whose command runs `later` in every execution but the first.
@@ -88,7 +88,7 @@ fn faults_on_demand_reach_a_published_port_and_are_healed_at_the_end() {
     assert_eq!(control(dir, "fault kill:n1")["landed"], true);
     assert!(!answers_status(endpoint));
     assert_eq!(control(dir, "heal 1")[0]["healed"], true);
-    crate::assertions::wait_until("n1 answers", || answers_status(endpoint));
+    assert!(answers_status(endpoint));
 
     assert_exit_and_output(dir, "fault pause:n9", 2, "unknown target");
     assert_exit_and_output(dir, "fault wipe:n1", 2, "--allow wipe");
@@ -100,6 +100,35 @@ fn faults_on_demand_reach_a_published_port_and_are_healed_at_the_end() {
     assert!(ledger.iter().any(|entry| entry["fault"] == "freeze"));
     let last = ledger.last().unwrap();
     assert!(last["step"] == "healed-all" && last["ok"] == true);
+}
+
+#[test]
+fn a_bad_restart_fails_heal_status_and_up() {
+    for (restart, settle, property) in [
+        ("sleep 0.5; exit 7", "1m", "crash"),
+        ("echo 'panic: no state'", "1m", "log-pattern"),
+        ("sleep 600", "300ms", "recovery"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        assert_exits(0, dir, &["init", "db"]);
+        let start = format!("\nif [ -e ran ]; then {restart}; fi; touch ran\nexec ");
+        write(
+            dir,
+            "db/system.toml",
+            read(dir.join("db/system.toml")).replace("\nexec ", &start),
+        );
+        let line =
+            format!("up ./db --nodes 1 --system-param election-timeout=300ms --settle {settle}");
+        let mut up = BackgroundProcess::spawn_until_ready(dir, &split_args(&line));
+        control(dir, "fault kill:n1");
+        control(dir, "status");
+        for command in ["heal", "status"] {
+            assert_exit_and_output(dir, command, 1, &format!("violation of {property}"));
+        }
+        kill(Pid::from_raw(up.0.id().cast_signed()), Signal::SIGTERM).unwrap();
+        assert_eq!(up.0.wait().unwrap().code(), Some(1));
+    }
 }
 
 #[test]

@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use nemeses::{Nemesis, PlannedFault, Requirement};
 use tokio::task::JoinSet;
 
-use crate::run::context::RunContext;
-use crate::run::error::StageError;
-use crate::run::nemesis::{build_nemesis, to_report_outcome};
+use super::health::HealthCheck;
+use crate::run::nemesis::to_report_outcome;
 use crate::run::recording::SharedState;
 use crate::suite::{self, Cell, uses_disk_layer};
 use crate::up::control::{Reply, Request, Status};
@@ -17,6 +16,7 @@ pub type FaultResolver = Box<dyn Fn(&str) -> Result<PlannedFault, params::SpecEr
 
 pub(super) struct FaultControl<'a> {
     shared: &'a SharedState<'a>,
+    health: &'a HealthCheck<'a>,
     nemesis: Arc<Nemesis>,
     resolve: FaultResolver,
     /// The cell with the faults that its nodes were prepared for.
@@ -26,39 +26,53 @@ pub(super) struct FaultControl<'a> {
 }
 
 impl<'a> FaultControl<'a> {
-    /// `run` has no faults; `prepared` has those of `--allow`.
+    /// `prepared` has the faults of `--allow`.
     pub fn new(
-        run: &RunContext,
+        health: &'a HealthCheck<'a>,
         prepared: Cell,
         shared: &'a SharedState<'a>,
         resolve: FaultResolver,
         status: Status,
-    ) -> Result<FaultControl<'a>, StageError> {
-        Ok(FaultControl {
+    ) -> FaultControl<'a> {
+        FaultControl {
+            health,
             shared,
-            nemesis: build_nemesis(run, shared)?.nemesis,
+            nemesis: health.nemesis(),
             resolve,
             prepared,
             status,
             tasks: Mutex::default(),
-        })
+        }
     }
 
     pub async fn answer(&self, request: Request) -> Reply {
-        let outcomes = match request {
-            Request::Fault(text) => self.inject(&text).await,
-            Request::Heal(ids) => self.heal(ids).await,
-            Request::Status => {
-                let faults = self.nemesis.outcomes().into_iter().map(to_report_outcome);
-                return Reply::Status(Box::new(Status {
-                    leader: self.shared.state.leaders.leader(),
-                    faults: faults.collect(),
-                    ..self.status.clone()
-                }));
-            }
+        let outcomes = match &request {
+            Request::Fault(text) => self.inject(text).await,
+            Request::Heal(ids) => self.heal(ids.clone()).await,
+            Request::Status => Ok(self.nemesis.outcomes()),
         };
-        let outcomes = outcomes.map(|all| all.into_iter().map(to_report_outcome).collect());
-        outcomes.map_or_else(Reply::Refused, Reply::Faults)
+        let faults = match outcomes {
+            Ok(outcomes) => outcomes.into_iter().map(to_report_outcome).collect(),
+            Err(why) => return Reply::Refused(why),
+        };
+        if matches!(request, Request::Fault(_)) {
+            return Reply::Faults {
+                faults,
+                violations: Vec::new(),
+            };
+        }
+        let checked = self.health.check().await;
+        let violations = self.health.violations();
+        match (checked, request) {
+            (Err(error), _) if violations.is_empty() => Reply::Failed(error.to_string()),
+            (_, Request::Status) => Reply::Status(Box::new(Status {
+                leader: self.shared.state.leaders.leader(),
+                faults,
+                violations,
+                ..self.status.clone()
+            })),
+            _ => Reply::Faults { faults, violations },
+        }
     }
 
     async fn inject(&self, text: &str) -> Result<Vec<nemeses::FaultOutcome>, String> {
