@@ -22,6 +22,7 @@ mod backends;
 mod channel;
 pub mod clock;
 mod cluster;
+mod dump;
 mod emulation;
 mod error;
 mod evidence;
@@ -58,6 +59,7 @@ pub use backends::vm::suspension::Guest;
 pub use backends::{create, create_attached, create_for, create_isolating, create_with};
 pub use channel::{PipeReader, PipeWriter};
 pub use cluster::{Cluster, Events};
+pub use dump::ProcessDump;
 pub use error::{Error, Refusal, RefusalKind};
 pub use evidence::{
     ClockEvidence, ClockUsage, FreezeEvidence, FreezeMethod, KillEvidence, MachineClock,

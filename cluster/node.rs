@@ -16,6 +16,7 @@ use crate::actions::{ActionCall, ActionReport};
 use crate::attachment::{Attachment, Inspection, ServiceControl};
 use crate::channel::{Peer, PeerEvent, PipeReader, PipeWriter};
 use crate::clock::{RemoteClock, Timed, monotonic_ns, wall_clock_offset_ns};
+use crate::dump::ProcessDump;
 use crate::error::Error;
 use crate::evidence::{
     ClockEvidence, ClockUsage, FreezeEvidence, KillEvidence, MachineClock, ProcessState,
@@ -437,6 +438,16 @@ impl Node {
     pub async fn processes(&self, service: &str) -> Result<Vec<ProcessState>, Error> {
         let service = service.to_owned();
         self.call_agent(Request::Processes { service }).await
+    }
+
+    /// The thread states and stacks of a service's processes. `log` is its [`ServiceSpec::log`].
+    /// A Go program exits when it prints its stacks, so an attached one is not asked for them.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if no service of that name was ever started.
+    pub async fn dump(&self, service: &str, log: &str) -> Result<Vec<ProcessDump>, Error> {
+        let (service, log) = (service.to_owned(), log.to_owned());
+        self.call_agent(Request::Dump { service, log }).await
     }
 
     /// Runs one stage of an action.

@@ -167,6 +167,11 @@ pub(crate) enum Request {
     Processes {
         service: String,
     },
+    /// Returns a list of [`ProcessDump`](crate::ProcessDump).
+    Dump {
+        service: String,
+        log: String,
+    },
     /// Opens a connection and closes it.
     Connect {
         to: SocketAddr,
@@ -242,6 +247,7 @@ impl Request {
             | Request::ClockUsage { service }
             | Request::Kill { service, .. }
             | Request::Stop { service, .. }
+            | Request::Dump { service, .. }
             | Request::Processes { service } => {
                 let (name, _) = service_and_program(service);
                 services.iter().any(|own| own == name)

@@ -175,6 +175,15 @@ impl Secrets {
         }
     }
 
+    /// Masks the secrets in one file.
+    ///
+    /// # Errors
+    /// If the file may still contain secrets.
+    pub fn hide_in_file(&self, path: &Path) -> io::Result<()> {
+        self.get_or_build_mask()
+            .map_or(Ok(()), |mask| mask.mask_file(path))
+    }
+
     /// Masks the secrets in all files under a directory, without following symbolic links.
     ///
     /// # Errors

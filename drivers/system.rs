@@ -68,6 +68,7 @@ pub struct System {
     services: Vec<(String, ServiceDefinition)>,
     roles: Vec<Role>,
     setup: Option<Setup>,
+    diagnose: Option<schema::Hook>,
     events: Option<Spanned<EventSource>>,
     deployment: OnceLock<instance::Deployment>,
     /// All secrets, including those that the `setup` hook generates; set once that hook has run.

@@ -6,6 +6,7 @@
 
 mod cards;
 mod charts;
+mod diagnostics;
 mod evidence;
 mod logs_and_files;
 mod operation;
@@ -18,6 +19,7 @@ use std::path::Path;
 use history::History;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use crate::diagnostics::DiagnosticFile;
 use crate::label::Label;
 use crate::logs::{self, Logs};
 use crate::result::{Outcome, Property, RunResult};
@@ -47,6 +49,7 @@ struct Page<'a> {
     /// The run's directory, if its files are available.
     dir: Option<&'a Path>,
     logs: Logs,
+    diagnostics: Vec<DiagnosticFile>,
     trends: Trends,
 }
 
@@ -91,6 +94,7 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
         focus,
         dir,
         logs: logs.unwrap_or_default(),
+        diagnostics: dir.map(DiagnosticFile::list).unwrap_or_default(),
         trends: trends.unwrap_or_default(),
     };
     let label = Label::of(run).words;
@@ -171,6 +175,7 @@ impl Page<'_> {
             main {
                 (self.summary_cards())
                 (self.counterexample_sections())
+                (self.diagnostics_section())
                 (self.charts_section())
                 (self.logs_section())
                 (self.properties_section())
@@ -235,6 +240,7 @@ impl Page<'_> {
         html! {
             nav aria-label="contents" {
                 @if !self.stories.is_empty() { a href="#happened" { "What happened" } }
+                @if !self.diagnostics.is_empty() { a href="#processes" { "Processes" } }
                 a href="#timeline" { "Timeline" }
                 @if self.focus.is_some() && !self.logs.logs.is_empty() { a href="#logs" { "Logs" } }
                 a href="#properties" { "Properties" }

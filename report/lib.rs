@@ -16,6 +16,7 @@
 //! | [`result::Exit`] | the exit code that CI sees |
 //! | [`night`] | a stored suite run, and its machine-readable summaries |
 //! | [`compare`] | two suite runs or two runs side by side |
+//! | [`diagnostics`] | the files with the thread states and stack dumps of a run |
 //! | [`prune`] | which suite runs can be deleted |
 //! | [`trends`] | a suite's results over time |
 //! | [`published`] | a report that others can verify and cite |
@@ -32,6 +33,7 @@
 
 pub mod compare;
 mod counts;
+pub mod diagnostics;
 mod fingerprint;
 pub mod html;
 pub mod index;

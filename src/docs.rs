@@ -39,6 +39,7 @@ pub static PAGES: &[Page] = &[
     written!("tutorial", "find and fix a stale write with etcd"),
     written!("explore", "search a system for bugs, without a suite"),
     written!("verdicts", "what a verdict means, and what to do"),
+    written!("hangs", "find where a server or client is blocked"),
     generated_page("suites", "the keys of a suite file", suite::docs::markdown),
     written!(
         "applications",

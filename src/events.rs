@@ -73,6 +73,8 @@ pub enum CellEvent {
         /// The fault and its target, such as `freeze c1`; `None` when it ends.
         what: Option<String>,
     },
+    /// Thread states and stack dumps were stored in this directory.
+    Diagnosed(PathBuf),
     Finished(Arc<RunResult>),
     /// The run ended without a result, for this reason.
     NoResult(String),

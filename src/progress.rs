@@ -152,6 +152,12 @@ impl Progress {
                     }
                 }
             }
+            CellEvent::Diagnosed(dir) => {
+                let dir = dir.display();
+                self.print_line(&format!(
+                    "{id}: thread states and stacks are in report.html and {dir}"
+                ));
+            }
             CellEvent::Finished(result) => {
                 self.remove_cell(id);
                 self.print_line(&verdict_line(id, result));

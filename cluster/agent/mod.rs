@@ -9,6 +9,7 @@ mod actions;
 pub(crate) mod attached;
 mod blocking;
 pub(crate) mod clock;
+mod dump;
 mod files;
 mod follow;
 mod freeze;
@@ -304,6 +305,13 @@ impl Agent {
             }
             Request::Stop { service, grace } => to_raw_json(&services.stop(&service, grace).await?),
             Request::Processes { service } => to_raw_json(&services.processes(&service).await?),
+            Request::Dump { service, log } => {
+                let (service, log) = (
+                    services.find(&service)?,
+                    files::confined_path(&self.dir, &log)?,
+                );
+                to_raw_json(&run_blocking(move || dump::dump_service(&service, &log)).await?)
+            }
             Request::Act(call) => {
                 to_raw_json(&self.actions.run_stage(&self.context(), &call).await?)
             }

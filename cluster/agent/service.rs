@@ -361,6 +361,10 @@ impl Service {
         Ok(all)
     }
 
+    pub(super) fn is_attached(&self) -> bool {
+        self.attached.is_some()
+    }
+
     fn set_paused(&self, paused: bool) {
         if let Some(attached) = &self.attached {
             attached.set_paused(paused);

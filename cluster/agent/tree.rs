@@ -87,6 +87,26 @@ pub(super) fn thread_states(pid: i32) -> Vec<char> {
         .collect()
 }
 
+/// Each thread of a process, with the kernel function in which it waits.
+pub(super) fn threads_with_wait_channels(pid: i32) -> impl Iterator<Item = (ProcessState, String)> {
+    proc_entries(pid, "task").filter_map(|task| {
+        let read = |file| fs::read_to_string(task.path().join(file)).ok();
+        Some((
+            parse_stat(&read("stat")?)?.process,
+            read("wchan").unwrap_or_default(),
+        ))
+    })
+}
+
+/// The last value of a field of `/proc/PID/status`.
+pub(super) fn status_field(pid: i32, name: &str) -> Option<String> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let values = status
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    values.split_whitespace().next_back().map(str::to_owned)
+}
+
 /// The run queue delay of each thread of a process, in nanoseconds; empty if it has exited.
 pub(super) fn thread_run_queue_delays_ns(pid: i32) -> Vec<(i32, u64)> {
     let waited = proc_entries(pid, "task").filter_map(|task| {

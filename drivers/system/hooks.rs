@@ -1,4 +1,4 @@
-//! The hooks of `system.toml`: `setup`, `[events]`, `[faults.NAME]` and `[membership]`.
+//! The hooks of `system.toml`: `setup`, `diagnose`, `[events]`, `[faults.NAME]` and `[membership]`.
 
 use std::path::{Component, Path};
 
@@ -62,6 +62,11 @@ impl System {
         self.setup.as_ref()
     }
 
+    /// The hook that describes a node after a run that did not pass, if any.
+    pub fn diagnose(&self) -> Option<&Hook> {
+        self.diagnose.as_ref()
+    }
+
     /// The source of observed operations, if any.
     pub fn events(&self) -> Option<&EventSource> {
         self.events.as_ref().map(Spanned::get_ref)
@@ -85,6 +90,7 @@ impl System {
         self.lifecycle_hooks()
             .filter(move |(_, on)| self.is_on(on, node))
             .map(|(hook, _)| hook)
+            .chain(&self.diagnose)
     }
 
     /// The membership hooks, if any.
@@ -137,6 +143,7 @@ impl System {
         let faults = self.faults.values().flat_map(CustomFault::hooks);
         faults
             .chain(membership)
+            .chain(&self.diagnose)
             .chain(self.lifecycle_hooks().map(|(hook, _)| hook))
             .map(|hook| hook.0.get_ref().as_str())
     }

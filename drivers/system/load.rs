@@ -114,6 +114,7 @@ impl System {
             logs: logs.transpose()?,
             services,
             roles,
+            diagnose: raw.diagnose,
             setup: raw
                 .setup
                 .map(|setup| Shorthand::expand_to_full_form(setup, Setup::from_script)),

@@ -27,6 +27,7 @@ pub(super) struct RawDefinition {
     pub(super) start: Option<Spanned<String>>,
     pub(super) restart: Option<Spanned<Vec<String>>>,
     pub(super) after_start: Option<Hook>,
+    pub(super) diagnose: Option<Hook>,
     pub(super) setup: Option<Spanned<Shorthand<String, Setup>>>,
     pub(super) events: Option<Spanned<EventSource>>,
     pub(super) roles: Option<RawRoles>,

@@ -155,7 +155,7 @@ async fn measure_throughput(
     driver.run(generator, &mut cancel).await;
     let elapsed = clock.now() as f64 / 1e9;
     let (memory_after, cpu_after) = (resident_bytes(), cpu_seconds());
-    let (recorder, stats) = driver.finish();
+    let (recorder, stats, _) = driver.finish();
     if let Some(fault) = stats.protocol_errors.first() {
         return Err(BenchError::Client(fault.clone()));
     }

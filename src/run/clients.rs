@@ -31,6 +31,12 @@ pub struct Clients {
     pub launchers: Launchers,
 }
 
+/// Keeps the client processes running: they exit when their input or output is closed.
+pub struct OpenConnections {
+    pub(super) _links: Vec<ClientLink>,
+    pub(super) _incoming: mpsc::Receiver<(usize, FromClient)>,
+}
+
 /// A message from a client's reader task to the driver.
 #[derive(Debug)]
 pub enum FromClient {

@@ -2,6 +2,7 @@
 
 use report::result::FaultOutcome;
 
+use super::clients::OpenConnections;
 use super::context::RunContext;
 use super::drive::DriveStats;
 use super::host::HostHealth;
@@ -19,6 +20,7 @@ pub(super) struct Collected {
     pub host_health: Option<HostHealth>,
     /// Whether the end of the history could not be written.
     pub is_truncated: bool,
+    pub clients: Option<OpenConnections>,
 }
 
 /// Ends a recording. The error is the first of: a write or protocol error, a failure to merge
@@ -60,7 +62,7 @@ pub(super) async fn collect(
     for event in healed.events.deferred {
         driver.record_external_event(event);
     }
-    let (recorder, stats) = driver.finish();
+    let (recorder, stats, clients) = driver.finish();
     let resource = shared
         .exits
         .reject_unplanned_resource_exits(healed.events.killed_resources)
@@ -73,6 +75,7 @@ pub(super) async fn collect(
     let collected = Collected {
         faults: healed.outcomes,
         host_health: Some(host_health),
+        clients: Some(clients),
         is_truncated,
     };
     let result = closed

@@ -1,4 +1,4 @@
-//! The last stage of a run, which needs no cluster: reads the history back, checks it, and writes
+//! The stages of a run that need no cluster: one reads the history back and checks it; the last writes
 //! the result, plan and reports to the run directory.
 
 use std::collections::BTreeMap;
@@ -22,40 +22,66 @@ use crate::check::{self, custom};
 
 use crate::{backend, environment};
 
-/// Checks the history, writes the plan and the reports, and returns the result.
+/// A run's history, if it has a readable one, and the results of its checkers.
+pub(super) struct CheckedHistory {
+    pub history: Option<Arc<History>>,
+    properties: Vec<Property>,
+}
+
+impl CheckedHistory {
+    /// The history must be closed and redacted.
+    pub async fn read_and_check(
+        run: &RunContext,
+        collected: &Collected,
+        journal: &mut Journal,
+    ) -> CheckedHistory {
+        let history = read_history(run, journal);
+        journal.announce_stage("check");
+        journal.restart_clock();
+        let properties = match &history {
+            Some(history) => check_history(run, history, collected.is_truncated, journal).await,
+            None => unchecked_properties(Reason::Coverage("nothing was recorded".to_owned())),
+        };
+        CheckedHistory {
+            history,
+            properties,
+        }
+    }
+
+    /// The outcome, given the stages so far.
+    pub fn judge(&self, run: &RunContext, journal: &Journal) -> Judgement {
+        let status = RunStatus {
+            harness: &journal.stages,
+            interrupted: journal.interrupted,
+            expect: run.cell.expect.as_ref(),
+            known: &run.cell.known,
+            day: journal.started.date_naive(),
+        };
+        policy::judge(self.history.as_deref(), self.properties.clone(), &status)
+    }
+}
+
+/// Judges the run, writes the plan and the reports, and returns the result.
 pub(super) async fn conclude(
     run: &RunContext,
     mut journal: Journal,
     facts: SystemFacts,
     collected: Collected,
+    checked: CheckedHistory,
     mutation_score: Option<String>,
     clock: Clock,
 ) -> RunResult {
     if let Err(error) = report::inventory::record(&run.dir) {
         journal.notes.push(error.to_string());
     }
-    let history = read_history(run, &mut journal);
-    journal.announce_stage("check");
-    journal.restart_clock();
-    let properties = match &history {
-        Some(history) => check_history(run, history, collected.is_truncated, &mut journal).await,
-        None => unchecked_properties(Reason::Coverage("nothing was recorded".to_owned())),
-    };
-    explain_early_stop(run, &properties, &mut journal);
-    let status = RunStatus {
-        harness: &journal.stages,
-        interrupted: journal.interrupted,
-        expect: run.cell.expect.as_ref(),
-        known: &run.cell.known,
-        day: journal.started.date_naive(),
-    };
+    explain_early_stop(run, &checked.properties, &mut journal);
     let Judgement {
         properties,
         coverage,
         harness,
         outcome,
         as_expected,
-    } = policy::judge(history.as_deref(), properties, &status);
+    } = checked.judge(run, &journal);
     // The mutation score qualifies a pass, and means nothing for other outcomes.
     let power = mutation_score.filter(|_| outcome == Outcome::Passed);
     let plan = write_plan(run, &collected.faults, &mut journal);
@@ -109,7 +135,7 @@ pub(super) async fn conclude(
             result.notes.extend(failure);
         }
     }
-    write_reports(&run.dir, &mut result, history.as_deref());
+    write_reports(&run.dir, &mut result, checked.history.as_deref());
     result
 }
 

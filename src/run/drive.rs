@@ -28,7 +28,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use workloads::generator::{Generator, Invocation, Outcome, Update};
 use workloads::{Driver as GeneratorDriver, Step};
 
-use super::clients::{ClientLink, FromClient};
+use super::clients::{ClientLink, FromClient, OpenConnections};
 use super::recorder::Recorder;
 use barrier::Release;
 pub use barrier::{Barrier, BarrierSteps};
@@ -280,14 +280,18 @@ impl Driver {
 
     /// Records the remaining events, completes overdue operations as `info`, and returns the
     /// recorder.
-    pub fn finish(mut self) -> (Recorder, DriveStats) {
+    pub fn finish(mut self) -> (Recorder, DriveStats, OpenConnections) {
         while let Ok(event) = self.external.try_recv() {
             self.record_external_event(event);
         }
         for (open, why) in std::mem::take(&mut self.overdue).into_values() {
             self.record_completion(&open, Kind::Info, None, Some(why));
         }
-        (self.recorder, self.stats)
+        let connections = OpenConnections {
+            _links: self.clients,
+            _incoming: self.incoming,
+        };
+        (self.recorder, self.stats, connections)
     }
 
     pub fn stats(&self) -> &DriveStats {

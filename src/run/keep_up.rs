@@ -58,7 +58,7 @@ pub async fn keep_up(
                 Ok(found) => violations = found,
                 Err(abort) => journal.record_abort(abort),
             }
-            testbed.destroy(run, journal, None).await;
+            testbed.destroy(run, journal).await;
         }
         Err(abort) => journal.record_abort(abort),
     }

@@ -16,6 +16,7 @@ mod conclude;
 mod connect;
 mod context;
 pub mod deploy;
+mod diagnose;
 pub mod drive;
 pub mod error;
 pub mod exits;
@@ -55,6 +56,7 @@ use report::result::RunResult;
 
 use collect::Collected;
 use command::CommandRunner;
+use conclude::CheckedHistory;
 use context::RunContext;
 pub use context::RunSpec;
 pub use deploy::own_executable;
@@ -73,25 +75,43 @@ pub async fn run(mut spec: RunSpec) -> RunResult {
     let mutation_score = spec.mutation_score.take();
     let mut run = RunContext::new(spec);
     let mut journal = Journal::new(&run);
-    let (facts, collected) = match run.suite_cell.with_drawn_plan(run.seed) {
+    let (facts, collected, checked) = match run.suite_cell.with_drawn_plan(run.seed) {
         Ok(cell) => {
             run.cell = cell;
             let permissions = std::fs::metadata(&run.dir).map(|dir| dir.permissions());
-            let (facts, mut collected) = run_on_cluster(&mut run, &mut journal).await;
+            let (facts, mut collected, checked) = run_on_cluster(&mut run, &mut journal).await;
             secrets::redact(&run, &mut journal, &mut collected.faults, permissions.ok());
-            (facts, collected)
+            (facts, collected, checked)
         }
         Err(error) => {
             journal.record_failure("plan", error.to_string());
             Default::default()
         }
     };
-    let result = conclude::conclude(&run, journal, facts, collected, mutation_score, clock).await;
+    // Detaching withdraws a history that the loss of a host has made unreliable.
+    let checked = match checked.filter(|it| it.history.is_none() || run.history_path().exists()) {
+        Some(checked) => checked,
+        None => CheckedHistory::read_and_check(&run, &collected, &mut journal).await,
+    };
+    let result = conclude::conclude(
+        &run,
+        journal,
+        facts,
+        collected,
+        checked,
+        mutation_score,
+        clock,
+    )
+    .await;
     conclude::store_result(&run.dir, result)
 }
 
-/// Creates the cluster, tests the system on it, and destroys it whatever the outcome.
-async fn run_on_cluster(run: &mut RunContext, journal: &mut Journal) -> (SystemFacts, Collected) {
+/// Creates the cluster, tests the system on it, and destroys it whatever the outcome. Unless the
+/// run is interrupted, the history is checked first, so that live processes can be diagnosed.
+async fn run_on_cluster(
+    run: &mut RunContext,
+    journal: &mut Journal,
+) -> (SystemFacts, Collected, Option<CheckedHistory>) {
     let mut testbed = match Testbed::create(run, journal).await {
         Ok(testbed) => testbed,
         Err(abort) => {
@@ -99,11 +119,23 @@ async fn run_on_cluster(run: &mut RunContext, journal: &mut Journal) -> (SystemF
             return Default::default();
         }
     };
-    let (collected, abort) = match test_system(run, &mut testbed, journal).await {
+    let (mut collected, abort) = match test_system(run, &mut testbed, journal).await {
         Ok((collected, closed)) => (collected, closed.err()),
         Err(abort) => (Collected::default(), Some(abort)),
     };
-    (testbed.destroy(run, journal, abort).await, collected)
+    testbed.stop_supervisor(journal);
+    if let Some(abort) = abort {
+        journal.record_abort(abort);
+    }
+    let mut checked = None;
+    // `secrets::redact` tries again after the teardown, and reports a failure.
+    if !run.is_cancelled() && secrets::redact_history(run).is_ok() {
+        let checked =
+            checked.insert(CheckedHistory::read_and_check(run, &collected, journal).await);
+        diagnose::diagnose(run, &testbed.cluster, checked, journal).await;
+    }
+    collected.clients = None;
+    (testbed.destroy(run, journal).await, collected, checked)
 }
 
 /// Starts the system and its clients, and records the history. Once the recording has started, no

@@ -34,6 +34,16 @@ pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), String> {
     Ok(())
 }
 
+/// Redacts the closed history, so that it can be checked while the nodes still write their files.
+pub(super) fn redact_history(run: &RunContext) -> std::io::Result<()> {
+    let path = run.history_path();
+    if path.exists() {
+        run.cell.system.secrets().hide_in_file(&path)?;
+        run.cell.resource.secrets().hide_in_file(&path)?;
+    }
+    Ok(())
+}
+
 /// Redacts the secrets in all files and messages so far, from which the result is derived. If that
 /// succeeds, restores the directory's `permissions`.
 pub(super) fn redact(

@@ -90,20 +90,17 @@ impl Testbed {
         })
     }
 
-    /// Stops the supervisor, records `abort`, restores attached services, fetches the logs and
-    /// destroys the cluster.
-    pub async fn destroy(
-        self,
-        run: &RunContext,
-        journal: &mut Journal,
-        abort: Option<Abort>,
-    ) -> SystemFacts {
-        let (cluster, supervisor) = (self.cluster, self.exits.supervisor());
+    /// Stops all restarts and hooks. A second call has no effect.
+    pub fn stop_supervisor(&self, journal: &mut Journal) {
+        let supervisor = self.exits.supervisor();
         journal.notes.extend(supervisor.restart_loop_notes());
         supervisor.shut_down();
-        if let Some(abort) = abort {
-            journal.record_abort(abort);
-        }
+    }
+
+    /// Stops the supervisor, restores attached services, fetches the logs and destroys the cluster.
+    pub async fn destroy(self, run: &RunContext, journal: &mut Journal) -> SystemFacts {
+        self.stop_supervisor(journal);
+        let cluster = self.cluster;
         attached::detach(run, &cluster, self.pods.as_deref(), journal).await;
         match tokio::time::timeout(FETCH_WITHIN, download_files(run, &cluster)).await {
             Ok(Ok(())) => {}

@@ -13,6 +13,7 @@ mod docs;
 mod event_files;
 mod explore;
 mod files;
+mod hangs;
 mod host;
 mod imports;
 mod info_commands;

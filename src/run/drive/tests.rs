@@ -133,7 +133,7 @@ impl Fixture {
     }
 
     fn finish(self) -> (DriveStats, History) {
-        let (recorder, stats) = self.driver.finish();
+        let (recorder, stats, _) = self.driver.finish();
         recorder.finish().unwrap();
         let read = history::read_path(&self.dir.path().join("history.jsonl")).unwrap();
         (stats, read.history)
