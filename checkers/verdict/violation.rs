@@ -4,9 +4,6 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use history::History;
-
-use crate::words::{Story, slug};
 use crate::{CheckResult, Counterexample, Row, Subject};
 
 /// The result of one checker, with the kind and subject of its violation.
@@ -67,7 +64,7 @@ impl fmt::Display for ViolationKind {
     }
 }
 
-/// A counterexample with its kind and subject; see [`Story::violation`].
+/// A counterexample with its kind and subject; see `Story::violation`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
@@ -89,28 +86,6 @@ impl Violation {
     pub fn with_detail(mut self, detail: String) -> Violation {
         self.detail = Some(detail);
         self
-    }
-}
-
-impl Story {
-    /// The kind that involves those of `functions` which a client invokes in one of the rows.
-    pub fn kind_involving(&self, history: &History, functions: &[&str]) -> ViolationKind {
-        let events = self.rows.iter().map(|row| history.event(row.event));
-        let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
-        ViolationKind::involving(
-            of_clients
-                .map(|event| event.f())
-                .filter(|f| functions.contains(f)),
-        )
-    }
-
-    /// Builds the violation, with its rows in history order.
-    pub fn violation(self, kind: ViolationKind, subject: Subject, summary: String) -> Violation {
-        Violation {
-            kind: Some(kind),
-            subject,
-            ..self.finish(summary).into()
-        }
     }
 }
 
@@ -159,4 +134,14 @@ impl Witness for Counterexample {
     fn summary(&self) -> &str {
         &self.summary
     }
+}
+
+/// Converts text to lowercase words joined by single dashes.
+pub fn slug(text: &str) -> String {
+    let words = text.split(|c: char| !c.is_alphanumeric());
+    let words: Vec<String> = words
+        .filter(|word| !word.is_empty())
+        .map(str::to_lowercase)
+        .collect();
+    words.join("-")
 }

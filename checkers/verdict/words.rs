@@ -5,7 +5,8 @@ use std::ops::Range;
 use history::{EventRef, History, NONE, Process, ValueRef};
 
 use crate::actors;
-use crate::{Counterexample, Row};
+pub use crate::violation::slug;
+use crate::{Counterexample, Row, Subject, Violation, ViolationKind};
 
 /// The maximum number of rows in a counterexample.
 pub const ROWS_MAX: usize = 10;
@@ -110,20 +111,31 @@ pub fn fault(event: EventRef<'_>) -> String {
     format!("fault: {}{target}{phase}", event.f())
 }
 
-/// Converts text to lowercase words joined by single dashes.
-pub fn slug(text: &str) -> String {
-    let words = text.split(|c: char| !c.is_alphanumeric());
-    let words: Vec<String> = words
-        .filter(|word| !word.is_empty())
-        .map(str::to_lowercase)
-        .collect();
-    words.join("-")
+impl Subject {
+    /// The key with this id, or the system if there is none.
+    pub fn key(history: &History, id: impl Into<Option<u32>>) -> Subject {
+        match id.into() {
+            None | Some(NONE) => Subject::System,
+            Some(id) => Subject::Key(value(history.key_value(id))),
+        }
+    }
+
+    /// The node with this name, or the system if there is none.
+    pub fn node<'n>(name: impl Into<Option<&'n str>>) -> Subject {
+        let name = name.into();
+        name.map_or(Subject::System, |name| Subject::Node(name.to_owned()))
+    }
+
+    /// The client of an event.
+    pub fn client(event: EventRef<'_>) -> Subject {
+        Subject::Client(who(event))
+    }
 }
 
 /// Collects the rows of a counterexample in any order.
 #[derive(Default)]
 pub struct Story {
-    pub(crate) rows: Vec<Row>,
+    rows: Vec<Row>,
 }
 
 impl Story {
@@ -165,6 +177,26 @@ impl Story {
         let events = || self.rows.iter().map(|row| row.event);
         if let (Some(from), Some(to)) = (events().min(), events().max()) {
             self.add_faults(history, from..to);
+        }
+    }
+
+    /// The kind that involves those of `functions` which a client invokes in one of the rows.
+    pub fn kind_involving(&self, history: &History, functions: &[&str]) -> ViolationKind {
+        let events = self.rows.iter().map(|row| history.event(row.event));
+        let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
+        ViolationKind::involving(
+            of_clients
+                .map(|event| event.f())
+                .filter(|f| functions.contains(f)),
+        )
+    }
+
+    /// Builds the violation, with its rows in history order.
+    pub fn violation(self, kind: ViolationKind, subject: Subject, summary: String) -> Violation {
+        Violation {
+            kind: Some(kind),
+            subject,
+            ..self.finish(summary).into()
         }
     }
 

@@ -258,7 +258,7 @@ fn suspect_final_reads(history: &History, checkers: &[&str]) -> Vec<Suspicion> {
             ) {
                 found.extend(suspicions::missing_data(part));
             }
-            Vec::new()
+            Vec::<checkers::Checked>::new()
         });
     }
     found
