@@ -16,7 +16,7 @@ use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
-    Subject, Violation, ViolationKind,
+    Subject, ViolationKind,
 };
 
 const WRONG_BALANCES: ViolationKind = ViolationKind::new("wrong-balances", "Wrong balances");

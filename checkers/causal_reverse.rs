@@ -12,7 +12,6 @@ use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation,
 };
 
 const WRITES: &[&str] = &["write", "insert", "add"];

@@ -15,7 +15,7 @@ use crate::shared::{exits, host};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
-    Subject, Violation, ViolationKind,
+    Subject, ViolationKind,
 };
 
 const FINAL_READS: ViolationKind = ViolationKind::new("final-reads", "Final reads");

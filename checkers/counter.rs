@@ -21,7 +21,7 @@ use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Reason,
-    Situation, Subject, Violation, ViolationKind,
+    Situation, Subject, ViolationKind,
 };
 
 const WRONG_COUNT: ViolationKind = ViolationKind::new("wrong-count", "Wrong count");

@@ -16,9 +16,7 @@ use crate::shared::fields::{bool_field, param_names};
 use crate::shared::leaders::{Leaders, views};
 use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
-use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Violation,
-};
+use crate::{Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason};
 
 /// A function that never succeeded in this many attempts counts as untested.
 const FAILED_ATTEMPTS_MIN: u64 = 20;

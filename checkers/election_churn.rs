@@ -9,7 +9,7 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject, Violation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject,
     ViolationKind,
 };
 

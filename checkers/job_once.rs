@@ -9,7 +9,7 @@ use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
-    Violation, ViolationKind,
+    ViolationKind,
 };
 
 const DUPLICATE_RUN: ViolationKind = ViolationKind::new("duplicate-run", "Duplicate run");

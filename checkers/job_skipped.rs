@@ -10,7 +10,7 @@ use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
-    Violation, ViolationKind,
+    ViolationKind,
 };
 
 const SKIPPED_FIRING: ViolationKind = ViolationKind::new("skipped-firing", "Skipped firing");

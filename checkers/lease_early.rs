@@ -17,7 +17,7 @@ use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
-    Violation, ViolationKind, actors,
+    ViolationKind, actors,
 };
 
 const EARLY_EXPIRY: ViolationKind = ViolationKind::new("lease", "Lease");

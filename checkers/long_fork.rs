@@ -15,7 +15,7 @@ use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation, ViolationKind,
+    ViolationKind,
 };
 
 const FORK: ViolationKind = ViolationKind::new("long-fork", "Long fork");

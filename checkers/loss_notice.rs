@@ -14,7 +14,7 @@ use crate::shared::unknown::not_applicable;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Subject, Violation,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Subject,
     ViolationKind, actors,
 };
 

@@ -11,7 +11,6 @@ use verdict::params::{Param, Takes};
 use crate::shared::property::Property;
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope,
-    Violation,
 };
 
 const MIN_OK: &str = "min_ok_per_function";

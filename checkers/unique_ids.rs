@@ -8,7 +8,7 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject, Violation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
     ViolationKind,
 };
 

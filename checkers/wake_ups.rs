@@ -11,7 +11,7 @@ use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation, ViolationKind,
+    ViolationKind,
 };
 
 const HERD_EFFECT: ViolationKind = ViolationKind::new("herd-effect", "Herd effect");

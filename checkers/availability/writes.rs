@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::shared::error_codes::has_definite_result;
-use crate::{Checked, Count};
+use crate::{Count, Findings};
 
 /// Functions that count as writes regardless of their [`Meaning`], in a history that does not
 /// declare its operations.
@@ -77,7 +77,7 @@ impl<'h> Writes<'h> {
         }
     }
 
-    pub(super) fn add_success_rates(&self, result: Checked) -> Checked {
+    pub(super) fn add_success_rates(&self, result: Findings) -> Findings {
         let tried = self.invoked.len() as u64;
         let result = result.with(Count::percent("write_success", self.ok, tried));
         let mut nodes = self.by_node.clone();

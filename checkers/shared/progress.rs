@@ -22,7 +22,7 @@ use serde_json::json;
 
 use self::detector::StallDetector;
 use self::units::ProgressUnits;
-use crate::Counterexample;
+use crate::Violation;
 use crate::shared::final_state::FinalState;
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::views;
@@ -93,7 +93,7 @@ pub fn stalls(history: &History, window: Window) -> Vec<Suspicion> {
 
 /// The confirmed stalls that the named checker reports: the widest of each symptom. `lease-stuck`
 /// reports an orphaned lock if the run asserts it, and `availability` everything else.
-pub(crate) fn violations_for(checker: &str, history: &History, host: &Host) -> Vec<Counterexample> {
+pub(crate) fn violations_for(checker: &str, history: &History, host: &Host) -> Vec<Violation> {
     const LOCKS: &str = "lease-stuck";
     let asserts_locks = history
         .header

@@ -89,7 +89,7 @@ pub struct UpArgs {
     /// Forward the servers' ports to 127.0.0.1: to free ports, or to consecutive ones from PORT.
     #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "0", require_equals = true)]
     pub publish: Option<u16>,
-    /// How long the cluster may take to recover from faults; by default as long as it may take to start.
+    /// How long the cluster may take to recover from faults; by default the system's `recovery-time`, or 1m.
     #[arg(long, value_name = "DURATION")]
     pub settle: Option<String>,
     /// Prepare the nodes for a fault that needs it, such as `power-loss`; may be repeated.

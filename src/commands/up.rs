@@ -39,7 +39,7 @@ pub async fn up(args: &UpArgs) -> CommandResult {
         ))
     })?;
     let mut cell = prepare_cell(suite, args).await?;
-    cell.settle = settle.unwrap_or(cell.settle.max(cell.start_within));
+    cell.settle = settle.unwrap_or(cell.recovery_bounds().start_ns);
     let dir = args.dir.join(format!(
         "{}-{}",
         results::wall_clock().format("%Y%m%dT%H%M%SZ"),

@@ -55,7 +55,7 @@ pub(super) async fn settle_and_read(
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
     let is_decided = journal.stopped_by.is_some();
-    let recovery = match has_quorum(run, &healed.events.down) {
+    let recovery = match run.has_quorum_without(&healed.events.down) {
         true => tokio::select! {
             recovery = await_recovery(run, driver, (shared, observers), application.as_ref(), healed, is_decided) => recovery,
             () = run.until_cancelled() => Recovery::Failed("the run was interrupted".to_owned()),
@@ -118,15 +118,6 @@ async fn wait_while_leaders_conflict(run: &RunContext, leaders: &LeaderTracker) 
     {
         tokio::time::sleep(RIVALS_EVERY).await;
     }
-}
-
-/// Whether the servers and every role keep a quorum without the nodes that stay `down`.
-fn has_quorum(run: &RunContext, down: &[String]) -> bool {
-    let has = |nodes: &[String], quorum| {
-        nodes.iter().filter(|node| !down.contains(node)).count() >= quorum
-    };
-    let (servers, roles) = (&run.layout.servers, run.cell.system.roles());
-    has(servers, servers.len() / 2 + 1) && roles.iter().all(|role| has(&role.nodes, role.quorum))
 }
 
 /// Checks the servers, and then the application, until they are ready or shown to be stuck. A run

@@ -107,7 +107,7 @@ fn a_bad_restart_fails_heal_status_and_up() {
     for (restart, settle, property) in [
         ("sleep 0.5; exit 7", "1m", "crash"),
         ("echo 'panic: no state'", "1m", "log-pattern"),
-        ("sleep 600", "300ms", "recovery"),
+        ("sleep 600", "300ms", "server-recovery"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();

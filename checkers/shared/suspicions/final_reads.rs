@@ -89,27 +89,15 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
         }
         latest.insert(source, (digest, read));
     }
-    // A log advances when a server first delivers an offset.
-    let mut ends: BTreeMap<_, Option<u64>> = BTreeMap::new();
-    for poll in final_ops(history).filter(|op| op.is_ok()) {
-        for step in sends_and_polls(poll) {
-            let LogOp::Poll(output) = step else { continue };
-            for (log, messages) in polled_messages(output) {
-                let end = ends.entry((log, poll.invoke.node())).or_default();
-                let offset = messages.filter_map(|(offset, _)| offset).max();
-                if offset > *end {
-                    (*end, changed_ns) = (offset, changed_ns.max(poll.start()));
-                }
-            }
-        }
-    }
+    let (advanced_ns, has_short_log) = log_replay_progress(history);
+    changed_ns = changed_ns.max(advanced_ns);
     let answers = latest
         .iter()
         .map(|(&(f, key, _), &(digest, _))| (f, key, digest));
     let keys = latest.keys().map(|&(f, key, _)| (f, key));
     let is_behind = BTreeSet::from_iter(answers).len() > BTreeSet::from_iter(keys).len()
         && !latest.values().any(|&(_, read)| has_hole(history, read));
-    let (symptom, bound_ns) = match is_behind {
+    let (symptom, bound_ns) = match is_behind || has_short_log {
         true => (Symptom::Behind, experiment.bounds.stuck_ns),
         false => (Symptom::MissingData, experiment.bounds.settle_ns),
     };
@@ -119,6 +107,39 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
     let runnable_ns = experiment.runnable.between(changed_ns, until_ns);
     let suspicion = Suspicion::new(symptom, Subject::System, description);
     Some(suspicion.decide(runnable_ns, bound_ns, Story::default()))
+}
+
+/// When a server last came closer to the workload's last message in a log, and whether one has yet to
+/// reach it. The markers that each round of final reads appends are no progress.
+fn log_replay_progress(history: &History) -> (u64, bool) {
+    let stop = workload_stop_event(history).map_or(0, |event| event.index());
+    let (mut due, mut ends, mut advanced_ns) = (BTreeMap::new(), BTreeMap::new(), 0);
+    for op in history.ops().filter(|op| op.is_ok()) {
+        for step in sends_and_polls(op) {
+            match (step, op.invoke.index() > stop) {
+                (LogOp::Send { log, offset, .. }, false) => {
+                    let last = due.entry(log.as_str()).or_insert(offset);
+                    *last = offset.max(*last);
+                }
+                (LogOp::Poll(output), true) => {
+                    for (log, messages) in polled_messages(output) {
+                        let last = due.get(&Some(log)).copied().flatten();
+                        let offset = messages.filter_map(|(offset, _)| offset).max().min(last);
+                        let (end, _) = ends.entry((log, op.invoke.node())).or_insert((None, last));
+                        if offset > *end {
+                            (*end, advanced_ns) = (offset, op.start());
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    (
+        advanced_ns,
+        ends.iter()
+            .any(|((_, node), (end, last))| node.is_some() && end < last),
+    )
 }
 
 /// A digest that ignores the order of a list, which may differ between two reads of one set.

@@ -1,7 +1,7 @@
 //! What the experiments after healing confirm and clear, on quiet and on noisy hosts.
 
 use checkers::progress::{Window, stalls};
-use checkers::suspicions::{Symptom, unready_servers};
+use checkers::suspicions::{Symptom, missing_data, unready_servers};
 use checkers::{Budget, Checked, Verdict, find};
 use history::History;
 use serde_json::json;
@@ -218,6 +218,20 @@ fn missing_data_is_lost_once_it_has_stopped_arriving() {
         assert!(!is_lost(&reads(10..30, "[1]"), &reads(30..45, "[1,2]")));
         assert!(is_lost(&reads(10..30, "[2,1]"), &reads(30..45, "[1,2]")));
     }
+}
+
+#[test]
+fn the_markers_of_repeated_replays_are_no_progress() {
+    let round = |ms: u64| {
+        format!(
+            r#"{ms}-{ms} A send - [["send","x",{ms}]] -> [["send","x",[{ms},{ms}]]]
+            {ms}-{ms} B poll - [["poll","x",0]] -> [["poll",{{"x":[[0,1],[{ms},{ms}]]}}]] @n1
+            {ms}-{ms} C poll - [["poll","x",0]] -> [["poll",{{"x":[]}}]] @n2"#
+        )
+    };
+    let sent = r#"1-2 A send - [["send","x",1]] -> [["send","x",[0,1]]]"#;
+    let found = missing_data(&run_of(&[sent, &each_second(11..45, round)])).unwrap();
+    assert_eq!((found.symptom, found.is_open), (Symptom::Behind, false));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checkers::Budget;
+use checkers::suspicions::{Symptom, Unready};
 use history::{Event, Header, HistoryBuilder};
 use nemeses::Nemesis;
 
@@ -19,7 +20,7 @@ use crate::run::nemesis::{BuiltNemesis, build_nemesis};
 use crate::run::recording::SharedState;
 
 const POLL: Duration = Duration::from_millis(100);
-const RECOVERY: &str = "recovery";
+const RECOVERY: &str = "server-recovery";
 
 pub(super) struct HealthCheck<'a> {
     run: &'a RunContext,
@@ -71,7 +72,7 @@ impl<'a> HealthCheck<'a> {
     /// Checks the exits. Unless a fault is active, also waits for recovery and scans the logs.
     ///
     /// # Errors
-    /// If a log cannot be read.
+    /// If a status or a log cannot be read.
     pub async fn check(&self) -> Result<(), StageError> {
         for (id, why) in self.faults.nemesis.refused_heals() {
             self.record(RECOVERY, format!("fault {id} cannot be healed: {why}"));
@@ -80,8 +81,13 @@ impl<'a> HealthCheck<'a> {
             biased;
             () = self.until_fault_or_violation() => {}
             recovered = self.wait_until_recovered() => {
-                if let Err(why) = recovered {
-                    self.record(RECOVERY, why.to_string());
+                if let Err(Unready { symptom, why, .. }) = recovered {
+                    let within = params::format_ns(self.run.cell.settle);
+                    let error = StageError::NotReady { within, why };
+                    match symptom {
+                        Symptom::Unobserved => return Err(error),
+                        _ => self.record(RECOVERY, error.to_string()),
+                    }
                 }
             }
         }
@@ -113,7 +119,7 @@ impl<'a> HealthCheck<'a> {
         }
     }
 
-    async fn wait_until_recovered(&self) -> Result<(), StageError> {
+    async fn wait_until_recovered(&self) -> Result<(), Unready> {
         let (cell, shared) = (&self.run.cell, self.shared);
         let (mut down, damaged) = {
             let events = self.faults.fault_events();
@@ -137,12 +143,7 @@ impl<'a> HealthCheck<'a> {
                 deploy::check_recovery(cell, self.observers, leaders, shared.exits, &down).await;
             match reasons.into_iter().next() {
                 None => return Ok(()),
-                Some(reason) if is_last => {
-                    return Err(StageError::NotReady {
-                        within: params::format_ns(cell.settle),
-                        why: reason.why,
-                    });
-                }
+                Some(reason) if is_last => return Err(reason),
                 Some(_) => tokio::time::sleep(POLL).await,
             }
         }
