@@ -57,3 +57,26 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let suspicions = unready_servers(history).into_iter();
     suspicions.filter_map(|one| one.confirmed()).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::oracle;
+
+    #[test]
+    fn agrees_with_a_brute_force_oracle() {
+        oracle::assert_agrees(&SERVER_RECOVERY, |history| {
+            let named = |f| history.events().filter(move |event| event.f() == f);
+            let checks = Vec::from_iter(named("readiness"));
+            let stays_down = |from: usize| {
+                let rest = &checks[from..];
+                rest.iter()
+                    .all(|check| check.value().to_json()[0].is_object())
+                    && rest
+                        .iter()
+                        .any(|check| check.time() >= rest[0].time() + 5_000_000)
+            };
+            named("recovery-bounds").next().is_some() && (0..checks.len()).any(stays_down)
+        });
+    }
+}

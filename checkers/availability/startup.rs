@@ -34,10 +34,11 @@ pub(super) fn starting_periods(
             .filter(|fault| fault.may_kill(server))
             .peekable();
         if kills.peek().is_some() {
-            let answers = answer_times(history, server);
+            let attempts = contact_attempts(history, server);
             starts.extend(kills.map(Fault::end_time).map(|from| {
-                let next = answers.get(answers.partition_point(|&at| at < from));
-                (server, from, next.copied().unwrap_or(history.end()))
+                let later = &attempts[attempts.partition_point(|&(at, _)| at < from)..];
+                let failures = later.iter().map_while(|&(_, failed_at)| failed_at);
+                (server, from, failures.max().unwrap_or(from))
             }));
         }
     }
@@ -65,17 +66,23 @@ pub(super) fn starting_periods(
     join(spans)
 }
 
-/// When a server was sent the requests that show it running: those for `status` that it answered,
-/// or in a system without one, those that did not find it unreachable.
-fn answer_times(history: &History, server: &str) -> Vec<u64> {
+/// When each request was sent to a server and, if it did not find the server running, when it ended.
+/// These are the requests for `status`, or the clients' in a system without one.
+fn contact_attempts(history: &History, server: &str) -> Vec<(u64, Option<u64>)> {
     if views(history).next().is_some() {
-        let answers = views(history).filter(|view| view.node() == server && !view.is_silent());
-        return answers.map(|view| view.asked).collect();
+        let own = views(history).filter(|view| view.node() == server);
+        return own
+            .map(|view| (view.asked, view.is_silent().then(|| view.event.time())))
+            .collect();
     }
-    let reached = history.ops().filter(|op| {
-        op.node().is_none_or(|node| node == server)
-            && error_code(op) != Some("unreachable")
-            && !is_client_side_error(op)
-    });
-    reached.map(|op| op.start()).collect()
+    let own = history
+        .ops()
+        .filter(|op| op.node().is_none_or(|node| node == server) && !is_client_side_error(op));
+    own.map(|op| {
+        let failure = op
+            .completion
+            .filter(|_| error_code(&op) == Some("unreachable"));
+        (op.start(), failure.map(EventRef::time))
+    })
+    .collect()
 }

@@ -71,8 +71,6 @@ pub fn uses_disk_layer(fault: &dyn Fault) -> bool {
 mod tests {
     use params::SpecError;
 
-    use nemeses::Effect;
-
     use super::*;
     use crate::suite::parse;
 

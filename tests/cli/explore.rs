@@ -122,12 +122,16 @@ fn a_trial_that_hangs_when_the_time_is_up_still_counts() {
     write(
         dir,
         "db/system.toml",
-        definition.replacen("exec {{schism}}", stuck, 1),
+        definition.replacen("exec {{schism}}", stuck, 1).replacen(
+            "[params]\n",
+            "[params]\nrecovery-time = '5s'\n",
+            1,
+        ),
     );
     let line = "explore db --workload set --workload-param rate=50 --nodes 1 --fault kill --seed 1 \
         --jobs 1 --within 1s";
     let out = crate::support::schism(dir, &split_args(line));
-    assert!([1, 3].contains(&out.code), "{}", out.stdout);
+    assert_eq!(out.code, 1, "{}", out.stdout);
     let trials = read_json_lines(dir.join("results/explore-db/latest/trials.jsonl"));
     assert_eq!(trials[0]["faults"], serde_json::json!(["kill"]));
     assert_ne!(trials[0]["outcome"], "passed");
