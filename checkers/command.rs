@@ -7,8 +7,8 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation, ViolationKind,
+    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Law,
+    Metric, Reason, Subject, Violation, ViolationKind,
 };
 
 const COMMAND_FAILED: ViolationKind =
@@ -69,10 +69,14 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         fault.verified && !executions.iter().any(is_within)
     });
     if let Some(fault) = uncovered {
-        result = result.blind_spot(format_args!(
-            "no execution lay wholly within the {} at {}, so some of its tests did not meet it",
-            fault.begin.f(),
-            words::at(fault.begin_time())
+        result = result.blind_spot(BlindSpot::new(
+            BlindSpotKind::UntestedFault,
+            Subject::System,
+            format!(
+                "{} at {}, so some of its tests did not meet it",
+                fault.begin.f(),
+                words::at(fault.begin_time())
+            ),
         ));
     }
     result

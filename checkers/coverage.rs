@@ -16,7 +16,10 @@ use crate::shared::fields::{bool_field, param_names};
 use crate::shared::leaders::{Leaders, views};
 use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
-use crate::{Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason};
+use crate::{
+    BlindSpot, BlindSpotKind, Budget, Count, Declaration, Evidence, Example, Findings, Functions,
+    Metric, Reason, Subject,
+};
 
 /// A function that never succeeded in this many attempts counts as untested.
 const FAILED_ATTEMPTS_MIN: u64 = 20;
@@ -429,14 +432,18 @@ fn condensed(history: &History, outcome: &str) -> u64 {
 }
 
 /// Describes each server that had to be restarted because it did not recover from a fault.
-fn describe_restarts(history: &History) -> impl Iterator<Item = String> {
+fn describe_restarts(history: &History) -> impl Iterator<Item = BlindSpot> {
     let ends = history.faults().into_iter().filter_map(|fault| fault.end);
     ends.flat_map(|end| {
         let nodes = end.value().get("unready").and_then(ValueRef::as_list);
         let nodes = nodes.into_iter().flatten().filter_map(ValueRef::as_str);
         nodes.map(move |node| {
             let fault = end.f();
-            format!("{node} stayed unready after `{fault}`, so schism restarted it")
+            BlindSpot::new(
+                BlindSpotKind::ForcedRestart,
+                Subject::node(node),
+                format!("`{fault}`, so schism restarted it"),
+            )
         })
     })
 }

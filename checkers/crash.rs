@@ -14,8 +14,8 @@ use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope, Subject,
-    Violation,
+    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
+    Reason, Scope, Subject, Violation,
 };
 
 pub(crate) static CRASH: Property = Property {
@@ -119,7 +119,10 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
 }
 
 /// Describes each kind of exit that was tolerated although no fault killed the process.
-fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<String> {
+fn describe_excused_exits(
+    history: &History,
+    causes: &[(EventRef<'_>, Cause<'_>)],
+) -> Vec<BlindSpot> {
     if !history.header.follows(Rule::NARROW_EXCUSES) {
         return Vec::new();
     }
@@ -153,7 +156,14 @@ fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)
                 1 => format!("at {}", words::at(first_ns)),
                 _ => format!("{count} times"),
             };
-            format!("{service} on {node} exited {when} with {how}, excused by {excuse}")
+            BlindSpot::new(
+                BlindSpotKind::ExcusedExit,
+                Subject::Service {
+                    name: service.to_owned(),
+                    node: node.to_owned(),
+                },
+                format!("{when} with {how}, excused by {excuse}"),
+            )
         });
     sentences.collect()
 }

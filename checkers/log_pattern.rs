@@ -13,8 +13,8 @@ use crate::shared::host;
 use crate::shared::unknown::not_applicable;
 use crate::words::Story;
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Functions,
-    Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
+    BlindSpot, BlindSpotKind, Budget, Checked, Checker, Counterexample, Declaration, Evidence,
+    Example, Findings, Functions, Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
 };
 
 const FORBIDDEN_PATTERN: ViolationKind =
@@ -147,9 +147,10 @@ impl Checker for LogPattern {
             .filter_map(|log| log.event.value().get("explained_by_faults")?.as_u64());
         let excused = logs.iter().filter_map(|log| {
             let line = log.event.value().get("first_explained")?.as_str()?;
-            Some(format!(
-                "a fault excused a fatal error in {} on {}: {line:.120}",
-                log.file, log.node
+            Some(BlindSpot::new(
+                BlindSpotKind::ExcusedLogLine,
+                Subject::System,
+                format!("{} on {}: {line:.120}", log.file, log.node),
             ))
         });
         let result = excused.fold(result, Findings::blind_spot);

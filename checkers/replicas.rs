@@ -16,8 +16,8 @@ use crate::shared::suspicions::suspicion::{Experiment, Symptom};
 use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope, Situation,
-    Subject, Violation, ViolationKind,
+    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
+    Reason, Scope, Situation, Subject, Violation, ViolationKind,
 };
 
 const DIVERGENCE: ViolationKind = ViolationKind::new("replicas-differ", "Replicas differ");
@@ -177,7 +177,14 @@ fn find_contradiction<'r, 'h>(
 }
 
 fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Findings {
-    let describe = |one: &Omission<'_>| format!("{} was not compared: {}", one.node, one.why);
+    let describe = |one: &Omission<'_>| {
+        BlindSpot::new(
+            BlindSpotKind::UncomparedReplica,
+            Subject::node(one.node),
+            &one.why,
+        )
+        .to_string()
+    };
     let with_cause = |cause| {
         let matching = omissions.iter().filter(|one| one.cause == cause);
         let all: Vec<String> = matching.map(describe).collect();

@@ -236,6 +236,11 @@ pub fn describe_operation(history: &History, event: EventRef<'_>) -> String {
             "exit" => format!("{} exits", part("service")),
             "expected-exit" => format!("{} exits as expected: {}", part("service"), part("how")),
             "stop" => format!("{} stops after its removal", part("service")),
+            "readiness" => {
+                let reasons = event.value().as_list().into_iter().flatten();
+                return Vec::from_iter(reasons.filter_map(|one| one.get("why")?.as_str()))
+                    .join("; ");
+            }
             "log-match" => format!("{} matches a trigger", part("file")),
             "log" => format!("{} is scanned", part("file")),
             "host" => format!("host: {}", part("why")),

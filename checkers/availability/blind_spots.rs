@@ -4,7 +4,7 @@
 use super::analysis::GapMeasurements;
 use super::gaps::GapMeter;
 use crate::words::{self, span};
-use crate::{Count, Findings, Reason, Verdict};
+use crate::{BlindSpot, BlindSpotKind, Count, Findings, Reason, Subject, Verdict};
 
 /// Notes unchecked periods in the result, and makes it `unknown` if one may hide an outage.
 pub(super) fn add_blind_spots(
@@ -15,25 +15,34 @@ pub(super) fn add_blind_spots(
     let Some(far) = gaps.inconclusive_gap_length() else {
         return result;
     };
+    let property = || Subject::Property("availability".to_owned());
     let mut doubt = None;
     let (run, hidden) = (span(measured.run_ns), measured.suspended_gap.length);
     if measured.suspended_ns > 0 {
         result = result.with(Count::ms("suspended_gap", words::ms(hidden)));
-        result = result.blind_spot(format_args!(
-            "the availability bound was suspended for {} of {run}, for slow links or degraded \
+        result = result.blind_spot(BlindSpot::new(
+            BlindSpotKind::SuspendedBound,
+            property(),
+            format!(
+                "{} of {run}, for slow links or degraded \
              servers; the longest gap in that time was {}",
-            span(measured.suspended_ns),
-            span(hidden)
+                span(measured.suspended_ns),
+                span(hidden)
+            ),
         ));
     }
     if gaps
         .max_allowed_length(measured.gap)
         .is_some_and(|bound| measured.starting_ns > bound)
     {
-        result = result.blind_spot(format_args!(
-            "the availability bound did not apply for {}, while servers were starting; set \
+        result = result.blind_spot(BlindSpot::new(
+            BlindSpotKind::SlowStart,
+            property(),
+            format!(
+                "{}, while servers were starting; set \
              `availability_bound_ms` to limit that time",
-            span(measured.starting_ns)
+                span(measured.starting_ns)
+            ),
         ));
     }
     if hidden > far {
@@ -44,10 +53,14 @@ pub(super) fn add_blind_spots(
         )));
     }
     if measured.guessed_ns > 0 {
-        result = result.blind_spot(format_args!(
-            "availability was not checked for {} of {run}, when a group may have lacked a quorum: \
+        result = result.blind_spot(BlindSpot::new(
+            BlindSpotKind::UnknownQuorum,
+            property(),
+            format!(
+                "{} of {run}, when a group may have lacked a quorum: \
              list each group's `voters` in `status`",
-            span(measured.guessed_ns)
+                span(measured.guessed_ns)
+            ),
         ));
     }
     if let Some(gap) = measured.ungrouped_gap.filter(|gap| gap.length > 0) {

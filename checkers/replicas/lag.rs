@@ -74,10 +74,16 @@ pub fn lagging_replicas(history: &History) -> Vec<Suspicion> {
         };
         let from = event.time().saturating_sub(unchanged_ns);
         let (_, began) = answers(history).find(|it| it.0 == node && it.1.time() >= from)?;
+        // The last row is marked as the violation.
+        let earlier =
+            answers(history).rfind(|it| it.0 == ahead.node && it.1.index() < event.index());
         let story = story_of([
             (event, "it has not advanced"),
             (began, "the replica is behind"),
-            (ahead.event, "the most advanced replica"),
+            (
+                earlier.map_or(ahead.event, |it| it.1),
+                "the most advanced replica",
+            ),
         ]);
         let suspicion = new(symptom, format!("{what} for {}", words::span(unchanged_ns)));
         let runnable_ns = experiment.runnable.between(from, event.time());

@@ -7,9 +7,52 @@ use std::fmt;
 
 use crate::Subject;
 
-const FAULT: &str = "fault ";
-const OPTIONAL_FAULT: &str = "optional fault ";
-const NOT_CHECKED: &str = " was not checked: ";
+/// The words before the subject, how to read the subject if there is one, and the words after it.
+type Lead = (
+    &'static str,
+    Option<fn(&str) -> Option<Subject>>,
+    &'static str,
+);
+
+/// How the sentence of each kind begins. Stored results depend on these words.
+#[rustfmt::skip]
+const LEADS: &[(BlindSpotKind, Lead)] = &[
+    (BlindSpotKind::MissedFault,       ("optional fault ", Some(fault), " ")),
+    (BlindSpotKind::WeakFault,         ("fault ", Some(fault), " ")),
+    (BlindSpotKind::UntestedFault,     ("no execution lay wholly within the ", None, "")),
+    (BlindSpotKind::UncheckedProperty, ("", Some(property), " was not checked: ")),
+    (BlindSpotKind::SuspendedBound,    ("the ", Some(property), " bound was suspended for ")),
+    (BlindSpotKind::SlowStart,         ("the ", Some(property), " bound did not apply for ")),
+    (BlindSpotKind::UnknownQuorum,     ("", Some(property), " was not checked for ")),
+    (BlindSpotKind::UncomparedReplica, ("", Some(node), " was not compared: ")),
+    (BlindSpotKind::ForcedRestart,     ("", Some(node), " stayed unready after ")),
+    (BlindSpotKind::ExcusedLogLine,    ("a fault excused a fatal error in ", None, "")),
+    (BlindSpotKind::ExcusedExit,       ("", Some(service), " exited ")),
+];
+
+fn fault(text: &str) -> Option<Subject> {
+    text.parse().ok().map(Subject::Fault)
+}
+
+fn word(text: &str) -> Option<String> {
+    (!text.contains(' ')).then(|| text.to_owned())
+}
+
+fn property(text: &str) -> Option<Subject> {
+    word(text).map(Subject::Property)
+}
+
+fn node(text: &str) -> Option<Subject> {
+    word(text).map(Subject::Node)
+}
+
+fn service(text: &str) -> Option<Subject> {
+    let (name, node) = text.split_once(" on ")?;
+    Some(Subject::Service {
+        name: word(name)?,
+        node: word(node)?,
+    })
+}
 
 /// Why a verdict covers less than it seems to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +64,22 @@ pub enum BlindSpotKind {
     WeakFault,
     /// A property does not apply to the system.
     UncheckedProperty,
+    /// No execution of a command lay within a fault.
+    UntestedFault,
+    /// Slow links or degraded servers suspended a property's bound.
+    SuspendedBound,
+    /// A property's bound did not apply while servers were starting.
+    SlowStart,
+    /// A property was not checked while a group may have lacked a quorum.
+    UnknownQuorum,
+    /// A node's data was not compared with that of the others.
+    UncomparedReplica,
+    /// The harness restarted a node that stayed unready.
+    ForcedRestart,
+    /// A fault excused a fatal log line.
+    ExcusedLogLine,
+    /// A service exited, which a fault or its definition allows.
+    ExcusedExit,
     /// Any other limit that a checker, a workload or the policy states.
     Other,
 }
@@ -54,8 +113,9 @@ impl BlindSpot {
         BlindSpot::new(BlindSpotKind::UncheckedProperty, subject, why)
     }
 
-    fn new(kind: BlindSpotKind, subject: Subject, details: &str) -> BlindSpot {
-        let details = details.to_owned();
+    /// A blind spot whose sentence goes on with `details` after its kind and subject.
+    pub fn new(kind: BlindSpotKind, subject: Subject, details: impl fmt::Display) -> BlindSpot {
+        let details = details.to_string();
         BlindSpot {
             kind,
             subject,
@@ -65,31 +125,29 @@ impl BlindSpot {
 
     /// Reads a blind spot of a stored result.
     pub fn from_stored(text: &str) -> BlindSpot {
-        let fault = |prefix: &str| {
-            let (id, details) = text.strip_prefix(prefix)?.split_once(' ')?;
-            Some((id.parse().ok()?, details))
-        };
-        if let Some((id, details)) = fault(OPTIONAL_FAULT) {
-            BlindSpot::missed_fault(id, details)
-        } else if let Some((id, details)) = fault(FAULT) {
-            BlindSpot::weak_fault(id, details)
-        } else if let Some((name, why)) = text.split_once(NOT_CHECKED)
-            && !name.contains(' ')
-        {
-            BlindSpot::unchecked_property(name, why)
-        } else {
-            BlindSpot::new(BlindSpotKind::Other, Subject::System, text)
-        }
+        let known = LEADS
+            .iter()
+            .find_map(|&(kind, (before, read_subject, after))| {
+                let rest = text.strip_prefix(before)?;
+                let Some(read_subject) = read_subject else {
+                    return Some(BlindSpot::new(kind, Subject::System, rest));
+                };
+                let (subject, details) = rest.split_once(after)?;
+                Some(BlindSpot::new(kind, read_subject(subject)?, details))
+            });
+        known.unwrap_or_else(|| BlindSpot::new(BlindSpotKind::Other, Subject::System, text))
     }
 }
 
 impl fmt::Display for BlindSpot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.kind, &self.subject) {
-            (BlindSpotKind::MissedFault, Subject::Fault(id)) => write!(f, "{OPTIONAL_FAULT}{id} ")?,
-            (_, Subject::Fault(id)) => write!(f, "{FAULT}{id} ")?,
-            (_, Subject::Property(name)) => write!(f, "{name}{NOT_CHECKED}")?,
-            _ => {}
+        if let Some((_, (before, _, after))) = LEADS.iter().find(|lead| lead.0 == self.kind) {
+            match &self.subject {
+                Subject::Fault(id) => write!(f, "{before}{id}{after}"),
+                Subject::Property(name) | Subject::Node(name) => write!(f, "{before}{name}{after}"),
+                Subject::Service { name, node } => write!(f, "{before}{name} on {node}{after}"),
+                _ => write!(f, "{before}{after}"),
+            }?;
         }
         f.write_str(&self.details)
     }
@@ -101,14 +159,16 @@ mod tests {
 
     #[test]
     fn a_stored_blind_spot_keeps_its_kind_and_subject() {
-        let exit = "fault on n1 exited 2 times with signal 9";
-        for spot in [
-            BlindSpot::missed_fault(3, "(kill) did not take effect"),
-            BlindSpot::weak_fault(12, "(cut): x was not checked: y"),
-            BlindSpot::unchecked_property("fault", "no leaders"),
-            BlindSpot::new(BlindSpotKind::Other, Subject::System, exit),
-        ] {
+        for &(kind, (_, read, _)) in LEADS {
+            let subject =
+                read.and_then(|read| ["fault", "fault on n1", "3"].into_iter().find_map(read));
+            let details = "(cut): x was not checked: y exited 2 times";
+            let spot = BlindSpot::new(kind, subject.unwrap_or(Subject::System), details);
             assert_eq!(BlindSpot::from_stored(&spot.to_string()), spot);
         }
+        assert_eq!(
+            BlindSpot::from_stored("no model").kind,
+            BlindSpotKind::Other
+        );
     }
 }

@@ -10,6 +10,13 @@ pub enum Subject {
     Key(String),
     /// A node, by name.
     Node(String),
+    /// A service on one node.
+    Service {
+        /// The service's name.
+        name: String,
+        /// The node's name.
+        node: String,
+    },
     /// A consensus group or shard.
     Group(String),
     /// A client function.

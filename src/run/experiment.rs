@@ -1,15 +1,15 @@
 //! The one way in which a run waits after healing: it repeats some requests for as long as the
 //! history shows a suspicion that they may still clear or confirm.
 
-use std::path::PathBuf;
+use std::sync::Once;
 use std::time::Duration;
 
 use checkers::suspicions::{Bounds, Suspicion};
 use history::History;
 use history::clock::Clock;
-use tokio::sync::watch;
 
 use super::context::RunContext;
+use crate::events::CellEvent;
 
 /// The pause between two rounds is this share of the time so far, within the next two limits.
 const PAUSE_DIVISOR: u32 = 10;
@@ -19,22 +19,23 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const IDLE_FACTOR: u32 = 3;
 /// An experiment ends undecided after this many times its longest bound.
 const LIMIT_FACTOR: u64 = 4;
+const EXPLAIN_AFTER_NS: u64 = 8_000_000_000;
 
-pub(super) struct Experiment {
-    path: PathBuf,
+pub(super) struct Experiment<'r> {
+    run: &'r RunContext,
     clock: Clock,
     limit_ns: u64,
-    cancel: watch::Receiver<bool>,
+    explained: Once,
 }
 
-impl Experiment {
-    pub fn start(run: &RunContext) -> Experiment {
+impl Experiment<'_> {
+    pub fn start(run: &RunContext) -> Experiment<'_> {
         let Bounds { start_ns, .. } = run.cell.recovery_bounds();
         Experiment {
-            path: run.history_path(),
+            run,
             clock: Clock::start(),
             limit_ns: LIMIT_FACTOR * start_ns.max(run.cell.progress_timeout_ns()),
-            cancel: run.cancel.clone(),
+            explained: Once::new(),
         }
     }
 
@@ -43,7 +44,7 @@ impl Experiment {
         &self,
         analysis: impl FnOnce(&History) -> T + Send + 'static,
     ) -> (Option<T>, Duration) {
-        let (path, clock) = (self.path.clone(), Clock::start());
+        let (path, clock) = (self.run.history_path(), Clock::start());
         let read = move || Some(analysis(&history::read_path(&path).ok()?.history));
         let result = tokio::task::spawn_blocking(read).await.ok().flatten();
         (result, Duration::from_nanos(clock.now()))
@@ -55,12 +56,12 @@ impl Experiment {
         find: impl FnOnce(&History) -> Vec<Suspicion> + Send + 'static,
     ) -> bool {
         let (found, took) = self.analyze(find).await;
-        found.is_some_and(|all| is_undecided(&all)) && self.pause(took).await
+        found.is_some_and(|all| self.is_undecided(&all)) && self.pause(took).await
     }
 
     /// Pauses after an analysis that `took` this long. False if there must be no further round.
     pub async fn pause(&self, took: Duration) -> bool {
-        if self.elapsed_ns() > self.limit_ns || *self.cancel.borrow() {
+        if self.elapsed_ns() > self.limit_ns || self.run.is_cancelled() {
             return false;
         }
         let share = Duration::from_nanos(self.elapsed_ns()) / PAUSE_DIVISOR;
@@ -71,10 +72,17 @@ impl Experiment {
     pub fn elapsed_ns(&self) -> u64 {
         self.clock.now()
     }
-}
 
-/// Whether a suspicion is open, and none has already decided the run.
-pub(super) fn is_undecided(suspicions: &[Suspicion]) -> bool {
-    let is_final = |one: &Suspicion| one.violation.is_some() && !one.is_open;
-    suspicions.iter().any(|one| one.is_open) && !suspicions.iter().any(is_final)
+    /// Whether a suspicion is open, and none has already decided the run. Explains a long wait once.
+    pub fn is_undecided(&self, suspicions: &[Suspicion]) -> bool {
+        let is_final = |one: &Suspicion| one.violation.is_some() && !one.is_open;
+        let open = suspicions.iter().find(|one| one.is_open);
+        let open = open.filter(|_| !suspicions.iter().any(is_final));
+        if let Some(open) = open.filter(|_| self.elapsed_ns() > EXPLAIN_AFTER_NS) {
+            let text = format!("waiting for recovery: {}", open.description);
+            let warning = CellEvent::Warning(self.run.cell.system.secrets().hide(text));
+            self.explained.call_once(|| self.run.events.emit(warning));
+        }
+        open.is_some()
+    }
 }

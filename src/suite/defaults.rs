@@ -47,7 +47,7 @@ impl Cell {
             let lease_ns = timing.ttl_ns.filter(|_| self.is_observed()).unwrap_or(0);
             self.settle = self.settle.max(4 * election_ns).max(2 * lease_ns);
             let declared_ns = self.declared_recovery_ns().unwrap_or(0);
-            self.settle = self.settle.max(declared_ns.min(3_600_000_000_000));
+            self.settle = self.settle.max(declared_ns);
         }
         self.schedule.derives_settle = raw.settle.is_none();
         self.schedule.derives_op_timeout = raw.op_timeout.is_none();

@@ -9,13 +9,16 @@ const SECOND: u64 = 1_000_000_000;
 /// How long a replica, lock or consumer may be stuck in a system without a `recovery-time`. It
 /// outlasts the usual retry backoffs and session timeouts.
 const STUCK_NS: u64 = 30 * SECOND;
+/// The longest `settle`.
+const RECOVERY_MAX_NS: u64 = 3600 * SECOND;
 /// TCP's longest retransmission timeout on Linux.
 const RETRANSMIT_TIMEOUT_MAX_NS: u64 = 120 * SECOND;
 
 impl Cell {
     /// The system's parameter `recovery-time`.
     pub fn declared_recovery_ns(&self) -> Option<u64> {
-        self.system.recovery_time_ns(&self.system_params)
+        let declared_ns = self.system.recovery_time_ns(&self.system_params);
+        declared_ns.map(|ns| ns.min(RECOVERY_MAX_NS))
     }
 
     /// How long a healthy cluster may refuse requests after healing: it must recover, and an

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use crate::run::context::RunContext;
 use crate::run::deploy::{Observers, check_recovery};
-use crate::run::experiment::{Experiment, is_undecided};
+use crate::run::experiment::Experiment;
 use crate::run::nemesis::{NemesisReport, NemesisTask};
 use crate::run::recording::SharedState;
 
@@ -56,7 +56,7 @@ impl RecoveryPhase {
             let (window, is_open) = match found.flatten() {
                 Some((window, stalls)) => {
                     self.is_stuck = stalls.iter().any(|stall| stall.violation.is_some());
-                    (window, is_undecided(&stalls))
+                    (window, experiment.is_undecided(&stalls))
                 }
                 None => (Window::new(now_ns, within_ns), true),
             };
