@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use history::History;
 
-use super::{AFTERMATH, CpuWait, HostTimeline};
+use super::{AFTERMATH, CpuWait, DISRUPTIVE_STALL, HostTimeline};
 use crate::shared::host_problems::problems;
 use crate::shared::spans::{Spans, complement, covered_ns, join};
 
@@ -22,8 +22,15 @@ pub(crate) struct RunnableTime {
 impl RunnableTime {
     pub(crate) fn of(history: &History) -> RunnableTime {
         let timeline = HostTimeline::of(history);
-        let disruptions = timeline.disruptive_stalls.iter().chain(&timeline.replaced);
+        // Brief stalls of the controller alone delay requests, but depose no leader.
+        let of_nodes = problems(history).filter(|it| it.why == "stopped" && it.node.is_some());
+        let mut disruptions = join(of_nodes.map(|it| it.span()).collect());
+        disruptions.retain(|(from, to)| to - from >= DISRUPTIVE_STALL);
+        let suspended = problems(history).filter(|it| it.why == "suspended");
+        disruptions.extend(suspended.map(|it| it.span()));
+        disruptions.extend(timeline.full_stalls.iter().chain(&timeline.replaced));
         let mut lost: Spans = disruptions
+            .iter()
             .map(|&(from, to)| (from, to.saturating_add(AFTERMATH)))
             .collect();
         lost.extend(&timeline.stopped);

@@ -109,6 +109,10 @@ fn refusals_count_from_the_time_at_which_the_server_is_ready() {
     assert_eq!(after(45, &starting), Some(Symptom::Failing));
     let busy = each_second(0..45, |ms| host("starved", ms, 1000, 600));
     assert_eq!(after(45, &busy), Some(Symptom::Failing));
+    let stalls = each_second(0..45, |ms| host("stopped", ms, 400, 0));
+    assert_eq!(after(45, &stalls), None);
+    let of_controller = stalls.replace(" @n2", "");
+    assert_eq!(after(45, &of_controller), Some(Symptom::Failing));
 }
 
 #[test]
