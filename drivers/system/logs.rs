@@ -9,6 +9,8 @@ use super::services::ErrorAt;
 
 /// The number of bytes at the start of a file that show whether it is binary.
 const HEAD_BYTES: usize = 512;
+/// The length of the header with which a binary record begins, at least.
+const RECORD_HEADER_BYTES: usize = 16;
 
 /// What the name of a file says about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,12 +24,27 @@ pub enum LogName {
     Other,
 }
 
-/// Whether a file with this beginning is binary. Zeros at either end do not count, because
-/// truncation and power loss leave them in text files.
+/// Whether a file with this beginning is binary: it has a record header with zeros, or few printable
+/// lines and many control characters. A text log may print a raw key, and truncation and power loss
+/// leave runs of zeros in one.
 pub fn is_binary(head: &[u8]) -> bool {
     let head = &head[..head.len().min(HEAD_BYTES)];
-    let parts = head.split(|&byte| byte == 0);
-    parts.filter(|part| !part.is_empty()).count() > 1
+    let parts = Vec::from_iter(
+        head.split(|&byte| byte == 0)
+            .filter(|part| !part.is_empty()),
+    );
+    let is_control = |byte: &&u8| **byte < b' ' && !b"\t\n\r\x1b".contains(byte);
+    let controls = |bytes: &[u8]| bytes.iter().filter(is_control).count();
+    let lines = head.split_inclusive(|&byte| byte == b'\n');
+    let printable = lines.filter(|line| line.ends_with(b"\n") && controls(line) == 0);
+    let header = head
+        .iter()
+        .skip_while(|&&byte| byte == 0)
+        .take(RECORD_HEADER_BYTES);
+    let is_dense = (parts.len() + controls(&parts.concat())) * 5 > head.len();
+    parts.len() > 1
+        && printable.map(<[u8]>::len).sum::<usize>() * 2 < head.len()
+        && (header.filter(is_control).count() > 3 || is_dense)
 }
 
 pub(super) fn parse_patterns(
@@ -98,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_around_text_do_not_make_it_binary() {
+    fn zeros_in_text_do_not_make_it_binary() {
         assert!(is_binary(
             b"\0\0\0\0\0\0\0\0\0\0\0\x45\0\0\0\0\x02panic: x\n"
         ));
@@ -108,6 +125,9 @@ mod tests {
             b"\0\0\0panic: x\n",
             b"panic: x\n\0\0",
             b"caf\xe9\n",
+            b"from \0 to max\npanic: x\n",
+            b"loading the range from \0\0\0\0\0\0\0\x01 to \0\x02: panic",
+            b"\x01\0\0\0\x02\npanic: index out of range\n",
         ] {
             assert!(!is_binary(text), "{text:?}");
         }

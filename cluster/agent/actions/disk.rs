@@ -8,6 +8,7 @@ mod filesystem;
 mod held_calls;
 mod inodes;
 mod layer;
+mod page_cache;
 mod probe;
 mod rules;
 mod state;

@@ -26,6 +26,7 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
 
 use super::inodes::Inodes;
+use super::page_cache::FailedWrite;
 use super::probe;
 use super::rules::{CallKind, Caller};
 use super::state::{CallOutcome, Command, LayerState};
@@ -37,6 +38,7 @@ pub(super) struct PassthroughFs {
     pub state: Arc<Mutex<LayerState>>,
     /// Wakes the thread that releases delayed calls.
     pub wake: mpsc::Sender<Command>,
+    pub failed_writes: mpsc::Sender<FailedWrite>,
 }
 
 impl PassthroughFs {
@@ -424,6 +426,7 @@ impl Filesystem for PassthroughFs {
         let synchronous = thread.filter(|_| flags.0 & libc::O_DSYNC != 0);
         // A direct synchronous write flushes the disk's cache, and with it earlier direct writes.
         let is_direct = flags.0 & libc::O_DIRECT != 0;
+        let failed_writes = self.failed_writes.clone();
         let complete = move |inodes: io::Result<&mut Inodes>| {
             let written = inodes.and_then(|inodes| {
                 let inode = inodes.get(ino)?;
@@ -439,6 +442,15 @@ impl Filesystem for PassthroughFs {
             });
             match written {
                 Ok(()) => reply.written(data.len() as u32),
+                Err(error) if thread.is_some() && !is_direct => {
+                    // A reply that is dropped fails its call too.
+                    let _ = failed_writes.send(FailedWrite {
+                        ino,
+                        bytes: offset..end,
+                        error,
+                        reply,
+                    });
+                }
                 Err(error) => reply.error(error.into()),
             }
         };

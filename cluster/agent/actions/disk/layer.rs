@@ -28,8 +28,8 @@ use super::held_calls::HeldCalls;
 use super::inodes::Inodes;
 use super::rules::{CallKind, Caller, ImpairmentRules};
 use super::state::{CallOutcome, Command, LayerState};
-use super::sync_calls;
 use super::unsynced::WRITEBACK_AGE;
+use super::{page_cache, sync_calls};
 use crate::actions::disk::DEVICE;
 use crate::agent::blocking::run_blocking;
 use crate::error::{Refusal, RefusalKind};
@@ -211,6 +211,7 @@ fn start_fuse_session(
     let filesystem = PassthroughFs {
         state: Arc::clone(&state),
         wake,
+        failed_writes: page_cache::start(&device).map_err(Refusal::io("clone the FUSE device"))?,
     };
     let session = Session::from_fd(
         filesystem,
