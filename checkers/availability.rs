@@ -55,7 +55,7 @@ pub(crate) static AVAILABILITY: Property = Property {
     promise: "While a majority of servers is connected and clients send it writes, no period without a \
      completed write is longer than the bound, and whatever worked before the faults works after them.",
     method: "Measures the gaps between writes that succeeded or that the service decided against (a \
-     lock that is held, a cas that did not match). Writes to the protected resource \
+     lock that is held, a cas that did not match, a declared refusal), for each workload. Writes to the protected resource \
      and read-only transactions are ignored. Time counts only while a running client with a clear \
      link has a write pending at the leader, while its writes fail there at least three times \
      in a row, or while writes fail and no leader has a quorum. A client that chooses its own \
@@ -66,7 +66,8 @@ pub(crate) static AVAILABILITY: Property = Property {
      workload stopped are excluded. A bound that you set applies as given. The default bound \
      of a run (lease plus election timeout, or two election timeouts) restarts whenever a \
      server fault starts or ends, and grows by one election timeout for a lost leader and for \
-     each new term, by three at most. It is suspended while the quorum needs slow or lossy \
+     each new term, by three at most. A brief fault that spares the leader restarts nothing, and \
+     only its own duration is excluded. The default bound is suspended while the quorum needs slow or lossy \
      links, and during elections without a fully connected majority. It is also suspended \
      while the leader or a server that the quorum needs is degraded (a disk fault, a rolling \
      restart): set a bound to check those periods. The result states the suspensions. It is \
@@ -106,7 +107,7 @@ pub(crate) static AVAILABILITY: Property = Property {
             takes: Takes::Ms,
             default: "not checked",
             about: "longest allowed time from a write's invocation until any write completes, \
-                    also without a majority",
+                    also without a majority; time in which the clients are idle does not count",
         },
         Param {
             name: MAJORITY_CONNECTED,

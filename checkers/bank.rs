@@ -76,7 +76,10 @@ pub(crate) static BANK: Property = Property {
     },
     laws: &[Law::Longer, Law::Timeless, Law::Lasting],
     check,
-    violations: None,
+    violations: Some(|history, _| {
+        let ledger = ledger::check_ledger(history).and_then(|found| found.counterexample);
+        Vec::from_iter(ledger.filter(|_| history.header.has_known_violation("bank")))
+    }),
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {

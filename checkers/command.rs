@@ -1,7 +1,9 @@
 //! `command`: a user's command succeeds every time that it runs.
 
 use history::{History, Op, Outcome};
+use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::shared::executions::Execution;
 use crate::shared::faults::faults;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
@@ -22,8 +24,8 @@ pub(crate) static COMMAND: Property = Property {
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",
     method: "Each execution is an `execute` operation. One that failed is a violation; its error is \
-     the exit status, or the failed tests in its JUnit file. One that did not finish, or \
-     that skipped all its tests, makes the verdict `unknown`. A fault that no execution lay \
+     the exit status, or the failed tests in its JUnit file, each a violation of its own. One \
+     that did not finish makes the verdict `unknown`. A fault that no execution lay \
      wholly within is a blind spot. O(n) per fault.",
     declaration: Declaration::reading(Functions::Named(&[EXECUTE])),
     params: &[],
@@ -39,8 +41,21 @@ pub(crate) static COMMAND: Property = Property {
     },
     laws: &[Law::Lasting],
     check,
-    violations: Some(|history, _| failures(history).map(explain).collect()),
+    violations: Some(|history, _| violations(history).collect()),
 };
+
+fn violations(history: &History) -> impl Iterator<Item = Violation> {
+    let all = Execution::all(history).into_iter();
+    let mut tests = FxHashMap::from_iter(all.map(|it| (Some(it.number), it.failed)));
+    let mut seen = FxHashSet::default();
+    failures(history).flat_map(move |op| match tests.remove(&op.input().as_u64()) {
+        Some(mut tests) if !tests.is_empty() => {
+            tests.retain(|[class, name, _]| seen.insert((class.clone(), name.clone())));
+            tests.iter().map(|test| explain(op, Some(test))).collect()
+        }
+        _ => vec![explain(op, None)],
+    })
+}
 
 fn failures(history: &History) -> impl Iterator<Item = Op<'_>> {
     let all = history.ops_of(&[EXECUTE]);
@@ -53,8 +68,8 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         return not_applicable("no command was executed");
     }
     let undecided = executions.iter().find(|op| op.outcome() == Outcome::Info);
-    let mut result = match (failures(history).next(), undecided) {
-        (Some(failed), _) => Findings::invalid(explain(failed)),
+    let mut result = match (violations(history).next(), undecided) {
+        (Some(failed), _) => Findings::invalid(failed),
         (None, Some(op)) => Findings::unknown(Reason::Coverage(format!(
             "execution {} has no result: {}",
             words::value(op.input()),
@@ -84,16 +99,33 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .count("failed", failures(history).count() as u64)
 }
 
-fn explain(failed: Op<'_>) -> Violation {
+fn explain(failed: Op<'_>, test: Option<&[String; 3]>) -> Violation {
     let (mut story, end) = (Story::default(), failed.completion.unwrap_or(failed.invoke));
     let error = failed.error().unwrap_or("no reason was recorded");
     // The first line identifies the failure, and the others vary between runs.
     let (what, details) = error.split_once('\n').unwrap_or((error, "it fails"));
     story.add(failed.invoke, "the command starts");
-    story.add(end, details);
+    story.add(
+        end,
+        test.map(|it| it[2].as_str())
+            .filter(|it| !details.starts_with(it))
+            .unwrap_or(details),
+    );
     story.add_faults(end.history(), failed.invoke.index()..end.index());
     let summary = format!("{COMMAND_FAILED}: `{what}`");
-    story.violation(COMMAND_FAILED.of(what), Subject::System, summary)
+    let Some([class, name, _]) = test else {
+        return story.violation(COMMAND_FAILED.of(what), Subject::System, summary);
+    };
+    let which = if name == what {
+        String::new()
+    } else {
+        format!(", among them {name}")
+    };
+    let of = if class.is_empty() { "" } else { " of " };
+    let summary = format!("{summary}{which}{of}{class}");
+    story
+        .violation(COMMAND_FAILED.of(name), Subject::System, summary)
+        .with_detail(words::slug(class))
 }
 
 #[cfg(test)]

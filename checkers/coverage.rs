@@ -3,7 +3,7 @@
 //! The verdict is never `invalid`: a run in which no operation succeeded violates no property, but
 //! proves nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -11,6 +11,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{self, Param, Takes};
 
 use crate::ident::Ident;
+use crate::shared::condensed::{condensed, condensed_by_function};
+use crate::shared::error_codes::{error_code, is_assumed_refusal};
 use crate::shared::faults::{Fault, faults};
 use crate::shared::fields::{bool_field, param_names};
 use crate::shared::leaders::{Leaders, views};
@@ -26,8 +28,6 @@ const FAILED_ATTEMPTS_MIN: u64 = 20;
 
 /// The function of the observer event whose text says what a run could not check.
 pub const BLIND_SPOT: &str = "blind-spot";
-/// The function of the observer event that counts the operations which a condensed history omits.
-pub const CONDENSED: &str = "condensed";
 
 pub(crate) static COVERAGE: Property = Property {
     name: "coverage",
@@ -131,10 +131,24 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     let result = describe_restarts(history).fold(result, Findings::blind_spot);
     let recorded = observations(history, BLIND_SPOT).filter_map(ValueRef::as_str);
     let mut result = recorded.fold(result, Findings::blind_spot);
+    let assumed = history.ops().filter(is_assumed_refusal);
+    for (f, code) in BTreeSet::from_iter(assumed.map(|op| (op.f(), error_code(&op))))
+        .into_iter()
+        .take(3)
+    {
+        let code = code.unwrap_or_default();
+        result = result.blind_spot(format_args!(
+            "`{code}` counted as a normal refusal of `{f}`, which is not steady and lists no `refusals`"
+        ));
+    }
     if coverage.condensed_ok > 0 {
+        let sampled = match condensed_by_function(history).next() {
+            Some(_) => "the counts of other checkers than `coverage` and `stats`",
+            None => "all counts but `ok` and `fail`",
+        };
         result = result.note(format!(
             "{} operations were found linearizable during the run and are only in the full \
-             history; charts and all counts but `ok` and `fail` cover the others",
+             history; charts and {sampled} cover the others",
             coverage.condensed_ok + condensed(history, "fail")
         ));
     }
@@ -169,6 +183,8 @@ struct CoverageCounts<'h> {
     /// The number of attempts of each function that never succeeded.
     failed_attempts: BTreeMap<&'h str, u64>,
     condensed_ok: u64,
+    /// The successful operations that the history has.
+    kept_ok: u64,
     fail: u64,
     info: u64,
     values_read: u64,
@@ -200,6 +216,7 @@ impl<'h> CoverageCounts<'h> {
             by_function: Vec::new(),
             failed_attempts: BTreeMap::new(),
             condensed_ok: condensed(history, "ok"),
+            kept_ok: 0,
             fail: condensed(history, "fail"),
             info: 0,
             values_read: 0,
@@ -264,6 +281,13 @@ impl<'h> CoverageCounts<'h> {
                 }
             }
         }
+        self.kept_ok = self.sum_counts(PhaseCounts::total);
+        for (time, f, [ok, _]) in condensed_by_function(history) {
+            if let Some(&at) = index_by_function.get(f) {
+                let count = phase_count_mut(&mut self.by_function[at].1, fault_spans, time);
+                *count = count.saturating_add(ok);
+            }
+        }
         self.values_read = values.len() as u64;
         self.failed_attempts
             .retain(|f, _| !index_by_function.contains_key(f));
@@ -277,8 +301,7 @@ impl<'h> CoverageCounts<'h> {
     }
 
     fn ok(&self) -> u64 {
-        self.condensed_ok
-            .saturating_add(self.sum_counts(PhaseCounts::total))
+        self.condensed_ok.saturating_add(self.kept_ok)
     }
 
     fn success_count(&self, f: &str) -> u64 {
@@ -423,12 +446,6 @@ fn observations<'h>(history: &'h History, f: &'h str) -> impl Iterator<Item = Va
     let events = history.events().take_while(move |_| is_present);
     let events = events.filter(move |event| event.f() == f && event.is_observer());
     events.map(EventRef::value)
-}
-
-/// The number of operations with this outcome that were checked during the run and then left out.
-fn condensed(history: &History, outcome: &str) -> u64 {
-    let counts = observations(history, CONDENSED).filter_map(|it| it.get(outcome)?.as_u64());
-    counts.fold(0, u64::saturating_add)
 }
 
 /// Describes each server that had to be restarted because it did not recover from a fault.

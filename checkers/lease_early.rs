@@ -92,7 +92,11 @@ pub(crate) static LEASE_EARLY: Property = Property {
     },
     laws: &[Law::LongerButAnswersToHolders, Law::ByKey],
     check,
-    violations: None,
+    violations: Some(|history, _| {
+        let outages = LeaseSurvival::of(history, &Holds::of(history));
+        let lost = outages.and_then(|it| it.merge_into(Findings::valid()).counterexample);
+        Vec::from_iter(lost.filter(|_| history.header.has_known_violation("lease-early")))
+    }),
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {

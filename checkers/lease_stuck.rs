@@ -102,7 +102,12 @@ pub(crate) static LEASE_STUCK: Property = Property {
     },
     laws: &[Law::Longer, Law::ByKey],
     check,
-    violations: None,
+    violations: Some(
+        |history, _| match history.header.has_known_violation(LEASE_STUCK.name) {
+            true => progress::violations_for(LEASE_STUCK.name, history, &Host::default()),
+            false => Vec::new(),
+        },
+    ),
 };
 
 fn check(history: &History, budget: &Budget) -> Findings {

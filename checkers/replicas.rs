@@ -50,7 +50,12 @@ pub(crate) static REPLICAS: Property = Property {
     },
     laws: &[],
     check,
-    violations: None,
+    violations: Some(|history, _| {
+        lagging_replicas(history)
+            .iter()
+            .filter_map(|one| one.confirmed())
+            .collect()
+    }),
 };
 
 /// A server whose state was not compared with that of its group.

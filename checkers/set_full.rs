@@ -17,7 +17,7 @@ use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
-    Subject, Violation, ViolationKind,
+    Situation, Subject, Violation, ViolationKind,
 };
 
 const DUPLICATE_ELEMENT: ViolationKind =
@@ -58,7 +58,8 @@ pub(crate) static SET_FULL: Property = Property {
         "delete",
         "read",
         "final-read",
-    ])),
+    ]))
+    .needing(&[Situation::IsolatedRead]),
     params: &[
         STALE_READS,
         params::STARTS_EMPTY,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use history::{History, Outcome};
 use verdict::params::{Param, Takes};
 
+use crate::shared::condensed::condensed_by_function;
 use crate::shared::property::Property;
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope,
@@ -66,6 +67,10 @@ fn check(history: &History, _budget: &Budget) -> Findings {
             Outcome::Info => 2,
         };
         by_function.entry(op.f()).or_default()[outcome] += 1;
+    }
+    for (_, f, [ok, fail]) in condensed_by_function(history) {
+        let counts = by_function.entry(f).or_default();
+        (counts[0], counts[1]) = (counts[0] + ok, counts[1] + fail);
     }
     let shortfalls = describe_shortfalls(history, &by_function);
     let mut result = if by_function.is_empty() {

@@ -1,7 +1,7 @@
 //! `unique-ids`: no id is returned twice.
 
-use history::{History, Op, Outcome};
-use rustc_hash::FxHashMap;
+use history::{History, Op, Outcome, Rule};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::ident::Ident;
 use crate::shared::property::Property;
@@ -18,7 +18,8 @@ pub(crate) static UNIQUE_IDS: Property = Property {
     name: "unique-ids",
     aliases: &[],
     promise: "Every `generate` returns a unique id.",
-    method: "Checks each returned id against a table of earlier ids: O(n). Source: Cilium issue 42920.",
+    method: "Checks each returned id against a table of earlier ids: O(n). In a run, each key \
+     has its own ids. Source: Cilium issue 42920.",
     declaration: Declaration::reading(Functions::Named(&["generate"])),
     params: &[],
     counts: &[
@@ -39,9 +40,11 @@ pub(crate) static UNIQUE_IDS: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
-    let mut first_by_id: FxHashMap<Ident, Op<'_>> = FxHashMap::default();
+    let mut first_by_id: FxHashMap<(Option<u32>, Ident), Op<'_>> = FxHashMap::default();
     let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) = (0, 0, 0, 0, 0);
+    let has_keys = history.header.is_of_run() && history.header.follows(Rule::IDS_PER_KEY);
+    let mut keys = FxHashSet::default();
     for op in history.ops_of(&["generate"]) {
         tried += 1;
         unanswered += u64::from(op.outcome() == Outcome::Info);
@@ -51,7 +54,9 @@ fn check(history: &History, _budget: &Budget) -> Findings {
             continue;
         }
         generated += 1;
-        let first = *first_by_id.entry(Ident::of(id)).or_insert(op);
+        let key = op.key_id().filter(|_| has_keys);
+        keys.extend(key);
+        let first = *first_by_id.entry((key, Ident::of(id))).or_insert(op);
         if first.invoke.index() != op.invoke.index() {
             duplicates += 1;
             duplicate.get_or_insert((first, op));
@@ -61,6 +66,9 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         return not_applicable("no id was requested");
     }
     let result = match duplicate {
+        None if generated > 1 && keys.len() as u64 == generated => {
+            Findings::valid().open("no key returned two ids: use fewer keys, or none".to_owned())
+        }
         None => Findings::valid(),
         Some((first, second)) => explain_duplicate_id(history, first, second),
     };

@@ -21,6 +21,8 @@ pub(crate) struct PolicyCounts {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkTraffic {
     pub(crate) sent: u64,
+    #[serde(default)]
+    pub(crate) packets: u64,
     by_ports: Vec<(Ports, PolicyCounts)>,
 }
 
@@ -29,6 +31,12 @@ impl LinkTraffic {
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.sent
+    }
+
+    /// How many of those were TCP or UDP packets, as opposed to ARP or ICMP.
+    #[must_use]
+    pub fn packets(&self) -> u64 {
+        self.packets
     }
 
     /// The number of frames to which a policy of this kind, on these ports, applied.

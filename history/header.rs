@@ -17,6 +17,9 @@ pub(crate) const MARKED: &str = "marked";
 /// The header field that holds the rules version.
 const RULES: &str = "rules";
 
+/// The header field that lists the properties with an entry in the cell's `known`.
+const KNOWN: &str = "known";
+
 /// The header of a history file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Header {
@@ -90,6 +93,20 @@ impl Header {
     /// Whether the history is judged by this rule.
     pub fn follows(&self, rule: Rule) -> bool {
         self.rules() >= rule.since
+    }
+
+    /// Records the properties that have a known violation.
+    pub fn set_known_violations(&mut self, properties: &[&str]) {
+        if !properties.is_empty() {
+            self.extra.insert(KNOWN.to_owned(), properties.into());
+        }
+    }
+
+    /// Whether the run tolerates some violation of this property. Its checker must then look beyond
+    /// the first one, even at what may be its consequences.
+    pub fn has_known_violation(&self, property: &str) -> bool {
+        let names = self.extra.get(KNOWN).and_then(Value::as_array);
+        names.is_some_and(|names| names.iter().any(|name| name == property))
     }
 
     /// Whether `schism run` recorded the history.

@@ -61,5 +61,5 @@ pub use operations::{Access, Keys, Operation, Operations};
 pub use rules::Rule;
 pub use txn::{Mop, MopKind, MopValue, Txn, Word};
 pub use values::{Packed, ValueRef};
-pub use workloads::{WorkloadPart, qualified_function, split_function};
+pub use workloads::{WorkloadPart, each_workload, qualified_function, split_function};
 pub use writer::HistoryWriter;

@@ -77,6 +77,8 @@ pub enum Keys {
     Key,
     /// The key is that of the argument's first micro-operation, `[[function, key, ...]]`.
     FirstStep,
+    /// Like [`Keys::Key`], but the workload may stop using a key at any time.
+    Transient,
 }
 
 /// The functions of a workload, and the location of their keys. Progress is tracked separately for
@@ -88,9 +90,24 @@ pub struct Operations {
     pub functions: BTreeMap<String, Operation>,
     /// Where each operation's key is found.
     pub keys: Keys,
+    /// For the functions that declare them, the error codes with which a healthy system refuses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub refusals: BTreeMap<String, Vec<String>>,
+    /// Whether every key that was written before a fault must be read after it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_back: bool,
 }
 
 impl Operations {
+    /// The entry of [`refusals`](Self::refusals) for every code that the client protocol lacks.
+    pub const ANY_REFUSAL: &'static str = "*";
+
+    /// Whether a function's [`refusals`](Self::refusals) have this entry; `None` if it declares none.
+    pub fn declares_refusal(header: &Header, function: &str, code: &str) -> Option<bool> {
+        let codes = header.params.get(OPERATIONS)?["refusals"][function].as_array()?;
+        Some(codes.iter().any(|declared| declared == code))
+    }
+
     /// The declaration in a header; `None` for imported histories and for runs of schism 0.1.
     pub fn of(header: &Header) -> Option<Operations> {
         Operations::deserialize(header.params.get(OPERATIONS)?).ok()

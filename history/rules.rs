@@ -45,4 +45,11 @@ rules! {
     4 FORMER_OWNERS          "A lock must not accept its former owner after another's hold."
     4 TYPED_FINGERPRINTS     "A fingerprint comes from the kind of violation, not from its summary."
     4 REPEATED_WRITES        "A write that was applied twice is not a lost write."
+    4 SEPARATE_WORKLOADS     "Each workload has its own gaps, progress, replicas and obligations."
+    4 DECLARED_REFUSALS      "`busy` and `locked` are normal refusals only for locks, unless declared."
+    4 MINOR_FAULTS           "A brief fault that spares the leader explains only its own duration."
+    4 IDLE_CLIENTS           "Time in which no write was due is no part of an outage."
+    4 OBSERVED_STATE         "A model passes only if some result depends on its state."
+    4 IDS_PER_KEY            "Each key of a run's workload has its own ids."
+    4 NARROW_KNOWN           "A known violation hides no other, and waives only what it explains."
 }

@@ -4,10 +4,29 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{Header, History, HistoryBuilder};
+use crate::{Header, History, HistoryBuilder, MEMBER_READ, Rule};
 
 /// The header field that lists the [`WorkloadPart`]s.
 const WORKLOADS: &str = "workloads";
+/// The observer events that concern one workload, and are qualified like its functions.
+const OBSERVED_PER_WORKLOAD: [&str; 3] = [MEMBER_READ, "replica-state", "group"];
+
+/// Applies `find` to the history that each workload would have recorded alone, with the workload's
+/// name if there are several. Event indices in the results are not those of `history`.
+pub fn each_workload<T>(
+    history: &History,
+    mut find: impl FnMut(Option<&str>, &History) -> Vec<T>,
+) -> Vec<T> {
+    let parts = WorkloadPart::all_of(&history.header);
+    if parts.is_empty() || !history.header.follows(Rule::SEPARATE_WORKLOADS) {
+        return find(None, history);
+    }
+    // The checkers report a history that cannot be split.
+    let found = parts
+        .iter()
+        .filter_map(|part| Some(find(Some(&part.name), &part.history(history).ok()?.0)));
+    found.flatten().collect()
+}
 
 /// The name under which a history records a function of a further workload.
 pub fn qualified_function(workload: &str, function: &str) -> String {
@@ -58,10 +77,12 @@ impl WorkloadPart {
         header.extra.remove(WORKLOADS);
         header.params.extend(self.params.clone());
         header.params.retain(|_, value| !value.is_null());
+        let is_separate = header.follows(Rule::SEPARATE_WORKLOADS);
         let (mut builder, mut indices) = (HistoryBuilder::new(header), Vec::new());
         for event in whole.events() {
             let (workload, own) = split_function(event.f());
-            let is_shared = event.is_nemesis() || event.is_observer();
+            let is_shared = event.is_nemesis()
+                || event.is_observer() && !(is_separate && OBSERVED_PER_WORKLOAD.contains(&own));
             if is_shared || workload == qualifier {
                 let mut copy = event.to_event();
                 if !is_shared {

@@ -3,12 +3,14 @@
 use history::{EventRef, History, Process, RecordedFault, ValueRef};
 
 use crate::faults::optional::OptionalFaults;
-use crate::{FaultObligation, MissedFault, Obligations, Observation, Recovery};
+use crate::{Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery};
 
 /// The recorded facts of one run.
 pub(crate) struct Evidence<'h> {
     pub(crate) history: &'h History,
     pub(crate) obligations: Obligations,
+    /// `None` in runs whose scenarios follow from the plan alone.
+    pub(crate) exposure: Option<Exposure>,
     pub(crate) missed: Vec<MissedFault>,
     /// The ids of the faults that need not take effect.
     pub(crate) optional: Vec<u64>,
@@ -29,6 +31,27 @@ pub(crate) struct Injection<'h> {
     /// Whether its `until` condition or a kill ended the fault, or Kubernetes did before it could have
     /// its planned effect, so that it has no planned duration.
     pub(crate) is_ended_by_event: bool,
+    /// Whether a majority of the servers stayed connected.
+    pub(crate) has_majority: bool,
+    /// For the pause of a holder that needs it, whether it fell between a lease check and a write.
+    pub(crate) is_at_barrier: Option<bool>,
+}
+
+impl Injection<'_> {
+    /// Whether the fault is on the link between two nodes, in both directions.
+    pub(crate) fn separates(&self, a: &str, b: &str) -> bool {
+        let mut links = self
+            .target
+            .split(',')
+            .filter_map(|link| link.split_once('-'));
+        links.any(|ends| ends == (a, b) || ends == (b, a))
+    }
+
+    /// Whether the fault is on a node, or on its links to most servers.
+    pub(crate) fn silences(&self, node: &str, servers: &[&str]) -> bool {
+        let lost = servers.iter().filter(|server| self.separates(node, server));
+        self.target.split(',').any(|it| it == node) || lost.count() * 2 > servers.len()
+    }
 }
 
 impl<'h> Evidence<'h> {
@@ -44,6 +67,7 @@ impl<'h> Evidence<'h> {
         Ok(Some(Evidence {
             history,
             obligations,
+            exposure: Exposure::read(history)?.pop(),
             missed: MissedFault::read(history)?,
             optional: OptionalFaults::read(history)?.pop().unwrap_or_default().ids,
             recovery: Recovery::read(history)?.pop(),
@@ -80,6 +104,13 @@ impl<'h> Evidence<'h> {
                 begin_ns: recorded.begin_time(),
                 end_ns: recorded.end_time().min(self.history.end()),
                 verified: recorded.held(),
+                has_majority: end_field(recorded, "majority").and_then(ValueRef::as_bool)
+                    != Some(false),
+                is_at_barrier: recorded
+                    .begin
+                    .value()
+                    .get("barrier")
+                    .and_then(ValueRef::as_bool),
                 is_ended_by_event: is_killed
                     || is_undone
                     || was_condition_met(recorded) == Some(true),
@@ -106,6 +137,10 @@ impl<'h> Evidence<'h> {
             }
             Process::Name(_) => None,
         }
+    }
+
+    pub(crate) fn client_of(&self, event: EventRef<'_>) -> Option<&'h str> {
+        self.client_node(self.thread_of(event)?)
     }
 
     pub(crate) fn client_node(&self, thread: u64) -> Option<&'h str> {

@@ -2,10 +2,14 @@
 
 use checkers::{BlindSpot, Checked, Reason, Verdict};
 use chrono::NaiveDate;
-use history::History;
+use history::{History, Rule, WorkloadPart};
 
 use crate::evidence::Evidence;
-use crate::{Expect, Known, Outcome, Property, Stage, faults, progress, recovery, scenario};
+use crate::workloads::{describe_each, describe_low_coverage, describe_unread_keys};
+use crate::{
+    Expect, Known, Outcome, Property, Stage, command, faults, member_reads, progress, recovery,
+    scenario,
+};
 
 /// The header parameter that is `true` when the cell lists no `asserts` of its own.
 pub const ASSERTS_ALL: &str = "asserts_all";
@@ -81,10 +85,25 @@ pub fn judge(
             coverage
                 .notes
                 .extend(faults::notes_on_short_or_ineffective_faults(evidence));
-            coverage = crate::member_reads::add_blind_spots(history, coverage);
-            let idle = progress::describe_faults_without_requests(evidence).into_iter();
-            coverage = idle.fold(coverage, Checked::blind_spot);
-            mark_coverage_insufficient(&mut coverage, unmet_obligations(evidence, &properties));
+            let blind_spots = describe_each(history, |own| {
+                [
+                    member_reads::blind_spots(own.history),
+                    progress::describe_faults_without_requests(own),
+                ]
+                .concat()
+            });
+            let blind_spots = blind_spots
+                .into_iter()
+                .chain(command::blind_spots(evidence));
+            coverage = blind_spots.fold(coverage, Checked::blind_spot);
+            let mut unmet = unmet_obligations(evidence, &properties);
+            if unmet.is_empty()
+                && coverage.verdict == Verdict::Valid
+                && !properties.iter().any(Property::is_red)
+            {
+                unmet = unmet_by_one_workload(history);
+            }
+            mark_coverage_insufficient(&mut coverage, unmet);
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
             harness.extend(client_crashes_as_harness_failure(history, &properties));
@@ -143,6 +162,7 @@ fn waive_inapplicable_assertions(
 }
 
 fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
+    let history = evidence.history;
     // A step that was not completed explains why later faults were missed.
     let mut unmet_obligations = Vec::from_iter(crate::phases::unmet_obligation(evidence.history));
     unmet_obligations.extend(faults::describe_missed_faults(evidence));
@@ -151,16 +171,39 @@ fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<St
         unmet_obligations.extend(faults::describe_ineffective_faults(evidence));
         unmet_obligations.extend(scenario::unmet_obligations(evidence));
         unmet_obligations.extend(progress::unmet_request_obligation(evidence));
-        unmet_obligations.extend(crate::member_reads::unmet_obligations(evidence));
+        unmet_obligations.extend(describe_each(history, member_reads::unmet_obligations));
+        unmet_obligations.extend(command::unmet_obligations(evidence));
     }
     // A crashed process cannot recover. Neither that nor a stuck server is reported twice.
-    let is_stuck = |one: &Property| one.name == "server-recovery" && one.is_violated();
-    if !has_crash_violation(properties) && !properties.iter().any(is_stuck) {
+    let is_down =
+        |one: &&Property| ["crash", "server-recovery"].contains(&&*one.name) && one.is_violated();
+    let down = Vec::from_iter(properties.iter().filter(is_down));
+    if down.is_empty() {
         unmet_obligations.extend(crate::healing::describe_refused_heals(evidence));
         unmet_obligations.extend(recovery::unmet_obligations(evidence));
-        unmet_obligations.extend(progress::describe_workload_stalls(evidence, properties));
+    } else if history.header.follows(Rule::NARROW_KNOWN) && !down.iter().any(|one| one.is_red()) {
+        unmet_obligations.extend(recovery::unmet_beside_known_failure(evidence));
+    } else {
+        return unmet_obligations;
     }
+    let stalls =
+        |own: &Evidence<'_>| Vec::from_iter(progress::describe_workload_stalls(own, properties));
+    unmet_obligations.extend(describe_each(history, stalls));
     unmet_obligations
+}
+
+/// The obligations that one workload misses, although the run as a whole meets them.
+fn unmet_by_one_workload(history: &History) -> Vec<String> {
+    let has_several = !WorkloadPart::all_of(&history.header).is_empty();
+    describe_each(history, |own| {
+        let mut unmet = Vec::from_iter(describe_unread_keys(own));
+        if has_several {
+            unmet.extend(scenario::describe_missed_isolated_read(own));
+            unmet.extend(progress::unmet_request_obligation(own));
+            unmet.extend(describe_low_coverage(own));
+        }
+        unmet
+    })
 }
 
 fn has_crash_violation(properties: &[Property]) -> bool {

@@ -7,6 +7,7 @@
 //!
 //! This crate starts no cluster and renders no report.
 
+mod command;
 mod evidence;
 mod expect;
 mod faults;
@@ -25,13 +26,16 @@ mod scenario;
 mod tablets;
 #[cfg(test)]
 mod tests;
+mod workloads;
 
 pub use expect::{Expect, ExpectError};
 pub use faults::optional::OptionalFaults;
 pub use fingerprint::covers;
 pub use healing::RefusedHeal;
 pub use judge::{ASSERTS_ALL, Judgement, RunStatus, judge};
-pub use obligations::{FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario};
+pub use obligations::{
+    Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario,
+};
 pub use observed::EVENT_SOURCES;
 pub use outcome::{Exit, Outcome};
 pub use phases::PhaseProgress;

@@ -1,6 +1,5 @@
 //! Checks that each server caught up and was read before its removal from the cluster.
 
-use checkers::Checked;
 use history::{History, MemberRead};
 use params::format_ns;
 
@@ -20,17 +19,16 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Notes a coverage blind spot for each removed server that could not be expected to serve a read.
-pub(crate) fn add_blind_spots(history: &History, coverage: Checked) -> Checked {
-    incomplete_member_reads(history).fold(coverage, |coverage, read| {
-        match reason_to_tolerate_incomplete_read(history, &read) {
-            Some(why) => coverage.blind_spot(format!(
-                "{}, because {why}",
-                describe_incomplete_read(&read)
-            )),
-            None => coverage,
-        }
-    })
+/// Describes each removed server that could not be expected to serve a read.
+pub(crate) fn blind_spots(history: &History) -> Vec<String> {
+    let tolerated = incomplete_member_reads(history).filter_map(|read| {
+        let why = reason_to_tolerate_incomplete_read(history, &read)?;
+        Some(format!(
+            "{}, because {why}",
+            describe_incomplete_read(&read)
+        ))
+    });
+    tolerated.collect()
 }
 
 fn incomplete_member_reads(history: &History) -> impl Iterator<Item = MemberRead<'_>> {

@@ -82,6 +82,22 @@ pub enum Scenario {
     IsolatedRead,
 }
 
+/// What a fault needs in order to owe a [`Scenario`] that its plan did not foresee.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Exposure {
+    /// The ids of the faults that pause, kill or partition their targets without a break.
+    pub silencing: Vec<u64>,
+    /// How long an abandoned lock may stay held, if takeovers are checked.
+    pub lease_ns: Option<u64>,
+    /// The workloads whose reads are checked for staleness.
+    pub reading: Vec<String>,
+}
+
+impl Observation for Exposure {
+    const FUNCTION: &'static str = "exposure";
+}
+
 /// Why a planned fault was not injected, or did not hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissedFault {

@@ -53,10 +53,6 @@ fn is_write_or_job_execution(event: EventRef<'_>) -> bool {
     event.meaning() == Meaning::Guarded || event.f() == "run"
 }
 
-fn client_node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'h str> {
-    evidence.client_node(evidence.thread_of(event)?)
-}
-
 /// The `begin` event of a fault, if its effect on processes is `process_state`, such as `frozen`.
 fn begin_event_of_process_fault<'h>(
     evidence: &Evidence<'h>,
@@ -79,11 +75,11 @@ fn find_silent_deposed_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     survived.find_map(|fault| {
         let injection = evidence.injection(fault)?;
         let last_work = last_work_before_failover(evidence, &injection)?;
-        let node = client_node_of(evidence, last_work)?;
+        let node = evidence.client_of(last_work)?;
         let mut own = evidence
             .history
             .events()
-            .filter(|&event| client_node_of(evidence, event) == Some(node));
+            .filter(|&event| evidence.client_of(event) == Some(node));
         let is_silent = sources.iter().any(|source| source == node)
             && !own.any(|event| {
                 shows_holder_stopped_or_resumed(event, last_work.time(), injection.end_ns)
@@ -121,14 +117,20 @@ fn all_pauses_missed_write_window(evidence: &Evidence<'_>) -> bool {
         return false;
     }
     let faults = evidence.obligations.faults.iter();
-    let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
+    let takeovers = faults.filter(|fault| {
+        fault.scenario == Some(Scenario::Takeover)
+            || evidence
+                .exposure
+                .as_ref()
+                .is_some_and(|it| it.lease_ns.is_some())
+    });
     let in_window = takeovers.filter_map(|fault| {
         let paused = begin_event_of_process_fault(evidence, fault, "frozen")?;
         let last_work = last_work_before_failover(evidence, &evidence.injection(fault)?)?;
-        let node = client_node_of(evidence, last_work)?;
+        let node = evidence.client_of(last_work)?;
         let own = history
             .ops()
-            .filter(|op| client_node_of(evidence, op.invoke) == Some(node));
+            .filter(|op| evidence.client_of(op.invoke) == Some(node));
         Some(pause_precedes_write(own, paused.time()))
     });
     in_window.max() == Some(false)
@@ -213,7 +215,7 @@ fn last_work_before_failover<'h>(
     let (before, after): (Vec<_>, Vec<_>) = application_work_events(evidence.history)
         .into_iter()
         .partition(|event| event.time() <= injection.begin_ns);
-    let node = |event: &EventRef<'_>| client_node_of(evidence, *event);
+    let node = |event: &EventRef<'_>| evidence.client_of(*event);
     let last = before
         .iter()
         .rfind(|event| node(event).is_some_and(is_victim))?;

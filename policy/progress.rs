@@ -21,7 +21,20 @@ pub(crate) fn describe_workload_stalls(
 ) -> Option<String> {
     let history = evidence.history;
     let mut stalls = progress::stalls(history, Window::of(history)?);
-    let violated = || properties.iter().filter(|property| property.is_violated());
+    let is_narrow = history.header.follows(Rule::NARROW_KNOWN);
+    let violated = || {
+        properties
+            .iter()
+            .filter(|one| one.is_red() || one.is_violated() && !is_narrow)
+    };
+    // A known stall explains itself, and the symptoms that no experiment can confirm.
+    let is_known = |stall: &progress::Stall| {
+        let mut known = properties.iter().filter(|one| one.known.is_some());
+        known.any(|one| one.fingerprint == stall.fingerprint(&one.name))
+    };
+    if is_narrow && stalls.iter().any(is_known) {
+        stalls.retain(|stall| stall.violation.is_none() && stall.is_open);
+    }
     // A stuck lock or a lost wake-up explains missing requests, but not failing ones.
     stalls.retain(|stall| stall.is_refused || violated().next().is_none());
     if stalls.is_empty() || violated().any(|property| property.name == "availability") {

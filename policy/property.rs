@@ -25,14 +25,23 @@ impl Known {
         if property.known.as_ref() == Some(self) {
             return true;
         }
-        let is_custom = checkers::find(&property.name).is_none();
         property
             .fingerprint
             .as_ref()
-            .is_some_and(|found| match is_custom {
-                true => self.fingerprint == *found,
-                false => crate::covers(&self.fingerprint, found),
-            })
+            .is_some_and(|found| self.covers_fingerprint(found))
+    }
+
+    /// Like [`Known::covers`], for a violation of which only the fingerprint is stored.
+    pub fn covers_fingerprint(&self, found: &str) -> bool {
+        match checkers::find(self.property()) {
+            None => self.fingerprint == found,
+            Some(_) => crate::covers(&self.fingerprint, found),
+        }
+    }
+
+    /// The name of the violated property.
+    pub fn property(&self) -> &str {
+        self.fingerprint.split(':').next().unwrap_or_default()
     }
 
     /// Marks each violation that matches an entry of `known` that has not expired by `day`.

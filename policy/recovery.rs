@@ -48,6 +48,26 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
         .collect()
 }
 
+/// The obligations of a run with a known crash or stuck server: the others must still serve, or
+/// nothing was checked after it.
+pub(crate) fn unmet_beside_known_failure(evidence: &Evidence<'_>) -> Vec<String> {
+    let Some(Recovery::Failed(_)) = &evidence.recovery else {
+        return unmet_obligations(evidence);
+    };
+    let crashed = checkers::suspicions::crashed_nodes(evidence.history);
+    let mut unready = unready_servers(evidence.history);
+    let has_majority = unready.len() * 2 < checkers::servers(evidence.history).len();
+    unready.retain(|one| one.violation.is_none() && !crashed.contains(&one.subject));
+    let servers = match unready.first() {
+        _ if !has_majority => Some("a known violation left no majority, so the rest of the run checked nothing: use more `nodes`, or `expect` it in a cell of its own".to_owned()),
+        other => other.map(|one| format!("a known violation does not explain that {}: {}", one.description, one.remedy())),
+    };
+    servers
+        .into_iter()
+        .chain(describe_unresponsive_clients(evidence))
+        .collect()
+}
+
 /// Whether a history, which may still be growing, shows the system serving requests after healing.
 pub fn is_serving(history: &History) -> bool {
     matches!(Evidence::read(history), Ok(Some(evidence)) if served_request_after_faults(&evidence))

@@ -1,5 +1,7 @@
 //! Checks that the run created the scenarios that can expose a violation.
 
+mod exposure;
+
 use std::collections::BTreeMap;
 
 use history::{EventRef, Kind, Meaning, Op, Operations, RecordedFault};
@@ -26,44 +28,48 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
         );
     }
     if all_pauses_missed_write_barrier(evidence) {
-        unmet.push(
-            "the holder was not paused between its lease check and its write: use a shorter \
+        let mut faults = evidence.obligations.faults.iter();
+        unmet.push(match faults.any(|fault| fault.scenario == Some(Scenario::Takeover)) {
+            true => "the holder was not paused between its lease check and its write: use a shorter \
              `write-every`, a longer `ttl` or a less busy host",
-        );
-    }
-    if is_scenario_missed(evidence, Scenario::IsolatedRead, was_isolated_server_read) {
-        unmet.push(
-            "the isolated server was not read after the others had time to make progress: use \
-             `route = \"fixed\"`, more `processes`, a higher `rate` or a longer `for`",
-        );
+            false => "the holder was not paused between its lease check and its write: only \
+             `target = \"holder\"` waits for that moment",
+        });
     }
     let tablets = crate::tablets::unmet_obligation(evidence.history, evidence.obligations.handover);
     unmet
         .into_iter()
         .map(str::to_owned)
+        .chain(describe_missed_isolated_read(evidence))
         .chain(tablets)
         .collect()
 }
 
-/// Whether some verified faults were intended to create this scenario, and none did.
+pub(crate) fn describe_missed_isolated_read(evidence: &Evidence<'_>) -> Option<String> {
+    is_scenario_missed(evidence, Scenario::IsolatedRead, was_isolated_server_read).then(|| {
+        "the isolated server was not read after the others had time to make progress: use \
+         `route = \"fixed\"`, more `processes`, a higher `rate` or a longer `for`"
+            .to_owned()
+    })
+}
+
+/// Whether some verified faults owe this scenario, and none created it.
 pub(crate) fn is_scenario_missed(
     evidence: &Evidence<'_>,
     scenario: Scenario,
     created: fn(&Evidence<'_>, &Injection<'_>) -> bool,
 ) -> bool {
-    let faults = evidence.obligations.faults.iter();
-    let mut injections = faults
-        .filter(|fault| fault.scenario == Some(scenario))
-        .filter(|fault| !crate::faults::is_optional_and_too_short(evidence, fault))
-        .flat_map(|fault| evidence.injections(fault))
-        .filter(|injection| injection.verified && !injection.is_ended_by_event)
-        .peekable();
-    injections.peek().is_some() && !injections.any(|injection| created(evidence, &injection))
+    let owing = exposure::owing(evidence, scenario);
+    !owing.is_empty() && !owing.iter().any(|injection| created(evidence, injection))
 }
 
 /// Whether pauses were meant to stop the lock holder between its lease check and its write (the
 /// barrier), and all missed that point.
 fn all_pauses_missed_write_barrier(evidence: &Evidence<'_>) -> bool {
+    if evidence.exposure.is_some() {
+        let owing = exposure::owing(evidence, Scenario::Takeover);
+        return owing.iter().filter_map(|it| it.is_at_barrier).max() == Some(false);
+    }
     let at_barrier = |recorded: &RecordedFault<'_>| {
         let id = recorded.id()?;
         let mut faults = evidence.obligations.faults.iter();
@@ -80,12 +86,24 @@ pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
 }
 
 fn had_lock_takeover_during_fault(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
-    let victims: Vec<&str> = injection.target.split([',', '-', '>']).collect();
+    let (mut victims, servers) = (
+        Vec::from_iter(injection.target.split([',', '-', '>'])),
+        checkers::servers(evidence.history),
+    );
+    // The partition of a zone also cuts every other client's links to that zone.
+    if evidence.exposure.is_some() {
+        victims.retain(|node| {
+            injection.silences(node, &servers)
+                || injection
+                    .target
+                    .split(',')
+                    .all(|link| link.split(['-', '>']).any(|end| end == *node))
+        });
+    }
     let is_victim = |event| {
-        let client = evidence
-            .thread_of(event)
-            .and_then(|thread| evidence.client_node(thread));
-        client.is_some_and(|client| victims.contains(&client))
+        evidence
+            .client_of(event)
+            .is_some_and(|client| victims.contains(&client))
     };
     let mut held_by_victim = BTreeMap::new();
     let events = evidence.history.events();
@@ -118,13 +136,21 @@ fn was_isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) 
         Some(operation) => !operation.writes(op.invoke.value()),
         None => op.invoke.meaning() == Meaning::Read,
     };
+    let is_cut_off = |op: Op<'_>, server| {
+        let client = evidence
+            .client_of(op.invoke)
+            .filter(|_| evidence.exposure.is_some());
+        client.is_some_and(|client| injection.separates(client, server))
+    };
     // A read that the server refuses or leaves waiting counts: that is the correct behavior.
     let ops = evidence.history.ops();
     let mut ops = ops.take_while(|op| op.start() < injection.end_ns);
     ops.any(|op| {
         op.completion
             .is_none_or(|reply| reply.time() >= moved_on_ns)
-            && op.node().is_some_and(|node| isolated.contains(&node))
+            && op
+                .node()
+                .is_some_and(|node| isolated.contains(&node) && !is_cut_off(op, node))
             && is_read(op)
     })
 }

@@ -352,7 +352,7 @@ fn describe_observer_result(event: EventRef<'_>) -> String {
             .and_then(ValueRef::as_list)
             .map_or(0, Iterator::count)
     };
-    match event.f() {
+    match history::split_function(event.f()).1 {
         "leader" => {}
         "replica-state" => {
             let position = part("position").and_then(ValueRef::as_u64);

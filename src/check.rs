@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use checkers::{Budget, Checker, Findings, Reason};
 use history::clock::Clock;
-use history::{Header, History};
+use history::{Header, History, Rule};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
@@ -186,11 +186,12 @@ pub async fn run_checkers(
         let is_its_name =
             |name: &String| name == checker.name() || checker.aliases().contains(&name.as_str());
         let asserted = asserts.iter().any(is_its_name);
-        properties.extend(
-            checked.into_iter().map(|checked| {
-                to_property_result(checker.name(), asserted, checked, took, history)
-            }),
-        );
+        let mut seen = BTreeSet::new();
+        let results = checked
+            .into_iter()
+            .map(|it| to_property_result(checker.name(), asserted, it, took, history));
+        let is_stored = !history.header.follows(Rule::SEPARATE_WORKLOADS);
+        properties.extend(results.filter(|it| is_stored || seen.insert(it.fingerprint.clone())));
     }
     properties
 }

@@ -14,6 +14,7 @@ mod capacity;
 mod draw;
 mod findings;
 mod follow_up;
+mod known;
 pub mod merge;
 mod page;
 mod progress;

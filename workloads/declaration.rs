@@ -20,6 +20,8 @@ pub struct Declaration {
     /// Whether the workload reads from the servers while faults are active. A suite then reserves
     /// one thread per server for reads.
     pub reads_servers: bool,
+    /// Whether its keys are integers from 0, which another workload of the cell may use too.
+    pub has_numbered_keys: bool,
     /// The shortest `op-timeout` that a suite may derive, in nanoseconds.
     pub op_timeout_min_ns: u64,
     /// Overrides the default of `coverage.min-ok`, the minimum number of successful operations.

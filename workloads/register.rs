@@ -139,10 +139,11 @@ fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
 fn workload_declaration(params: &Params) -> Declaration {
     // Without a share of its own, `write` only gives each key its first value.
     let has_writes = params.ratio("read-ratio") + params.ratio("cas-ratio") < 1.0 - 1e-9;
-    let writes = match has_writes {
+    let mut writes = match has_writes {
         true => Declaration::default().steady(Access::Write, &["write"]),
         false => Declaration::default().occasional(Access::Write, &["write"]),
     };
+    writes.has_numbered_keys = true;
     writes
         .steady(Access::Write, &["cas"])
         .steady(Access::Read, &[READ, READ_SERIALIZABLE])

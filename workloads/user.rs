@@ -6,7 +6,7 @@ mod values;
 
 use std::collections::BTreeSet;
 
-use history::{Access, History, Keys, Meaning};
+use history::{Access, History, Keys, Meaning, Operations};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
@@ -44,6 +44,8 @@ pub struct Function {
     pub is_steady: bool,
     /// Whether it is called on every key and server after healing.
     pub is_final: bool,
+    /// The error codes with which a healthy system refuses it, if they are declared.
+    pub refusals: Option<Vec<String>>,
 }
 
 impl Function {
@@ -58,6 +60,7 @@ impl Function {
             then: None,
             is_steady: true,
             is_final: is_read,
+            refusals: None,
         }
     }
 
@@ -93,6 +96,8 @@ pub struct Definition {
     pub checkers: Vec<&'static str>,
     /// The name of the built-in model for `linearizable`.
     pub model: Option<&'static str>,
+    /// Whether a model or a checker examines the results.
+    pub is_checked: bool,
     /// The user's own parameters, which programs and checkers receive.
     pub params: Vec<Param>,
 }
@@ -189,10 +194,20 @@ impl Workload for UserWorkload {
             if is_called && function.is_read {
                 declaration = declaration.reading(1.0).reading_members(repeat_last_reads);
             }
+            let any = (!function.is_steady).then(|| vec![Operations::ANY_REFUSAL.to_owned()]);
+            let refusals = function.refusals.clone().or(any);
+            declaration
+                .operations
+                .refusals
+                .extend(refusals.map(|codes| (function.name.to_owned(), codes)));
+            declaration.operations.reads_back |= function.is_read && definition.is_checked;
         }
-        if !definition.has_program {
-            declaration = declaration.keys(Keys::Key);
-        }
+        declaration = declaration.keys(if definition.has_program {
+            Keys::Transient
+        } else {
+            Keys::Key
+        });
+        declaration.has_numbered_keys = definition.keys > 0;
         let names = |params: &[Param]| Vec::from_iter(params.iter().map(|param| param.name));
         let (derived, own) = self
             .params
@@ -295,7 +310,6 @@ fn repeat_last_reads(_: &Params, history: &History) -> Box<dyn Generator> {
     let reads = history.ops().rev().filter(|read| {
         read.is_ok()
             && read.invoke.meaning() == Meaning::Read
-            && history::split_function(read.f()).0.is_none()
             && seen.insert((read.f(), read.key_id()))
     });
     final_reads::read_on_departing_member(reads.take(MEMBER_READS_MAX).map(|read| {

@@ -8,12 +8,13 @@ use super::gaps::{Gap, GapMeter, MAJORITY_CONNECTED};
 use super::writes::Writes;
 use super::{group_demand, startup};
 use crate::shared::error_codes::has_definite_result;
-use crate::shared::faults::{Effect, Fault, faults, majority_flag, periods_without_majority};
+use crate::shared::faults::{Effect, Fault, majority_flag, periods_without_majority};
 use crate::shared::groups::{GroupNames, Groups, Period};
 use crate::shared::host::Host;
 use crate::shared::host_problems::workload_end_time;
 use crate::shared::leaders::Leaders;
 use crate::shared::membership::Membership;
+use crate::shared::minor_faults::without_minor_faults;
 use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::shared::topology::Topology;
 
@@ -83,7 +84,8 @@ impl<'h> AvailabilityAnalysis<'h> {
     pub(super) fn of(history: &'h History) -> Option<AvailabilityAnalysis<'h>> {
         let writes = Writes::of(history);
         let first = writes.invoked.first()?.time();
-        let (faults, leaders) = (faults(history), Leaders::per_group(history));
+        let ((faults, minor), leaders) =
+            (without_minor_faults(history), Leaders::per_group(history));
         let timeline = Topology::timeline(&faults, &Membership::of(history));
         let periods = Period::from_timeline(history, &timeline);
         let (mut excluded, mut group_outages) = match declared_majority_periods(history) {
@@ -108,7 +110,7 @@ impl<'h> AvailabilityAnalysis<'h> {
             .iter()
             .map(|p| (p.from, p.topology.clone()))
             .collect();
-        let gaps = GapMeter::of(history, &writes, &faults, &topologies, &leaders);
+        let gaps = GapMeter::of(history, &writes, (&faults, &minor), &topologies, &leaders);
         let mut starting = Spans::new();
         if gaps.has_default_bound() && history.header.follows(Rule::STARTING_SERVERS) {
             starting = startup::starting_periods(history, &faults, &periods, &writes.served);
@@ -124,7 +126,7 @@ impl<'h> AvailabilityAnalysis<'h> {
                 let timeline = Topology::timeline(&others, &Membership::of(history));
                 let spans = impairing.iter().map(|it| (it.begin_time(), it.end_time()));
                 (
-                    GapMeter::of(history, &writes, &others, &timeline, &leaders),
+                    GapMeter::of(history, &writes, (&others, &minor), &timeline, &leaders),
                     join(spans.collect()),
                 )
             });

@@ -14,7 +14,7 @@ use crate::shared::topology::Topology;
 pub(super) const MAJORITY_CONNECTED: &str = "majority_connected_ms";
 
 /// A longer time without write requests ends a gap: the service may have recovered. Nanoseconds.
-const IDLE_MAX: u64 = 500_000_000;
+pub(super) const IDLE_MAX: u64 = 500_000_000;
 /// The default bound grows by at most this many election timeouts.
 const EXTRA_ELECTIONS_MAX: usize = 3;
 
@@ -55,6 +55,8 @@ pub(super) struct GapMeter {
     demand: Spans,
     /// Fault transitions, at which the measurement of a gap restarts.
     restarts: Spans,
+    /// The periods of minor faults, which do not end a gap and do not count toward it.
+    minor: Spans,
     /// Periods in which the default bound does not apply.
     suspensions: Spans,
     /// Like `demand`, but including writes that timed out while the bound was suspended.
@@ -69,7 +71,7 @@ impl GapMeter {
     pub(super) fn of(
         history: &History,
         writes: &Writes<'_>,
-        faults: &[Fault<'_>],
+        (faults, minor): (&[Fault<'_>], &Spans),
         topologies: &[(u64, Topology<'_>)],
         leaders: &[Leaders<'_>],
     ) -> GapMeter {
@@ -116,6 +118,7 @@ impl GapMeter {
             },
             suspensions,
             restarts,
+            minor: minor.clone(),
             electing: join(electing.map(|phase| (phase.from, phase.to)).collect()),
             terms,
         }
@@ -218,14 +221,14 @@ impl GapMeter {
         for (start, end) in complement(&join(breaks)) {
             let mut parts = within(demand, start, end).peekable();
             while let Some((from, mut to)) = parts.next() {
-                let mut idle = 0;
+                let mut excused = covered_ns(&self.minor, from, to);
                 while let Some(next) = parts.next_if(|next| next.0 - to <= IDLE_MAX) {
-                    idle += next.0 - to;
+                    excused += next.0 - to + covered_ns(&self.minor, next.0, next.1);
                     to = next.1;
                 }
                 let length = host
                     .time_counted_toward_bound(from, to)
-                    .saturating_sub(idle);
+                    .saturating_sub(excused);
                 visit(Gap { from, to, length });
             }
         }

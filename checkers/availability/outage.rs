@@ -1,9 +1,10 @@
 //! The bound on an outage for which the lack of a majority is no excuse.
 
-use history::History;
+use history::{EventRef, History, Rule};
 
-use super::gaps::Gap;
+use super::gaps::{Gap, IDLE_MAX};
 use super::writes::Writes;
+use crate::shared::error_codes::has_definite_result;
 use crate::shared::host::Host;
 use crate::words;
 use crate::{Subject, Violation, ViolationKind};
@@ -19,11 +20,17 @@ pub(super) fn violation(history: &History, writes: &Writes<'_>, host: &Host) -> 
     let starts = std::iter::once(0).chain(served());
     let gaps = starts.zip(served().chain([writes.last]));
     let gaps = gaps.filter(|&(after, to)| to.saturating_sub(after) > bound);
-    let gaps = gaps.filter_map(|(after, to)| {
+    let gaps = gaps.flat_map(|(after, to)| {
         let next = writes.invoked.partition_point(|event| event.time() < after);
-        let from = writes.invoked.get(next)?.time().min(to);
-        Some((host.running_time(from, to), from, to))
+        match (
+            &writes.invoked[next..],
+            history.header.follows(Rule::IDLE_CLIENTS),
+        ) {
+            ([first, ..], false) => vec![(first.time().min(to), to)],
+            (invoked, _) => unserved_periods(invoked, to, bound),
+        }
     });
+    let gaps = gaps.map(|(from, to)| (host.running_time(from, to), from, to));
     let (length, from, to) = gaps.max().filter(|gap| gap.0 > bound)?;
     let gap = Gap { from, to, length };
     let (mut story, range) = super::start_gap_counterexample(history, &writes.served, gap);
@@ -39,6 +46,35 @@ pub(super) fn violation(history: &History, writes: &Writes<'_>, host: &Host) -> 
             words::span(bound)
         ),
     ))
+}
+
+/// The periods up to `to` in which these writes waited or failed. The time between two failures counts
+/// unless it exceeds the bound by itself; the system may have recovered at any time after the last.
+fn unserved_periods(invoked: &[EventRef<'_>], to: u64, bound: u64) -> Vec<(u64, u64)> {
+    let mut periods: Vec<(u64, u64)> = Vec::new();
+    for op in invoked
+        .iter()
+        .map(|event| event.op())
+        .take_while(|op| op.start() <= to)
+    {
+        let end = op.completion.map_or(to, |reply| reply.time().min(to));
+        let idle_max = if has_definite_result(&op) {
+            IDLE_MAX
+        } else {
+            IDLE_MAX.max(bound)
+        };
+        match periods
+            .last_mut()
+            .filter(|last| op.start().saturating_sub(last.1) <= idle_max)
+        {
+            Some(last) => last.1 = end.max(last.1),
+            None => periods.push((op.start(), end)),
+        }
+    }
+    if let Some(last) = periods.last_mut().filter(|last| to - last.1 <= IDLE_MAX) {
+        last.1 = to;
+    }
+    periods
 }
 
 #[cfg(test)]

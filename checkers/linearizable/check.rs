@@ -1,7 +1,7 @@
 //! Checks a history against a model: parses its operations, decides linearizability and explains
 //! any violation.
 
-use history::History;
+use history::{History, Rule};
 use verdict::gravity::{self, InForce};
 use verdict::{Budget, Checked, Count, Findings, Reason, ties};
 
@@ -11,6 +11,9 @@ use crate::model::Model;
 use crate::parts::{self, Subhistory};
 use crate::threads::parallel_map;
 use crate::{explain, search};
+
+/// The count of the results that depend on the state.
+pub(crate) const OBSERVING: &str = "observing";
 
 /// Checks a history against a built-in or custom model.
 ///
@@ -56,7 +59,19 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Finding
                 explain::explain_failure(history, &model, &parts[at], &failure, budget)
             }),
     };
-    counts.add_to_result(history, result)
+    let mut completed = parts
+        .iter()
+        .flat_map(|part| &part.ops)
+        .filter(|timed| timed.ret != NEVER);
+    let is_blind = counts.certain > 0
+        && history.header.follows(Rule::OBSERVED_STATE)
+        && !completed.any(|timed| model.observes(&timed.op));
+    let result = counts.add_to_result(history, result);
+    if is_blind {
+        result.count(OBSERVING, 0)
+    } else {
+        result
+    }
 }
 
 /// Builds a counterexample for the most severe violation in any subhistory, if the model ranks

@@ -70,7 +70,9 @@ pub use check::{check, is_linearizable};
 pub use model::{
     Answer, Core, CounterexampleOp, Effect, ExplainFn, Model, NEVER, RecordedOp, Shortcut, Timed,
 };
-pub use specification::{Specification, Transition, check_specification};
+pub use specification::{
+    Specification, Transition, check_specification, check_specification_further,
+};
 
 /// The former name of [`RecordedOp`].
 #[deprecated(note = "use `RecordedOp`")]
@@ -143,6 +145,10 @@ impl Checker for Linearizable {
                 Metric::number("keys", "independent objects checked"),
                 Metric::number("ops", "successful operations of this function").each("function"),
                 Metric::number("certain", "operations that definitely took effect"),
+                Metric::number(
+                    check::OBSERVING,
+                    "results that depend on the state (shown only if there is none)",
+                ),
                 Metric::number("unanswered", "mutating operations whose outcome is unknown"),
                 Metric::number(
                     "concurrent_max",
@@ -157,6 +163,10 @@ impl Checker for Linearizable {
 
     fn evidence(&self) -> &'static [Evidence] {
         const { &[Evidence::of(&["certain"], 1)] }
+    }
+
+    fn vacuity(&self, counted: &dyn Fn(&str) -> Option<u64>) -> Option<&'static str> {
+        (counted(check::OBSERVING) == Some(0)).then_some(specification::UNOBSERVED)
     }
 
     fn example(&self) -> Example {

@@ -74,6 +74,11 @@ pub trait Model: Sized + Sync {
         Effect::Any
     }
 
+    /// Whether an operation's result depends on the state. A history without one cannot fail.
+    fn observes(&self, op: &Self::Op) -> bool {
+        !matches!(self.effect(op), Effect::Overwrites(_))
+    }
+
     /// Whether two operations commute in every state: either both orders are possible and lead to
     /// the same state, or neither is. The search then tries only one order.
     fn commutes(&self, _a: &Self::Op, _b: &Self::Op) -> bool {

@@ -9,7 +9,7 @@ mod tests;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use history::{Access, Header, History, Operations};
+use history::{Access, Header, History, Operations, Rule};
 use serde_json::Value;
 use verdict::numbers::Numbers;
 use verdict::words::{self, Story};
@@ -24,6 +24,10 @@ use crate::witness::{self, DeadEnd};
 
 /// How many concurrent operations a counterexample shows.
 const CONCURRENT_SHOWN: usize = 4;
+/// How many of the latest operations on a key are tried in other states.
+const RETRIED_MAX: usize = 200;
+pub(crate) const UNOBSERVED: &str =
+    "no result depends on the state, so the history cannot fail: add a read that succeeds";
 
 /// A sequential specification of an object, whose states, arguments and results are JSON.
 pub trait Specification: Send {
@@ -62,9 +66,43 @@ struct SpecifiedModel<'s> {
     steps: Mutex<CachedSteps<'s>>,
     /// The functions that the history declares as reads.
     reads: Vec<String>,
+    /// The functions whose results are ignored.
+    ignored: Vec<String>,
+    /// The function of the latest counterexample.
+    violated: Mutex<Option<String>>,
 }
 
 impl<'s> SpecifiedModel<'s> {
+    fn new(
+        specification: &'s mut dyn Specification,
+        history: &History,
+        budget: &'s Budget,
+    ) -> Self {
+        let declared = Operations::of(&history.header)
+            .unwrap_or_default()
+            .functions;
+        let reads = declared
+            .into_iter()
+            .filter(|(_, operation)| operation.access == Access::Read);
+        SpecifiedModel {
+            steps: Mutex::new(CachedSteps::new(specification, budget)),
+            reads: reads.map(|(f, _)| f).collect(),
+            ignored: Vec::new(),
+            violated: Mutex::default(),
+        }
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Checked {
+        let checked = ties::check(history, budget, |history| {
+            check_in_event_order(self, history, budget)
+        });
+        let steps = self.steps();
+        match steps.failure() {
+            Some(reason) => Checked::unknown(reason),
+            None => checked.count("model_steps", steps.asked()),
+        }
+    }
+
     fn steps(&self) -> MutexGuard<'_, CachedSteps<'s>> {
         self.steps.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -88,9 +126,11 @@ impl Model for SpecifiedModel<'_> {
         let mut steps = self.steps();
         let result = match op.answer {
             Answer::Fail => return Ok(None),
-            Answer::Unknown if is_read => return Ok(None),
-            Answer::Unknown => None,
-            Answer::Ok(result) => Some(steps.intern_value(result.to_json())),
+            Answer::Ok(result) if self.ignored.iter().all(|f| f != op.f) => {
+                Some(steps.intern_value(result.to_json()))
+            }
+            _ if is_read => return Ok(None),
+            _ => None,
         };
         let call = steps.intern_call(op.f, op.input.to_json(), is_read);
         Ok(Some((call, result)))
@@ -111,22 +151,32 @@ pub fn check_specification(
     history: &History,
     budget: &Budget,
 ) -> Checked {
-    let declared = Operations::of(&history.header)
-        .unwrap_or_default()
-        .functions;
-    let reads = declared.into_iter();
-    let reads = reads.filter(|(_, operation)| operation.access == Access::Read);
-    let model = SpecifiedModel {
-        steps: Mutex::new(CachedSteps::new(specification, budget)),
-        reads: reads.map(|(f, _)| f).collect(),
-    };
-    let checked = ties::check(history, budget, |history| {
-        check_in_event_order(&model, history, budget)
-    });
-    let steps = model.steps();
-    match steps.failure() {
-        Some(reason) => Checked::unknown(reason),
-        None => checked.count("model_steps", steps.asked()),
+    SpecifiedModel::new(specification, history, budget).check(history, budget)
+}
+
+/// Like [`check_specification`], but after a violation checks again without the results of its
+/// function. `report` gets each violation, and then the verdict on the rest.
+pub fn check_specification_further(
+    specification: &mut dyn Specification,
+    history: &History,
+    budget: &Budget,
+    mut report: impl FnMut(Checked),
+) {
+    let mut model = SpecifiedModel::new(specification, history, budget);
+    loop {
+        let checked = model.check(history, budget);
+        let violated = model.violated.get_mut().ok().and_then(Option::take);
+        match violated.filter(|_| checked.counterexample.is_some()) {
+            Some(f) if model.ignored.contains(&f) => {
+                let why = format!(
+                    "the model does not allow a call of `{f}`, so nothing after it was checked"
+                );
+                return report(Checked::unknown(Reason::Coverage(why)));
+            }
+            Some(f) => model.ignored.push(f),
+            None => return report(checked),
+        }
+        report(checked);
     }
 }
 
@@ -153,10 +203,23 @@ fn check_in_event_order(model: &SpecifiedModel<'_>, history: &History, budget: &
     }
     let all = parts.iter().flat_map(|part| &part.ops);
     let completed = all.filter(|timed| timed.ret != NEVER).count() as u64;
+    let latest = parts
+        .iter()
+        .flat_map(|part| part.ops.iter().rev().take(RETRIED_MAX));
+    let latest = latest
+        .filter(|timed| timed.ret != NEVER)
+        .map(|timed| timed.op);
+    let constrains = model.steps().constrains();
     let vacuous = match completed {
+        _ if !model.ignored.is_empty() => None,
         0 => Some("no operation is known to have succeeded"),
-        _ if !model.steps().constrains() => {
+        _ if !constrains => {
             Some("the model accepted every call and every result, so it cannot fail")
+        }
+        _ if history.header.follows(Rule::OBSERVED_STATE)
+            && !model.steps().observes_state(latest) =>
+        {
+            Some(UNOBSERVED)
         }
         _ => None,
     };
@@ -210,6 +273,10 @@ fn explain(
     story.add(event(failed.ret), note);
     story.add_faults(history, first as usize..failed.ret as usize);
     let (call, key) = (event(failed.call), part.key);
+    *model
+        .violated
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner) = Some(call.f().to_owned());
     let on_key = key.map_or_else(String::new, |key| words::on_key(history, key));
     Checked::invalid(story.finish(format!(
         "Impossible result: {} by {}{on_key} contradicts the model in every order of the operations",

@@ -1,9 +1,13 @@
 //! Classifies the errors of client operations.
 
-use history::{Meaning, Op, Outcome};
+use std::sync::LazyLock;
+
+use history::{Meaning, Op, Operations, Outcome, Rule, split_function};
 
 /// The error of a client that is still blocked in an earlier call.
 pub(crate) const CLIENT_BLOCKED: &str = "client-blocked";
+/// The error with which a follower rejects a request.
+pub(crate) const REDIRECT: &str = "not-leader";
 
 /// Errors that arise in the client.
 const CLIENT_ERRORS: &[&str] = &[
@@ -14,6 +18,20 @@ const CLIENT_ERRORS: &[&str] = &[
     "unknown-node",
     "bad-argument",
 ];
+/// The client protocol's errors for a request that was not served.
+const UNSERVED: &[&str] = &[
+    "unavailable",
+    "unreachable",
+    "timeout",
+    "connection-lost",
+    REDIRECT,
+];
+/// The client protocol's errors for a precondition that did not hold.
+const PRECONDITIONS: &[&str] = &["held", "not-held", "no-session", "stale-token", "mismatch"];
+/// The client protocol's errors for a request that found nothing to consume or read.
+pub(crate) const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate", "compacted"];
+/// Errors that mean contention if a lock gives them, and overload if a store does.
+const CONTENTION: &[&str] = &["busy", "locked"];
 
 /// Whether an operation failed before it left its client.
 pub(crate) fn is_client_side_error(op: &Op<'_>) -> bool {
@@ -25,21 +43,62 @@ pub(crate) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
     op.error()?.split(':').next()
 }
 
-/// Whether a write got a definite decision from the service: it succeeded, or its precondition did
-/// not hold.
+/// Whether a request got a definite decision from the service: it succeeded, or was refused as its
+/// function normally may be.
 pub(crate) fn has_definite_result(op: &Op<'_>) -> bool {
-    match op.outcome() {
-        Outcome::Ok => true,
-        Outcome::Info => false,
-        Outcome::Fail => match error_code(op) {
-            None => matches!(
+    match (op.outcome(), error_code(op)) {
+        (Outcome::Ok, _) => true,
+        (Outcome::Info, _) => false,
+        (Outcome::Fail, None) => {
+            matches!(
                 op.invoke.meaning(),
                 Meaning::CompareAndSet | Meaning::Acquire
-            ),
-            Some(error) => matches!(
-                error,
-                "held" | "busy" | "locked" | "not-held" | "no-session" | "stale-token" | "mismatch"
-            ),
-        },
+            )
+        }
+        (Outcome::Fail, Some(code)) => {
+            PRECONDITIONS.contains(&code)
+                || match declares_refusal(op, code) {
+                    Some(is_declared) => is_declared || is_assumed_refusal(op),
+                    None => CONTENTION.contains(&code) && may_be_lock_function(op),
+                }
+        }
     }
+}
+
+/// Whether a request has a definite result, or found nothing to do.
+pub(crate) fn is_answered(op: &Op<'_>) -> bool {
+    has_definite_result(op) || error_code(op).is_some_and(|code| NOTHING_TO_DO.contains(&code))
+}
+
+/// Whether a request was refused with a code that the client protocol does not define.
+pub(crate) fn has_own_code(op: &Op<'_>) -> bool {
+    let defined = [CLIENT_ERRORS, UNSERVED, PRECONDITIONS, NOTHING_TO_DO];
+    op.outcome() == Outcome::Fail
+        && error_code(op).is_some_and(|code| !defined.iter().any(|codes| codes.contains(&code)))
+}
+
+/// Whether a refusal is normal only because its function accepts any code of its own.
+pub(crate) fn is_assumed_refusal(op: &Op<'_>) -> bool {
+    has_own_code(op) && declares_refusal(op, Operations::ANY_REFUSAL) == Some(true)
+}
+
+/// Whether a refusal has a code of its own, and its function does not say which ones are normal.
+pub(crate) fn is_unexplained_refusal(op: &Op<'_>) -> bool {
+    has_own_code(op) && declares_refusal(op, "").is_none()
+}
+
+/// `None` if the function declares no refusals.
+fn declares_refusal(op: &Op<'_>, code: &str) -> Option<bool> {
+    Operations::declares_refusal(&op.invoke.history().header, op.f(), code)
+}
+
+fn may_be_lock_function(op: &Op<'_>) -> bool {
+    static STANDARD: LazyLock<Vec<&str>> = LazyLock::new(crate::functions);
+    let f = split_function(op.f()).1;
+    !op.invoke.history().header.follows(Rule::DECLARED_REFUSALS)
+        || matches!(
+            op.invoke.meaning(),
+            Meaning::Acquire | Meaning::Renew | Meaning::Release
+        )
+        || !STANDARD.contains(&f)
 }

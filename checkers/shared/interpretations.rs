@@ -11,7 +11,9 @@ use verdict::{Budget, Checked, Checker, Findings, Verdict};
 
 use crate::counter::LAGGING_READS;
 use crate::shared::deliveries::DELIVERY;
-use crate::shared::{autodetect, initial_state, initial_values, lock_interpretations, vocabulary};
+use crate::shared::{
+    assumed_reads, autodetect, initial_state, initial_values, lock_interpretations, vocabulary,
+};
 
 /// Runs one checker. A violation is rechecked under other interpretations of the history, and a
 /// pass requires minimum coverage: see [`verdict::weigh`].
@@ -105,9 +107,9 @@ fn recheck_violation(
                 .to_owned(),
         );
     }
-    // A history in schism's own format is unambiguous.
     if !history.is_imported() {
-        return found;
+        let check = |other: &History| check_with_initial_state(checker, other, budget);
+        return assumed_reads::recheck(history, found, check);
     }
     if uses_param(checker, history, INITIAL.name)
         && let Some(why) = non_register_reason(checker, history)

@@ -8,14 +8,17 @@
 pub(crate) mod anomalies;
 #[cfg(test)]
 pub(crate) mod assertions;
+pub(crate) mod assumed_reads;
 pub(crate) mod autodetect;
 pub(crate) mod causality;
+pub(crate) mod condensed;
 pub(crate) mod constraints;
 pub(crate) mod damaged_nodes;
 pub(crate) mod deliveries;
 pub mod docs;
 pub(crate) mod elements;
 pub(crate) mod error_codes;
+pub(crate) mod executions;
 pub(crate) mod exits;
 pub(crate) mod faults;
 pub(crate) mod fields;
@@ -33,6 +36,7 @@ pub mod leaders;
 pub(crate) mod lock_interpretations;
 pub(crate) mod log_operations;
 pub(crate) mod membership;
+pub(crate) mod minor_faults;
 #[cfg(test)]
 pub(crate) mod oracle;
 pub mod params;
@@ -47,4 +51,5 @@ pub(crate) mod spans;
 pub mod suspicions;
 pub(crate) mod topology;
 pub(crate) mod unknown;
+pub(crate) mod unread_keys;
 pub(crate) mod vocabulary;

@@ -9,6 +9,6 @@ pub(crate) mod readiness;
 pub(crate) mod suspicion;
 
 pub use self::final_reads::{missing_data, refused_final_reads};
-pub use self::readiness::{Unready, readiness_event, unready_servers};
+pub use self::readiness::{Unready, crashed_nodes, readiness_event, unready_servers};
 pub use self::suspicion::{Bounds, Suspicion, Symptom};
 pub use crate::replicas::lagging_replicas;

@@ -61,6 +61,9 @@ fn downgrade_pass_without_evidence<W: Witness>(
         let why = format!("{damage}; the readable part contains no violation");
         return checked.open(why);
     }
+    if let Some(why) = checker.vacuity(&|name| checked.counted(name)) {
+        return checked.open(why.to_owned());
+    }
     let mut evidence = checker.evidence().iter();
     let Some(missing) =
         evidence.find(|evidence| evidence.observed_count(&checked) < evidence.least)

@@ -113,6 +113,12 @@ pub trait Checker: Sync {
     /// violation, whatever the system did.
     fn evidence(&self) -> &'static [Evidence];
 
+    /// Why a result with these counts could not have been a violation, despite its
+    /// [`evidence`](Self::evidence).
+    fn vacuity(&self, _counted: &dyn Fn(&str) -> Option<u64>) -> Option<&'static str> {
+        None
+    }
+
     /// A small valid history, and a change that makes it invalid. The docs show it, and tests
     /// generate random histories from its operations.
     fn example(&self) -> Example;

@@ -214,7 +214,7 @@ pub(super) fn is_probe(frame: &[u8]) -> bool {
 }
 
 /// The source and destination ports of TCP or UDP over IPv4. Only a first fragment has them.
-fn transport_ports(frame: &[u8]) -> Option<[u16; 2]> {
+pub(super) fn transport_ports(frame: &[u8]) -> Option<[u16; 2]> {
     let word = |at: usize| Some(u16::from_be_bytes(*frame.get(at..)?.first_chunk()?));
     let ip = ETHERNET_HEAD_BYTES;
     let (ether_type, fragment_offset) = (word(ip - 2)?, word(ip + 6)? & 0x1fff);

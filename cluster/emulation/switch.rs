@@ -28,7 +28,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use nix::unistd::{read, write};
 use random::Seed;
 
-use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe};
+use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe, transport_ports};
 use super::stations::MacTable;
 use crate::clock::monotonic_ns;
 use crate::journal::{self, Change};
@@ -191,7 +191,10 @@ impl Switch {
 
     fn send(&mut self, from: usize, to: usize, frame: &[u8]) {
         let link = &mut self.links[from * self.ports.len() + to];
-        link.traffic.sent += u64::from(!is_probe(&frame[VNET_HEAD_BYTES..]));
+        if !is_probe(&frame[VNET_HEAD_BYTES..]) {
+            link.traffic.sent += 1;
+            link.traffic.packets += u64::from(transport_ports(&frame[VNET_HEAD_BYTES..]).is_some());
+        }
         if link.is_passthrough() {
             self.deliver(from, to, frame);
             return;

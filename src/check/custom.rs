@@ -109,31 +109,43 @@ pub async fn run_checkers(
         let clock = Clock::start();
         let checked = match permission {
             Permission::Run => checker.check(name, history).await,
-            Permission::Skip => Checked::unknown(Reason::Coverage(format!(
+            Permission::Skip => vec![Checked::unknown(Reason::Coverage(format!(
                 "not run: pass --run-custom-checkers to execute `{}`",
                 checker.command
-            ))),
+            )))],
         };
-        properties.push(super::to_property_result(
-            name,
-            asserts.contains(name),
-            checked.convert(),
-            clock.now(),
-            history,
-        ));
+        properties.extend(checked.into_iter().map(|checked| {
+            super::to_property_result(
+                name,
+                asserts.contains(name),
+                checked.convert(),
+                clock.now(),
+                history,
+            )
+        }));
     }
     properties
 }
 
 impl CustomChecker {
-    async fn check(&self, name: &str, history: &Arc<History>) -> Checked {
-        let checked = match self.run_in_temp_dir(name, history).await {
-            Ok(checked) => checked,
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => Checked::unknown(
-                Reason::Budget(format!("the command timed out after {}", self.timeout)),
-            ),
-            Err(error) => Checked::unknown(Reason::Host(format!("the command failed: {error}"))),
-        };
+    async fn check(&self, name: &str, history: &Arc<History>) -> Vec<Checked> {
+        let all = self
+            .run_in_temp_dir(name, history)
+            .await
+            .unwrap_or_else(|error| {
+                vec![Checked::unknown(match error.kind() {
+                    io::ErrorKind::TimedOut => {
+                        Reason::Budget(format!("the command timed out after {}", self.timeout))
+                    }
+                    _ => Reason::Host(format!("the command failed: {error}")),
+                })]
+            });
+        all.into_iter()
+            .map(|checked| self.qualify(checked, history))
+            .collect()
+    }
+
+    fn qualify(&self, checked: Checked, history: &History) -> Checked {
         let checked = match (history.damage(), &checked.verdict) {
             (Some(damage), Verdict::Valid | Verdict::Invalid) => checked.open(format!(
                 "{damage}; a custom checker needs the whole history"
@@ -148,7 +160,11 @@ impl CustomChecker {
         checked.note(format!("{kind}: {}", self.command))
     }
 
-    async fn run_in_temp_dir(&self, name: &str, history: &Arc<History>) -> io::Result<Checked> {
+    async fn run_in_temp_dir(
+        &self,
+        name: &str,
+        history: &Arc<History>,
+    ) -> io::Result<Vec<Checked>> {
         let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
         let time = Duration::from_nanos(timeout);
         let dir = tempfile::tempdir()?;
@@ -188,7 +204,9 @@ impl CustomChecker {
         let output = process::run_script(&self.command, working_dir, input);
         let output = tokio::time::timeout(time, output).await??;
         let checked = interpret_output(&output, history);
-        Ok(checked.unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))))
+        Ok(vec![
+            checked.unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))),
+        ])
     }
 }
 

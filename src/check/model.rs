@@ -6,8 +6,10 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use checkers::linearizable::{Specification, Transition, check_specification};
-use checkers::{Budget, Checked, Reason, Verdict};
+use checkers::linearizable::{
+    Specification, Transition, check_specification, check_specification_further,
+};
+use checkers::{Budget, Checked, Findings, Reason, Verdict};
 use history::{Header, History};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
@@ -105,14 +107,15 @@ fn hello(name: &str, header: &Header) -> Value {
     json!({"x": "hello", "protocol": 1, "workload": workload, "params": params})
 }
 
-/// Checks a history against the model that `command` serves, as the checker `name`.
+/// Checks a history against the model that `command` serves, as the checker `name`. If one of its
+/// violations is known, there is a result for each violated function, and for an undecided rest.
 pub(super) async fn check(
     name: &str,
     command: &str,
     dir: &Path,
     history: &Arc<History>,
     limits: Limits,
-) -> io::Result<Checked> {
+) -> io::Result<Vec<Checked>> {
     let (program, input, output) = Program::start(command, dir)?;
     let request = Arc::new(Mutex::new(String::new()));
     let mut model = ModelProgram {
@@ -124,26 +127,49 @@ pub(super) async fn check(
     };
     let budget = Arc::new(Budget::new(u64::MAX, limits.bytes).on_threads(1));
     let (name, history, own) = (name.to_owned(), history.clone(), budget.clone());
-    let search = tokio::task::spawn_blocking(move || {
-        let check = |part: &History| vec![check_specification(&mut model, part, &own)];
-        parts::check_each_workload(&name, &history, check).remove(0)
+    let mut search = tokio::task::spawn_blocking(move || {
+        parts::check_each_workload(&name, &history, |part| {
+            let mut all: Vec<Findings> = Vec::new();
+            match part.header.has_known_violation(&name) {
+                true => {
+                    check_specification_further(&mut model, part, &own, |it| all.push(it.convert()))
+                }
+                false => all.push(check_specification(&mut model, part, &own).convert()),
+            }
+            if all.len() > 1 {
+                all.pop_if(|rest| rest.verdict == Verdict::Valid);
+            }
+            all
+        })
     });
-    let Ok(checked) = tokio::time::timeout(limits.time, search).await else {
-        // Dropping the program kills it, which ends a blocked read.
-        budget.cancel();
-        let request = request.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = match request.is_empty() {
-            true => "no violation found so far".to_owned(),
-            false => format!("the model had not answered {}", quote(&request)),
-        };
-        let why = format!("time limit of {:?} reached; {state}", limits.time);
-        return Ok(Checked::unknown(Reason::Budget(why)));
+    let mut all = match tokio::time::timeout(limits.time, &mut search).await {
+        Ok(all) => all?,
+        Err(_) => {
+            let state = match &**request.lock().unwrap_or_else(PoisonError::into_inner) {
+                "" => "no violation found so far".to_owned(),
+                request => format!("the model had not answered {}", quote(request)),
+            };
+            // Dropping the program kills it, which ends a blocked read.
+            budget.cancel();
+            drop(program);
+            let found = tokio::time::timeout(super::GRACE, search)
+                .await
+                .into_iter()
+                .flatten()
+                .flatten();
+            let violations = found
+                .filter(|it| it.counterexample.is_some())
+                .map(Findings::convert);
+            let why = format!("time limit of {:?} reached; {state}", limits.time);
+            return Ok(violations
+                .chain([Checked::unknown(Reason::Budget(why))])
+                .collect());
+        }
     };
-    let mut checked = checked?;
-    if let Verdict::Unknown(Reason::Bug(why)) = &mut checked.verdict
+    if let Some(Verdict::Unknown(Reason::Bug(why))) = all.last_mut().map(|it| &mut it.verdict)
         && why.starts_with(CLOSED)
     {
         *why += &format!(": {}", program.describe_exit().await);
     }
-    Ok(checked)
+    Ok(all.into_iter().map(Findings::convert).collect())
 }

@@ -1,28 +1,33 @@
 //! Gives each checker only the operations of its own workload, if a run had several.
 
-use std::collections::BTreeMap;
+use checkers::{BlindSpot, Count, Findings, Reason, Scope, Verdict};
+use history::{History, Rule, WorkloadPart};
 
-use checkers::{CheckResult, Count, Reason, Scope, Verdict, Witness};
-use history::{History, WorkloadPart};
-
-/// Whether a built-in checker examines the run as a whole, whatever its workloads.
-pub fn sees_all_workloads(checker: &str) -> bool {
-    let scope = checkers::declaration(checker).map(|declared| declared.scope);
-    ["coverage", "stats"].contains(&checker) || scope.is_some_and(|it| it != Scope::Workload)
+fn scope_of(checker: &str) -> Option<Scope> {
+    checkers::declaration(checker).map(|declared| declared.scope)
 }
 
-/// Runs a checker on each workload that lists it, or else on the first. Returns its violations, or
-/// one other result.
-pub fn check_each_workload<W: Witness>(
+/// Whether a built-in checker applies to every workload, and so ignores what operations return.
+pub fn sees_all_workloads(checker: &str) -> bool {
+    checker == "coverage" || scope_of(checker).is_some_and(|it| it != Scope::Workload)
+}
+
+/// Runs a checker on each workload that it applies to: all for one that concerns any client, those
+/// that list it, or else the first. Returns its violations, or one other result. If one of them may be
+/// known, an undecided result follows them.
+pub fn check_each_workload(
     checker: &str,
     history: &History,
-    mut check: impl FnMut(&History) -> Vec<CheckResult<W>>,
-) -> Vec<CheckResult<W>> {
+    mut check: impl FnMut(&History) -> Vec<Findings>,
+) -> Vec<Findings> {
     let mut parts = WorkloadPart::all_of(&history.header);
-    if parts.is_empty() || sees_all_workloads(checker) {
+    let is_of_each = scope_of(checker) == Some(Scope::Clients)
+        && history.header.follows(Rule::SEPARATE_WORKLOADS);
+    if parts.is_empty() || sees_all_workloads(checker) && !is_of_each {
         return check(history);
     }
-    let lists = |part: &WorkloadPart| part.checkers.iter().any(|name| name == checker);
+    let lists =
+        |part: &WorkloadPart| is_of_each || part.checkers.iter().any(|name| name == checker);
     match parts.iter().any(lists) {
         true => parts.retain(lists),
         false => parts.truncate(1),
@@ -31,43 +36,64 @@ pub fn check_each_workload<W: Witness>(
     for part in &parts {
         let (own, indices) = match part.history(history) {
             Ok(own) => own,
-            Err(error) => return vec![CheckResult::unknown(Reason::Bug(error.to_string()))],
+            Err(error) => return vec![Findings::unknown(Reason::Bug(error.to_string()))],
         };
         for mut checked in check(&own) {
-            let rows = checked
-                .counterexample
-                .iter_mut()
-                .flat_map(Witness::rows_mut);
-            rows.for_each(|row| row.event = indices[row.event]);
+            if let Some(violation) = &mut checked.counterexample {
+                violation
+                    .rows
+                    .iter_mut()
+                    .for_each(|row| row.event = indices[row.event]);
+                if is_of_each {
+                    violation.summary += &format!(", in the workload {}", part.name);
+                }
+            }
             results.push((part.name.as_str(), checked));
         }
     }
-    combine_results(results)
+    if is_of_each {
+        excuse_inapplicable(checker, &mut results);
+    }
+    combine_results(results, history.header.has_known_violation(checker))
 }
 
-fn combine_results<W>(results: Vec<(&str, CheckResult<W>)>) -> Vec<CheckResult<W>> {
-    let mut by_rank: BTreeMap<u8, Vec<CheckResult<W>>> = BTreeMap::new();
-    let (mut counts, mut notes): (Vec<Count>, _) = (Vec::new(), Vec::new());
+/// Makes it a blind spot that a property does not apply to some workloads, if it holds for another.
+fn excuse_inapplicable(checker: &str, results: &mut [(&str, Findings)]) {
+    if results.iter().any(|(_, it)| it.verdict == Verdict::Valid) {
+        for (workload, checked) in results {
+            if let Verdict::Unknown(Reason::NotApplicable(why)) = &checked.verdict {
+                let what =
+                    BlindSpot::unchecked_property(checker, &format!("in `{workload}`, {why}"));
+                *checked = Findings::valid().blind_spot(what);
+            }
+        }
+    }
+}
+
+fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec<Findings> {
+    let (mut all, mut counts, mut notes): (_, Vec<Count>, _) = (Vec::new(), Vec::new(), Vec::new());
     let is_shared = results.iter().any(|(name, _)| *name != results[0].0);
     for (workload, mut checked) in results {
-        let rank = match checked.verdict {
-            Verdict::Invalid => 0,
-            Verdict::Unknown(_) => 1,
-            Verdict::Valid => 2,
-        };
         counts.extend(checked.counts.drain(..).map(|count| match is_shared {
             true if count.of.is_none() => count.of(workload),
             _ => count,
         }));
+        checked.notes.retain(|note| !notes.contains(note));
         notes.append(&mut checked.notes);
-        by_rank.entry(rank).or_default().push(checked);
+        all.push(checked);
     }
-    let Some((rank, mut worst)) = by_rank.pop_first() else {
-        return Vec::new();
+    let rank = |checked: &Findings| match checked.verdict {
+        Verdict::Invalid => 0,
+        Verdict::Unknown(Reason::NotApplicable(_)) => 2,
+        Verdict::Unknown(_) => 1,
+        Verdict::Valid => 3,
     };
-    if rank > 0 {
-        worst.truncate(1);
+    all.sort_by_key(rank);
+    let violations = all.partition_point(|checked| rank(checked) == 0);
+    let is_undecided = keeps_undecided && all.get(violations).map(rank) == Some(1);
+    all.truncate((violations + usize::from(is_undecided)).max(1));
+    if let Some(first) = all.first_mut() {
+        (first.counts, first.notes) = (counts, notes);
     }
-    (worst[0].counts, worst[0].notes) = (counts, notes);
-    worst
+    all
 }

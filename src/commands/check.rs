@@ -418,8 +418,8 @@ fn non_checker_params(history: &History) -> Option<Vec<String>> {
     ];
     let mut names = own.map(str::to_owned).to_vec();
     names.push(history::Operations::default().to_param().0);
-    if history.header.is_of_run() && workloads::find(name).is_none() {
-        // A system's own workload may have any parameters.
+    if history.header.is_of_run() {
+        // A run's parameters were validated, and depend on its workload's settings.
         return Some(history.header.params.keys().cloned().collect());
     } else if !name.is_empty() {
         let workload = workloads::find(name)?;

@@ -33,6 +33,12 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
             let store = Store::open(&dir).map_err(usage_error)?;
             let mut search = store::read(&dir).map_err(harness_error)?;
             search.set_control(new.control);
+            let current = space
+                .base
+                .known
+                .iter()
+                .filter(|it| it.expires >= new.started.date_naive());
+            search.set_known(current.cloned().collect());
             (store, search)
         }
         None => (

@@ -64,6 +64,7 @@ pub fn merge(
         spent_ms: 0,
         is_complete: missing.is_empty(),
         is_merged: true,
+        known: None,
         missing,
         findings: Vec::new(),
         findings_opened: 0,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
 use report::night::Shard;
-use report::result::Outcome;
+use report::result::{Known, Outcome};
 use serde::{Deserialize, Serialize};
 
 /// The version of the stored format.
@@ -39,6 +39,9 @@ pub struct Search {
     pub left_out: Vec<String>,
     /// The `--control` arguments.
     pub control: Vec<String>,
+    /// The known violations when the search was last resumed. They replace those in its trials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<Vec<Known>>,
     /// The absolute path of a user-defined system.
     pub system_dir: Option<String>,
     /// The shards that a merge did not get, or got unfinished.

@@ -114,7 +114,10 @@ pub fn read(dir: &Path) -> Result<Search, String> {
     let path = dir.join(TRIALS);
     let text = fs::read(&path).map_err(error_at(&path))?;
     for trial in serde_json::Deserializer::from_slice(complete_lines(&text)).into_iter() {
-        let trial: Trial = trial.map_err(|error| format!("{}: {error}", path.display()))?;
+        let mut trial: Trial = trial.map_err(|error| format!("{}: {error}", path.display()))?;
+        if let Some(known) = &search.known {
+            trial.apply_known(known);
+        }
         search.trials.push(trial.clone());
         // A session may have been killed between writing a trial and its finding.
         let mut findings = search.findings.iter();

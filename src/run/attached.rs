@@ -229,12 +229,17 @@ pub(super) async fn detach(
             .push(format!("the Kubernetes events are missing: {why}"));
     }
     let restored = async {
+        let observers = Vec::from_iter((0..cell.workloads().len()).map(observe::service_name));
         let mut kills = Vec::new();
         for node in cluster.nodes() {
             if !cell.is_attached(node.name()) {
                 kills.push(node.kill(clients::CLIENT_SERVICE, nix::libc::SIGKILL));
             }
-            kills.push(node.kill(observe::OBSERVER, nix::libc::SIGKILL));
+            kills.extend(
+                observers
+                    .iter()
+                    .map(|name| node.kill(name, nix::libc::SIGKILL)),
+            );
         }
         // Ignore errors: each of these programs runs only on some nodes.
         join_all(kills).await;

@@ -1,37 +1,46 @@
 //! Runs a cell's `command` on its client node: once without faults, repeatedly under them, and
 //! once after recovery (`docs/own-tests.md`). All but the first execution are operations.
 
+mod files;
 mod junit;
+mod probe;
+mod script;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cluster::{Backend, Cluster, Node, ShellCommand};
+use checkers::Execution;
+use cluster::{Backend, Cluster, Network, Node, ShellCommand};
 use history::{Event, Kind, Process};
 use serde_json::json;
-use systems::quote;
+use systems::secrets::Secrets;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::junit::TestCounts;
+use self::files::ExecutionFiles;
+use self::junit::TestResults;
+pub(super) use self::probe::RecoveryProbe;
+use self::script::{OUTPUT, script};
+use super::clients::HELLO_WITHIN;
 use super::context::RunContext;
 use super::deploy;
+use super::error::StageError;
 use super::exits::describe_exit;
 use super::journal::{Abort, Journal, abort_in_stage};
+use super::observe::{self, OBSERVER, Observer};
+use super::system::RunningSystem;
 use crate::suite::UserCommand;
 
-/// The directory on the node in which an execution leaves its files.
-const OUTPUT_DIR: &str = "command";
-const OUTPUT: &str = "output.txt";
 /// The default time limit of the execution without faults.
 const BASELINE_WITHIN_NS: u64 = 600_000_000_000;
 /// The shortest time from one start to the next.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The files of this many unsuccessful executions are kept, besides the first and the last.
 const FAILURES_KEPT: u64 = 3;
-/// Longer files are cut.
-const FILE_BYTES_MAX: usize = 64 << 20;
+/// The most missing tests that are recorded for one execution.
+const MISSING_MAX: usize = 200;
+const FINAL: &str = "final";
 
 /// Executes the command, and keeps its files.
 pub(super) struct CommandRunner {
@@ -39,22 +48,33 @@ pub(super) struct CommandRunner {
     shell: ShellCommand,
     /// The run's directory.
     dir: PathBuf,
+    secrets: Secrets,
+    network: Network,
+    /// The indices of the system's nodes.
+    servers: Vec<usize>,
+    /// Each artifact pattern, until it has matched.
+    unmatched: Vec<Option<String>>,
+    baseline: TestResults,
+    probe: Option<RecoveryProbe>,
     executions: u64,
     failures: u64,
+    was_disk_full: bool,
 }
 
 /// The result of one execution.
-struct Execution {
+struct ExecutionResult {
     kind: Kind,
     /// Why it failed or has no result: one line that identifies the failure, and details.
     error: Option<String>,
-    tests: Option<TestCounts>,
+    tests: TestResults,
 }
 
 /// The executions under faults.
 pub(super) struct Repetition {
+    pub probe: Option<RecoveryProbe>,
     stop: watch::Sender<bool>,
     task: JoinSet<CommandRunner>,
+    sink: mpsc::UnboundedSender<Event>,
 }
 
 impl CommandRunner {
@@ -63,6 +83,7 @@ impl CommandRunner {
     pub async fn run_baseline(
         run: &mut RunContext,
         cluster: &Cluster,
+        system: &RunningSystem,
         journal: &mut Journal,
     ) -> Result<Option<CommandRunner>, Abort> {
         let Some(command) = run.cell.command.clone() else {
@@ -76,10 +97,16 @@ impl CommandRunner {
             execution = runner.execute(Some("baseline")) => execution,
             () = run.until_cancelled() => return Err(Abort::Interrupted),
         };
-        if let Some(error) = execution.error {
-            return Err(failed(error.replace('\n', "; ")));
-        }
         let took_ns = started.elapsed().as_nanos() as u64;
+        match execution.error.map(|error| error.replace('\n', "; ")) {
+            Some(error) if runner.was_disk_full => return Err(Abort::Failed("record", error)),
+            Some(error) => return Err(failed(error)),
+            None => runner.baseline = execution.tests,
+        }
+        runner.probe = tokio::select! {
+            probe = find_probe(run, cluster, system) => probe.map_err(abort_in_stage("clients"))?,
+            () = run.until_cancelled() => return Err(Abort::Interrupted),
+        };
         run.suite_cell = run.suite_cell.with_command_duration(took_ns);
         if let Ok(fitted) = run.suite_cell.with_drawn_plan(run.seed) {
             run.adopt_fault_times(fitted);
@@ -112,6 +139,17 @@ impl CommandRunner {
                 timeout: Duration::from_nanos(timeout_ns),
             },
             dir: run.dir.clone(),
+            secrets: run.cell.system.secrets().clone(),
+            network: cluster.network().clone(),
+            servers: run
+                .layout
+                .system_nodes()
+                .filter_map(|it| Some(cluster.node(it)?.index()))
+                .collect(),
+            unmatched: command.artifacts.iter().cloned().map(Some).collect(),
+            baseline: TestResults::default(),
+            probe: None,
+            was_disk_full: false,
             executions: 0,
             failures: 0,
         })
@@ -120,23 +158,39 @@ impl CommandRunner {
     /// Repeats the command in the background.
     pub fn repeat(mut self, sink: mpsc::UnboundedSender<Event>) -> Repetition {
         let ((stop, stopped), mut task) = (watch::channel(false), JoinSet::new());
+        let (probe, own_sink) = (self.probe.take(), sink.clone());
+        if probe.is_none() {
+            let what = "only the command shows whether the system recovered: its client has no write to probe with";
+            let _ = sink.send(Event::new(
+                0,
+                Process::observer(),
+                Kind::Info,
+                checkers::BLIND_SPOT,
+                what.into(),
+            ));
+        }
         task.spawn(async move {
-            while !*stopped.borrow() {
+            while !*stopped.borrow() && !self.was_disk_full {
                 let next = Instant::now() + INTERVAL;
-                self.execute_as_operation(&sink, None).await;
+                self.execute_as_operation(&own_sink, false).await;
                 tokio::time::sleep_until(next).await;
             }
             self
         });
-        Repetition { stop, task }
+        Repetition {
+            probe,
+            stop,
+            task,
+            sink,
+        }
     }
 
-    /// Executes the command and records that. With `keep_as`, its files are kept in any case.
-    pub async fn execute_as_operation(
+    /// Executes the command and records that. Returns whether it succeeded without some of its tests.
+    async fn execute_as_operation(
         &mut self,
         sink: &mpsc::UnboundedSender<Event>,
-        keep_as: Option<&str>,
-    ) {
+        is_final: bool,
+    ) -> bool {
         self.executions += 1;
         let number = json!(self.executions);
         // A process ends with an operation whose outcome is unknown.
@@ -144,51 +198,117 @@ impl CommandRunner {
         let event = |kind, value| Event::new(0, process.clone(), kind, checkers::EXECUTE, value);
         // Ignore failure: the recorder is gone only during teardown.
         let _ = sink.send(event(Kind::Invoke, number.clone()));
-        let execution = self.execute(keep_as).await;
-        let mut completion = match execution.kind {
-            Kind::Ok => event(Kind::Ok, json!(execution.tests)),
-            kind => event(kind, number),
-        };
-        self.failures += u64::from(execution.error.is_some());
-        completion.error = execution.error;
-        let _ = sink.send(completion);
+        let before = self.packets_sent().await;
+        let ExecutionResult { kind, error, tests } = self.execute(is_final.then_some(FINAL)).await;
+        let mut record = Execution::default();
+        (record.number, record.is_final) = (self.executions, is_final);
+        record.packets = self
+            .packets_sent()
+            .await
+            .zip(before)
+            .map(|(now, before)| now - before);
+        let failed = tests
+            .failures
+            .iter()
+            .map(|(id, message)| [&id.class, &id.name, message].map(|it| self.shorten(it)));
+        record.failed = failed.collect();
+        record.missing = tests.missing_since(&self.baseline);
+        record.missing.truncate(MISSING_MAX);
+        record.unmatched = self.unmatched.iter().flatten().cloned().collect();
+        let counts = tests
+            .has_report
+            .then(|| json!({"tests": tests.tests, "skipped": tests.skipped}));
+        let mut completion = event(
+            kind,
+            if kind == Kind::Ok {
+                json!(counts)
+            } else {
+                number
+            },
+        );
+        self.failures += u64::from(error.is_some());
+        completion.error = error;
+        let _ = (sink.send(record.to_event()), sink.send(completion));
+        kind == Kind::Ok && !record.missing.is_empty()
     }
 
-    async fn execute(&mut self, keep_as: Option<&str>) -> Execution {
+    async fn packets_sent(&self) -> Option<u64> {
+        let traffic = self.network.traffic().await.ok()??;
+        Some(
+            self.servers
+                .iter()
+                .map(|&to| traffic.at(self.node.index(), to).packets())
+                .sum(),
+        )
+    }
+
+    /// The beginning of a text. It is masked first, because a part of a secret cannot be recognized.
+    fn shorten(&self, text: &str) -> String {
+        let text = self.secrets.hide(text.to_owned());
+        format!("{:.300}", text.lines().next().unwrap_or_default())
+    }
+
+    /// Executes the command. With `keep_as`, its files are kept in any case.
+    async fn execute(&mut self, keep_as: Option<&str>) -> ExecutionResult {
         let started = Instant::now();
         let output = self.node.run(self.shell.clone()).await;
         let has_timed_out = started.elapsed() >= self.shell.timeout;
-        let mut files = self.fetch_files().await;
-        let reports = files.iter().filter(|(path, _)| path.ends_with(".xml"));
-        let tests = TestCounts::of(reports.map(|(_, content)| content.as_slice()));
-        let failed_test = tests.as_ref().and_then(TestCounts::describe_failures);
-        let (kind, mut error) = match (output, failed_test) {
-            (_, Some(failures)) => (Kind::Fail, Some(failures)),
-            (Err(_), _) if has_timed_out => {
+        self.was_disk_full |= super::host::is_disk_full(&self.dir);
+        for index in output
+            .iter()
+            .flat_map(|it| it.stdout.lines())
+            .flat_map(str::parse::<usize>)
+        {
+            self.unmatched.get_mut(index).map(Option::take);
+        }
+        let files = ExecutionFiles::list(&self.node).await;
+        let tests = files.tests().await;
+        let undecided = |why: &str| (Kind::Info, Some(why.to_owned()));
+        let (kind, mut error) = match (output, tests.failures.values().next(), &tests.unreadable) {
+            _ if self.was_disk_full => undecided("the results disk is full"),
+            (_, Some(message), _) => {
+                let [names, message] =
+                    [&tests.describe_failures(), message].map(|it| self.shorten(it));
+                (Kind::Fail, Some(format!("{names}\n{message}")))
+            }
+            (Err(_), ..) if has_timed_out => {
                 let limit = params::format_ns(self.shell.timeout.as_nanos() as u64);
-                (
-                    Kind::Info,
-                    Some(format!("it did not finish within {limit}")),
-                )
+                undecided(&format!("it did not finish within {limit}"))
             }
-            (Err(error), _) => (Kind::Info, Some(error.to_string())),
-            (Ok(output), _) if !output.succeeded() => {
-                let text = files.iter().find(|(path, _)| path == OUTPUT);
-                let text = text.map_or(output.stderr.into(), |it| String::from_utf8_lossy(&it.1));
+            (Err(error), ..) => undecided(&error.to_string()),
+            (Ok(output), ..) if !output.succeeded() => {
+                let text = self
+                    .secrets
+                    .hide(files.output().await.unwrap_or(output.stderr));
                 let last = text.lines().rfind(|line| !line.trim().is_empty());
-                let (exit, last) = (describe_exit(&output.exit), last.unwrap_or("no output"));
-                (Kind::Fail, Some(format!("{exit}\n{last:.300}")))
+                let (exit, last) = (
+                    describe_exit(&output.exit),
+                    self.shorten(last.unwrap_or("no output")),
+                );
+                (Kind::Fail, Some(format!("{exit}\n{last}")))
             }
-            _ if tests.as_ref().is_some_and(|it| it.skipped == it.tests) => {
-                (Kind::Info, Some("it ran none of its tests".to_owned()))
+            (.., Some(path)) => undecided(&format!("its report {path} is empty or malformed")),
+            // Otherwise the tests of the first execution count as missing.
+            _ if tests.has_report && tests.ran.is_empty() && self.baseline.ran.is_empty() => {
+                undecided("it ran none of its tests")
             }
             _ => (Kind::Ok, None),
         };
         let is_kept_failure = error.is_some() && self.failures < FAILURES_KEPT;
         let name = keep_as.map(str::to_owned);
-        if let Some(name) = name.or(is_kept_failure.then(|| self.executions.to_string())) {
+        if self.was_disk_full {
+            // The history and the result need the space.
+            let script = format!("rm -rf {}", script::OUTPUT_DIR);
+            let _ = self
+                .node
+                .run(ShellCommand {
+                    script,
+                    ..self.shell.clone()
+                })
+                .await;
+        } else if let Some(name) = name.or(is_kept_failure.then(|| self.executions.to_string())) {
             let relative = Path::new(report::result::ARTIFACTS).join(name);
-            let stored = store_files(&self.dir.join(&relative), &mut files);
+            let stored = files.store(&self.dir.join(&relative)).await;
             if let Some(error) = &mut error {
                 *error += &match stored {
                     Ok(()) => format!(" (see {})", relative.join(OUTPUT).display()),
@@ -196,34 +316,50 @@ impl CommandRunner {
                 };
             }
         }
-        Execution { kind, error, tests }
-    }
-
-    /// The files that the last execution left, by their paths relative to its directory.
-    async fn fetch_files(&self) -> Vec<(String, Vec<u8>)> {
-        let mut files = Vec::new();
-        for path in self.node.find("").await.unwrap_or_default() {
-            let Some(name) = path.strip_prefix(&format!("{OUTPUT_DIR}/")) else {
-                continue;
-            };
-            let mut content = Vec::new();
-            while content.len() < FILE_BYTES_MAX
-                && let Ok(chunk) = self.node.fetch_from(&path, content.len() as u64).await
-                && !chunk.is_empty()
-            {
-                content.extend_from_slice(&chunk);
-            }
-            files.push((name.to_owned(), content));
-        }
-        files
+        ExecutionResult { kind, error, tests }
     }
 }
 
 impl Repetition {
-    /// Waits for the current execution, and starts no further one.
-    pub async fn finish(mut self) -> Option<CommandRunner> {
+    /// Waits for the current execution. On a cluster that `is_ready`, executes the command once more,
+    /// and again for up to `settle` while it skips tests.
+    pub async fn finish(mut self, run: &RunContext, is_ready: bool, journal: &mut Journal) {
         self.stop.send_replace(true);
-        self.task.join_next().await?.ok()
+        let Some(Ok(mut runner)) = self.task.join_next().await else {
+            return journal.record_failure("drive", "the command's task panicked".to_owned());
+        };
+        let deadline = Instant::now() + Duration::from_nanos(run.cell.settle);
+        while is_ready
+            && !runner.was_disk_full
+            && runner.execute_as_operation(&self.sink, true).await
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(5 * INTERVAL).await;
+        }
+        if runner.was_disk_full {
+            let why = format!(
+                "the disk of {} filled up while the command ran",
+                run.dir.display()
+            );
+            journal.record_failure("record", why);
+        }
+    }
+}
+
+/// Starts the system's client beside the first server, where its packets are not the command's.
+async fn find_probe(
+    run: &RunContext,
+    cluster: &Cluster,
+    system: &RunningSystem,
+) -> Result<Option<RecoveryProbe>, StageError> {
+    let node = deploy::find_node(cluster, &run.layout.servers[0])?;
+    let mut spec =
+        deploy::shell_service(OBSERVER, &system.client_script, run.cell.system.secrets());
+    spec.name = observe::service_name(1);
+    let port = deploy::server_template_vars(node).port(0);
+    match Observer::start(node, spec, vec![system.hello.clone()], port, HELLO_WITHIN).await {
+        Ok(client) => Ok(RecoveryProbe::find(client, run.layout.servers.clone()).await),
+        Err(error) => Err(deploy::client_error(node, OBSERVER, error).await),
     }
 }
 
@@ -240,36 +376,4 @@ fn working_dir(run: &RunContext, it: &UserCommand, cluster: &Cluster) -> Result<
     )?;
     let copy = run.dir.join(run.cell.system_dir()).canonicalize();
     Ok(cluster.seen(&copy.unwrap_or_default()).join(relative))
-}
-
-/// The script of one execution. It copies the artifacts that the execution wrote.
-fn script(command: &UserCommand, dir: &Path) -> String {
-    let (dir, run) = (quote(&dir.to_string_lossy()), quote(&command.run));
-    let patterns = Vec::from_iter(command.artifacts.iter().map(|it| quote(it))).join(" ");
-    format!(
-        r#"out="$PWD/{OUTPUT_DIR}" started="$PWD/command.started"
-rm -rf "$out"; mkdir "$out"; : >"$started"
-export SCHISM_ARTIFACTS="$out" PYTEST_ADDOPTS='--junitxml=$SCHISM_ARTIFACTS/junit.xml'
-cd {dir}
-status=0
-/bin/sh -c {run} </dev/null >"$out/{OUTPUT}" 2>&1 || status=$?
-IFS=
-for pattern in {patterns}; do
-    for path in ./$pattern; do
-        [ ! -e "$path" ] || find "$path" -type f -exec sh -c \
-            '[ "$1" -ot "$3" ] || {{ mkdir -p "$2/${{1%/*}}" && cp "$1" "$2/$1"; }}' \
-            sh {{}} "$out/files" "$started" \; || true
-    done
-done
-exit $status"#
-    )
-}
-
-fn store_files(dir: &Path, files: &mut Vec<(String, Vec<u8>)>) -> std::io::Result<()> {
-    for (name, content) in files.drain(..) {
-        let path = dir.join(name);
-        std::fs::create_dir_all(path.parent().unwrap_or(dir))?;
-        std::fs::write(path, content)?;
-    }
-    Ok(())
 }

@@ -36,22 +36,22 @@ async fn start_clients(
     let (to_driver, incoming) = mpsc::channel(256);
     let (workloads, by_client) = (run.cell.workloads(), run.cell.workload_by_client());
     let (mut links, mut launchers) = (Vec::new(), BTreeMap::new());
-    for (index, name) in run.layout.clients.iter().enumerate() {
+    let hellos = deploy::hello_of_each_workload(&run.cell, &system.hello);
+    // All packets from the node of a command must be its own.
+    for (index, name) in run
+        .layout
+        .clients
+        .iter()
+        .enumerate()
+        .filter(|_| run.cell.command.is_none())
+    {
         let node = deploy::find_node(cluster, name)?;
         let CellWorkload { workload, params } = &workloads[by_client[index]];
-        let mut hello = Hello {
+        let hello = Hello {
             seed: run.stream_seed(name),
-            ..system.hello.clone()
+            ..hellos[by_client[index]].clone()
         };
-        let is_first = by_client[index] == 0;
-        if !is_first {
-            // Keep what the deployment added, such as the key prefix of an attached cluster.
-            let first = run.cell.workload.header_params(&run.cell.workload_params);
-            hello.params.retain(|name, _| !first.contains_key(name));
-            hello.params.extend(workload.header_params(params));
-            (hello.workload, hello.vault) = (workload.name().to_owned(), None);
-        }
-        let has_holder = run.layout.vault && is_first;
+        let has_holder = run.layout.vault && by_client[index] == 0;
         let functions = workload.functions(params).into_iter();
         let mut launcher = clients::ClientLauncher::new(
             client_spec(run, cluster, &system.client_script, has_holder)?,

@@ -83,6 +83,8 @@ pub struct Driver {
     names: Vec<FunctionNames>,
     /// Notified when the generator has a new operation, although no event has occurred.
     wake: Arc<Notify>,
+    /// The number of nemesis events so far.
+    fault_events: Arc<AtomicU64>,
     event: Event,
     stats: DriveStats,
 }
@@ -152,14 +154,20 @@ impl Driver {
             ok: setup.ok,
             names: vec![FunctionNames::default(); clients],
             wake: Arc::default(),
+            fault_events: Arc::default(),
             event: Event::new(0, Process::Number(0), Kind::Info, "", Value::Null),
             stats: DriveStats::default(),
         }
     }
 
-    /// Sets [`Driver::names`] and [`Driver::wake`].
-    pub fn connect_workloads(&mut self, names: Vec<FunctionNames>, wake: Arc<Notify>) {
-        (self.names, self.wake) = (names, wake);
+    /// Sets [`Driver::names`], [`Driver::wake`] and [`Driver::fault_events`].
+    pub fn connect_workloads(
+        &mut self,
+        names: Vec<FunctionNames>,
+        wake: Arc<Notify>,
+        fault_events: Arc<AtomicU64>,
+    ) {
+        (self.names, self.wake, self.fault_events) = (names, wake, fault_events);
     }
 
     /// Runs a generator until it finishes or the run is cancelled, and waits for the open
@@ -373,7 +381,7 @@ impl Driver {
             thread: index as u64,
             node: node.map(Cow::from),
             f: Cow::Borrowed(self.names[client].for_client(f)),
-            key: Cow::Borrowed(&open.op.key),
+            key: self.names[client].keys.for_client(&open.op.key),
             value: Cow::Borrowed(&open.op.value),
             timeout_ms: self.op_timeout / 1_000_000,
         };
@@ -468,6 +476,9 @@ impl Driver {
             None => {}
         }
         self.recorder.record(&mut event);
+        if event.process == Process::nemesis() {
+            self.fault_events.fetch_add(1, Ordering::Relaxed);
+        }
         if event.kind == Kind::Ok && matches!(event.process, Process::Number(_)) {
             self.count_success();
         }

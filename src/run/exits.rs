@@ -8,7 +8,7 @@ use history::{Event, Kind, Process};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::deploy::{HELPERS, Programs};
+use super::deploy::{Programs, is_helper};
 use super::error::StageError;
 use super::supervisor::Supervisor;
 
@@ -188,7 +188,7 @@ impl Exits {
 
 /// Whether the exited service belongs to the harness, and so may exit at any time.
 fn is_harness_service(exited: &ExitRecord) -> bool {
-    HELPERS.contains(&exited.service.as_str())
+    is_helper(&exited.service)
 }
 
 pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {

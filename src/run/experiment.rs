@@ -73,9 +73,18 @@ impl Experiment<'_> {
         self.clock.now()
     }
 
+    /// Whether a suspicion is confirmed, and the cell does not list it as known.
+    pub fn is_new_violation(&self, suspicion: &Suspicion) -> bool {
+        let is_known = self.run.cell.known.iter().any(|known| {
+            let found = suspicion.fingerprint(known.property());
+            found.is_some_and(|it| known.covers_fingerprint(&it))
+        });
+        suspicion.violation.is_some() && !is_known
+    }
+
     /// Whether a suspicion is open, and none has already decided the run. Explains a long wait once.
     pub fn is_undecided(&self, suspicions: &[Suspicion]) -> bool {
-        let is_final = |one: &Suspicion| one.violation.is_some() && !one.is_open;
+        let is_final = |one: &Suspicion| self.is_new_violation(one) && !one.is_open;
         let open = suspicions.iter().find(|one| one.is_open);
         let open = open.filter(|_| !suspicions.iter().any(is_final));
         if let Some(open) = open.filter(|_| self.elapsed_ns() > EXPLAIN_AFTER_NS) {

@@ -38,11 +38,7 @@ impl FailFast {
     /// Selects the asserted checkers of a cell that expects no violation. Properties in `known`
     /// never stop a run, because stopping could hide a new violation.
     pub fn new(cell: &Cell, path: &Path) -> FailFast {
-        let is_known = |name: &str| {
-            let known = cell.known.iter();
-            let mut properties = known.filter_map(|known| known.fingerprint.split(':').next());
-            properties.any(|property| property == name)
-        };
+        let is_known = |name: &str| cell.known.iter().any(|known| known.property() == name);
         let expects_none = matches!(cell.expect, None | Some(Expect::Valid));
         // A required log line may appear late in the run.
         let needs_the_end = cell.checker_params.contains_key(log_pattern::MUST);
@@ -126,7 +122,8 @@ fn first_violation(
         Err(_) => return Ok(None),
     };
     let is_violated = |checker: &&&dyn Checker| {
-        let check = |part: &history::History| vec![checkers::run(**checker, part, budget)];
+        let check =
+            |part: &history::History| vec![checkers::findings_beside(**checker, &[], part, budget)];
         let results = check::parts::check_each_workload(checker.name(), &history, check);
         results.iter().any(|it| it.verdict == Verdict::Invalid)
     };

@@ -5,8 +5,11 @@
 //! in the order of the requests. So the driver never waits for the program, and a missing answer
 //! shows that it hangs.
 
+mod keys;
+
 use std::collections::VecDeque;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,14 +23,16 @@ use workloads::Setup;
 use workloads::generator::{Context, Generator, Invocation, Next, Outcome, RECONFIGURE, Update};
 use workloads::random::Seed;
 
+use self::keys::UsedKeys;
 use crate::check::process::{LINE_BYTES_MAX, Program, quote};
 use crate::run::clients::HELLO_WITHIN;
 use crate::suite::CellWorkload;
 
 /// How long a running program may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How many of the latest keys get final reads.
-const FINAL_KEYS_MAX: usize = 100;
+/// The functions of a register. A `write` would erase the evidence that a fault lost the key's value.
+const READ: &str = "read";
+const WRITE: &str = "write";
 
 #[derive(Deserialize)]
 #[serde(
@@ -49,6 +54,9 @@ enum Thread {
     /// Waiting for the program or for a client.
     Busy,
     Ready(Invocation),
+    /// This write waits for a read of its key, which the program does not see.
+    ReadingBefore(Invocation),
+    ReadyAfterRead(Invocation),
     /// Asked to wait for this many nanoseconds.
     Waiting(u64),
     WaitingUntil(u64),
@@ -60,9 +68,7 @@ struct State {
     threads: Vec<Thread>,
     /// The thread and the text of each unanswered request.
     asked: VecDeque<(usize, String)>,
-    /// The distinct keys so far, least recently used first.
-    keys: VecDeque<Value>,
-    has_dropped_keys: bool,
+    keys: UsedKeys,
 }
 
 /// The generator that a program drives. Clones share the program.
@@ -70,7 +76,10 @@ struct State {
 struct ProgramOps {
     state: Arc<Mutex<State>>,
     requests: mpsc::UnboundedSender<String>,
-    proposed: usize,
+    /// The thread of the last proposal, and whether that is a read before its write.
+    proposed: (usize, bool),
+    /// The argument of the final `read`, if the workload has one and checks it.
+    read_back: Option<Value>,
 }
 
 /// A running generator program. Dropping it kills the program.
@@ -109,13 +118,13 @@ impl GeneratorProgram {
         let state = State {
             threads: (0..setup.threads).map(|_| Thread::Busy).collect(),
             asked: VecDeque::new(),
-            keys: VecDeque::new(),
-            has_dropped_keys: false,
+            keys: UsedKeys::default(),
         };
         let ops = ProgramOps {
             state: Arc::new(Mutex::new(state)),
             requests,
-            proposed: 0,
+            proposed: (0, false),
+            read_back: final_read_argument(workload, setup),
         };
         let seed = Seed::new(setup.seed).named(name);
         ops.send(&json!({
@@ -176,11 +185,27 @@ impl GeneratorProgram {
         self.ops.state().asked.is_empty() && self.failure.borrow().is_none()
     }
 
-    /// The keys of the latest operations, and whether there were others before.
-    pub fn latest_keys(&self) -> (Vec<Value>, bool) {
-        let state = self.ops.state();
-        (state.keys.iter().cloned().collect(), state.has_dropped_keys)
+    /// Makes the generator read a key before it first overwrites it after a nemesis event.
+    pub fn follow_faults(&self, fault_events: Arc<AtomicU64>) {
+        self.ops.state().keys.fault_events = fault_events;
     }
+
+    /// Every key that the program has used.
+    pub fn used_keys(&self) -> Vec<Value> {
+        self.ops.state().keys.in_order()
+    }
+}
+
+fn final_read_argument(one: &CellWorkload, setup: &Setup) -> Option<Value> {
+    let mut reads = one.workload.final_reads_of(&[Value::Null], setup)?;
+    let context = Context::new(1);
+    while let Next::Op { op, .. } = reads.next(&context) {
+        if op.f == READ {
+            return one.declaration().operations.reads_back.then_some(op.value);
+        }
+        reads.accept();
+    }
+    None
 }
 
 /// The reason for a failure; `None` stands for the program's exit.
@@ -302,9 +327,16 @@ impl Generator for ProgramOps {
             match &state.threads[thread] {
                 Thread::WaitingUntil(end) if *end > context.time => until = until.min(*end),
                 Thread::WaitingUntil(_) => self.ask(&mut state, thread, context.time, &Value::Null),
-                Thread::Ready(op) if context.free.contains(thread) => {
-                    self.proposed = thread;
-                    let (at, op) = (context.time, op.clone());
+                Thread::Ready(op) | Thread::ReadyAfterRead(op) if context.free.contains(thread) => {
+                    let is_unread = matches!(state.threads[thread], Thread::Ready(_))
+                        && op.f == WRITE
+                        && state.keys.is_at_risk(&op.key);
+                    let (at, mut op) = (context.time, op.clone());
+                    let read = self.read_back.as_ref().filter(|_| is_unread);
+                    self.proposed = (thread, read.is_some());
+                    if let Some(argument) = read {
+                        (op.f, op.value) = (READ, argument.clone());
+                    }
                     return Next::Op { at, op };
                 }
                 _ => {}
@@ -317,17 +349,13 @@ impl Generator for ProgramOps {
     }
 
     fn accept(&mut self) {
-        let mut state = self.state();
-        let Thread::Ready(op) = std::mem::replace(&mut state.threads[self.proposed], Thread::Busy)
-        else {
-            return;
-        };
-        if let Some(at) = state.keys.iter().rposition(|key| *key == op.key) {
-            state.keys.remove(at);
-        } else if state.keys.len() == FINAL_KEYS_MAX {
-            state.has_dropped_keys = state.keys.pop_front().is_some();
+        let (mut state, (thread, is_read)) = (self.state(), self.proposed);
+        if let Thread::Ready(op) = std::mem::replace(&mut state.threads[thread], Thread::Busy) {
+            state.keys.record_use(&op.key, false);
+            if is_read {
+                state.threads[thread] = Thread::ReadingBefore(op);
+            }
         }
-        state.keys.push_back(op.key);
     }
 
     fn update(&mut self, update: &Update<'_>) {
@@ -341,10 +369,18 @@ impl Generator for ProgramOps {
             }
             Outcome::Invoked | Outcome::Unasked => return,
         };
+        let mut state = self.state();
+        state
+            .keys
+            .record_use(update.key, update.outcome == Outcome::Ok);
+        if let Thread::ReadingBefore(write) = &state.threads[update.thread] {
+            state.threads[update.thread] = Thread::ReadyAfterRead(write.clone());
+            return;
+        }
         let last = json!({
             "type": kind, "f": update.f, "key": update.key, "value": update.value,
             "error": update.error,
         });
-        self.ask(&mut self.state(), update.thread, update.time, &last);
+        self.ask(&mut state, update.thread, update.time, &last);
     }
 }

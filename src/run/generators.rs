@@ -1,6 +1,7 @@
 //! The generators of a run's workloads, built-in or driven by programs.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use futures_util::future::select_all;
 use tokio::sync::Notify;
@@ -16,6 +17,8 @@ pub(super) struct Generators {
     programs: Vec<Option<GeneratorProgram>>,
     /// Notified when a program has a new operation.
     pub wake: Arc<Notify>,
+    /// The number of nemesis events so far, which the driver counts.
+    pub fault_events: Arc<AtomicU64>,
 }
 
 fn setup_of(run: &RunContext, workload: &CellWorkload) -> Setup {
@@ -40,7 +43,15 @@ impl Generators {
                 None => None,
             });
         }
-        Ok(Generators { programs, wake })
+        let fault_events = Arc::default();
+        for program in programs.iter().flatten() {
+            program.follow_faults(Arc::clone(&fault_events));
+        }
+        Ok(Generators {
+            programs,
+            wake,
+            fault_events,
+        })
     }
 
     /// The generator that runs until the time limit.
@@ -57,7 +68,7 @@ impl Generators {
     /// The generator that runs after healing, if any workload has one.
     pub fn final_reads(&self, run: &RunContext) -> Option<Box<dyn Generator>> {
         self.combine(run, |one, setup, program| match program {
-            Some(program) => one.workload.final_reads_of(&program.latest_keys().0, setup),
+            Some(program) => one.workload.final_reads_of(&program.used_keys(), setup),
             None => one.workload.final_generator(&one.params, setup),
         })
     }
@@ -65,14 +76,6 @@ impl Generators {
     /// The request that shows whether the system has recovered, if the first workload has one.
     pub fn recovery_probe(&self, run: &RunContext) -> Option<Box<dyn Generator>> {
         self.combine(run, |one, _, _| one.workload.recovery_probe(&one.params))
-    }
-
-    /// The workloads whose programs used more keys than the final reads cover.
-    pub fn partly_read_workloads(&self, run: &RunContext) -> Vec<&'static str> {
-        let all = run.cell.workloads().into_iter().zip(&self.programs);
-        all.filter(|(_, program)| program.as_ref().is_some_and(|it| it.latest_keys().1))
-            .map(|(one, _)| one.name())
-            .collect()
     }
 
     /// Waits until a program fails, and describes the failure.

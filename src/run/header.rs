@@ -15,6 +15,8 @@ use crate::suite::{Cell, CellWorkload, Expect};
 
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
+/// A higher `min-ok` applies only to the first workload, like its plain parameters.
+const FURTHER_MIN_OK: u64 = 20;
 
 pub(super) fn history_header(
     run: &RunContext,
@@ -28,7 +30,8 @@ pub(super) fn history_header(
     header.system = Some(format!("{} {version}", cell.system.name()));
     header.nodes.clone_from(&run.layout.servers);
     header.asserts = Some(cell.asserts.clone());
-    let mut map = cell.workload.header_params(params);
+    header.set_known_violations(&Vec::from_iter(cell.known.iter().map(|it| it.property())));
+    let mut map = cell.workload_header_params(&cell.workloads()[0]);
     let timing = cell.system_timing();
     let election_ms = timing.election_timeout.map(|ns| ns / 1_000_000);
     let lease_ms = map.get("ttl_ms").and_then(Value::as_u64);
@@ -100,7 +103,11 @@ pub(super) fn history_header(
 
 /// Each workload's checkers, and the parameters that they would have if it ran alone.
 fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
-    let of_first = cell.workload.header_params(&cell.workload_params);
+    let of_first = cell.workload_header_params(&cell.workloads()[0]);
+    let election_ms = cell
+        .system_timing()
+        .election_timeout
+        .map(|ns| ns / 1_000_000);
     let part = |one: &CellWorkload| {
         let (mut part, name) = (WorkloadPart::default(), one.name());
         let model = cell.custom_checkers.contains_key(name).then_some(name);
@@ -111,14 +118,23 @@ fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
                 .keys()
                 .map(|it| (it.clone(), Value::Null))
                 .collect();
-            part.params.extend(one.workload.header_params(&one.params));
+            part.params
+                .insert("bound_ms".to_owned(), json!(election_ms.map(|ms| 2 * ms)));
+            part.params.extend(cell.workload_header_params(one));
             let functions = function_semantics_overrides(one.workload, &one.params);
             part.params.insert(FUNCTIONS.to_owned(), functions.into());
             part.params
-                .extend([one.declaration().operations.to_param()]);
-            part.params
                 .retain(|name, _| !cell.checker_params.contains_key(name));
+            part.params
+                .insert("min_ok".to_owned(), json!(cell.min_ok.min(FURTHER_MIN_OK)));
+            part.params
+                .insert("min_ok_during_faults".to_owned(), Value::Null);
         }
+        part.params
+            .extend([one.declaration().operations.to_param()]);
+        // These are required of the run as a whole.
+        part.params
+            .extend(["required", "min_values_read"].map(|it| (it.to_owned(), Value::Null)));
         part
     };
     cell.workloads().iter().map(part).collect()

@@ -385,7 +385,7 @@ impl HarnessMonitor {
 }
 
 /// Whether the file system has almost no space for this user. False if that is unknown.
-fn is_disk_full(dir: &Path) -> bool {
+pub(super) fn is_disk_full(dir: &Path) -> bool {
     let Ok(disk) = statvfs(dir) else { return false };
     let free = if geteuid().is_root() {
         disk.blocks_free()

@@ -205,7 +205,7 @@ fn report_node_event(node: &str, event: NodeEventKind) -> Result<(), Abort> {
         }
         NodeEventKind::ServiceExit { service, exit, .. }
             if !service.starts_with(session::SERVICE_PREFIX)
-                && !super::deploy::HELPERS.contains(&service.as_str()) =>
+                && !super::deploy::is_helper(&service) =>
         {
             output::eprintln(format_args!(
                 "{node}: {service} exited ({})",

@@ -146,7 +146,7 @@ async fn test_system(
     journal: &mut Journal,
 ) -> Result<(Collected, Result<(), Abort>), Abort> {
     let system = system::start(run, testbed, journal).await?;
-    let command = CommandRunner::run_baseline(run, &testbed.cluster, journal).await?;
+    let command = CommandRunner::run_baseline(run, &testbed.cluster, &system, journal).await?;
     let generators = Generators::start(run).await;
     let generators = generators.map_err(abort_in_stage("clients"))?;
     let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;

@@ -30,6 +30,8 @@ pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 const RESPONSE_WITHIN: Duration = Duration::from_millis(500);
 /// The service name of the client process on a server node.
 pub const OBSERVER: &str = "observer";
+/// The beginning of the service names of further client processes there, which share its log.
+pub const FURTHER_OBSERVER: &str = "schism-observer-";
 /// The client function that reports readiness and the leader.
 pub const STATUS: &str = "status";
 
@@ -63,31 +65,44 @@ impl StatusError {
     }
 }
 
-/// The system's client on one server node.
+/// The service name of a server's client process with this index.
+pub fn service_name(index: usize) -> String {
+    match index {
+        0 => OBSERVER.to_owned(),
+        _ => format!("{FURTHER_OBSERVER}{index}"),
+    }
+}
+
+/// The system's client on one server node. A client prepares, reads and compares the data of the
+/// workload in its handshake, so there is a process for each. The first reports the leader.
 pub struct Observer {
     node: Node,
-    spec: ServiceSpec,
-    hello: Hello,
     port: SocketAddr,
-    session: ClientSession,
+    processes: Vec<(ServiceSpec, Hello, ClientSession)>,
+    has_exited: bool,
 }
 
 impl Observer {
-    /// Starts the client on a node. `port` is the server's client address.
+    /// Starts the client on a node, once for each handshake. `port` is the server's client address.
     pub async fn start(
         node: &Node,
-        spec: ServiceSpec,
-        hello: Hello,
+        mut spec: ServiceSpec,
+        hellos: Vec<Hello>,
         port: SocketAddr,
         within: Duration,
     ) -> Result<Observer, ClientError> {
-        let session = ClientSession::new(start_and_handshake(node, &spec, &hello, within).await?);
+        let mut processes = Vec::new();
+        for hello in hellos {
+            let session =
+                ClientSession::new(start_and_handshake(node, &spec, &hello, within).await?);
+            processes.push((spec.clone(), hello, session));
+            spec.name = service_name(processes.len());
+        }
         Ok(Observer {
             node: node.clone(),
-            spec,
-            hello,
             port,
-            session,
+            processes,
+            has_exited: false,
         })
     }
 
@@ -97,13 +112,23 @@ impl Observer {
         node: Node,
         within: Duration,
     ) -> impl Future<Output = Result<Observer, ClientError>> + use<> {
-        let (spec, mut hello) = (self.spec.clone(), self.hello.clone());
-        let port = SocketAddr::new(node.addr(), self.port.port());
-        hello.nodes.push(NodeAddr {
-            id: node.name().to_owned(),
-            addr: port.to_string(),
-        });
-        async move { Observer::start(&node, spec, hello, port, within).await }
+        let (spec, port) = (
+            self.processes[0].0.clone(),
+            SocketAddr::new(node.addr(), self.port.port()),
+        );
+        let mut hellos = Vec::from_iter(self.processes.iter().map(|it| it.1.clone()));
+        for hello in &mut hellos {
+            hello.nodes.push(NodeAddr {
+                id: node.name().to_owned(),
+                addr: port.to_string(),
+            });
+        }
+        async move { Observer::start(&node, spec, hellos, port, within).await }
+    }
+
+    /// Whether the last [`Observer::call`] found its process gone.
+    pub fn has_exited(&self) -> bool {
+        self.has_exited
     }
 
     pub fn node(&self) -> &Node {
@@ -111,32 +136,36 @@ impl Observer {
     }
 
     pub fn supports_status(&self) -> bool {
-        self.session.supports(STATUS)
+        self.supports(STATUS)
     }
 
     pub fn supports(&self, function: &str) -> bool {
-        self.session.supports(function)
+        self.processes[0].2.supports(function)
     }
 
-    /// Performs an operation of the workload.
+    /// Performs an operation of the workload with this index.
     pub async fn call(
         &mut self,
+        workload: usize,
         request: &Request<'_>,
         within: Duration,
     ) -> Result<Response, CallError> {
-        self.session.call(request, within).await
+        let response = self.processes[workload].2.call(request, within).await;
+        self.has_exited = response == Err(CallError::Ended);
+        response
     }
 
-    /// Checks that the server is ready for clients.
+    /// Checks that the server is ready for the clients of every workload.
     pub async fn check_ready(&mut self, within: Duration) -> Result<(), StatusError> {
         if self.supports_status() {
-            let status = self.status(true, within).await?;
-            return match status.node.ready {
-                Some(false) => Err(StatusError::Refused(
-                    "the server reports that it is not ready".to_owned(),
-                )),
-                _ => Ok(()),
-            };
+            for workload in 0..self.processes.len() {
+                if self.status_for(workload, true, within).await?.node.ready == Some(false) {
+                    return Err(StatusError::Refused(
+                        "the server reports that it is not ready".to_owned(),
+                    ));
+                }
+            }
+            return Ok(());
         }
         match self.port.port() {
             0 => Ok(()),
@@ -150,6 +179,16 @@ impl Observer {
         ready: bool,
         within: Duration,
     ) -> Result<StatusReport, StatusError> {
+        self.status_for(0, ready, within).await
+    }
+
+    async fn status_for(
+        &mut self,
+        workload: usize,
+        ready: bool,
+        within: Duration,
+    ) -> Result<StatusReport, StatusError> {
+        let (spec, hello, session) = &mut self.processes[workload];
         let request = Request {
             thread: 0,
             node: Some(self.node.name()),
@@ -162,15 +201,14 @@ impl Observer {
             },
             timeout: within,
         };
-        match self.session.call(&request, within).await {
+        match session.call(&request, within).await {
             Ok(Response::Ok(value)) => StatusReport::parse(value)
                 .map_err(|error| StatusError::Malformed(error.to_string())),
             Ok(Response::Fail(why) | Response::Info(why)) => Err(StatusError::Refused(why)),
             Err(CallError::Ended) => {
                 // The kernel may have killed the client. Start another for the next request.
-                let greeted =
-                    start_and_handshake(&self.node, &self.spec, &self.hello, within).await?;
-                self.session = ClientSession::new(greeted);
+                let greeted = start_and_handshake(&self.node, spec, hello, within).await?;
+                *session = ClientSession::new(greeted);
                 Err(CallError::Ended.into())
             }
             Err(error) => Err(error.into()),

@@ -151,12 +151,21 @@ impl<'a> Recording<'a> {
                 .then(|| LockInterceptor::boxed(&header, shared.state.holders.clone())),
             ok: shared.ok.clone(),
         });
-        let (workloads, by_client) = (run.cell.workloads(), run.cell.workload_by_client());
-        let names = by_client.into_iter().map(|index| drive::FunctionNames {
-            qualifier: (index > 0).then(|| workloads[index].name()),
-            sent_as: workloads[index].declaration().sent_as,
-        });
-        driver.connect_workloads(names.collect(), generators.wake.clone());
+        let all = drive::FunctionNames::of_each_workload(&run.cell);
+        let moved = all.iter().zip(run.cell.workload_names());
+        journal
+            .notes
+            .extend(moved.filter_map(|(it, name)| it.keys.describe(name)));
+        let names = run
+            .cell
+            .workload_by_client()
+            .into_iter()
+            .map(|index| all[index].clone());
+        driver.connect_workloads(
+            names.collect(),
+            generators.wake.clone(),
+            generators.fault_events.clone(),
+        );
         Ok(Recording {
             driver,
             generators,

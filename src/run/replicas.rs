@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use super::client_session::{Request, Response};
 use super::context::RunContext;
-use super::drive::Driver;
+use super::drive::{Driver, FunctionNames};
 use super::experiment::Experiment;
 use super::live_system::LiveSystem;
 use super::observe::Observer;
@@ -60,13 +60,33 @@ struct Reading {
 
 type Readings = BTreeMap<String, Reading>;
 
-/// Reads the members that are not `down` until they can be compared, or one is shown to be stuck.
+/// Reads each workload's data on the members that are not `down`, until they can be compared or one is
+/// shown to be stuck.
 pub(super) async fn read_replicas(
     run: &RunContext,
     driver: &mut Driver,
     system: &LiveSystem,
     down: &[String],
 ) {
+    for (index, names) in FunctionNames::of_each_workload(&run.cell)
+        .iter()
+        .enumerate()
+    {
+        read_workload(run, driver, system, down, (index, names)).await;
+    }
+}
+
+async fn read_workload(
+    run: &RunContext,
+    driver: &mut Driver,
+    system: &LiveSystem,
+    down: &[String],
+    (workload, names): (usize, &FunctionNames),
+) {
+    let qualify = |event| Event {
+        f: names.for_history(REPLICA_STATE).into_owned(),
+        ..event
+    };
     let (absent, members): (Vec<_>, Vec<_>) =
         (system.member_observers().into_iter()).partition(|(node, _)| down.contains(node));
     // A cell may assert the checker although its client lacks the function.
@@ -76,12 +96,14 @@ pub(super) async fn read_replicas(
         return;
     }
     for (node, _) in &absent {
-        driver.record_external_event(event(node, Value::Null).with_error("down"));
+        driver.record_external_event(qualify(event(node, Value::Null).with_error("down")));
     }
     let (experiment, mut readings) = (Experiment::start(run), Readings::new());
     loop {
         let asked_ns = experiment.elapsed_ns();
-        let requests = members.iter().map(|(node, observer)| ask(node, observer));
+        let requests = members
+            .iter()
+            .map(|(node, observer)| ask(node, observer, workload));
         let answers = driver.record_events_until(join_all(requests)).await;
         for ((node, _), answer) in members.iter().zip(answers) {
             let same = readings.get(node).filter(|last| last.answer == answer);
@@ -96,17 +118,22 @@ pub(super) async fn read_replicas(
             return;
         }
         for event in to_events(&readings) {
-            driver.record_external_event(event);
+            driver.record_external_event(qualify(event));
         }
         driver.flush_history();
-        let continues = experiment.continues(lagging_replicas);
+        let continues = experiment
+            .continues(|history| history::each_workload(history, |_, own| lagging_replicas(own)));
         if are_comparable(&readings) || !driver.record_events_until(continues).await {
             return;
         }
     }
 }
 
-async fn ask(node: &str, observer: &Mutex<Observer>) -> Result<Option<ReplicaState>, String> {
+async fn ask(
+    node: &str,
+    observer: &Mutex<Observer>,
+    workload: usize,
+) -> Result<Option<ReplicaState>, String> {
     let request = Request {
         thread: 0,
         node: Some(node),
@@ -116,7 +143,10 @@ async fn ask(node: &str, observer: &Mutex<Observer>) -> Result<Option<ReplicaSta
         timeout: TIMEOUT,
     };
     let mut observer = observer.lock().await;
-    match observer.call(&request, TIMEOUT + RESPONSE_SLACK).await {
+    match observer
+        .call(workload, &request, TIMEOUT + RESPONSE_SLACK)
+        .await
+    {
         Ok(Response::Ok(result)) => ReplicaState::parse(result),
         Ok(Response::Fail(error) | Response::Info(error)) => Err(error),
         Err(error) => Err(error.to_string()),

@@ -10,7 +10,7 @@ use history::clock::Clock;
 use policy::{Observation, Recovery};
 use workloads::generator::Generator;
 
-use super::command::Repetition;
+use super::command::{RecoveryProbe, Repetition};
 use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::Driver;
@@ -39,7 +39,7 @@ pub(super) async fn settle_and_read(
     recording: &mut Recording<'_>,
     observers: &Observers,
     healed: &Healed,
-    command: Option<Repetition>,
+    mut command: Option<Repetition>,
     journal: &mut Journal,
 ) {
     let Recording {
@@ -55,32 +55,33 @@ pub(super) async fn settle_and_read(
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
     let is_decided = journal.stopped_by.is_some();
-    let recovery = match run.has_quorum_without(&healed.events.down) {
+    let probe = command.as_mut().and_then(|it| it.probe.as_mut());
+    let (recovery, unready) = match run.has_quorum_without(&healed.events.down) {
         true => tokio::select! {
-            recovery = await_recovery(run, driver, (shared, observers), application.as_ref(), healed, is_decided) => recovery,
-            () = run.until_cancelled() => Recovery::Failed("the run was interrupted".to_owned()),
+            recovery = await_recovery(run, driver, (shared, observers), (application.as_ref(), probe), healed, is_decided) => recovery,
+            () = run.until_cancelled() => (Recovery::Failed("the run was interrupted".to_owned()), None),
         },
-        false => Recovery::NoQuorum,
+        false => (Recovery::NoQuorum, None),
     };
-    let command = async {
-        let last_execution = async {
-            let mut command = command?.finish().await?;
-            if recovery == Recovery::Ready {
-                command
-                    .execute_as_operation(&shared.sink, Some("final"))
-                    .await;
-            }
-            Some(())
-        };
+    // The failure of a minority may be known, and then the others must still be checked.
+    let down = [
+        &healed.events.down[..],
+        unready.as_deref().unwrap_or_default(),
+    ]
+    .concat();
+    let is_ready = recovery == Recovery::Ready
+        || unready.is_some()
+            && !run.cell.known.is_empty()
+            && !is_decided
+            && run.has_quorum_without(&down);
+    if let Some(command) = command {
         tokio::select! {
-            _ = last_execution => {}
+            () = driver.record_events_until(command.finish(run, is_ready, journal)) => {}
             () = run.until_cancelled() => {}
         }
-    };
-    driver.record_events_until(command).await;
+    }
     journal.interrupted |= run.is_cancelled();
     driver.record_external_event(recovery.to_event());
-    let is_ready = recovery == Recovery::Ready;
     if is_ready {
         probe_until_serving(run, driver, generators).await;
     }
@@ -96,7 +97,7 @@ pub(super) async fn settle_and_read(
     journal.interrupted |= driver.stats().cancelled;
     let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
     if is_ready && !journal.interrupted && header.checkers.iter().any(needs_states) {
-        read_replicas(run, driver, &shared.system, &healed.events.down).await;
+        read_replicas(run, driver, &shared.system, &down).await;
         journal.interrupted |= run.is_cancelled();
     }
     if journal.stopped_by.is_none() && !journal.interrupted {
@@ -121,15 +122,16 @@ async fn wait_while_leaders_conflict(run: &RunContext, leaders: &LeaderTracker) 
 }
 
 /// Checks the servers, and then the application, until they are ready or shown to be stuck. A run
-/// that `is_decided` by a violation waits only for `settle`.
+/// that `is_decided` by a violation waits only for `settle`. A failure comes with the unready nodes,
+/// unless it concerns the whole cluster.
 async fn await_recovery(
     run: &RunContext,
     driver: &mut Driver,
     (shared, observers): (&SharedState<'_>, &Observers),
-    application: Option<&ObservedApplication>,
+    (application, mut probe): (Option<&ObservedApplication>, Option<&mut RecoveryProbe>),
     healed: &Healed,
     is_decided: bool,
-) -> Recovery {
+) -> (Recovery, Option<Vec<String>>) {
     let (cell, leaders, faults) = (&run.cell, &shared.state.leaders, &healed.outcomes);
     let first_fault_ms = faults.iter().filter_map(|fault| fault.begin_ms).min();
     let healed_ms = faults.iter().filter_map(|fault| fault.end_ms).max();
@@ -143,19 +145,27 @@ async fn await_recovery(
             let due_ns = *work_due_ns.get_or_insert(driver.record_events_until(deposed).await);
             match application.check_work(due_ns, first_fault_ms) {
                 Ok(silence) => reasons.extend(silence),
-                Err(error) => return Recovery::Failed(error.to_string()),
+                Err(error) => return (Recovery::Failed(error.to_string()), None),
             }
         }
+        if let Some(probe) = probe.as_mut().filter(|_| reasons.is_empty()) {
+            reasons.extend(
+                driver
+                    .record_events_until(probe.check(&healed.events.down))
+                    .await,
+            );
+        }
         driver.record_external_event(suspicions::readiness_event(&reasons));
+        let nodes = reasons.iter().map(|reason| reason.node.clone()).collect();
         let Some(reason) = reasons.into_iter().next() else {
-            return Recovery::Ready;
+            return (Recovery::Ready, None);
         };
         driver.flush_history();
         let continues = experiment.continues(suspicions::unready_servers);
         if is_decided && experiment.elapsed_ns() > cell.settle
             || !driver.record_events_until(continues).await
         {
-            return Recovery::Failed(reason.why);
+            return (Recovery::Failed(reason.why), nodes);
         }
     }
 }
@@ -198,7 +208,8 @@ async fn run_final_reads(
     journal.announce_stage("final-reads");
     let experiment = Experiment::start(run);
     let round_ns = if has_recovered {
-        FINAL_WITHIN
+        // A longer run may have more keys.
+        FINAL_WITHIN.max(run.cell.time_limit)
     } else {
         run.cell.settle
     };
@@ -218,7 +229,9 @@ async fn run_final_reads(
             let mut found = suspect_final_reads(history, &checkers);
             // A system that is known to be stuck explains refusals.
             if has_recovered {
-                found.extend(suspicions::refused_final_reads(history));
+                found.extend(history::each_workload(history, |_, own| {
+                    suspicions::refused_final_reads(own)
+                }));
             }
             found
         };
@@ -249,7 +262,7 @@ fn suspect_final_reads(history: &History, checkers: &[&str]) -> Vec<Suspicion> {
             ) {
                 found.extend(suspicions::missing_data(part));
             }
-            Vec::<checkers::Checked>::new()
+            Vec::new()
         });
     }
     found

@@ -107,13 +107,14 @@ async fn run_workload(
     let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
     driver.record_external_event(asked);
     driver.record_external_event(run.cell.obligations().to_event());
+    driver.record_external_event(run.cell.exposure().to_event());
     if let Some(optional) = run.cell.optional_faults() {
         driver.record_external_event(optional.to_event());
     }
     if let Some(phases) = &phases {
         driver.record_external_event(phases.progress().to_event());
     }
-    for what in blind_spots::describe(run, generators) {
+    for what in blind_spots::describe(&run.cell) {
         let (process, f) = (Process::observer(), checkers::BLIND_SPOT);
         driver.record_external_event(Event::new(0, process, Kind::Info, f, what.into()));
     }

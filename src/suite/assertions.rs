@@ -28,15 +28,17 @@ impl Cell {
             own.retain(|name| !names.contains(name));
             names.extend(own);
         }
-        if !self.workload_declaration().operations.functions.is_empty() {
-            let missing: Vec<_> = checkers_in_scope(Scope::Clients)
-                .filter(|name| !names.contains(name))
-                .filter(|name| {
-                    self.may_have_replica_states()
-                        || !checkers::needs(name, Situation::ReplicaStates)
-                })
-                .collect();
-            names.extend(missing);
+        let sends_requests = !self.workload_declaration().operations.functions.is_empty();
+        for name in checkers_in_scope(Scope::Clients) {
+            let applies = match checkers::needs(name, Situation::ReplicaStates) {
+                true => {
+                    self.may_have_replica_states() && (sends_requests || self.command.is_some())
+                }
+                false => sends_requests,
+            };
+            if applies && !names.contains(&name) {
+                names.push(name);
+            }
         }
         names.extend(checkers_in_scope(Scope::Always));
         for checker in self.asserts.iter().filter_map(|name| checkers::find(name)) {

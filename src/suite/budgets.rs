@@ -57,6 +57,8 @@ impl Cell {
             && functions.contains(&("write", Meaning::Write))
             && self.further_workloads.is_empty()
             && self.custom_checkers.is_empty()
+            // Distinct values cannot be added up.
+            && !self.checker_params.contains_key("min_values_read")
             && !self.sets_checker_params("linearizable")
     }
 

@@ -57,12 +57,15 @@ impl Cell {
         }
     }
 
-    /// The time that the workload needs to reach `min-ok` at its request rate.
+    /// The time that every workload needs to reach `min-ok` at its request rate.
     pub(super) fn time_for_min_ok_ns(&self) -> u64 {
         // Followers may refuse their share of the requests.
         let requests = self.min_ok.saturating_mul(2 * self.nodes as u64);
-        let rate = self.workload_param("rate").and_then(Value::as_u64);
-        let seconds = rate.and_then(|rate| requests.checked_div(rate));
+        let seconds = self.workloads().into_iter().filter_map(|one| {
+            let (_, rate) = one.params.iter().find(|(name, _)| *name == "rate")?;
+            requests.checked_div(rate.as_u64()?)
+        });
+        let seconds = seconds.max();
         seconds.unwrap_or(0).min(LOW_RATE_SECONDS_MAX) * 1_000_000_000
     }
 

@@ -47,7 +47,7 @@ use std::sync::Arc;
 use params::SpecError;
 use report::night::identity::Identity;
 
-pub use self::workloads::CellWorkload;
+pub use self::workloads::{CellWorkload, KeySpace};
 pub use cell::{Cell, VAULT};
 pub use command::UserCommand;
 use context::SuiteResolver;
@@ -64,7 +64,7 @@ pub use policy::Expect;
 use raw::RawSuite;
 pub use schedule::{WARM_UP_NS, fresh_seed};
 use usage::SettingUsage;
-pub use user_workloads::{driven_workloads_of, workloads_of};
+pub use user_workloads::{check_model_functions, driven_workloads_of, workloads_of};
 
 #[derive(Debug, Default)]
 pub struct Suite {

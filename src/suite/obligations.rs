@@ -2,10 +2,10 @@
 //! the history.
 
 use checkers::Situation;
-use nemeses::PlannedFault;
-use policy::{FaultObligation, Obligations, OptionalFaults, Scenario};
+use nemeses::{Effect, PlannedFault};
+use policy::{Exposure, FaultObligation, Obligations, OptionalFaults, Scenario};
 
-use super::{Cell, Expect};
+use super::{Cell, CellWorkload, Expect};
 
 /// The election timeout assumed for a system that declares none.
 const ELECTION_NS: u64 = 1_000_000_000;
@@ -43,11 +43,53 @@ impl Cell {
         }
     }
 
-    /// Whether the plan requires a read of an isolated server, although its clients are free to
+    /// What decides whether a fault owes a scenario, once its target and duration are known.
+    pub fn exposure(&self) -> Exposure {
+        let mut exposure = Exposure::default();
+        let silencing = (1..)
+            .zip(&self.faults)
+            .filter(|(_, it)| it.effect().stops() && !it.is_flapping());
+        exposure.silencing = silencing.map(|(id, _)| id).collect();
+        let lease_ns = self.effective_timing().ttl_ns.unwrap_or(ELECTION_NS);
+        exposure.lease_ns = self.needs_lock_contention().then_some(lease_ns);
+        exposure.reading = self.reading_workloads();
+        exposure
+    }
+
+    /// The workloads that read from the servers, and have an asserted checker of stale reads.
+    fn reading_workloads(&self) -> Vec<String> {
+        let (mut all, names) = (self.workloads(), self.workload_names());
+        let is_checked_by = |one: &CellWorkload, name: &str| {
+            let is_first = one.name() == self.workload.name();
+            match self.custom_checkers.get(name) {
+                Some(custom) => {
+                    custom.model && (name == one.name() || is_first && !names.contains(&name))
+                }
+                None => {
+                    checkers::needs(name, Situation::IsolatedRead)
+                        && (one.workload.checkers(&one.params).contains(&name)
+                            || is_first && self.checkers_of_no_workload().contains(&name))
+                }
+            }
+        };
+        all.retain(|one| {
+            one.declaration().reads_servers && self.asserts.iter().any(|it| is_checked_by(one, it))
+        });
+        all.iter().map(|one| one.name().to_owned()).collect()
+    }
+
+    /// Whether the plan may require a read of an isolated server, although its clients are free to
     /// avoid that server.
     pub fn may_avoid_isolated_read(&self) -> bool {
-        let isolates = |fault| self.required_scenario(fault) == Some(Scenario::IsolatedRead);
-        !self.has_fixed_route() && self.faults.iter().any(isolates)
+        let election_ns = self.timing().election_timeout_ns.unwrap_or(ELECTION_NS);
+        let may_isolate = |it: &PlannedFault| {
+            it.effect() == Effect::Cut
+                && !it.is_flapping()
+                && it.for_ns.is_none_or(|ns| ns > election_ns)
+        };
+        !self.has_fixed_route()
+            && self.faults.iter().any(may_isolate)
+            && !self.reading_workloads().is_empty()
     }
 
     /// The faults that need not take effect, if there are any.
@@ -85,13 +127,9 @@ impl Cell {
         if fault.silences_holder() && self.needs_lock_contention() && outlasts(timing.ttl_ns) {
             return Some(Scenario::Takeover);
         }
-        let needs_reads = |name: &String| {
-            checkers::needs(name, Situation::IsolatedRead)
-                || self.custom_checkers.get(name).is_some_and(|it| it.model)
-        };
-        let checks_reads =
-            self.workload_declaration().reads_servers && self.asserts.iter().any(needs_reads);
-        (fault.isolates_server() && checks_reads && outlasts(timing.election_timeout_ns))
-            .then_some(Scenario::IsolatedRead)
+        (fault.isolates_server()
+            && outlasts(timing.election_timeout_ns)
+            && !self.reading_workloads().is_empty())
+        .then_some(Scenario::IsolatedRead)
     }
 }

@@ -46,6 +46,20 @@ impl SuiteResolver<'_> {
         let steps = entries.iter().map(|entry| self.resolve_step(entry, cell));
         let steps = steps.collect::<Result<Vec<_>, _>>()?;
         self.check_step_order(entries, &steps, raw)?;
+        let last = entries
+            .iter()
+            .zip(&steps)
+            .rev()
+            .take_while(|(_, step)| step.changes_workloads());
+        if let Some((entry, _)) = last
+            .into_iter()
+            .find(|(_, step)| !restores_workloads(step, cell))
+        {
+            let message = "this step has no effect: after the last step, all workloads run as the cell defines them";
+            return Err(self
+                .error_at(entry.span(), message)
+                .help("add a step after it, such as `{ wait = \"5s\" }`"));
+        }
         Ok(steps)
     }
 
@@ -176,6 +190,18 @@ impl SuiteResolver<'_> {
         }
         Ok(changes)
     }
+}
+
+/// Whether a step sets the workloads as the cell defines them.
+fn restores_workloads(step: &Step, cell: &Cell) -> bool {
+    cell.workloads().iter().all(|one| match &step.action {
+        Action::RunOnly(names) => names.iter().any(|name| name == one.name()),
+        Action::Reconfigure(changes) => one.params.iter().all(|(name, value)| {
+            let changed = changes.get(one.name()).and_then(|own| own.get(name));
+            changed.is_none_or(|it| it == value)
+        }),
+        _ => false,
+    })
 }
 
 fn check_running_workloads(names: &[String], cell: &Cell) -> Result<(), String> {

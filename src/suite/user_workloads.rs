@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
+use checkers::Functions;
 use checkers::linearizable::models::MODELS;
 use checkers::params::ParamError;
-use history::Meaning;
+use history::{Header, Meaning};
 use params::{Param, SpecError, did_you_mean};
 use serde::Deserialize;
 use systems::System;
@@ -28,6 +29,12 @@ pub struct UserWorkload {
     pub generator: Option<String>,
     /// The command of its model program, and the further files that it needs.
     pub model: Option<(Spanned<String>, Vec<String>)>,
+    /// Whether its clients must receive its keys unchanged.
+    pub has_fixed_keys: bool,
+    /// The reads that its built-in model does not know, and checks like `read`.
+    pub assumed_reads: Vec<&'static str>,
+    /// The error for another function that the model would skip. Only cells that use the workload fail.
+    skipped: Option<SpecError>,
 }
 
 #[derive(Deserialize)]
@@ -43,6 +50,8 @@ struct RawWorkload {
     about: String,
     functions: BTreeMap<Spanned<String>, RawFunction>,
     keys: Option<Spanned<u64>>,
+    #[serde(default, rename = "fixed-keys")]
+    fixed_keys: bool,
     generator: Option<Spanned<String>>,
     model: Option<Spanned<String>>,
     files: Option<Spanned<Vec<String>>>,
@@ -61,6 +70,7 @@ struct RawFunction {
     threads: Option<Spanned<usize>>,
     then: Option<Spanned<String>>,
     steady: Option<bool>,
+    refusals: Option<Vec<Spanned<String>>>,
     r#final: Option<bool>,
 }
 
@@ -94,6 +104,35 @@ pub fn user_workloads(system: &System) -> Result<&'static [UserWorkload], SpecEr
 pub fn find_user_workload(system: &System, name: &str) -> Option<&'static UserWorkload> {
     let mut all = user_workloads(system).ok()?.iter();
     all.find(|own| own.workload.name() == name)
+}
+
+/// Refuses a user's workload whose built-in model would skip one of its functions.
+pub fn check_model_functions(system: &System, workload: &str) -> Result<(), SpecError> {
+    let skipped = find_user_workload(system, workload).and_then(|own| own.skipped.clone());
+    skipped.map_or(Ok(()), Err)
+}
+
+/// The functions that a workload's built-in model skips. Only the register does not reject them itself.
+fn unknown_to_model(definition: &Definition) -> Vec<&Function> {
+    let header = Header::new(definition.model.unwrap_or(definition.name), &[]);
+    let knows = |checker: &str, f| match checkers::find(checker).map(|it| it.functions_of(&header))
+    {
+        Some(Functions::Named(names)) => Some(names.contains(f)),
+        _ => None,
+    };
+    let has_model = definition.model.is_some() || definition.checkers.contains(&"linearizable");
+    // What another checker reads may be separate data, unless that checker also reads registers.
+    let is_covered = |one: &'_ Function, f| {
+        let mut all = definition.checkers.iter();
+        all.any(|it| {
+            knows(it, f) == Some(true) && (one.is_read || knows(it, &"write") == Some(false))
+        })
+    };
+    let all = definition.functions.iter();
+    all.filter(|one| {
+        has_model && knows("linearizable", &one.name) == Some(false) && !is_covered(one, &one.name)
+    })
+    .collect()
 }
 
 /// The workloads that a valid system defines, and then the built-in ones.
@@ -148,6 +187,16 @@ impl SuiteResolver<'_> {
             Some(model) => self.built_in_model(model)?,
             None => None,
         };
+        definition.is_checked = raw.model.is_some() || !raw.checkers.is_empty();
+        let (reads, writes): (Vec<_>, Vec<_>) = unknown_to_model(&definition)
+            .into_iter()
+            .partition(|it| it.is_read);
+        let assumed_reads = reads.iter().map(|it| it.name).collect();
+        let mut names = raw.functions.keys();
+        let skipped = names.find(|name| writes.iter().any(|it| it.name == name.get_ref())).map(|name| {
+            self.error_at(name.span(), format!("the model `register` has no function `{name}`, and would skip it"))
+                .help("write a model program, or move the function to a second workload; a read needs `access = \"read\"`")
+        });
         let model = raw.model.filter(|_| definition.model.is_none());
         if model.is_some() && checkers::find(text).is_some() {
             let message = format!("the model's verdict would be named like the checker `{text}`");
@@ -163,6 +212,9 @@ impl SuiteResolver<'_> {
             workload: definition.into_workload(),
             generator: raw.generator.map(Spanned::into_inner),
             model: model.map(|command| (command, files)),
+            has_fixed_keys: raw.fixed_keys,
+            assumed_reads,
+            skipped,
         })
     }
 
@@ -231,6 +283,21 @@ impl SuiteResolver<'_> {
         let is_read = (raw.access).map_or(reads_by_name, |access| access == RawAccess::Read);
         let mut function = Function::new(text, is_read);
         function.is_steady = raw.steady.unwrap_or(true);
+        if let Some(code) = raw
+            .refusals
+            .iter()
+            .flatten()
+            .find(|it| it.get_ref().is_empty() || it.get_ref().contains(':'))
+        {
+            return Err(self.error_at(
+                code.span(),
+                "expected an error code, which is the part of an error before any colon",
+            ));
+        }
+        function.refusals = raw
+            .refusals
+            .clone()
+            .map(|all| all.into_iter().map(Spanned::into_inner).collect());
         function.is_final = raw.r#final.unwrap_or(is_read && !follows);
         function.weight = match &raw.weight {
             Some(weight) => self.within_bounds(weight, 0..1_001)?,

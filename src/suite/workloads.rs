@@ -2,20 +2,25 @@
 //! beside it.
 
 mod cell_workload;
+mod checked_functions;
+mod keys;
 
 use std::collections::BTreeMap;
 
-use history::{Access, Keys, qualified_function};
+use history::{Access, qualified_function};
 use params::{Params, SpecError};
 use systems::System;
 use toml::Spanned;
 use workloads::{Declaration, Placement, Workload};
 
 pub use self::cell_workload::CellWorkload;
+pub use self::keys::KeySpace;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::{RawCell, RawParams};
-use super::user_workloads::{find_user_workload, user_workloads, workloads_of};
+use super::user_workloads::{
+    check_model_functions, find_user_workload, user_workloads, workloads_of,
+};
 
 impl Cell {
     /// The cell's workloads, in order.
@@ -66,10 +71,10 @@ impl Cell {
             all.operations.functions.extend(functions);
             all.reads_servers |= own.reads_servers;
             all.op_timeout_min_ns = all.op_timeout_min_ns.max(own.op_timeout_min_ns);
-            // A program may stop using a key at any time.
-            if self.generator_program(further.name()).is_some() {
-                all.operations.keys = Keys::None;
-            }
+            let refusals = own.operations.refusals.into_iter();
+            all.operations
+                .refusals
+                .extend(refusals.map(|(f, it)| (qualified_function(further.name(), &f), it)));
         }
         all
     }
@@ -126,8 +131,10 @@ impl SuiteResolver<'_> {
             let found = known.clone().find(|one| one.name() == name.get_ref());
             let known = known.map(|workload| workload.name());
             let workload = self.ok_or_unknown_name_error("workload", &name, found, known)?;
+            check_model_functions(system, workload.name())?;
             for &other in &all {
-                can_run_beside(other, workload).map_err(|(why, help)| error(why).help(help))?;
+                can_run_beside(system, other, workload)
+                    .map_err(|(why, help)| error(why).help(help))?;
             }
             all.push(workload);
         }
@@ -169,6 +176,7 @@ impl SuiteResolver<'_> {
 
 /// Checks that `later` can run beside an earlier workload. The error has a remedy.
 fn can_run_beside(
+    system: &System,
     earlier: &dyn Workload,
     later: &dyn Workload,
 ) -> Result<(), (String, &'static str)> {
@@ -188,6 +196,24 @@ fn can_run_beside(
     if later.vault(&defaults(later)).is_some() {
         let why = format!("`{b}` has a protected resource, so it must come first");
         return Err((why, "list at most one such workload, and list it first"));
+    }
+    let user = |name| find_user_workload(system, name);
+    let is_numbered = |one: &dyn Workload| {
+        one.declaration(&defaults(one))
+            .is_some_and(|it| it.has_numbered_keys)
+    };
+    let has_keys = |one: &dyn Workload| {
+        is_numbered(one) || user(one.name()).is_some_and(|it| it.generator.is_some())
+    };
+    let are_fixed = [a, b]
+        .iter()
+        .all(|name| user(name).is_some_and(|it| it.has_fixed_keys));
+    // Two generators might both use no key.
+    if a != b
+        && !are_fixed
+        && (is_numbered(earlier) && has_keys(later) || has_keys(earlier) && is_numbered(later))
+    {
+        return Ok(());
     }
     let own = functions(later);
     let mut shared = functions(earlier).into_iter();

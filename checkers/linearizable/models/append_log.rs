@@ -52,6 +52,10 @@ impl Model for AppendLog {
         }
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        matches!(op, LogOp::Read(_))
+    }
+
     fn initial(&self) -> Self::State {
         Arc::default()
     }

@@ -68,6 +68,10 @@ impl Model for Counter {
         }
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        matches!(op, CounterOp::Read(_))
+    }
+
     fn initial(&self) -> i128 {
         self.initial.into()
     }

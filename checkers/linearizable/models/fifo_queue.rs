@@ -37,6 +37,10 @@ impl Model for FifoQueue {
         QueueOp::parse(recorded, numbers)
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        !matches!(op, QueueOp::Enqueue(_))
+    }
+
     fn initial(&self) -> Vec<u32> {
         Vec::new()
     }

@@ -78,6 +78,10 @@ impl Model for Kv {
         Ok(op.filter(|_| !recorded.failed()))
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        matches!(op, KvOp::Get(_) | KvOp::Cas(..))
+    }
+
     fn initial(&self) -> Self::State {
         None
     }

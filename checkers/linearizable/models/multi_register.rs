@@ -49,6 +49,10 @@ impl Model for MultiRegister {
         Ok((!ops.is_empty() && !recorded.failed()).then_some(ops))
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        op.iter().any(|step| !step.writes)
+    }
+
     fn initial(&self) -> Self::State {
         Vec::new()
     }

@@ -59,6 +59,10 @@ impl Model for Set {
         Ok(op.filter(|_| !recorded.failed()))
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        !matches!(op, SetOp::Add(_) | SetOp::Remove(_))
+    }
+
     fn initial(&self) -> Self::State {
         Arc::default()
     }

@@ -54,6 +54,10 @@ impl Model for UnorderedQueue {
         QueueOp::parse(recorded, numbers)
     }
 
+    fn observes(&self, op: &Self::Op) -> bool {
+        !matches!(op, QueueOp::Enqueue(_))
+    }
+
     fn initial(&self) -> Self::State {
         BTreeSet::from([Vec::new()])
     }

@@ -66,6 +66,26 @@ impl<'s> CachedSteps<'s> {
         self.constrains
     }
 
+    /// Whether one of these results would be impossible in another state: the initial one, the one
+    /// after the call, or the last that the search found.
+    pub(super) fn observes_state(
+        &mut self,
+        mut results: impl Iterator<Item = (Call, Option<u32>)>,
+    ) -> bool {
+        let (failure, last) = (self.failure.clone(), self.sets.all.len() as StateSet - 1);
+        let observes = results.any(|(call, result)| {
+            let after = self.step(INITIAL, call, result);
+            after.is_none_or(|after| {
+                [after, last]
+                    .iter()
+                    .any(|&from| self.step(from, call, result).is_none())
+            })
+        });
+        // A specification need not answer for a state in which the history never made the call.
+        self.failure = failure;
+        observes
+    }
+
     /// The number of steps that the specification was asked for.
     pub(super) fn asked(&self) -> u64 {
         self.outcomes.len() as u64

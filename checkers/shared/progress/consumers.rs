@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::Subject;
-use history::{Access, EventRef, History, Op, Operations, Outcome, split_function};
+use history::{Access, EventRef, History, Op, Operations, Outcome};
 
 use super::streak::Streak;
 use crate::shared::error_codes::error_code;
@@ -25,7 +25,7 @@ fn found_queue_empty(op: &Op<'_>) -> bool {
     op.outcome() == Outcome::Fail && matches!(error_code(op), Some("no-message" | "empty"))
 }
 
-/// For each queue, and for the logs of each workload, the requests that have missed its backlog.
+/// For each queue, and for the logs, the requests that have missed its backlog.
 pub(super) fn empty_deliveries<'h>(
     history: &'h History,
     operations: &Operations,
@@ -59,8 +59,7 @@ pub(super) fn empty_deliveries<'h>(
                 }
             }
         }
-        let queue = (split_function(op.f()).0, op.key_id());
-        let backlog = backlogs.entry(queue).or_default();
+        let backlog = backlogs.entry(op.key_id()).or_default();
         match delivered {
             Some(true) => *backlog = Backlog::default(),
             Some(false) if op.outcome() == Outcome::Info => backlog.maybe_taken += 1,

@@ -5,6 +5,7 @@ use history::{History, ValueRef};
 use super::stats::RequestStats;
 use super::streak::Streak;
 use super::units::{Scope, Unit};
+use crate::shared::error_codes::has_own_code;
 use crate::shared::final_state::FinalState;
 use crate::shared::host::Host;
 use crate::shared::leaders::views;
@@ -51,7 +52,16 @@ impl StallDetector<'_> {
         let unheld_since = || stats.without_holder_since(unit, self.time_limit_ns?);
         if let Some(since) = stats.overdue_since(unit, healed, now).or_else(unheld_since) {
             let since = words::at(since);
-            return Some(degraded(format!("{unit} has not succeeded since {since}")));
+            let last = stats
+                .last_response()
+                .and_then(|reply| Some(reply.partner()?.op()));
+            let hint = match last.is_some_and(|op| has_own_code(&op)) {
+                true => ", which `steady = false` allows",
+                false => "",
+            };
+            return Some(degraded(format!(
+                "{unit} has not succeeded since {since}{hint}"
+            )));
         }
         let (failed, tried) = stats
             .elevated_failure_rate(now)

@@ -3,14 +3,13 @@
 //! A deadlock that timeouts resolve again and again leaves no unit stalled at the end of a run, so
 //! its episodes are added up.
 
-use std::collections::BTreeMap;
-
 use crate::Subject;
-use history::{EventRef, History, Op, Operations, split_function};
+use history::{EventRef, History, Op, Operations};
 
-use super::units::{NOTHING_TO_DO, REDIRECT};
-use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
-use crate::shared::faults::faults;
+use crate::shared::error_codes::{
+    NOTHING_TO_DO, REDIRECT, error_code, has_definite_result, is_client_side_error,
+};
+use crate::shared::minor_faults::without_minor_faults;
 use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::shared::suspicions::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use crate::words;
@@ -32,14 +31,14 @@ struct Gap<'h> {
     demand: Spans,
 }
 
-/// The hangs of each workload up to `now`, which may add up to `within_ns`.
+/// The hangs up to `now`, which may add up to `within_ns`.
 pub(super) fn find_hangs(
     history: &History,
     operations: &Operations,
     experiment: &Experiment<'_>,
     (now, within_ns): (u64, u64),
-) -> Vec<Suspicion> {
-    let mut faults = faults(history);
+) -> Option<Suspicion> {
+    let (mut faults, minor) = without_minor_faults(history);
     faults.retain(|fault| fault.was_attempted() && !fault.is_non_disruptive());
     // Each fault may cause hangs while the system recovers, and those must not add up.
     let healed = faults
@@ -56,18 +55,19 @@ pub(super) fn find_hangs(
     });
     let calm = complement(&join(faulty.chain([(now, u64::MAX)]).collect()));
     let declared = Vec::from_iter(history.functions().map(|f| operations.functions.get(f)));
-    let mut writes: BTreeMap<_, Vec<Op<'_>>> = BTreeMap::new();
-    for op in history.ops().filter(|op| op.start() < now) {
+    let writes = Vec::from_iter(history.ops().filter(|op| {
         let function = declared[op.invoke.f_id() as usize];
-        if function.is_some_and(|one| one.steady && one.writes(op.input())) {
-            writes.entry(split_function(op.f()).0).or_default().push(op);
-        }
-    }
+        op.start() < now && function.is_some_and(|one| one.steady && one.writes(op.input()))
+    }));
     let accepted = history.header.param_ms("availability_bound_ms");
     let lasted = |gap: &Gap<'_>| covered_ns(&gap.demand, 0, now);
+    let unexcused = complement(&minor);
     let runnable = |gap: &Gap<'_>| -> u64 {
-        let spans = gap.demand.iter();
-        (spans.map(|&(from, to)| experiment.runnable.unstarved_between(from, to))).sum()
+        let spans = gap
+            .demand
+            .iter()
+            .flat_map(|&(from, to)| within(&unexcused, from, to));
+        (spans.map(|(from, to)| experiment.runnable.unstarved_between(from, to))).sum()
     };
     let suspect = |gaps: &[&Gap<'_>], bound_ns| {
         let (first, last) = (gaps.first()?, gaps.last()?);
@@ -87,39 +87,36 @@ pub(super) fn find_hangs(
         let suspicion = Suspicion::new(Symptom::Hanging, Subject::System, description);
         Some(suspicion.decide(gaps.iter().map(|gap| runnable(gap)).sum(), bound_ns, story))
     };
-    let find = |writes: Vec<Op<'_>>| {
-        let mut gaps = calm_gaps(&writes, &calm, now);
-        gaps.retain(|gap| lasted(gap) > accepted.unwrap_or(0).max(HANG));
-        let hangs = Vec::from_iter(gaps.iter().filter(|gap| gap.has_hung));
-        // A fault may have left something behind that only a timeout removes.
-        let bound_after =
-            |gap: &Gap<'_>| match faults.iter().any(|one| one.begin_time() < gap.after.time()) {
-                true => within_ns.max(experiment.bounds.stuck_ns),
-                false => within_ns,
-            };
-        let time_in = |spans: &Spans| -> u64 {
-            spans
-                .iter()
-                .map(|&(from, to)| experiment.runnable.between(from, to))
-                .sum()
+    let mut gaps = calm_gaps(&writes, &calm, now);
+    gaps.retain(|gap| lasted(gap) > accepted.unwrap_or(0).max(HANG));
+    let hangs = Vec::from_iter(gaps.iter().filter(|gap| gap.has_hung));
+    // A fault may have left something behind that only a timeout removes.
+    let bound_after =
+        |gap: &Gap<'_>| match faults.iter().any(|one| one.begin_time() < gap.after.time()) {
+            true => within_ns.max(experiment.bounds.stuck_ns),
+            false => within_ns,
         };
-        if let [_, .., last] = hangs[..]
-            && hangs.iter().map(|gap| time_in(&gap.demand)).sum::<u64>() > time_in(&calm) / 3
-        {
-            return suspect(&hangs, bound_after(last));
-        }
-        // A gap that outlasts the time limit is a stalled unit.
-        let limit_ns = experiment.begin.time();
-        gaps.retain(|gap| gap.demand.last().is_some_and(|span| span.1 < limit_ns));
-        gaps.iter().find_map(|gap| {
-            let bound_ns = bound_after(gap);
-            let mut found = suspect(&[gap], bound_ns).filter(|_| lasted(gap) >= bound_ns)?;
-            found.is_open = false;
-            // A pause of the host explains a gap; a busy host leaves it undecided.
-            (runnable(gap) > HANG).then_some(found)
-        })
+    let time_in = |spans: &Spans| -> u64 {
+        spans
+            .iter()
+            .map(|&(from, to)| experiment.runnable.between(from, to))
+            .sum()
     };
-    writes.into_values().filter_map(find).collect()
+    if let [_, .., last] = hangs[..]
+        && hangs.iter().map(|gap| time_in(&gap.demand)).sum::<u64>() > time_in(&calm) / 3
+    {
+        return suspect(&hangs, bound_after(last));
+    }
+    // A gap that outlasts the time limit is a stalled unit.
+    let limit_ns = experiment.begin.time();
+    gaps.retain(|gap| gap.demand.last().is_some_and(|span| span.1 < limit_ns));
+    gaps.iter().find_map(|gap| {
+        let bound_ns = bound_after(gap);
+        let mut found = suspect(&[gap], bound_ns).filter(|_| lasted(gap) >= bound_ns)?;
+        found.is_open = false;
+        // A pause of the host explains a gap; a busy host leaves it undecided.
+        (runnable(gap) > HANG).then_some(found)
+    })
 }
 
 /// The long gaps that begin in a calm period, each up to that period's end.

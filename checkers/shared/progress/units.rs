@@ -10,16 +10,13 @@ use rustc_hash::FxHashMap;
 use super::stats::RequestStats;
 use crate::Subject;
 use crate::shared::error_codes::{
-    CLIENT_BLOCKED, error_code, has_definite_result, is_client_side_error,
+    CLIENT_BLOCKED, NOTHING_TO_DO, REDIRECT, error_code, has_definite_result, is_client_side_error,
+    is_unexplained_refusal,
 };
 use crate::shared::final_state::FinalState;
 use crate::shared::groups::GroupNames;
 use crate::shared::holds::is_refused_as_held;
 
-/// Error codes that mean that there was nothing to consume or read, rather than a failure.
-pub(super) const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate", "compacted"];
-/// The error code with which a follower rejects a request.
-pub(super) const REDIRECT: &str = "not-leader";
 /// A pending request counts as failed after this many nanoseconds, or after twice its function's
 /// median latency if that is longer: some functions block until notified.
 const HANGS_AFTER: u64 = 1_000_000_000;
@@ -166,12 +163,13 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         end: u64,
     ) {
         let targets_system = operation.access != Access::Resource;
+        let has_transient_keys = self.keys == Keys::Transient;
         let unit = |scope| Unit {
             scope,
             function: op.f(),
             writes: (operation.access == Access::Transaction)
                 .then(|| operation.writes(op.invoke.value())),
-            is_steady: operation.steady,
+            is_steady: operation.steady && !(has_transient_keys && matches!(scope, Scope::Key(_))),
             targets_system,
         };
         let server = op.invoke.node().filter(|_| targets_system);
@@ -273,6 +271,8 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
     fn accessed_key(&self, op: Op<'h>) -> Option<Key<'h>> {
         let key: ValueRef<'h> = match self.keys {
             Keys::Key => op.invoke.key()?,
+            // A program may keep asking for a key that is, for example, sold out.
+            Keys::Transient if !is_unexplained_refusal(&op) => op.invoke.key()?,
             Keys::FirstStep => op.invoke.value().as_list()?.next()?.as_list()?.nth(1)?,
             _ => return None,
         };

@@ -9,11 +9,12 @@ use rustc_hash::{FxBuildHasher, FxHashSet};
 use super::readiness::rounds;
 use super::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use crate::ident::Ident;
-use crate::shared::error_codes::error_code;
+use crate::shared::error_codes::{error_code, has_own_code, is_answered, is_unexplained_refusal};
 use crate::shared::final_state::FinalState;
 use crate::shared::host;
 use crate::shared::host_problems::{workload_end_time, workload_stop_event};
 use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
+use crate::shared::unread_keys::stored_keys;
 use crate::words::{self, Story};
 use crate::{Findings, Subject, Verdict};
 
@@ -39,15 +40,23 @@ pub fn refused_final_reads(history: &History) -> Vec<Suspicion> {
             by_key.entry((op.f(), op.key_id())).or_default().push(op);
         }
     }
-    by_key.retain(|_, ops| !ops.iter().any(|op| op.is_ok()));
+    let answered = by_key.iter().filter(|(_, ops)| ops.iter().any(is_answered));
+    let working = BTreeSet::from_iter(answered.map(|((f, _), _)| *f));
+    by_key.retain(|_, ops| !ops.iter().any(is_answered));
     let is_ready = || rounds(history).last().is_some_and(|last| last.1.is_empty());
     if by_key.is_empty() || !is_ready() || !FinalState::of(history, history.end()).is_intact {
         return Vec::new();
     }
+    let stored = stored_keys(history, &declared);
     let suspect = |ops: Vec<Op<'_>>| {
-        // Any other error may be the client's, or that of a read too large for its timeout.
-        let is_refused =
-            |op: &&Op<'_>| op.outcome() == Outcome::Fail && error_code(op) == Some("unavailable");
+        // Any other error may be the client's, mean that the key is absent, or be that of a read too
+        // large for its timeout.
+        let is_refused = |op: &&Op<'_>| {
+            op.outcome() == Outcome::Fail && error_code(op) == Some("unavailable")
+                || has_own_code(op)
+                    && working.contains(op.f())
+                    && (!is_unexplained_refusal(op) || stored.contains(&op.key_id()))
+        };
         let (first, last) = (ops.iter().find(is_refused)?, ops.iter().rfind(is_refused)?);
         let description = format!(
             "{}{} was refused for {} after recovery ({})",

@@ -75,6 +75,14 @@ pub(crate) fn last_unready_ns(history: &History, state: &FinalState<'_>, now: u6
     last.map_or(0, |(event, _)| event.time())
 }
 
+/// The nodes on which a process exited that no fault explains.
+pub fn crashed_nodes(history: &History) -> Vec<Subject> {
+    unexplained_exits(history)
+        .iter()
+        .map(|exit| Subject::node(exit.node()))
+        .collect()
+}
+
 /// The suspicions of the last round of readiness checks, one for each node.
 pub fn unready_servers(history: &History) -> Vec<Suspicion> {
     let rounds = rounds(history);

@@ -124,6 +124,13 @@ impl Suspicion {
         Some(violation)
     }
 
+    /// The fingerprint that `property` gives the violation, if the suspicion is confirmed.
+    pub fn fingerprint(&self, property: &str) -> Option<String> {
+        self.violation
+            .as_ref()
+            .map(|_| self.kind().fingerprint(property))
+    }
+
     fn kind(&self) -> ViolationKind {
         let (id, title) = match (self.symptom, &self.subject) {
             (Symptom::NotReady | Symptom::Unobserved, _) => {

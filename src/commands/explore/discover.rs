@@ -107,7 +107,21 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         base,
     };
     space.workloads = choose_workloads(args, &space)?;
-    let mut left_out = choose_faults(args, &mut space).await?;
+    let mut left_out = Vec::new();
+    for choice in std::mem::take(&mut space.workloads) {
+        let name = choice.workload.name();
+        match suite::check_model_functions(&space.base.system, name) {
+            Ok(()) => space.workloads.push(choice),
+            Err(error) if args.workload.is_empty() => {
+                left_out.push(format!("the workload {name}: {}", error.message))
+            }
+            Err(error) => return Err(spec_error(error)),
+        }
+    }
+    if space.workloads.is_empty() {
+        return Err(usage_error(left_out.join("; ")));
+    }
+    left_out.extend(choose_faults(args, &mut space).await?);
     let skipped = space.base.system.skipped_workloads().join(", ");
     if args.workload.is_empty() && !skipped.is_empty() {
         left_out.push(format!("the workloads {skipped}, which system.toml skips"));

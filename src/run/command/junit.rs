@@ -1,90 +1,242 @@
-//! Counts the tests in JUnit files. Tools differ in their attributes, so only a few are read.
+//! Reads the tests in JUnit files. Tools differ in their attributes, so only a few are read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
-use serde::Serialize;
 
-/// The most failed tests that a violation names.
+/// The most failed tests that an error names.
 const NAMES_MAX: usize = 5;
+/// Surefire and nextest record a failure that was retried under the last four names.
+const FAILURES: [&str; 6] = [
+    "failure",
+    "error",
+    "flakyFailure",
+    "flakyError",
+    "rerunFailure",
+    "rerunError",
+];
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TestId {
+    pub name: String,
+    /// Its class, package or suite.
+    pub class: String,
+}
 
 /// The tests of one execution.
-#[derive(Debug, Default, PartialEq, Serialize)]
-pub(super) struct TestCounts {
+#[derive(Debug, Default)]
+pub(super) struct TestResults {
+    pub has_report: bool,
     pub tests: u64,
     pub skipped: u64,
-    /// The first line of each failed test's message, by its name.
-    #[serde(skip)]
-    failures: BTreeMap<String, String>,
+    /// The tests that passed or failed.
+    pub ran: BTreeSet<TestId>,
+    /// The tests that a report lists as skipped.
+    not_run: BTreeSet<TestId>,
+    /// The message of each failed test.
+    pub failures: BTreeMap<TestId, String>,
+    /// The path of a report that is empty, truncated or malformed.
+    pub unreadable: Option<String>,
 }
 
-impl TestCounts {
-    /// `None` if none of these files has a test suite.
-    pub fn of<'a>(files: impl Iterator<Item = &'a [u8]>) -> Option<TestCounts> {
-        let (mut counts, mut has_suite, mut name) = (TestCounts::default(), false, String::new());
-        for file in files {
-            let mut reader = Reader::from_reader(file);
-            while let Some(event) = reader.read_event().ok().filter(|it| *it != Event::Eof) {
-                let (Event::Start(element) | Event::Empty(element)) = event else {
+/// A `testcase` element, as far as it has been read.
+struct OpenTest {
+    id: TestId,
+    is_skipped: bool,
+    /// Whether the test is allowed to fail, like a `todo` of `node --test`.
+    may_fail: bool,
+    failure: Option<String>,
+}
+
+impl TestResults {
+    /// Adds the tests of an XML file, unless it is another kind of document.
+    pub fn read(&mut self, path: &str, file: &[u8]) {
+        let mut reader = Reader::from_reader(file);
+        reader.config_mut().expand_empty_elements = true;
+        let (mut suites, mut test, mut is_report) = (Vec::new(), None::<OpenTest>, false);
+        let is_well_formed = loop {
+            let element = match reader.read_event() {
+                Ok(Event::Start(element)) => element,
+                Ok(Event::End(end)) => {
+                    match end.name().as_ref() {
+                        b"testcase" => self.add_test(test.take()),
+                        b"testsuite" | b"testsuites" => drop(suites.pop()),
+                        _ => {}
+                    }
                     continue;
-                };
-                match element.name().as_ref() {
-                    b"testsuite" => has_suite = true,
-                    b"testcase" => {
-                        counts.tests += 1;
-                        name = first_line_of(&element, "name");
-                    }
-                    b"skipped" => counts.skipped += 1,
-                    b"failure" | b"error" if counts.tests > 0 => {
-                        let message = first_line_of(&element, "message");
-                        counts.failures.entry(name.clone()).or_insert(message);
-                    }
-                    _ => {}
                 }
+                Ok(Event::Eof) => break suites.is_empty(),
+                Ok(_) => continue,
+                Err(_) => break false,
+            };
+            let get = |name| attribute(&element, name);
+            match (
+                &*String::from_utf8_lossy(element.name().as_ref()),
+                &mut test,
+            ) {
+                ("testsuites", _) => suites.push(String::new()),
+                ("testsuite", _) => suites.push(get("name")),
+                ("testcase", _) if is_report => test = Some(OpenTest::new(&element, &suites)),
+                ("skipped", Some(test)) => {
+                    (test.is_skipped, test.may_fail) = (true, get("type") == "todo")
+                }
+                (name, Some(test)) if FAILURES.contains(&name) => {
+                    test.failure.get_or_insert(get("message"));
+                }
+                (name, None) if is_report && FAILURES.contains(&name) => {
+                    let (name, class) = (suites.concat(), String::new());
+                    self.failures.insert(TestId { name, class }, get("message"));
+                }
+                _ => {}
             }
+            is_report |= !suites.is_empty();
+        };
+        self.add_test(test);
+        self.has_report |= is_report;
+        if is_report && !is_well_formed || file.trim_ascii().is_empty() {
+            self.unreadable = Some(path.to_owned());
         }
-        has_suite.then_some(counts)
     }
 
-    /// A line that identifies the failed tests, and one with the message of the first.
-    pub fn describe_failures(&self) -> Option<String> {
-        let message = self.failures.values().next()?;
-        let names = self.failures.keys().take(NAMES_MAX).map(String::as_str);
-        let names = Vec::from_iter(names).join(", ");
-        Some(match self.failures.len().saturating_sub(NAMES_MAX) {
-            0 => format!("{names}\n{message}"),
-            more => format!("{names} and {more} more\n{message}"),
-        })
+    fn add_test(&mut self, test: Option<OpenTest>) {
+        let Some(test) = test else { return };
+        self.tests += 1;
+        self.skipped += u64::from(test.is_skipped);
+        if let Some(message) = test.failure.filter(|_| !test.may_fail) {
+            self.failures.entry(test.id.clone()).or_insert(message);
+        }
+        match test.is_skipped {
+            true => self.not_run.insert(test.id),
+            false => self.ran.insert(test.id),
+        };
+    }
+
+    /// The tests that ran in `baseline` and not here. A name may contain a random parameter, so an
+    /// absent test counts only if fewer tests ran.
+    pub fn missing_since(&self, baseline: &TestResults) -> Vec<String> {
+        let has_fewer = self.ran.len() < baseline.ran.len();
+        let missing = baseline
+            .ran
+            .difference(&self.ran)
+            .filter(|id| has_fewer || self.not_run.contains(id));
+        missing
+            .map(|id| format!("{} {}", id.class, id.name).trim().to_owned())
+            .collect()
+    }
+
+    /// Names the failed tests.
+    pub fn describe_failures(&self) -> String {
+        let all = BTreeSet::from_iter(self.failures.keys().map(|id| id.name.as_str()));
+        let names = Vec::from_iter(all.iter().copied().take(NAMES_MAX)).join(", ");
+        match all.len().saturating_sub(NAMES_MAX) {
+            0 => names,
+            more => format!("{names} and {more} more"),
+        }
     }
 }
 
-fn first_line_of(element: &BytesStart<'_>, attribute: &str) -> String {
-    let found = element.try_get_attribute(attribute).ok().flatten();
+impl OpenTest {
+    fn new(element: &BytesStart<'_>, suites: &[String]) -> OpenTest {
+        let class = match attribute(element, "classname") {
+            // `node --test` gives every test the same class.
+            class if class.is_empty() || class == "test" => suites.join(" ").trim().to_owned(),
+            class => class,
+        };
+        let name = attribute(element, "name");
+        OpenTest {
+            id: TestId { name, class },
+            is_skipped: matches!(
+                &*attribute(element, "status"),
+                "notrun" | "disabled" | "skipped"
+            ),
+            may_fail: false,
+            failure: None,
+        }
+    }
+}
+
+fn attribute(element: &BytesStart<'_>, name: &str) -> String {
+    let found = element.try_get_attribute(name).ok().flatten();
     let raw = found.map(|it| String::from_utf8_lossy(&it.value).into_owned());
     let raw = raw.unwrap_or_default();
-    let text = quick_xml::escape::unescape(&raw).unwrap_or(raw.as_str().into());
-    format!("{:.300}", text.lines().next().unwrap_or_default())
+    quick_xml::escape::unescape(&raw)
+        .unwrap_or(raw.as_str().into())
+        .into_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn read(xml: &str) -> TestResults {
+        let mut results = TestResults::default();
+        results.read("r.xml", xml.as_bytes());
+        results
+    }
+
+    fn suite(cases: &str) -> TestResults {
+        read(&format!(
+            "<testsuites><testsuite name='s'>{cases}</testsuite></testsuites>"
+        ))
+    }
+
     #[test]
-    fn tests_are_counted_across_files_and_other_xml_is_ignored() {
-        let files: [&[u8]; 3] = [
-            b"<coverage><error/></coverage>",
-            br#"<testsuite><testcase name="a"/><testcase name="b"><skipped/></testcase></testsuite>"#,
-            br#"<testsuites><testsuite><testcase name="c"><failure message="1 &lt; 2&#10;more"/>"#,
-        ];
-        let expected = TestCounts {
-            tests: 3,
-            skipped: 1,
-            failures: [("c".to_owned(), "1 < 2".to_owned())].into(),
-        };
-        assert_eq!(expected.describe_failures().unwrap(), "c\n1 < 2");
-        assert_eq!(TestCounts::of(files.into_iter()), Some(expected));
-        assert_eq!(TestCounts::of(files[..1].iter().copied()), None);
+    fn every_kind_of_failure_counts_for_its_own_class() {
+        for kind in FAILURES {
+            let case = |class| {
+                format!(
+                    "<testcase classname='{class}' name='t'><{kind} message='1 &lt; 2'/></testcase>"
+                )
+            };
+            let failures = suite(&(case("A") + &case("test"))).failures;
+            let found = failures
+                .iter()
+                .map(|(id, message)| (&*id.class, &**message));
+            assert_eq!(Vec::from_iter(found), [("A", "1 < 2"), ("s", "1 < 2")]);
+        }
+        assert_eq!(suite("<error message='setup'/>").describe_failures(), "s");
+        assert!(
+            suite("<testcase><skipped type='todo'/><failure/></testcase>")
+                .failures
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn a_report_may_lack_suites_but_not_its_end() {
+        for (xml, has_report, is_unreadable) in [
+            ("<coverage><error/></coverage>", false, false),
+            ("<testsuites tests='0'/>", true, false),
+            ("<testsuite><testcase name='a'/>", true, true),
+            ("<testsuite></other>", true, true),
+            ("\n", false, true),
+        ] {
+            let found = read(xml);
+            assert_eq!(
+                (found.has_report, found.unreadable.is_some()),
+                (has_report, is_unreadable),
+                "{xml}"
+            );
+            assert!(found.failures.is_empty());
+        }
+    }
+
+    #[test]
+    fn skipped_and_absent_tests_are_missing_but_renamed_ones_are_not() {
+        let baseline = suite("<testcase name='a'/><testcase name='b[1]'/>");
+        for (later, missing) in [
+            ("<testcase name='b[2]'/>", &[][..]),
+            (
+                "<testcase name='b[1]'><skipped/></testcase><testcase name='c'/>",
+                &["s b[1]"],
+            ),
+            ("", &["s b[1]"]),
+        ] {
+            assert_eq!(
+                suite(&format!("<testcase name='a'/>{later}")).missing_since(&baseline),
+                missing
+            );
+        }
     }
 }

@@ -116,6 +116,20 @@ impl Layout {
     }
 }
 
+/// The handshake request of each workload, given that of the first. What the deployment has added
+/// stays, such as the key prefix of an attached cluster.
+pub fn hello_of_each_workload(cell: &Cell, first: &Hello) -> Vec<Hello> {
+    let of_first = cell.workload.header_params(&cell.workload_params);
+    let further = cell.further_workloads.iter().map(|one| {
+        let mut hello = first.clone();
+        hello.params.retain(|name, _| !of_first.contains_key(name));
+        hello.params.extend(one.workload.header_params(&one.params));
+        (hello.workload, hello.vault) = (one.name().to_owned(), None);
+        hello
+    });
+    std::iter::once(first.clone()).chain(further).collect()
+}
+
 pub fn find_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError> {
     let node = cluster.node(name);
     node.ok_or_else(|| StageError::NoNode(name.to_owned()))

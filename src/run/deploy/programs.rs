@@ -10,7 +10,7 @@ use systems::secrets::Secrets;
 use super::layout::Layout;
 use crate::run::clients::CLIENT_SERVICE;
 use crate::run::error::StageError;
-use crate::run::observe::OBSERVER;
+use crate::run::observe::{FURTHER_OBSERVER, OBSERVER};
 use crate::suite::Cell;
 
 /// The service name of the script that prints the system's version.
@@ -19,6 +19,11 @@ pub const VERSION: &str = "version";
 pub const EVENTS: &str = ServiceSpec::EVENT_SOURCE;
 /// The harness's own services on a server, which are not part of the system.
 pub const HELPERS: [&str; 3] = [OBSERVER, VERSION, EVENTS];
+
+/// Whether a service is one of the [`HELPERS`], or a further process of the observer.
+pub fn is_helper(service: &str) -> bool {
+    HELPERS.contains(&service) || service.starts_with(FURTHER_OBSERVER)
+}
 
 /// The names of the services and client processes on each node.
 pub type Programs = BTreeMap<String, Vec<String>>;
@@ -29,7 +34,7 @@ pub fn programs_by_node(cell: &Cell, layout: &Layout) -> Programs {
         .system_nodes()
         .map(|node| (node.clone(), service_names(cell, node)))
         .collect();
-    for client in &layout.clients {
+    for client in layout.clients.iter().filter(|_| cell.command.is_none()) {
         all.insert(client.clone(), vec![CLIENT_SERVICE.to_owned()]);
     }
     all

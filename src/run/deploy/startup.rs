@@ -9,7 +9,7 @@ use systems::protocol::Hello;
 
 use super::definition::NodeDefinition;
 use super::diagnostics::{client_error, ensure_no_exits, log_tails};
-use super::layout::{Layout, find_node, server_template_vars};
+use super::layout::{Layout, find_node, hello_of_each_workload, server_template_vars};
 use super::programs::shell_service;
 use super::readiness::{Observers, POLL, RESPONSE_WITHIN, has_leader, wait_ready};
 use crate::run::clients::HELLO_WITHIN;
@@ -82,7 +82,14 @@ impl Startup<'_> {
             let node = find_node(cluster, &server.name)?;
             let port = server.port(cell.system.port_of(&server.name));
             let spec = shell_service(OBSERVER, client, cell.system.secrets());
-            let started = Observer::start(node, spec, hello.clone(), port, HELLO_WITHIN).await;
+            let started = Observer::start(
+                node,
+                spec,
+                hello_of_each_workload(cell, hello),
+                port,
+                HELLO_WITHIN,
+            )
+            .await;
             match started {
                 Ok(started) => Ok(Arc::new(tokio::sync::Mutex::new(started))),
                 Err(error) => Err(client_error(node, OBSERVER, error).await),

@@ -1,6 +1,8 @@
-//! Translates between a client's function names and those of the history.
+//! Translates between a client's function names and keys, and those of the history.
 
 use std::borrow::Cow;
+
+use crate::suite::{Cell, KeySpace};
 
 /// The names of one workload's functions.
 #[derive(Debug, Clone, Default)]
@@ -9,16 +11,32 @@ pub struct FunctionNames {
     pub qualifier: Option<&'static str>,
     /// The workload's [`sent_as`](workloads::Declaration::sent_as).
     pub sent_as: Vec<(&'static str, &'static str)>,
+    pub keys: KeySpace,
 }
 
 impl FunctionNames {
-    pub(super) fn for_client<'a>(&self, recorded: &'a str) -> &'a str {
+    /// The names of each of [`Cell::workloads`].
+    pub fn of_each_workload(cell: &Cell) -> Vec<FunctionNames> {
+        let all = cell
+            .workloads()
+            .into_iter()
+            .zip(cell.key_spaces())
+            .enumerate();
+        all.map(|(index, (one, keys))| FunctionNames {
+            qualifier: (index > 0).then(|| one.name()),
+            sent_as: one.declaration().sent_as,
+            keys,
+        })
+        .collect()
+    }
+
+    pub fn for_client<'a>(&self, recorded: &'a str) -> &'a str {
         let own = history::split_function(recorded).1;
         let mut renamed = self.sent_as.iter();
         renamed.find(|it| it.0 == own).map_or(own, |it| it.1)
     }
 
-    pub(super) fn for_history<'a>(&self, f: &'a str) -> Cow<'a, str> {
+    pub fn for_history<'a>(&self, f: &'a str) -> Cow<'a, str> {
         let qualified = self.qualifier.map(|it| history::qualified_function(it, f));
         qualified.map_or(f.into(), Cow::Owned)
     }

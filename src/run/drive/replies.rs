@@ -235,7 +235,7 @@ impl Driver {
                 0,
                 Process::observer(),
                 Kind::Info,
-                checkers::SERVED_BY_GROUP,
+                &self.names[client].for_history(checkers::SERVED_BY_GROUP),
                 Value::Null,
             );
             self.recorder.record(&mut event.with_key(group.as_str()));

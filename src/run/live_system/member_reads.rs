@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use history::{Event, History, Kind, MEMBER_READ, Process};
+use history::{Event, History, Kind, MEMBER_READ, Process, WorkloadPart};
 use nemeses::Deployment;
 use serde_json::{Value, json};
 use tokio::time::{sleep, sleep_until};
@@ -17,6 +17,7 @@ use workloads::{Driver, Step};
 
 use super::{LiveSystem, SharedObserver};
 use crate::run::client_session::{Request, Response};
+use crate::run::drive::FunctionNames;
 use crate::run::exits::observer_event;
 use crate::run::state::RunState;
 
@@ -48,13 +49,20 @@ impl LiveHistory {
         Process::Name(format!("reader-{number}"))
     }
 
-    /// Reads the history, once it contains a member-read marker recorded at `since_ns` or later.
-    async fn await_history_with_member_read(&self, since_ns: u64) -> Option<History> {
+    /// Reads a workload's history, once it has a member-read marker from `since_ns` or later.
+    async fn await_history_with_member_read(
+        &self,
+        workload: usize,
+        since_ns: u64,
+    ) -> Option<History> {
         loop {
             sleep(FLUSH_POLL).await;
             let path = self.path.clone();
             let read = tokio::task::spawn_blocking(move || history::read_path(&path));
-            let history = read.await.ok()?.ok()?.history;
+            let mut history = read.await.ok()?.ok()?.history;
+            if let Some(part) = WorkloadPart::all_of(&history.header).get(workload) {
+                history = part.history(&history).ok()?.0;
+            }
             let is_marked = (history.events().rev())
                 .take_while(|event| event.time() >= since_ns)
                 .any(|event| event.f() == MEMBER_READ);
@@ -72,33 +80,53 @@ impl LiveSystem {
         node: &str,
         is_disturbed: &(dyn Fn() -> bool + Sync),
     ) {
-        let (workload, params) = (self.cell.workload, &self.cell.workload_params);
+        for (workload, names) in FunctionNames::of_each_workload(&self.cell)
+            .iter()
+            .enumerate()
+        {
+            self.read_workload(node, is_disturbed, (workload, names))
+                .await;
+        }
+    }
+
+    async fn read_workload(
+        &self,
+        node: &str,
+        is_disturbed: &(dyn Fn() -> bool + Sync),
+        (workload, names): (usize, &FunctionNames),
+    ) {
+        let one = self.cell.workloads().swap_remove(workload);
         let observer = self.state().observers.get(node).cloned();
-        let reads = workload
-            .declaration(params)
-            .and_then(|declared| declared.member_reads);
+        let (reads, marker) = (
+            one.declaration().member_reads,
+            names.for_history(MEMBER_READ),
+        );
         let (Some(observer), Some(reads), Some(recording)) =
             (observer, reads, self.recording.get())
         else {
             return;
         };
-        let mark = |value| drop(self.sink.send(observer_event(MEMBER_READ, node, value)));
+        let mark = |value| drop(self.sink.send(observer_event(&marker, node, value)));
         let since_ns = self.clock.now();
         mark(json!({ "phase": "begin" }));
         let (mut complete, mut disturbed) = (false, is_disturbed());
         // A plan may remove a member because it is unreachable. That must not wait.
         if !disturbed || self.spares().iter().any(|spare| spare == node) {
             let settle = Duration::from_nanos(self.cell.settle);
-            let history =
-                tokio::time::timeout(settle, recording.await_history_with_member_read(since_ns));
+            let history = tokio::time::timeout(
+                settle,
+                recording.await_history_with_member_read(workload, since_ns),
+            );
             if let Ok(Some(history)) = history.await {
-                let generator = reads(params, &history);
+                let generator = reads(&one.params, &history);
                 drop(history);
                 let reader = MemberReader {
                     system: self,
                     recording,
                     node,
                     observer,
+                    workload,
+                    names,
                 };
                 let watch_faults = || disturbed |= is_disturbed();
                 complete = reader.run_generator(generator, watch_faults).await;
@@ -114,6 +142,9 @@ struct MemberReader<'a> {
     recording: &'a LiveHistory,
     node: &'a str,
     observer: SharedObserver,
+    /// The index of the workload.
+    workload: usize,
+    names: &'a FunctionNames,
 }
 
 impl MemberReader<'_> {
@@ -165,7 +196,14 @@ impl MemberReader<'_> {
     async fn perform_operation(&self, op: &Invocation, process: &Process) -> (Outcome, Event) {
         let (LiveSystem { cell, sink, .. }, node) = (self.system, self.node);
         let event = |kind, value: Value| {
-            let mut event = Event::new(0, process.clone(), kind, op.f, value).with_node(node);
+            let mut event = Event::new(
+                0,
+                process.clone(),
+                kind,
+                &self.names.for_history(op.f),
+                value,
+            )
+            .with_node(node);
             event.key = (!op.key.is_null()).then(|| op.key.clone());
             event
         };
@@ -179,8 +217,8 @@ impl MemberReader<'_> {
             // A client may derive an identity from its thread.
             thread: placement.threads() as u64,
             node: Some(node),
-            f: op.f,
-            key: op.key.clone(),
+            f: self.names.for_client(op.f),
+            key: self.names.keys.for_client(&op.key).into_owned(),
             value: op.value.clone(),
             timeout,
         };
@@ -188,7 +226,7 @@ impl MemberReader<'_> {
             .observer
             .lock()
             .await
-            .call(&request, timeout + RESPONSE_SLACK)
+            .call(self.workload, &request, timeout + RESPONSE_SLACK)
             .await;
         let (outcome, kind, error) = match response {
             Ok(Response::Ok(value)) => return (Outcome::Ok, event(Kind::Ok, value)),

@@ -10,7 +10,7 @@
 
 mod segments;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use checkers::Budget;
 use checkers::linearizable::{self, models::Register};
@@ -79,7 +79,11 @@ impl Condenser {
         if let Some(dropped) = dropped.filter(|dropped| !dropped.is_empty()) {
             let is_ok = |op: &&Operation| events[op.completed].kind == Kind::Ok;
             let ok = dropped.iter().filter(is_ok).count();
-            let counts = json!({ "ok": ok, "fail": dropped.len() - ok });
+            let mut functions: BTreeMap<&str, [u64; 2]> = BTreeMap::new();
+            for op in &dropped {
+                functions.entry(&events[op.invoked].f).or_default()[usize::from(!is_ok(&op))] += 1;
+            }
+            let counts = json!({ "ok": ok, "fail": dropped.len() - ok, "functions": functions });
             let (process, f) = (Process::observer(), checkers::CONDENSED);
             ready.push(Event::new(events[0].time, process, Kind::Info, f, counts));
             for op in dropped {

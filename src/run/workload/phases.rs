@@ -97,11 +97,7 @@ impl Phases {
 
     /// Lets all workloads run as the cell defines them, so that each must show that it recovers.
     pub fn restore_workloads(&self, shared: &SharedState<'_>) {
-        if self
-            .steps
-            .iter()
-            .any(|step| workload_change(step).is_some())
-        {
+        if self.steps.iter().any(Step::changes_workloads) {
             announce(shared, self.restore.clone());
         }
     }

@@ -55,7 +55,9 @@ impl RecoveryPhase {
                 .await;
             let (window, is_open) = match found.flatten() {
                 Some((window, stalls)) => {
-                    self.is_stuck = stalls.iter().any(|stall| stall.violation.is_some());
+                    self.is_stuck = stalls
+                        .iter()
+                        .any(|stall| experiment.is_new_violation(stall));
                     (window, experiment.is_undecided(&stalls))
                 }
                 None => (Window::new(now_ns, within_ns), true),
@@ -105,7 +107,7 @@ impl RecoveryPhase {
 fn find_stalls(history: &History, now_ns: u64) -> Option<(Window, Vec<Suspicion>)> {
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
     let window = Window::new(until_ns, Window::of(history)?.within_ns);
-    let mut stalls = progress::stalls(history, window);
+    let mut stalls = history::each_workload(history, |_, own| progress::stalls(own, window));
     let servers = unready_servers(history).into_iter();
     stalls.extend(servers.filter(|server| server.violation.is_some()));
     Some((window, stalls))

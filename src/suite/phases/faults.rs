@@ -37,7 +37,9 @@ impl Cell {
             }
             (!names.is_empty()).then_some(step)
         });
-        remaining.collect()
+        let mut remaining = Vec::from_iter(remaining);
+        while remaining.pop_if(|step| step.changes_workloads()).is_some() {}
+        remaining
     }
 }
 

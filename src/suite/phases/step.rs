@@ -39,6 +39,10 @@ impl Step {
         toml::Value::Table(self.written.clone()).to_string()
     }
 
+    pub fn changes_workloads(&self) -> bool {
+        matches!(self.action, Action::RunOnly(_) | Action::Reconfigure(_))
+    }
+
     /// The pattern of the log line that the step waits for.
     pub fn log_pattern(&self) -> Option<&String> {
         match &self.action {

@@ -1,0 +1,96 @@
+//! Reads and keeps the files that an execution left on its node, one piece at a time.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use cluster::Node;
+
+use super::junit::TestResults;
+use super::script::{OUTPUT, OUTPUT_DIR};
+
+/// Only the end of a longer file is kept, which is where an error is.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+const TAIL_BYTES: u64 = 1 << 20;
+
+pub(super) struct ExecutionFiles<'n> {
+    node: &'n Node,
+    /// Each file's path relative to the execution's directory, and its length.
+    files: Vec<(String, u64)>,
+}
+
+impl ExecutionFiles<'_> {
+    pub async fn list(node: &Node) -> ExecutionFiles<'_> {
+        let (all, dir) = (
+            node.sizes("").await.unwrap_or_default(),
+            format!("{OUTPUT_DIR}/"),
+        );
+        let files = all
+            .iter()
+            .filter_map(|(path, len)| Some((path.strip_prefix(&dir)?.to_owned(), *len)));
+        ExecutionFiles {
+            node,
+            files: files.collect(),
+        }
+    }
+
+    pub async fn tests(&self) -> TestResults {
+        let mut tests = TestResults::default();
+        for (name, len) in self.files.iter().filter(|it| it.0.ends_with(".xml")) {
+            let mut content = Vec::new();
+            match self
+                .copy(name, 0..FILE_BYTES_MAX.min(*len), &mut content)
+                .await
+            {
+                Ok(()) => tests.read(name, &content),
+                Err(_) => tests.unreadable = Some(name.clone()),
+            }
+        }
+        tests
+    }
+
+    /// The end of what the command printed.
+    pub async fn output(&self) -> Option<String> {
+        let ((_, len), mut text) = (self.files.iter().find(|it| it.0 == OUTPUT)?, Vec::new());
+        self.copy(OUTPUT, len.saturating_sub(TAIL_BYTES)..*len, &mut text)
+            .await
+            .ok()?;
+        Some(String::from_utf8_lossy(&text).into_owned())
+    }
+
+    pub async fn store(&self, dir: &Path) -> io::Result<()> {
+        for (name, len) in &self.files {
+            let path = dir.join(name);
+            fs::create_dir_all(path.parent().unwrap_or(dir))?;
+            self.copy(
+                name,
+                len.saturating_sub(FILE_BYTES_MAX)..*len,
+                &mut File::create(path)?,
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn copy(
+        &self,
+        name: &str,
+        mut bytes: std::ops::Range<u64>,
+        to: &mut impl Write,
+    ) -> io::Result<()> {
+        let path = format!("{OUTPUT_DIR}/{name}");
+        while !bytes.is_empty() {
+            let chunk = self
+                .node
+                .fetch_from(&path, bytes.start)
+                .await
+                .map_err(io::Error::other)?;
+            if chunk.is_empty() {
+                break;
+            }
+            to.write_all(&chunk)?;
+            bytes.start += chunk.len() as u64;
+        }
+        Ok(())
+    }
+}
